@@ -44,6 +44,11 @@ pub(crate) fn build(arguments: &[String]) -> Result {
 /// Builds a region's programs, and the Java provider.
 pub(crate) fn all() -> Result {
     programs()?;
+    java_provider()
+}
+
+/// Builds the Java provider's library and its jar.
+pub(crate) fn java_provider() -> Result {
     run(&mut with_java())?;
     java::jar(&release())
 }

@@ -30,7 +30,7 @@ cargo xtask COMMAND
                      with a JDK the Java provider
   build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go and CMake
   test [--system] [--full] [F]
-                     build, verify, then all tests that need no root; fetches their tools into target/.
+                     build, verify and run all tests that need no root; fetches their tools into target/.
                      --system, as root on a throw-away machine, installs Debian packages and adds the other
                      tests; --full adds the long forms; F builds and runs only tests whose name contains it,
                      or a crate's (`test engine`), without verify

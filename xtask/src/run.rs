@@ -44,6 +44,14 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
+/// The same, quiet and at the lowest priority.
+pub(crate) fn background_cargo(arguments: &[&str]) -> Command {
+    let mut command = Command::new("nice");
+    command.args(["-n", "19"]).arg(cargo(&[]).get_program()).args(arguments);
+    command.env("CARGO_TERM_QUIET", "true").current_dir(root());
+    command
+}
+
 /// Runs a command to its end and fails if it does.
 pub(crate) fn run(command: &mut Command) -> Result {
     let shown = shown(command);

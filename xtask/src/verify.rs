@@ -1,29 +1,42 @@
 //! `verify` writes nothing outside `target`; `fix` is its writing twin.
 
-use crate::run::{Result, cargo, run};
+use std::path::Path;
+use std::process::Command;
+
+use crate::run::{Result, cargo, root, run, said};
 use crate::{dependencies, scripts, tidy};
 
 const CLIPPY: &[&str] = &["clippy", "--release", "--workspace", "--all-targets"];
 
 /// Format, lints, dependencies, docs, tidiness.
 pub(crate) fn verify() -> Result {
-    print_skipped(check()?);
+    let skipped = check_sources()?;
+    check_with_compiler(cargo)?;
+    print_skipped(skipped);
     Ok(())
 }
 
-/// Runs the checks of [`verify`], and returns a description of those that were skipped.
-pub(crate) fn check() -> Result<Option<&'static str>> {
+/// Runs the checks that take seconds, and returns a description of those that were skipped.
+pub(crate) fn check_sources() -> Result<Option<&'static str>> {
     tidy::check()?;
     scripts::check()?;
     run(&mut cargo(&["fmt", "--all", "--check"]))?;
-    let skipped = dependencies::check()?;
-    run(cargo(CLIPPY).args(["--", "-D", "warnings"]))?;
-    run(cargo(&["doc", "--release", "--workspace", "--no-deps"])
-        .env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))?;
-    Ok(skipped)
+    dependencies::check()
 }
 
-/// Prints the result of [`check`].
+/// Runs clippy and rustdoc, which take minutes. `cargo` makes their commands.
+pub(crate) fn check_with_compiler(cargo: fn(&[&str]) -> Command) -> Result {
+    run(cargo(CLIPPY).args(["--", "-D", "warnings"]))?;
+    // With the variables that `cargo clippy` has just set, cargo reuses its results instead of checking our crates again.
+    let sysroot = said(Command::new("rustc").args(["--print", "sysroot"]).current_dir(root()))?;
+    let clippy = Path::new(&sysroot).join("bin/clippy-driver");
+    run(cargo(&["doc", "--release", "--workspace", "--no-deps"])
+        .envs(clippy.exists().then_some(("RUSTC_WORKSPACE_WRAPPER", clippy)))
+        .env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
+        .env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links"))
+}
+
+/// Prints the result of [`check_sources`].
 pub(crate) fn print_skipped(checks: Option<&str>) {
     if let Some(checks) = checks {
         eprintln!("\nSkipped {checks}");

@@ -13,13 +13,18 @@ use crate::run::{Result, at, run, said};
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 const DENY_ALL: &str = "#!/bin/sh\n# `cargo xtask test --system` is installing packages: start no service.\nexit 101\n";
 
+/// Fails unless this process may install packages.
+pub(crate) fn require_root() -> Result {
+    if said(Command::new("id").arg("-u"))? == "0" {
+        return Ok(());
+    }
+    Err("--system needs root: it installs Debian packages and runs system daemons. \
+         Use it on a throw-away machine, or leave it out"
+        .to_owned())
+}
+
 /// Prints the packages, and installs them without starting their services.
 pub(super) fn install(packages: &[Package]) -> Result {
-    if said(Command::new("id").arg("-u"))? != "0" {
-        return Err("--system needs root: it installs Debian packages and runs system daemons. \
-                    Use it on a throw-away machine, or leave it out"
-            .to_owned());
-    }
     if packages.is_empty() {
         return Ok(());
     }

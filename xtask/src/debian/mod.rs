@@ -8,6 +8,7 @@ mod unpack;
 
 use std::process::{Command, Stdio};
 
+pub(crate) use self::install::require_root;
 pub(crate) use self::packages::{BENCHMARKS, FOR_WINDOWS, SHELLCHECK};
 use self::packages::{CLIENTS, INSTEAD, LONG_FORMS, Package, SYSTEM, TOOLCHAINS};
 pub(crate) use self::unpack::{Environment, unpack};

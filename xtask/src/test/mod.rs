@@ -13,7 +13,7 @@ use std::panic::resume_unwind;
 use self::runner::TestRunner;
 use self::times::Times;
 use self::wanted::Wanted;
-use crate::run::{Result, root};
+use crate::run::{Result, background_cargo, cargo, root};
 use crate::{build, debian, dependencies, dist, verify};
 
 /// The options that add tests. A test that needs some has them in its `#[ignore]` reason.
@@ -47,45 +47,77 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     }
     let wanted = Wanted::new(&names)?;
     let mut times = Times::begin();
-    let mut environment = Vec::new();
     if scope.system {
-        debian::install_for_tests(scope.full)?;
-        dependencies::install_checker()?;
-    } else if wanted.product {
-        environment = debian::unpack_for_tests()?;
+        debian::require_root()?;
     }
-    times.end_of("getting the tools");
+    // Downloading and installing leave the cores idle.
+    let (built, environment) = in_parallel(
+        || if wanted.product { build::programs() } else { Ok(()) },
+        || get_tools(scope, &wanted),
+    );
+    let environment = built.and(environment)?;
     if wanted.product {
-        build::all()?;
-        times.end_of("building the product");
+        build::java_provider()?;
     }
-    // Compressing uses one core, so it runs beside the checks.
-    let skipped_checks = std::thread::scope(|threads| {
-        let packing = wanted.packages.then(|| threads.spawn(pack));
-        let skipped = if names.is_empty() { verify::check() } else { Ok(None) };
-        packing
-            .map_or(Ok(()), |thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))?;
-        skipped
-    })?;
-    times.end_of("format, lints, documentation, dependencies, packing");
+    times.end_of("getting the tools, building the product");
+    let verifies = names.is_empty();
+    let (packed, checked) = in_parallel(
+        || if wanted.packages { pack() } else { Ok(()) },
+        || if verifies { verify::check_sources() } else { Ok(None) },
+    );
+    let skipped_checks = packed.and(checked)?;
+    // Long forms run cargo themselves, so `target` must not change beside them.
+    if verifies && scope.full {
+        verify::check_with_compiler(cargo)?;
+    }
+    times.end_of("checking the sources, packing");
     if scope.full && scope.system && wanted.product {
         build::windows()?;
         times.end_of("building for Windows");
     }
     let programs = programs::build(&wanted)?;
     times.end_of("building the tests");
+    // Clippy and rustdoc get the time in which tests wait.
     let runner = TestRunner::new(scope, environment, root().join("target/test-logs"));
-    let summary = runner.run(&programs, |package, test| wanted.has(package, test))?;
-    times.end_of("running them");
+    let lints_now = verifies && !scope.full;
+    let (linted, summary) = in_parallel(
+        || if lints_now { verify::check_with_compiler(background_cargo) } else { Ok(()) },
+        || runner.run(&programs, |package, test| wanted.has(package, test)),
+    );
+    let mut summary = summary?;
+    if let Err(failure) = linted {
+        summary.add_failure("clippy or rustdoc (`cargo xtask verify` repeats them)", failure);
+    }
+    times.end_of(if lints_now { "running them, clippy, rustdoc" } else { "running them" });
 
     summary.print_slowest();
-    times.tell();
+    times.print();
     verify::print_skipped(skipped_checks);
     summary.print_exceptions();
     // By itself on the last line, for people and machines alike.
     println!("{summary}");
     // The failures are listed above.
     if summary.is_success() { Ok(()) } else { Err(String::new()) }
+}
+
+/// Installs or unpacks the tests' tools, and returns the variables that make them found.
+fn get_tools(scope: Scope, wanted: &Wanted) -> Result<debian::Environment> {
+    if scope.system {
+        debian::install_for_tests(scope.full)?;
+        dependencies::install_checker()?;
+    } else if wanted.product {
+        return debian::unpack_for_tests();
+    }
+    Ok(Vec::new())
+}
+
+/// Runs two functions at once, and returns both results.
+fn in_parallel<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
+    std::thread::scope(|threads| {
+        let first = threads.spawn(first);
+        let second = second();
+        (first.join().unwrap_or_else(|panic| resume_unwind(panic)), second)
+    })
 }
 
 /// Makes the packages that tests install and unpack.

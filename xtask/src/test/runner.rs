@@ -31,8 +31,19 @@ const SHARED: [&str; 4] = ["asymmetric", "bad_input", "symmetric", "tools"];
 /// Programs whose tests take long, and so have a process each too.
 const APART: [&str; 2] = [SYSTEM, "seeds"];
 
-/// The longest tests begin first, or the cores would wait for them in the end.
-const LONG: [&str; 2] = ["strongroom_crypto", "system::manual"];
+/// The processes whose names begin like this take longest. They start first, or the cores would wait for them in the end.
+const LONG: [&str; 10] = [
+    "strongroom_crypto",
+    "client",
+    "cluster",
+    "crypto",
+    "untrusted",
+    "system::manual",
+    "system::power_loss",
+    "system::released",
+    "system::tools",
+    "system::wycheproof",
+];
 
 /// The number of slowest tests in the summary.
 const SLOWEST: usize = 15;
@@ -186,6 +197,11 @@ impl<'a> Group<'a> {
 impl Summary {
     fn add(&mut self, program: &Program, test: &str, result: TestResult) {
         self.results.push((format!("{}::{test}", program.name()), result));
+    }
+
+    /// Counts a failed check like a failed test.
+    pub(super) fn add_failure(&mut self, check: &str, reason: String) {
+        self.results.push((check.to_owned(), TestResult::Failed(reason)));
     }
 
     fn counts(&self) -> Counts {
