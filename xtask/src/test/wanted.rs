@@ -47,6 +47,7 @@ impl Wanted {
             let Some(place) = TestTarget::of(&file) else { continue };
             let text = fs::read_to_string(root().join(&file)).unwrap_or_default();
             if !tests(&text)
+                .chain(tests_on_every_token(&text))
                 .any(|test| this.has(&place.package, &format!("{}{test}", place.module)))
             {
                 continue;
@@ -157,6 +158,16 @@ fn tests(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
+/// The names of the tests that `on_every_token!` makes of a source's functions.
+fn tests_on_every_token(text: &str) -> impl Iterator<Item = String> {
+    let calls = text.split("\non_every_token!(").skip(1).filter_map(|rest| rest.split(");").next());
+    let lines = calls.flat_map(str::lines).filter(|line| !line.trim_start().starts_with('#'));
+    let functions = lines.flat_map(|line| line.split([',', ' '])).filter(|name| !name.is_empty());
+    functions.flat_map(|function| {
+        ["on_a_cluster", "on_a_token", "on_a_local_cloudhsm"].map(|on| format!("{function}::{on}"))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,5 +202,12 @@ mod tests {
         let text =
             "fn helper() {}\n    #[test]\n    fn one() {}\nmod tests {\n#[test]\nfn two() {}\n";
         assert_eq!(tests(text).collect::<Vec<_>>(), ["one", "tests::two"]);
+    }
+
+    #[test]
+    fn tests_made_by_the_macro_are_found() {
+        let text = "\non_every_token!(a);\non_every_token!(\n    #[cfg(unix)]\n    b,\n    c\n);\nfn d() {}";
+        let on_a_token = tests_on_every_token(text).filter(|test| test.ends_with("::on_a_token"));
+        assert_eq!(on_a_token.collect::<Vec<_>>(), ["a::on_a_token", "b::on_a_token", "c::on_a_token"]);
     }
 }
