@@ -11,7 +11,7 @@ use crate::{
 const ENGINE_IN_MANUAL: &str = "/usr/lib/x86_64-linux-gnu/engines-3/pkcs11.so";
 
 /// Makes three tests of a function that takes a [`Token`]: on three HSMs, and on a local HSM of each personality. All have
-/// the label `hsm1`.
+/// the label `hsm1`. The third is a long form, because the first has its personality and the second its link.
 #[macro_export]
 macro_rules! on_every_token {
     ($($(#[$attribute:meta])* $test:ident),+ $(,)?) => {$(
@@ -31,6 +31,9 @@ macro_rules! on_every_token {
             #[test]
             $(#[$attribute])*
             fn on_a_local_cloudhsm() {
+                if !$crate::full() {
+                    return $crate::skip("a long form: cargo xtask test --full");
+                }
                 super::$test(&$crate::LocalToken::cloudhsm("hsm1"));
             }
         }

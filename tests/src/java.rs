@@ -63,11 +63,7 @@ impl Java {
 
     /// `java CLASS …`, with the environment that `start` gives.
     pub fn run(&self, start: impl FnOnce(&str) -> Program, arguments: &[&str]) -> Program {
-        // Short-lived: compiled quickly rather than well, and with no thread for each core.
-        start("java")
-            .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-cp"])
-            .arg(&self.class_path)
-            .args(arguments)
+        start("java").args(["-Xmx256m", "-cp"]).arg(&self.class_path).args(arguments)
     }
 
     /// Runs the JUnit tests of these classes, or all if none is named. Returns how many passed.

@@ -70,6 +70,8 @@ pub struct Load<'a> {
     module: &'a Module,
     /// How long each thread rests between its rounds.
     rest: Duration,
+    /// How often a session key signs. That is the longest round, so it sets the pace of [`Load::everybody_goes_on`].
+    session_key_uses: u64,
     stop: AtomicBool,
     /// Each thread's rounds so far.
     rounds: [AtomicU64; SIGNERS + MAKERS + 1],
@@ -84,6 +86,7 @@ impl<'a> Load<'a> {
         Self {
             module,
             rest: if full() { Duration::ZERO } else { REST },
+            session_key_uses: 200,
             stop: AtomicBool::new(false),
             rounds: std::array::from_fn(|_| AtomicU64::new(0)),
             told: Mutex::default(),
@@ -96,6 +99,15 @@ impl<'a> Load<'a> {
     #[must_use]
     pub fn resting(mut self, rest: Duration) -> Self {
         self.rest = rest;
+        self
+    }
+
+    /// Shortens the wait after each disturbance, for tests that have many. The long forms keep the full wait.
+    #[must_use]
+    pub fn with_short_rounds(mut self) -> Self {
+        if !full() {
+            self.session_key_uses = 40;
+        }
         self
     }
 
@@ -239,7 +251,7 @@ impl<'a> Load<'a> {
                     continue;
                 }
             };
-            for round in 0..200 {
+            for round in 0..self.session_key_uses {
                 if self.stop.load(Ordering::Relaxed) {
                     break;
                 }

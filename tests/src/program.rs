@@ -5,6 +5,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+/// Halves the processor time of a JVM that runs for seconds: it compiles quickly rather than well.
+const SHORT_LIVED_JVM: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+
 /// The build's output folder: `target/release` of the repository.
 #[must_use]
 pub fn release() -> PathBuf {
@@ -16,7 +19,18 @@ pub fn release() -> PathBuf {
 pub fn program(name: &str) -> Program {
     let ours = release().join(name);
     let path = if ours.exists() { ours } else { PathBuf::from(name) };
-    let mut command = Command::new(path);
+    let mut command = Command::new(&path);
+    match path.file_name().and_then(OsStr::to_str).unwrap_or_default() {
+        "java" => command.args(SHORT_LIVED_JVM),
+        "jar" | "jarsigner" | "javac" | "keytool" => {
+            command.args(SHORT_LIVED_JVM.map(|option| format!("-J{option}")))
+        }
+        "mvn" => {
+            let own = std::env::var("MAVEN_OPTS").unwrap_or_default();
+            command.env("MAVEN_OPTS", format!("{own} {}", SHORT_LIVED_JVM[0]))
+        }
+        _ => &mut command,
+    };
     // Nothing of the person's own set-up may leak into a test.
     for variable in [
         "STRONGROOM_CONFIG",

@@ -16,7 +16,7 @@ from region import *
 WORK = Path(DIR, "work")
 REGION_FOLDER = Path(DIR, "region")
 PICTURES = os.environ.get("PICTURES")
-IS_LONG = bool(PICTURES or os.environ.get("STRONGROOM_FULL"))
+IS_LONG = bool(PICTURES) or os.environ.get("STRONGROOM_FULL") == "1"
 LOOKS = list(itertools.product(["light", "dark"], [360, 1200]))
 NEXT_LOOK = itertools.cycle(LOOKS)
 

@@ -9,6 +9,9 @@ from awscli.clidriver import create_clidriver
 
 from region import KEYS, LISTEN, REGION
 
+# Parsing the services' models takes two thirds of a call, so all calls share them.
+MODELS = create_clidriver().session.get_component("data_loader")
+
 
 def run(line, user="admin", listen=LISTEN, region=REGION, s3=None):
     """Returns its exit code, output and error text."""
@@ -20,5 +23,7 @@ def run(line, user="admin", listen=LISTEN, region=REGION, s3=None):
         os.environ["AWS_ENDPOINT_URL_S3"] = s3
     output, words = io.StringIO(), io.StringIO()
     with contextlib.redirect_stdout(output), contextlib.redirect_stderr(words):
-        status = create_clidriver().main(shlex.split(line))
+        driver = create_clidriver()
+        driver.session.register_component("data_loader", MODELS)
+        status = driver.main(shlex.split(line))
     return status, output.getvalue(), words.getvalue()

@@ -24,7 +24,7 @@ fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
     let (lost, stolen) = (1, region.scratch.file("stolen"));
     let folder = region.folder_of(lost);
     let command = command_line(region.process_of(lost));
-    let report = Load::on(&module).run(|load| {
+    let report = Load::on(&module).with_short_rounds().run(|load| {
         let id = id_of(&region, lost);
         kill_hard(region.process_of(lost));
         std::fs::rename(&folder, &stolen).expect("its folder is carried away");

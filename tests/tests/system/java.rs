@@ -42,8 +42,6 @@ impl<T: Token> Java<T> {
         self.token
             .program(on_path(name))
             .env("PIN", self.token.pin())
-            // Short-lived: compiled quickly rather than well.
-            .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"])
             .args(["-addprovider", "SunPKCS11", "-providerArg"])
             .arg(&self.configuration)
             .args(["-providerName", "SunPKCS11-Strongroom"])

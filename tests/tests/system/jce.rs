@@ -21,7 +21,9 @@ fn java_programs_use_a_token() {
     use_locally(&LocalToken::initialised("jce-token"));
 }
 
+/// The test on a cluster has this personality, and the one on a token this link.
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn java_programs_use_a_local_cloudhsm() {
     use_locally(&LocalToken::cloudhsm("jce-local"));
 }

@@ -160,7 +160,7 @@ fn upgrade_and_roll_back(region: &Region, old: &str, version: &str, check_up: im
         .env("STRONGROOM_PKCS11", release().join("libstrongroom_pkcs11.so"))
         .ok();
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).run(|load| {
+    let report = Load::on(&module).with_short_rounds().run(|load| {
         let mut expected = [version; 3];
         for target in [TODAY, version] {
             for hsm in 0..3 {

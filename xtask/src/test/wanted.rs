@@ -208,6 +208,9 @@ mod tests {
     fn tests_made_by_the_macro_are_found() {
         let text = "\non_every_token!(a);\non_every_token!(\n    #[cfg(unix)]\n    b,\n    c\n);\nfn d() {}";
         let on_a_token = tests_on_every_token(text).filter(|test| test.ends_with("::on_a_token"));
-        assert_eq!(on_a_token.collect::<Vec<_>>(), ["a::on_a_token", "b::on_a_token", "c::on_a_token"]);
+        assert_eq!(
+            on_a_token.collect::<Vec<_>>(),
+            ["a::on_a_token", "b::on_a_token", "c::on_a_token"]
+        );
     }
 }

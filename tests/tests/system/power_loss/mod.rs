@@ -20,7 +20,7 @@ use strongroom_vault::State;
 use vfs::Device;
 
 /// Lives of a store in the ordinary run; each has a new disk.
-const LIVES: u64 = 100;
+const LIVES: u64 = 40;
 const FULL_LIVES: u64 = 5_000;
 /// The seed in which a new store's deleted rollback journal would come back.
 const JOURNAL_RETURNS: u64 = 645;
