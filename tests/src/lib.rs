@@ -4,6 +4,7 @@
 //! The tests take the built files of `target/release`, as a user would; `cargo xtask test` builds
 //! them first. Nothing here links the product.
 
+mod acknowledged;
 mod any_token;
 mod c_program;
 mod calls;
@@ -24,8 +25,8 @@ mod site;
 mod suites;
 mod tls;
 mod token;
-mod told;
 
+pub use acknowledged::Told;
 pub use any_token::Token;
 pub use c_program::{clock_library, compile, compile_for_windows, compile_with};
 pub use calls::{code, with_parameter};
@@ -48,7 +49,6 @@ pub use suites::{
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};
-pub use told::Told;
 
 /// Reports that the running test can't run here. Return from it afterwards: `cargo xtask test` counts it as skipped.
 pub fn skip(reason: &str) {

@@ -187,8 +187,8 @@ mod tests {
             ("crates/strongroom/src/up.rs", expected("strongroom", "up::", "--bins")),
             ("crates/vault/tests/memory.rs", expected("strongroom-vault", "", "--test memory")),
             (
-                "tests/tests/system/people/mfa.rs",
-                expected("strongroom-tests", "people::mfa::", "--test system"),
+                "tests/tests/system/auth/mfa.rs",
+                expected("strongroom-tests", "auth::mfa::", "--test system"),
             ),
             ("docs/README.md", None),
         ];

@@ -1,4 +1,4 @@
-//! Counters and quotas are exact when many threads race for them. `people::users` has the count of failed logins.
+//! Counters and quotas are exact when many threads race for them. `auth::users` has the count of failed logins.
 
 use cryptoki_sys::*;
 use strongroom_tests::{Called, Module, Region, logged_in};

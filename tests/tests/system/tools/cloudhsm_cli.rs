@@ -13,9 +13,9 @@ const ELSEWHERE: [(&str, &str); 7] = [
     ("key attest", "../clients/manual/pages/attestation.sh"),
     ("cluster join approve", "system/cluster_joining.rs"),
     ("key replicate", "../clients/control/clones.py"),
-    ("login mfa-token-sign", "system/people/mfa.rs"),
-    ("user change-mfa token-sign", "system/people/mfa.rs"),
-    ("user change-quorum token-sign register", "system/people/mod.rs"),
+    ("login mfa-token-sign", "system/auth/mfa.rs"),
+    ("user change-mfa token-sign", "system/auth/mfa.rs"),
+    ("user change-quorum token-sign register", "system/auth/mod.rs"),
     ("user replicate", "../clients/control/clones.py"),
 ];
 
