@@ -8,7 +8,7 @@ use crate::Module;
 
 /// The labels of P-256 pairs, by the result that their applications got.
 #[derive(Default)]
-pub struct Told {
+pub struct AcknowledgedKeys {
     /// The pairs that were made, including those deleted later.
     pub made: BTreeSet<String>,
     /// The pairs that were deleted.
@@ -17,7 +17,7 @@ pub struct Told {
     pub unknown: BTreeSet<String>,
 }
 
-impl Told {
+impl AcknowledgedKeys {
     /// Compares it with all private keys whose labels are `ours`.
     ///
     /// # Panics

@@ -99,9 +99,9 @@ pub trait Token {
     ///
     /// # Panics
     /// If there is none.
-    fn manual(&self, language: &str, words: &str) -> String {
+    fn manual(&self, language: &str, phrase: &str) -> String {
         let blocks = manual_blocks("clients.md", language);
-        let block = blocks.iter().find(|block| block.contains(words)).expect(words);
+        let block = blocks.iter().find(|block| block.contains(phrase)).expect(phrase);
         block
             .replace("/usr/lib/strongroom", &release().display().to_string())
             .replace(ENGINE_IN_MANUAL, &pkcs11_engine().display().to_string())

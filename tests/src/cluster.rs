@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{Program, Region, hsm_process, program, stop};
 
 /// A time-out that allows for a busy machine. It detects failures and measures nothing.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The HSMs of a region, by number from 0 in the order of their making.
 impl Region {
@@ -184,13 +184,13 @@ impl Region {
     /// # Panics
     /// If that does not happen. The message includes `status`.
     pub fn wait_until(&self, what: &str, mut is_so: impl FnMut(&[Value]) -> bool) {
-        let patience = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let hsms = self.hsms();
             if is_so(&hsms) {
                 return;
             }
-            assert!(Instant::now() < patience, "not so: {what}: {hsms:#?}");
+            assert!(Instant::now() < deadline, "not so: {what}: {hsms:#?}");
             std::thread::sleep(Duration::from_millis(20));
         }
     }

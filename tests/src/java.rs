@@ -77,16 +77,16 @@ impl Java {
             [] => vec!["--scan-classpath", compiled],
             named => named.iter().flat_map(|class| ["--select-class", *class]).collect(),
         };
-        let said = self
+        let output = self
             .run(start, &[console, "execute", "--disable-banner", "--disable-ansi-colors"])
             .args(["--fail-if-no-tests", "--details=tree"])
             .args(selected)
             .text();
-        let passed = said.lines().find_map(|line| {
+        let passed = output.lines().find_map(|line| {
             let count = line.trim().strip_prefix('[')?.strip_suffix("tests successful      ]")?;
             count.trim().parse().ok()
         });
-        let passed = passed.unwrap_or_else(|| panic!("{said}"));
+        let passed = passed.unwrap_or_else(|| panic!("{output}"));
         println!("JUnit: {passed} tests passed");
         passed
     }

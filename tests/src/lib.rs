@@ -26,7 +26,7 @@ mod suites;
 mod tls;
 mod token;
 
-pub use acknowledged::Told;
+pub use acknowledged::AcknowledgedKeys;
 pub use any_token::Token;
 pub use c_program::{clock_library, compile, compile_for_windows, compile_with};
 pub use calls::{code, with_parameter};

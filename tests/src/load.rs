@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cryptoki_sys::{CK_OBJECT_HANDLE, CK_SESSION_HANDLE, CKM_ECDSA, CKO_PRIVATE_KEY};
 
-use crate::{Module, Told, full};
+use crate::{AcknowledgedKeys, Module, full};
 
 /// Threads that only use keys.
 const SIGNERS: usize = 4;
@@ -75,7 +75,7 @@ pub struct Load<'a> {
     stop: AtomicBool,
     /// Each thread's rounds so far.
     rounds: [AtomicU64; SIGNERS + MAKERS + 1],
-    told: Mutex<Told>,
+    told: Mutex<AcknowledgedKeys>,
     report: Mutex<Report>,
 }
 
@@ -148,9 +148,9 @@ impl<'a> Load<'a> {
     pub fn everybody_goes_on(&self) {
         let now = || self.rounds.iter().map(|rounds| rounds.load(Ordering::Relaxed));
         let before: Vec<u64> = now().collect();
-        let patience = Instant::now() + Duration::from_secs(120);
+        let deadline = Instant::now() + Duration::from_secs(120);
         while now().zip(&before).any(|(now, &before)| now < before + 2) {
-            assert!(Instant::now() < patience, "threads stand still: {before:?}");
+            assert!(Instant::now() < deadline, "threads stand still: {before:?}");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -292,7 +292,7 @@ impl<'a> Load<'a> {
         report
     }
 
-    fn told(&self) -> std::sync::MutexGuard<'_, Told> {
+    fn told(&self) -> std::sync::MutexGuard<'_, AcknowledgedKeys> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

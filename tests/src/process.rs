@@ -11,10 +11,10 @@ pub fn hsm_process(folder: &Path) -> Option<u32> {
     std::fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
         let id: u32 = entry.file_name().to_str()?.parse().ok()?;
         let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-        let mut words = line.split(|byte| *byte == 0);
-        let serves = words.next()?.ends_with(b"strongroom")
-            && words.next() == Some(b"hsm")
-            && words.any(|word| word.starts_with(folder));
+        let mut args = line.split(|byte| *byte == 0);
+        let serves = args.next()?.ends_with(b"strongroom")
+            && args.next() == Some(b"hsm")
+            && args.any(|word| word.starts_with(folder));
         (serves && alive(id)).then_some(id)
     })
 }
@@ -26,11 +26,11 @@ pub fn hsm_process(folder: &Path) -> Option<u32> {
 #[must_use]
 pub fn command_line(process: u32) -> Vec<String> {
     let line = std::fs::read(format!("/proc/{process}/cmdline")).expect("a process");
-    let words = line.split(|byte| *byte == 0).filter(|word| !word.is_empty());
-    let words = words.skip(1).map(|word| String::from_utf8_lossy(word).into_owned());
+    let args = line.split(|byte| *byte == 0).filter(|word| !word.is_empty());
+    let args = args.skip(1).map(|word| String::from_utf8_lossy(word).into_owned());
     // The first word is a name, not a path, and only root may read an HSM's /proc/PID/exe.
     let path = crate::release().join("strongroom").to_string_lossy().into_owned();
-    std::iter::once(path).chain(words.filter(|word| word != "--detached")).collect()
+    std::iter::once(path).chain(args.filter(|word| word != "--detached")).collect()
 }
 
 /// Starts a process with these arguments, and ignores its output.
@@ -38,8 +38,8 @@ pub fn command_line(process: u32) -> Vec<String> {
 /// # Panics
 /// If it does not start.
 #[must_use]
-pub fn spawn(words: &[String]) -> Child {
-    Command::new(&words[0]).args(&words[1..]).stdout(Stdio::null()).spawn().expect("a process")
+pub fn spawn(args: &[String]) -> Child {
+    Command::new(&args[0]).args(&args[1..]).stdout(Stdio::null()).spawn().expect("a process")
 }
 
 /// A process that a test has started by hand. It is stopped in order when this is dropped.
@@ -82,9 +82,9 @@ pub fn stop(process: u32) {
 fn end(process: u32, signal: &str) {
     let sent = Command::new("kill").args([signal, &process.to_string()]).status();
     assert!(sent.is_ok_and(|s| s.success()) || !alive(process), "kill {signal} {process}");
-    let patience = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     while alive(process) {
-        assert!(Instant::now() < patience, "{process} outlives kill {signal}");
+        assert!(Instant::now() < deadline, "{process} outlives kill {signal}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }

@@ -140,7 +140,7 @@ impl Program {
     pub fn ok(self) -> Vec<u8> {
         let shown = format!("{:?}", self.command);
         let output = self.output();
-        assert!(output.status.success(), "{shown}\n{}", said(&output));
+        assert!(output.status.success(), "{shown}\n{}", describe(&output));
         output.stdout
     }
 
@@ -159,12 +159,12 @@ impl Program {
     pub fn fails(self) -> String {
         let shown = format!("{:?}", self.command);
         let output = self.output();
-        assert!(!output.status.success(), "{shown} succeeded\n{}", said(&output));
-        said(&output)
+        assert!(!output.status.success(), "{shown} succeeded\n{}", describe(&output));
+        describe(&output)
     }
 }
 
-fn said(output: &Output) -> String {
+fn describe(output: &Output) -> String {
     format!(
         "{}\nstdout: {}\nstderr: {}",
         output.status,

@@ -222,12 +222,12 @@ impl PythonSuite {
         for name in skipped(skip) {
             suite = suite.args(["--deselect", &name]);
         }
-        let said = suite.text();
+        let output = suite.text();
         // A C extension's buffered output may follow pytest's last line.
-        let counts = said.lines().rfind(|line| line.contains(" passed")).unwrap_or_default();
-        assert!(!counts.contains(" skipped"), "{said}");
+        let counts = output.lines().rfind(|line| line.contains(" passed")).unwrap_or_default();
+        assert!(!counts.contains(" skipped"), "{output}");
         let passed = counts.split(" passed").next().and_then(|count| count.parse().ok());
-        let passed = passed.unwrap_or_else(|| panic!("{said}"));
+        let passed = passed.unwrap_or_else(|| panic!("{output}"));
         println!("{}: {passed} passed", self.name);
         passed
     }
@@ -284,9 +284,9 @@ impl GoSuite {
         let wanted: Vec<&str> =
             listed.lines().filter(|name| !skipped.iter().any(|skip| skip == name)).collect();
         let pattern = format!("^({})$", wanted.join("|"));
-        let said = begin().args(["-test.run", &pattern, "-test.v", "-test.timeout", "5m"]).text();
-        let passed = said.lines().filter(|line| line.starts_with("--- PASS")).count();
-        assert_eq!(passed, wanted.len(), "{said}");
+        let output = begin().args(["-test.run", &pattern, "-test.v", "-test.timeout", "5m"]).text();
+        let passed = output.lines().filter(|line| line.starts_with("--- PASS")).count();
+        assert_eq!(passed, wanted.len(), "{output}");
         println!("{}: {passed} passed", self.name);
         passed
     }

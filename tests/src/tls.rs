@@ -49,16 +49,16 @@ impl TlsServer {
     /// If it does not start listening.
     #[must_use]
     pub fn listening(command: &mut Command, port: u16, log: &Path) -> Self {
-        let said = std::fs::File::create(log).expect("a log");
+        let output = std::fs::File::create(log).expect("a log");
         // In a group of its own: Apache ends all of its group when it is told to end.
         command.process_group(0);
-        let child = command.stdin(Stdio::null()).stderr(said).spawn().expect("a server");
+        let child = command.stdin(Stdio::null()).stderr(output).spawn().expect("a server");
         let mut server = Self { child, port };
-        let patience = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_secs(60);
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            let said = || std::fs::read_to_string(log).unwrap_or_default();
+            let output = || std::fs::read_to_string(log).unwrap_or_default();
             let ended = server.child.try_wait().expect("a child");
-            assert!(ended.is_none() && Instant::now() < patience, "{ended:?}: {}", said());
+            assert!(ended.is_none() && Instant::now() < deadline, "{ended:?}: {}", output());
             std::thread::sleep(Duration::from_millis(20));
         }
         server
@@ -83,9 +83,9 @@ impl TlsServer {
     #[must_use]
     pub fn handshakes(&self, seconds: u32) -> u64 {
         let client = program("openssl").args(["s_time", "-new", "-connect", &self.address()]);
-        let said = client.args(["-time", &seconds.to_string()]).text();
+        let output = client.args(["-time", &seconds.to_string()]).text();
         let count = |line: &str| line.split_once(" connections in ")?.0.parse().ok();
-        said.lines().find_map(count).unwrap_or_else(|| panic!("{said}"))
+        output.lines().find_map(count).unwrap_or_else(|| panic!("{output}"))
     }
 
     fn address(&self) -> String {

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::java;
-use crate::run::{Result, answers, cargo, member, messages, release, root, run, said};
+use crate::run::{Result, answers, cargo, member, messages, release, root, run, stdout_of};
 
 /// The binary's other names.
 pub(crate) const LINKS: [&str; 9] = [
@@ -133,7 +133,7 @@ fn product() -> Result {
 
 /// The names and versions of all packages that the product is built from.
 pub(crate) fn packages() -> Result<HashSet<String>> {
-    let listed = said(&mut cargo(&["tree", "--edges", "normal,build", "--prefix", "none"]))?;
+    let listed = stdout_of(&mut cargo(&["tree", "--edges", "normal,build", "--prefix", "none"]))?;
     // After those two comes a path, or a mark for a repeated package.
     let package = |line: &str| {
         let (name, rest) = line.split_once(" v")?;

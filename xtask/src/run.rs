@@ -86,7 +86,7 @@ pub(crate) fn member<'a>(message: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// A command's output, without the last line's end.
-pub(crate) fn said(command: &mut Command) -> Result<String> {
+pub(crate) fn stdout_of(command: &mut Command) -> Result<String> {
     let shown = shown(command);
     let output = command.output().map_err(|e| format!("{shown}: {e}"))?;
     if !output.status.success() {
@@ -107,10 +107,10 @@ pub(crate) fn answers(program: &str, arguments: &[&str]) -> bool {
 }
 
 fn shown(command: &Command) -> String {
-    let mut words = vec![command.get_program().to_string_lossy().into_owned()];
+    let mut args = vec![command.get_program().to_string_lossy().into_owned()];
     if let Some(name) = Path::new(command.get_program()).file_name() {
-        words[0] = name.to_string_lossy().into_owned();
+        args[0] = name.to_string_lossy().into_owned();
     }
-    words.extend(command.get_args().map(|a| a.to_string_lossy().into_owned()));
-    words.join(" ")
+    args.extend(command.get_args().map(|a| a.to_string_lossy().into_owned()));
+    args.join(" ")
 }

@@ -84,10 +84,10 @@ pub(crate) fn fuzz(arguments: &[String]) -> Result {
     }
     let mut seconds = "60";
     let mut names = Vec::new();
-    let mut words = rest.into_iter();
-    while let Some(word) = words.next() {
+    let mut args = rest.into_iter();
+    while let Some(word) = args.next() {
         if word == "--seconds" {
-            seconds = words.next().ok_or("--seconds wants a number")?;
+            seconds = args.next().ok_or("--seconds wants a number")?;
         } else {
             names.push(word.to_owned());
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::run::{Result, cargo, root, run, said};
+use crate::run::{Result, cargo, root, run, stdout_of};
 use crate::{dependencies, scripts, tidy};
 
 const CLIPPY: &[&str] = &["clippy", "--release", "--workspace", "--all-targets"];
@@ -28,7 +28,8 @@ pub(crate) fn check_sources() -> Result<Option<&'static str>> {
 pub(crate) fn check_with_compiler(cargo: fn(&[&str]) -> Command) -> Result {
     run(cargo(CLIPPY).args(["--", "-D", "warnings"]))?;
     // With the variables that `cargo clippy` has just set, cargo reuses its results instead of checking our crates again.
-    let sysroot = said(Command::new("rustc").args(["--print", "sysroot"]).current_dir(root()))?;
+    let sysroot =
+        stdout_of(Command::new("rustc").args(["--print", "sysroot"]).current_dir(root()))?;
     let clippy = Path::new(&sysroot).join("bin/clippy-driver");
     run(cargo(&["doc", "--release", "--workspace", "--no-deps"])
         .envs(clippy.exists().then_some(("RUSTC_WORKSPACE_WRAPPER", clippy)))

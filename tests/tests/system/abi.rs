@@ -66,7 +66,7 @@ pub(crate) struct Abi {
 }
 
 type Template<'a> = &'a [CK_ATTRIBUTE];
-type Made = Called<CK_OBJECT_HANDLE>;
+type HandleResult = Called<CK_OBJECT_HANDLE>;
 
 impl Abi {
     /// Call it once, while all other tests of the process wait.
@@ -89,7 +89,11 @@ impl Abi {
         self.own.is_none()
     }
 
-    pub(crate) fn create(&self, session: CK_SESSION_HANDLE, template: Template<'_>) -> Made {
+    pub(crate) fn create(
+        &self,
+        session: CK_SESSION_HANDLE,
+        template: Template<'_>,
+    ) -> HandleResult {
         self.module.create(session, &self.by_class(template))
     }
 
@@ -98,14 +102,14 @@ impl Abi {
         session: CK_SESSION_HANDLE,
         by: CK_MECHANISM,
         template: Template<'_>,
-    ) -> Made {
+    ) -> HandleResult {
         let mut template = self.stated(template, CKO_SECRET_KEY, false);
         self.default(&mut template, CKA_EXTRACTABLE, &CK_FALSE);
         self.module.generate(session, by, &template)
     }
 
     /// An AES session key with all usages.
-    pub(crate) fn wrapping_key(&self, session: CK_SESSION_HANDLE) -> Made {
+    pub(crate) fn wrapping_key(&self, session: CK_SESSION_HANDLE) -> HandleResult {
         let length = [attribute(CKA_VALUE_LEN, &(32 as CK_ULONG))];
         self.generate(session, plain(CKM_AES_KEY_GEN), &length)
     }
@@ -133,7 +137,7 @@ impl Abi {
         by: CK_MECHANISM,
         base: CK_OBJECT_HANDLE,
         template: Template<'_>,
-    ) -> Made {
+    ) -> HandleResult {
         self.module.derive(session, by, base, &self.by_class(template))
     }
 
@@ -144,7 +148,7 @@ impl Abi {
         key: CK_OBJECT_HANDLE,
         wrapped: &[u8],
         template: Template<'_>,
-    ) -> Made {
+    ) -> HandleResult {
         self.module.unwrap(session, by, key, wrapped, &self.by_class(template))
     }
 

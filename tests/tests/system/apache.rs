@@ -122,19 +122,19 @@ fn apache_serves_tls_with_a_key_in_the_token_from_two_forked_workers() {
         .spawn()
         .expect("apache2");
     let log = || fs::read_to_string(host.file("error.log")).unwrap_or_default();
-    let patience = Instant::now() + Duration::from_secs(60);
-    while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() && Instant::now() < patience {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
     // Each is a full handshake, so a signature of the HSM's; s_time ends at the first that fails.
-    let said = program("openssl")
+    let output = program("openssl")
         .args(["s_time", "-connect", &format!("127.0.0.1:{port}"), "-new", "-time", "4"])
         .output();
     signal(server.id(), "-TERM");
     let _ = server.wait();
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
     let count = |line: &str| line.split_once(" connections in ")?.0.parse::<u64>().ok();
-    let count = said.lines().find_map(count).unwrap_or_else(|| panic!("{said}\n{}", log()));
-    assert!(count > 50, "{said}\n{}", log());
+    let count = output.lines().find_map(count).unwrap_or_else(|| panic!("{output}\n{}", log()));
+    assert!(count > 50, "{output}\n{}", log());
     println!("Apache: {count} handshakes");
 }

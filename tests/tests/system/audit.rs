@@ -11,7 +11,7 @@ use strongroom_tests::{
 };
 
 /// The time-out for background work. It detects a failure and measures nothing.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
@@ -20,8 +20,8 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
     region.as_admin("mallory", "not-the-password", "user create --username x --role admin").fails();
     let files = export(&region);
     assert_eq!(files.len(), 3);
-    let said = verify(&region, &files).text();
-    assert_eq!(said.matches(": good: ").count(), 3, "{said}");
+    let output = verify(&region, &files).text();
+    assert_eq!(output.matches(": good: ").count(), 3, "{output}");
     independent(&region, &files).ok();
 
     let text = query(&region, &files[0], &["--text"]);
@@ -69,11 +69,11 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
         (cut, "are not signed".to_owned()),
     ] {
         fs::write(&file, lines.join("\n") + "\n").expect("written");
-        for said in [
+        for output in [
             verify(&region, std::slice::from_ref(&file)).fails(),
             independent(&region, std::slice::from_ref(&file)).fails(),
         ] {
-            assert!(said.contains(&expected), "{expected}: {said}");
+            assert!(output.contains(&expected), "{expected}: {output}");
         }
     }
     // Another owner's certificate proves nothing.
@@ -82,8 +82,8 @@ fn an_exported_log_proves_itself_and_shows_where_it_was_tampered_with() {
         .args("req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=x".split(' '))
         .args([Path::new("-keyout"), &region.scratch.file("x.key"), Path::new("-out"), &stranger])
         .ok();
-    let said = strongroom(&["audit", "verify", "--ca"]).arg(&stranger).arg(&files[0]).fails();
-    assert!(said.contains("not signed by the owner's"), "{said}");
+    let output = strongroom(&["audit", "verify", "--ca"]).arg(&stranger).arg(&files[0]).fails();
+    assert!(output.contains("not signed by the owner's"), "{output}");
 }
 
 #[test]
@@ -106,8 +106,8 @@ fn another_certificate_of_the_owners_cannot_sign_a_log() {
         [("web01", "leaf"), ("web01", "ca"), (&cluster_id, "leaf"), ("cluster-22222222222", "ca")]
     {
         for verifier in forge(name, kind) {
-            let said = verifier.fails();
-            assert!(said.contains("certificate"), "{name}, {kind}: {said}");
+            let output = verifier.fails();
+            assert!(output.contains("certificate"), "{name}, {kind}: {output}");
         }
     }
 }
@@ -146,13 +146,13 @@ fn after_a_crash_the_log_says_how_many_uses_may_be_lost_and_none_after_a_stop() 
     kill_hard(region.process());
     region.start();
     let files = export(&region);
-    let said = verify(&region, &files).text();
-    assert!(said.contains("uses lost at reboot 2"), "{said}");
+    let output = verify(&region, &files).text();
+    assert!(output.contains("uses lost at reboot 2"), "{output}");
     assert!(independent(&region, &files).text().contains("uses lost at reboot 2"));
     stop(region.process());
     region.start();
-    let said = verify(&region, &export(&region)).text();
-    assert!(!said.contains("at reboot 3"), "{said}");
+    let output = verify(&region, &export(&region)).text();
+    assert!(!output.contains("at reboot 3"), "{output}");
 }
 
 #[test]
@@ -167,9 +167,9 @@ fn what_a_lost_hsm_takes_with_it_is_missed() {
     fs::copy(&old, &kept).expect("a copy");
     let before = agreed(&region, &id);
     key(&region, "news");
-    let patience = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while agreed(&region, &id) <= before {
-        assert!(Instant::now() < patience, "the head of {id} is never agreed on");
+        assert!(Instant::now() < deadline, "the head of {id} is never agreed on");
         std::thread::sleep(Duration::from_millis(200));
     }
     kill_hard(region.process_of(lost));
@@ -177,12 +177,16 @@ fn what_a_lost_hsm_takes_with_it_is_missed() {
     audit(&region, "export").fails();
     let others: Vec<PathBuf> = files.iter().filter(|file| **file != old).cloned().collect();
     let allowed = verify(&region, &others).args(["--allow-missing", &id]).text();
-    for said in [verify(&region, &others).fails(), independent(&region, &others).fails(), allowed] {
-        assert!(said.contains(&format!("{id} has a log of ")), "{said}");
+    for output in [verify(&region, &others).fails(), independent(&region, &others).fails(), allowed]
+    {
+        assert!(output.contains(&format!("{id} has a log of ")), "{output}");
     }
     let all: Vec<PathBuf> = others.iter().chain([&kept]).cloned().collect();
-    for said in [verify(&region, &all).fails(), independent(&region, &all).fails()] {
-        assert!(said.contains(&format!("{id}: records ")) && said.contains("missing"), "{said}");
+    for output in [verify(&region, &all).fails(), independent(&region, &all).fails()] {
+        assert!(
+            output.contains(&format!("{id}: records ")) && output.contains("missing"),
+            "{output}"
+        );
     }
 }
 
@@ -210,12 +214,12 @@ fn an_hsm_whose_log_is_full_serves_nobody_until_what_was_exported_is_taken_away(
     let text = fs::read_to_string(&file).expect("a file");
     fs::write(&tampered, text.replacen("\n2 ", "\n3 ", 1)).expect("written");
     audit(&region, "prune").arg(&tampered).fails();
-    let said = audit(&region, "prune").arg(&file).text();
-    assert!(said.contains("has forgotten its records"), "{said}");
+    let output = audit(&region, "prune").arg(&file).text();
+    assert!(output.contains("has forgotten its records"), "{output}");
     let now = status(&region).into_iter().find(|one| one["hsm_id"] == id.as_str()).expect("it");
     assert!(now["first"].as_u64() > Some(1), "{now}");
-    let said = verify(&region, &export(&region)).text();
-    assert!(said.contains("were exported and pruned"), "{said}");
+    let output = verify(&region, &export(&region)).text();
+    assert!(output.contains("were exported and pruned"), "{output}");
     verify(&region, &[kept]).ok();
     stop(process.id());
     let _ = process.wait();
@@ -227,7 +231,7 @@ fn an_hsm_whose_log_is_full_serves_nobody_until_what_was_exported_is_taken_away(
 fn a_program_is_told_why_its_hsm_refuses() {
     let region = Region::up("audit-told");
     let mut process = with_a_full_log(&region, 0);
-    let patience = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let refused = loop {
         // The HSM looks at its log now and then.
         let make = region.pkcs11_tool().args(["--keygen", "--key-type", "AES:32"]);
@@ -235,14 +239,17 @@ fn a_program_is_told_why_its_hsm_refuses() {
         if !made.status.success() {
             break made;
         }
-        assert!(Instant::now() < patience, "it goes on with a full log");
+        assert!(Instant::now() < deadline, "it goes on with a full log");
     };
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(said.contains("audit log is full") && said.contains("audit prune"), "{said}");
-    let said = region.strongroom("status").arg("--ready").fails();
-    assert!(said.contains("audit log is full"), "{said}");
-    let said = crate::doctor::findings(region.program("strongroom"));
-    assert!(said.lines().any(|it| it.starts_with("FAIL") && it.contains("log is full")), "{said}");
+    let output = String::from_utf8_lossy(&refused.stderr);
+    assert!(output.contains("audit log is full") && output.contains("audit prune"), "{output}");
+    let output = region.strongroom("status").arg("--ready").fails();
+    assert!(output.contains("audit log is full"), "{output}");
+    let output = crate::doctor::findings(region.program("strongroom"));
+    assert!(
+        output.lines().any(|it| it.starts_with("FAIL") && it.contains("log is full")),
+        "{output}"
+    );
     stop(process.id());
     let _ = process.wait();
     region.start();
@@ -257,9 +264,9 @@ fn with_a_full_log(region: &Region, hsm: usize) -> Child {
     let process = spawn(&limited);
     let id = region.id_of(hsm);
     region.wait_until("it is back", |hsms| hsms[hsm]["condition"] == "serving");
-    let patience = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !status(region).iter().any(|one| one["hsm_id"] == id.as_str() && one["full"] == true) {
-        assert!(Instant::now() < patience, "{id} never says that its log is full");
+        assert!(Instant::now() < deadline, "{id} never says that its log is full");
         std::thread::sleep(Duration::from_millis(200));
     }
     process

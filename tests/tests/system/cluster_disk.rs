@@ -75,8 +75,8 @@ fn a_region_survives_its_full_disk(count: usize) {
     let generate = "key generate-symmetric aes --label refused --key-length-bytes 32";
     let refused = region.program("cloudhsm-cli").args(generate.split(' ')).fails();
     let doctor = format!("{:?}", region.program("strongroom").arg("doctor").output());
-    for said in [refused, doctor, region.warnings(), region.strongroom("up").fails()] {
-        assert!(said.contains("disk full") && !said.contains("replace"), "{said}");
+    for output in [refused, doctor, region.warnings(), region.strongroom("up").fails()] {
+        assert!(output.contains("disk full") && !output.contains("replace"), "{output}");
     }
     region.wait_until("the API says so", |_| describe_clusters(&region).contains("disk full"));
 
@@ -103,8 +103,8 @@ fn a_region_survives_its_full_disk(count: usize) {
     region.wait_until("all disks are full", |hsms| hsms.iter().all(|hsm| hsm["disk-full"] == true));
     region.strongroom("down").ok();
     let _ = disk.fill();
-    let said = format!("{:?}", region.strongroom("up").output());
-    assert!(!said.contains("replace"), "{said}");
+    let output = format!("{:?}", region.strongroom("up").output());
+    assert!(!output.contains("replace"), "{output}");
     fs::remove_file(filler).expect("room again");
     region.wait_until("no disk is full", |hsms| hsms.iter().all(|hsm| hsm["disk-full"] != true));
     assert!(region.start().contains("Verified OK"));
@@ -119,8 +119,8 @@ fn up_does_not_give_up_an_hsm_for_its_read_only_disk() {
     region.move_folder(1, disk.path());
     stop(region.process_of(1));
     program("mount").args(["-o", "remount,ro"]).arg(disk.path()).ok();
-    let said = region.strongroom("up").fails();
-    assert!(said.contains("its disk is read-only") && !said.contains("replace"), "{said}");
+    let output = region.strongroom("up").fails();
+    assert!(output.contains("its disk is read-only") && !output.contains("replace"), "{output}");
     program("mount").args(["-o", "remount,rw"]).arg(disk.path()).ok();
     region.start();
 }

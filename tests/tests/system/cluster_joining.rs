@@ -31,8 +31,8 @@ fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() 
     assert_eq!(region.hsms()[1]["condition"], "waiting", "it serves nobody");
 
     enrol(&region, &away, &owner, "Strongroom join key");
-    let said = region.resize(2);
-    assert!(said.contains("let into the cluster"), "{said}");
+    let output = region.resize(2);
+    assert!(output.contains("let into the cluster"), "{output}");
     region.wait_until_equal();
 }
 
@@ -68,8 +68,8 @@ fn under_policy_quorum_an_hsm_waits_for_enough_admins_who_mean_its_own_key() {
     assert!(grown(&region).contains("approval of 1 of 2 admins"), "whose admin is gone is none");
     assert_eq!(region.hsms()[1]["condition"], "waiting", "it serves nobody");
     approve("bob", fingerprint).ok();
-    let said = region.resize(2);
-    assert!(said.contains("let into the cluster"), "{said}");
+    let output = region.resize(2);
+    assert!(output.contains("let into the cluster"), "{output}");
     region.wait_until_equal();
 }
 

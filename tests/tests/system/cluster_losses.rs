@@ -128,12 +128,12 @@ fn two_survivors_of_five_go_on_on_the_owners_word_and_the_lost_majority_stays_ou
         |hsms: &[Value], key: &str, value: &Value| hsms[3..].iter().all(|hsm| hsm[key] == *value);
     region.wait_until("both are cut off", |hsms| survivors(hsms, "cut-off", &true.into()));
 
-    let said = region.strongroom("recover").text();
+    let output = region.strongroom("recover").text();
     for id in lost.map(|hsm| region.id_of(hsm)) {
-        assert!(said.contains(&id), "{id} is given up: {said}");
+        assert!(output.contains(&id), "{id} is given up: {output}");
     }
     for words in ["changes from ", "may be missing", "no client has told", "openssl dgst"] {
-        assert!(said.contains(words), "{words}: {said}");
+        assert!(output.contains(words), "{words}: {output}");
     }
     let statement = region.dir().join("recovery.statement");
     let sign = |key: &std::path::Path| {
@@ -230,8 +230,8 @@ fn an_hsm_that_was_away_while_all_others_were_replaced_is_told_who_they_are() {
     description["hsms"] = hsms.into();
     fs::write(&file, description.to_string()).expect("written");
 
-    let said = region.start();
-    assert!(said.contains("told who the members are now"), "{said}");
+    let output = region.start();
+    assert!(output.contains("told who the members are now"), "{output}");
     region.wait_until_equal();
     assert_eq!(objects(&region), keys);
 }

@@ -11,8 +11,8 @@ fn a_region_grows_and_shrinks_and_no_key_is_lost() {
     let mut region = Region::cluster("sizes", 1);
     let mut keys = labels(&region);
     for hsms in [3, 7, 3] {
-        let said = region.resize(hsms);
-        assert!(said.contains("Verified OK"), "{said}");
+        let output = region.resize(hsms);
+        assert!(output.contains("Verified OK"), "{output}");
         let found = region.hsms();
         assert_eq!(found.len(), hsms);
         region.wait_until_equal();
@@ -39,8 +39,8 @@ fn an_up_that_is_killed_anywhere_is_finished_by_the_next() {
         for lines in lines {
             up_killed_after(&region, hsms, lines);
         }
-        let said = region.resize(hsms);
-        assert!(said.contains("Verified OK"), "{said}");
+        let output = region.resize(hsms);
+        assert!(output.contains("Verified OK"), "{output}");
         assert_eq!(region.hsms().len(), hsms);
         region.wait_until_equal();
         assert_eq!(labels(&region), keys);
@@ -68,12 +68,12 @@ fn status_tells_programs_who_leads_who_lags_and_what_there_is_to_do() {
     }
     assert_eq!(status["join-policy"], "automatic");
     let warnings = status["warnings"].to_string();
-    for said in ["automatic", "seal"] {
-        assert!(warnings.contains(said), "{said} is not in {warnings}");
+    for printed in ["automatic", "seal"] {
+        assert!(warnings.contains(printed), "{printed} is not in {warnings}");
     }
     let text = region.strongroom("status").text();
-    for said in [leader.as_str(), "leader", "voter", "lag 0", "MiB", "sr-central-1b"] {
-        assert!(text.contains(said), "{said} is not in {text}");
+    for printed in [leader.as_str(), "leader", "voter", "lag 0", "MiB", "sr-central-1b"] {
+        assert!(text.contains(printed), "{printed} is not in {text}");
     }
     region.strongroom("down").ok();
     let output = region.strongroom("status").arg("--json").output();
@@ -91,8 +91,8 @@ fn a_whole_region_moves_to_other_addresses_and_no_key_is_lost() {
         // The second number of a region's address is never 6.
         let (_, rest) = region.address["127.".len()..].split_once('.').expect("four numbers");
         region.address = format!("127.6.{rest}");
-        let said = region.start();
-        assert!(said.contains("Verified OK"), "{said}");
+        let output = region.start();
+        assert!(output.contains("Verified OK"), "{output}");
         region.wait_until_equal();
         assert_eq!(labels(&region), keys);
         assert!(region.hsms().iter().all(|hsm| {
@@ -150,8 +150,8 @@ fn the_security_group_keeps_strangers_from_every_port_of_every_hsm() {
             let hello = ["s_client", "-connect", &address, "-bind", from];
             let output =
                 program("openssl").args(hello).into_command().stdin(Stdio::null()).output();
-            let said = String::from_utf8_lossy(&output.expect("openssl").stdout).into_owned();
-            said.contains("BEGIN CERTIFICATE")
+            let printed = String::from_utf8_lossy(&output.expect("openssl").stdout).into_owned();
+            printed.contains("BEGIN CERTIFICATE")
         })
         .count()
     };

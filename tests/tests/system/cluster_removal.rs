@@ -25,8 +25,8 @@ fn an_hsm_destroys_its_secrets_on_its_provisioners_word_and_on_no_others() {
     region.wait_until_equal();
     assert!(folder.join("secrets.sealed").exists());
 
-    let said = region.strongroom("zeroise").arg(&id).text();
-    assert!(said.contains("destroyed its secrets") && said.contains("replace"), "{said}");
+    let output = region.strongroom("zeroise").arg(&id).text();
+    assert!(output.contains("destroyed its secrets") && output.contains("replace"), "{output}");
     nothing_opens(&folder);
     assert_eq!(spawn(&command).wait().expect("its end").code(), Some(ZEROISED));
     region.wait_until("the others go on", |hsms| {
@@ -59,11 +59,11 @@ fn an_old_copy_of_an_hsm_that_has_left_destroys_itself_where_the_cluster_hears_o
     let stolen = region.scratch.file("stolen");
     program("cp").arg("-a").arg(&folder).arg(&stolen).ok();
 
-    let said = region.strongroom("leave").arg(&id).text();
-    assert!(said.contains("destroyed its secrets"), "{said}");
+    let output = region.strongroom("leave").arg(&id).text();
+    assert!(output.contains("destroyed its secrets"), "{output}");
     assert!(!folder.exists());
-    let said = region.resize(2);
-    assert!(said.contains("Verified OK"), "{said}");
+    let output = region.resize(2);
+    assert!(output.contains("Verified OK"), "{output}");
     region.wait_until_equal();
     assert_eq!(region.hsms().len(), 2);
     assert_eq!(region.status()["generation"], 1, "it left a receipt");

@@ -47,8 +47,8 @@ fn programs_go_on_over_a_new_key_of_the_cluster_and_refuse_the_lost_hsm() {
     region.strongroom("down").ok();
     let mut thief = start(&command, &folder, &stolen);
     listens(&region.address_of(lost));
-    let said = region.program("cloudhsm-cli").args(["cluster", "hsm-info"]).fails();
-    assert!(said.contains("pinned key"), "{said}");
+    let output = region.program("cloudhsm-cli").args(["cluster", "hsm-info"]).fails();
+    assert!(output.contains("pinned key"), "{output}");
     sign().expect_err("no HSM that is to be trusted runs");
     stop(thief.id());
     thief.wait().expect("its end");
@@ -79,9 +79,9 @@ fn start(command: &[String], folder: &Path, moved: &Path) -> Child {
 
 /// Waits until an HSM takes clients.
 fn listens(address: &str) {
-    let patience = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while TcpStream::connect((address, 2223)).is_err() {
-        assert!(Instant::now() < patience, "the HSM does not listen");
+        assert!(Instant::now() < deadline, "the HSM does not listen");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

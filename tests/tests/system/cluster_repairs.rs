@@ -45,10 +45,10 @@ fn up_starts_an_hsm_again_that_dies_while_it_waits() {
     let mut lines = BufReader::new(up.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
     lines.find(|line| line.contains("runs already")).expect("it has found the second running");
     kill_hard(second);
-    let said: String = lines.collect();
+    let output: String = lines.collect();
     assert!(
-        up.wait().expect("its end").success() && said.contains("has ended meanwhile"),
-        "{said}"
+        up.wait().expect("its end").success() && output.contains("has ended meanwhile"),
+        "{output}"
     );
     region.wait_until_equal();
 }

@@ -106,8 +106,8 @@ fn sign_ssh_certificates(region: &Region) {
             .arg(user.with_extension("pub"))
             .ok();
         let certificate = region.scratch.file("user-cert.pub");
-        let said = program("ssh-keygen").args(["-L", "-f"]).arg(&certificate).text();
-        assert!(said.contains(&format!("user-{number}")), "{said}");
+        let output = program("ssh-keygen").args(["-L", "-f"]).arg(&certificate).text();
+        assert!(output.contains(&format!("user-{number}")), "{output}");
     }
     println!("ssh-keygen: 20 certificates");
 }
@@ -129,12 +129,12 @@ fn serve_tls(region: &Region) {
         .ok();
     let server = Nginx::start(region, &openssl, &certificate);
     // Each is a full handshake, so a signature of the HSM's; s_time ends at the first that fails.
-    let said = program("openssl")
+    let output = program("openssl")
         .args(["s_time", "-connect", &format!("127.0.0.1:{}", server.port), "-new", "-time", "8"])
         .text();
     let count = |line: &str| line.split_once(" connections in ")?.0.parse::<u64>().ok();
-    let count = said.lines().find_map(count).unwrap_or_else(|| panic!("{said}"));
-    assert!(count > 50, "{said}");
+    let count = output.lines().find_map(count).unwrap_or_else(|| panic!("{output}"));
+    assert!(count > 50, "{output}");
     println!("nginx: {count} handshakes");
     let log = std::fs::read_to_string(region.scratch.file("nginx-error.log")).unwrap_or_default();
     let failed: Vec<&str> = log.lines().filter(|line| line.contains("SSL_do_handshake")).collect();
@@ -198,10 +198,10 @@ impl Nginx {
             .spawn()
             .expect("nginx");
         let server = Self { child, port };
-        let patience = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_secs(60);
         while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
             let log = || std::fs::read_to_string(scratch.file("nginx.err")).unwrap_or_default();
-            assert!(Instant::now() < patience, "nginx does not listen: {}", log());
+            assert!(Instant::now() < deadline, "nginx does not listen: {}", log());
             std::thread::sleep(Duration::from_millis(20));
         }
         server

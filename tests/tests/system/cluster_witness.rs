@@ -50,8 +50,8 @@ fn two_hsms_and_a_witness_lose_one_hsm_and_nothing_else() {
     region.strongroom("replace").arg(&lost_id).ok();
     region.wait_until_equal();
     // With three HSMs it has no more to do.
-    let said = region.resize(3);
-    assert!(said.contains("Verified OK"), "{said}");
+    let output = region.resize(3);
+    assert!(output.contains("Verified OK"), "{output}");
     region.wait_until_equal();
     assert!(region.hsms().iter().all(|hsm| hsm["role"] != "witness"));
     assert!(!folder.exists());

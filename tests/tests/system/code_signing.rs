@@ -25,11 +25,11 @@ fn osslsigncode_signs_by_the_provider_and_by_the_engine(token: &dyn Token) {
     let engine = token.shell(&token.manual("sh", "-pkcs11engine"));
     for sign in [provider, engine] {
         sign.ok();
-        let said = program("osslsigncode")
+        let output = program("osslsigncode")
             .args(["verify", "-CAfile", "code.pem", "signed.exe"])
             .dir(scratch.path())
             .text();
-        assert!(said.contains("Signature verification: ok"), "{said}");
+        assert!(output.contains("Signature verification: ok"), "{output}");
         std::fs::remove_file(scratch.file("signed.exe")).expect("what was signed");
     }
 }

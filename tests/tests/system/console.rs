@@ -9,7 +9,7 @@ fn run(script: &str) {
     let python = python_with(&folder, &["playwright==1.66.1", "boto3==1.43.11"]);
     let axe = node_with(&kept("axe-core-4.14.1"), &["axe-core@4.14.1"]).join("axe-core/axe.min.js");
     let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
-    let said = crate::control::without_aws(program(python.to_str().expect("a path")))
+    let output = crate::control::without_aws(program(python.to_str().expect("a path")))
         .arg(clients.join("console").join(script))
         .env("PYTHONPATH", clients.join("control"))
         .env("AXE", axe)
@@ -18,7 +18,7 @@ fn run(script: &str) {
         // Each script has a network of its own.
         .env("SUBNETS", "127.0.0.0/24,127.0.2.0/24,127.0.3.0/24")
         .text();
-    print!("{said}");
+    print!("{output}");
 }
 
 #[test]

@@ -216,7 +216,7 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
 
     let folder = region.scratch.file("guide");
     std::fs::create_dir(&folder).expect("a folder");
-    let said = without_aws(region.program("bash"))
+    let output = without_aws(region.program("bash"))
         .arg(clients().join("getting_started.sh"))
         .env("AWS", aws)
         .env("STRONGROOM", release().join("strongroom"))
@@ -224,7 +224,7 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
         .env("ROOTS", region.dir().join("control/identity"))
         .dir(&folder)
         .text();
-    assert!(said.contains("getting started: done"), "{said}");
+    assert!(output.contains("getting started: done"), "{output}");
     assert_eq!(ask("describe-clusters --query length(Clusters)").trim(), "1");
 }
 
@@ -233,24 +233,24 @@ fn awss_getting_started_guide_works_with_its_cli_on_a_region_of_up() {
 fn the_sdk_of_awss_terraform_provider_applies_plans_and_destroys() {
     let region = Region::up("go-sdk");
     let built = go_program();
-    let said =
+    let output =
         without_aws(region.program(built.to_str().expect("a path"))).args(subnets(&region)).text();
-    assert!(said.contains("applied, planned, destroyed\nmetrics in CBOR"), "{said}");
+    assert!(output.contains("applied, planned, destroyed\nmetrics in CBOR"), "{output}");
 }
 
 #[test]
 #[ignore = "a long form that needs PHP installed: cargo xtask test --full --system"]
 fn an_sdk_for_php_finds_the_cluster() {
     let region = Region::up("php-sdk");
-    let said = without_aws(region.program("php")).arg(clients().join("php/calls.php")).text();
-    assert_eq!(said.trim(), region.variable("CLUSTER_ID"));
+    let output = without_aws(region.program("php")).arg(clients().join("php/calls.php")).text();
+    assert_eq!(output.trim(), region.variable("CLUSTER_ID"));
 }
 
 #[test]
 fn the_sdks_for_javascript_and_java_make_find_and_delete_clusters() {
     let region = Region::up("other-sdks");
-    let said = "made, found, refused, deleted";
-    let ended = |program: Program| assert!(program.args(subnets(&region)).text().contains(said));
+    let output = "made, found, refused, deleted";
+    let ended = |program: Program| assert!(program.args(subnets(&region)).text().contains(output));
 
     let packages = node_with(
         &kept("aws-sdk-js-cloudhsm-v2-3.332.0"),

@@ -5,7 +5,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use strongroom_tests::{LocalToken, Module, Told, USER_PIN, hsm_process, kill_hard, release};
+use strongroom_tests::{
+    AcknowledgedKeys, LocalToken, Module, USER_PIN, hsm_process, kill_hard, release,
+};
 
 const KILLS: usize = 100;
 const WORKERS: usize = 3;
@@ -23,7 +25,7 @@ fn a_hundred_kills_lose_nothing_that_was_acknowledged() {
     let session = module.session().expect("a session");
     module.login(session, USER_PIN).expect("a login");
 
-    let told = Mutex::new(Told::default());
+    let told = Mutex::new(AcknowledgedKeys::default());
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for worker in 0..WORKERS {
@@ -50,7 +52,7 @@ fn a_hundred_kills_lose_nothing_that_was_acknowledged() {
 }
 
 /// Creates and deletes key pairs until told to stop.
-fn work(worker: usize, module: &Module, told: &Mutex<Told>, stop: &AtomicBool) {
+fn work(worker: usize, module: &Module, told: &Mutex<AcknowledgedKeys>, stop: &AtomicBool) {
     let session = module.session().expect("a session");
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
@@ -71,22 +73,22 @@ fn work(worker: usize, module: &Module, told: &Mutex<Told>, stop: &AtomicBool) {
 }
 
 /// Waits until one more key is acknowledged.
-fn wait_for_a_key(told: &Mutex<Told>) {
+fn wait_for_a_key(told: &Mutex<AcknowledgedKeys>) {
     let made = || told.lock().expect("told").made.len();
-    let (before, patience) = (made(), Instant::now() + Duration::from_secs(30));
+    let (before, deadline) = (made(), Instant::now() + Duration::from_secs(30));
     while made() == before {
-        assert!(Instant::now() < patience, "no key is made any more");
+        assert!(Instant::now() < deadline, "no key is made any more");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 fn wait_for_hsm(token: &LocalToken) -> u32 {
-    let patience = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         if let Some(process) = hsm_process(&token.dir()) {
             return process;
         }
-        assert!(Instant::now() < patience, "no HSM comes back");
+        assert!(Instant::now() < deadline, "no HSM comes back");
         std::thread::sleep(Duration::from_millis(2));
     }
 }

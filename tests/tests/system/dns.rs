@@ -100,8 +100,8 @@ fn is_signed(token: &dyn Token, zone: &str, port: u16) {
             .arg(&anchors)
             .args([&format!("+root={zone}"), &format!("{name}.{zone}"), "A"])
             .output();
-        let said = String::from_utf8_lossy(&asked.stdout);
-        assert!(said.starts_with(answer), "{name}: {asked:?}");
+        let output = String::from_utf8_lossy(&asked.stdout);
+        assert!(output.starts_with(answer), "{name}: {asked:?}");
     }
 }
 
@@ -121,6 +121,6 @@ fn opendnssec_makes_and_uses_keys(token: &dyn Token) {
     let record = run("ods-hsmutil dnskey 03 example.net 257 13");
     assert!(record.starts_with("example.net.\t3600\tIN\tDNSKEY\t257 3 13 "), "{record}");
     // It counts what the HSM refuses: RSA below 2048 bits, DSA, GOST.
-    let said = run("ods-hsmutil test hsm || true");
-    assert!(said.contains("Signing (RSA/SHA256) with key... OK"), "{said}");
+    let output = run("ods-hsmutil test hsm || true");
+    assert!(output.contains("Signing (RSA/SHA256) with key... OK"), "{output}");
 }

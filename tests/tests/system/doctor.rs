@@ -134,8 +134,8 @@ fn no_tool_replaces_another_clusters_configuration_in_silence_and_up_repairs_its
         assert_eq!(read(&region), own);
     }
     let mine = region.scratch.write("mine.json", &own);
-    let said = program("configure-cli").args(to_other).arg("--config").arg(mine).text();
-    has(&said, &format!("Replaced:    the configuration of {own_id}"));
+    let output = program("configure-cli").args(to_other).arg("--config").arg(mine).text();
+    has(&output, &format!("Replaced:    the configuration of {own_id}"));
     assert_eq!(fs::read_to_string(region.scratch.file("mine.json.1.old")).expect("a copy"), own);
 
     for broken in [foreign, "{".to_owned()] {

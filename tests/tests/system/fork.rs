@@ -87,29 +87,29 @@ fn churn(program: Program, connections: &dyn Fn() -> usize) {
     }
     // Closing its input tells it to end.
     drop(child.stdin.take());
-    let mut said = String::new();
+    let mut output = String::new();
     let mut stderr = child.stderr.take().expect("a pipe");
-    stderr.read_to_string(&mut said).expect("what fork churn says");
+    stderr.read_to_string(&mut output).expect("what fork churn says");
     let status = child.wait().expect("fork churn ends");
-    assert!(status.success() && said.is_empty(), "seed {seed}: {status}\n{settled}{said}");
+    assert!(status.success() && output.is_empty(), "seed {seed}: {status}\n{settled}{output}");
     wait_until(connections, 0);
 }
 
 /// Expects success without warnings: the module warns when a connection fails and it tries again.
 fn unbroken(output: &std::process::Output) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.is_empty(), "{}\n{said}", output.status);
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && printed.is_empty(), "{}\n{printed}", output.status);
 }
 
 /// The HSM learns of a closed connection a moment later.
 fn wait_until(connections: &dyn Fn() -> usize, wanted: usize) {
-    let patience = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     loop {
         let there = connections();
         if there == wanted {
             return;
         }
-        assert!(Instant::now() < patience, "the HSM has {there} connections, not {wanted}");
+        assert!(Instant::now() < deadline, "the HSM has {there} connections, not {wanted}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -45,8 +45,8 @@ fn tls_below_1_3_and_a_stranger_on_the_administration_port_are_refused() {
     for port in [2223, 2224] {
         // The exit status proves nothing: the HSM also hangs up on "hello" after a good handshake.
         let output = connect(port, &["-tls1_2"]);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.contains("alert protocol version"), "{port}: {said}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(printed.contains("alert protocol version"), "{port}: {printed}");
     }
 
     // TLS 1.3 with no certificate, and with somebody else's, on the administration port.
@@ -63,8 +63,8 @@ fn tls_below_1_3_and_a_stranger_on_the_administration_port_are_refused() {
     for options in [vec![], vec!["-cert".into(), text(&certificate), "-key".into(), text(&key)]] {
         let options: Vec<&str> = options.iter().map(String::as_str).collect();
         let output = connect(2224, &options);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(said.contains("alert"), "the port says why it refuses: {said}");
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(printed.contains("alert"), "the port says why it refuses: {printed}");
         assert!(output.stdout.is_empty(), "nothing is answered to a stranger");
     }
     assert!(region.strongroom("status").text().contains("ACTIVE"));
@@ -83,9 +83,9 @@ fn a_client_with_the_wrong_ca_refuses_before_it_says_anything() {
     let mut configuration: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     replace(&mut configuration, "hsm_ca_file", &other.display().to_string());
     let path = region.scratch.write("client.json", configuration.to_string());
-    let said = region.pkcs11_tool().env("STRONGROOM_CONFIG", path).arg("-O").fails();
-    assert!(said.contains("hsm_ca_file") || said.to_lowercase().contains("trust"), "{said}");
-    assert!(!said.contains(region.variable("CLOUDHSM_PIN")), "{said}");
+    let output = region.pkcs11_tool().env("STRONGROOM_CONFIG", path).arg("-O").fails();
+    assert!(output.contains("hsm_ca_file") || output.to_lowercase().contains("trust"), "{output}");
+    assert!(!output.contains(region.variable("CLOUDHSM_PIN")), "{output}");
 }
 
 fn replace(value: &mut serde_json::Value, key: &str, with: &str) {

@@ -49,8 +49,8 @@ fn p11tool_initialises_a_token_and_certtool_certifies_its_keys() {
         let key = key.arg(&public).text();
         assert!(key.contains(shown), "{key}");
         let object = |class: &str| format!("{url};object={name};type={class}");
-        let said = p11tool(&token).args(["--login", "--test-sign", &object("private")]).output();
-        assert!(said.status.success(), "{name}: {said:?}");
+        let output = p11tool(&token).args(["--login", "--test-sign", &object("private")]).output();
+        assert!(output.status.success(), "{name}: {output:?}");
         let certificate = token.scratch.file(&format!("{name}.crt"));
         token
             .program("certtool")
@@ -77,8 +77,8 @@ fn p11tool_initialises_a_token_and_certtool_certifies_its_keys() {
     assert_eq!(objects, 3 * KEYS.len(), "{listed}");
     p11tool(&token).args(["--login", "--delete", &format!("{url};object=rsa;type=private")]).ok();
     let gone = format!("{url};object=rsa;type=private");
-    let said = p11tool(&token).args(["--login", "--test-sign", &gone]).fails();
-    assert!(said.contains("data were not available"), "{said}");
+    let output = p11tool(&token).args(["--login", "--test-sign", &gone]).fails();
+    assert!(output.contains("data were not available"), "{output}");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_program_signs_through_p11_kits_server_in_another_process() {
         .into_command()
         .spawn()
         .expect("p11-kit server");
-    let _server = Ended(server);
+    let _server = KillOnDrop(server);
     while !socket.exists() {
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
@@ -139,9 +139,9 @@ fn a_program_signs_through_p11_kits_server_in_another_process() {
 }
 
 /// A process that is ended when dropped.
-struct Ended(std::process::Child);
+struct KillOnDrop(std::process::Child);
 
-impl Drop for Ended {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

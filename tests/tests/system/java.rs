@@ -206,6 +206,6 @@ fn keytool_renames_and_deletes_what_it_made() {
 #[test]
 fn the_wrong_pin_is_refused() {
     let java = Java::new("java-pin");
-    let said = java.keytool(&["-list", "-v"]).env("PIN", "000000").fails();
-    assert!(said.contains("CKR_PIN_INCORRECT"), "{said}");
+    let output = java.keytool(&["-list", "-v"]).env("PIN", "000000").fails();
+    assert!(output.contains("CKR_PIN_INCORRECT"), "{output}");
 }

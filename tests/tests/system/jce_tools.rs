@@ -177,8 +177,8 @@ fn tls_servers(store: &Store) {
         (["-tls1_2", "-sigalgs", "RSA+SHA256"], "TLSv1.2 RSA"),
         (["-tls1_2", "-sigalgs", "ECDSA+SHA256"], "TLSv1.2 EC"),
     ] {
-        let said = server.connect(&flags, "");
-        assert_eq!(said.trim(), told);
+        let output = server.connect(&flags, "");
+        assert_eq!(output.trim(), told);
     }
     drop(server);
 
@@ -188,6 +188,6 @@ fn tls_servers(store: &Store) {
     let properties = scratch.write("jce.properties", "security.provider.13=CloudHSM\n");
     let properties = format!("-Djava.security.properties={}", properties.display());
     let tomcat = start(&[&properties, "TomcatServer", folder, file, PASSWORD, "ec", address, "0"]);
-    let said = tomcat.connect(&[], "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    assert!(said.contains("hello over TLSv1.3"), "{said}");
+    let output = tomcat.connect(&[], "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    assert!(output.contains("hello over TLSv1.3"), "{output}");
 }

@@ -105,8 +105,8 @@ fn exercise(region: &Region, place: &WineSetup) {
     openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out peer.key");
     let public = openssl("pkey -in peer.key -pubout -outform DER");
     region.scratch.write("peer.xy", &public[public.len() - 64..]);
-    let said = place.program(region).args(["walk", "."]).text();
-    assert!(said.ends_with("all of it\n") || said.ends_with("all of it\r\n"), "{said}");
+    let output = place.program(region).args(["walk", "."]).text();
+    assert!(output.ends_with("all of it\n") || output.ends_with("all of it\r\n"), "{output}");
     let public = public_key(region, "ksp-ecdh", "ksp-ecdh");
     let secret = openssl(&format!("pkeyutl -derive -inkey peer.key -peerkey {}", public.display()));
     let read = |name: &str| std::fs::read(region.scratch.file(name)).expect("the program's file");
@@ -151,14 +151,14 @@ fn public_key(region: &Region, key: &str, file: &str) -> PathBuf {
 /// Verifies with openssl.
 fn verify(region: &Region, key: &str, file: &str, options: &[&str]) {
     let public = public_key(region, key, file);
-    let said = program("openssl")
+    let output = program("openssl")
         .dir(region.scratch.path())
         .args(["pkeyutl", "-verify", "-pubin", "-inkey"])
         .arg(&public)
         .args(["-in", &format!("{file}.hash"), "-sigfile", &format!("{file}.signature")])
         .args(options.iter().flat_map(|option| ["-pkeyopt", option]))
         .text();
-    assert!(said.contains("Signature Verified Successfully"), "{file}: {said}");
+    assert!(output.contains("Signature Verified Successfully"), "{file}: {output}");
 }
 
 /// Four threads sign with one key handle, and no signature fails.
@@ -207,16 +207,16 @@ fn credentials_are_stored_for_the_account(region: &Region, place: &WineSetup) {
     assert!(refused.contains("0x80090020"), "no credentials is NTE_FAIL: {refused}");
     let pin = region.variable("CLOUDHSM_PIN").to_owned();
     let (user, password) = pin.split_once(':').expect("user:password");
-    let said = place
+    let output = place
         .tool(region, "set_cloudhsm_credentials.exe")
         .args(["--username", user])
         .input(format!("{password}\r\n"))
         .text();
-    assert!(said.contains(user) && !said.contains(password), "{said}");
+    assert!(output.contains(user) && !output.contains(password), "{output}");
     assert!(open().text().contains("all of it"));
     // Wine takes the calls and keeps nothing, so this shows that they are made, and no more.
-    let said = place.tool(region, "ksp_config.exe").arg("-register").text();
-    assert!(said.contains("registered: CloudHSM Key Storage Provider"), "{said}");
+    let output = place.tool(region, "ksp_config.exe").arg("-register").text();
+    assert!(output.contains("registered: CloudHSM Key Storage Provider"), "{output}");
 }
 
 #[test]

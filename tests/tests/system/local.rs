@@ -13,7 +13,7 @@ use strongroom_tests::{
 /// `nobody` of every Linux.
 const NOBODY: &str = "65534";
 /// For a process to start or end; no test takes that long.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_folder_alone_gives_an_uninitialised_token_for_this_user_only() {
@@ -105,9 +105,9 @@ fn an_hsm_that_nobody_uses_ends_and_is_started_again() {
         .ok();
     let socket = token.dir().join("hsm.sock");
     assert!(socket.exists());
-    let patience = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while hsm_process(&token.dir()).is_some() {
-        assert!(Instant::now() < patience, "it does not end");
+        assert!(Instant::now() < deadline, "it does not end");
         std::thread::sleep(Duration::from_millis(20));
     }
     assert!(!socket.exists(), "it takes its socket away");
@@ -121,8 +121,8 @@ fn another_user_gets_nothing_from_a_local_hsm() {
     let token = LocalToken::initialised("local-root");
     let public = Public::of(&token.scratch);
     let refused = public.as_nobody("cloudhsm-cli").env("STRONGROOM_DIR", token.dir());
-    let said = refused.args(["cluster", "hsm-info"]).fails();
-    assert!(said.contains("ermission"), "{said}");
+    let output = refused.args(["cluster", "hsm-info"]).fails();
+    assert!(output.contains("ermission"), "{output}");
 
     // Nobody's HSM, and root as the client: modes do not keep root out, the HSM itself does.
     let theirs = public.0.join("hsm");
@@ -130,12 +130,12 @@ fn another_user_gets_nothing_from_a_local_hsm() {
     let served = public.as_nobody("cloudhsm-cli").env("STRONGROOM_DIR", &theirs);
     served.args(["cluster", "hsm-info"]).ok();
     let cli = program("cloudhsm-cli").env("STRONGROOM_DIR", &theirs);
-    let said = cli.args(["cluster", "hsm-info"]).fails();
-    assert!(said.contains("belongs to another user"), "{said}");
+    let output = cli.args(["cluster", "hsm-info"]).fails();
+    assert!(output.contains("belongs to another user"), "{output}");
     let process = hsm_process(&theirs).expect("still running");
     let log = read(&theirs.join("hsm.log"));
     stop(process);
-    assert!(log.contains("refused a process of user 0"), "{said}\n{log}");
+    assert!(log.contains("refused a process of user 0"), "{output}\n{log}");
 }
 
 #[test]
@@ -167,16 +167,16 @@ fn a_broken_configuration_is_an_error_and_never_a_local_hsm() {
             };
             program.env("XDG_DATA_HOME", &data).env(variable, &value)
         };
-        let said = set(program("pkcs11-tool")).arg("--module").arg(module()).arg("-L").fails();
-        assert!(said.contains("C_Initialize"), "{}: {said}", value.display());
-        let said = set(program("cloudhsm-cli")).args(["user", "list"]).fails();
-        assert!(said.contains("configuration"), "{}: {said}", value.display());
+        let output = set(program("pkcs11-tool")).arg("--module").arg(module()).arg("-L").fails();
+        assert!(output.contains("C_Initialize"), "{}: {output}", value.display());
+        let output = set(program("cloudhsm-cli")).args(["user", "list"]).fails();
+        assert!(output.contains("configuration"), "{}: {output}", value.display());
         assert!(!folder.exists() && !data.exists(), "{}: an HSM was made", value.display());
     }
     // In personality cloudhsm, a local HSM is started only if a folder says so.
     let unasked = program("cloudhsm-cli").env("STRONGROOM_PERSONALITY", "cloudhsm");
-    let said = unasked.env("XDG_DATA_HOME", &data).args(["user", "list"]).fails();
-    assert!(said.contains("STRONGROOM_DIR"), "{said}");
+    let output = unasked.env("XDG_DATA_HOME", &data).args(["user", "list"]).fails();
+    assert!(output.contains("STRONGROOM_DIR"), "{output}");
     assert!(!data.exists());
 }
 

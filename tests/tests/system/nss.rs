@@ -67,7 +67,7 @@ fn certutil_makes_keys_in_the_token_and_cmsutil_signs_with_them() {
             .arg("-o")
             .arg(&signed)
             .ok();
-        let said = nss
+        let output = nss
             .with_pin("cmsutil")
             .args(["-D", "-n", "-u", "4", "-c"])
             .arg(&message)
@@ -76,9 +76,9 @@ fn certutil_makes_keys_in_the_token_and_cmsutil_signs_with_them() {
             .arg("-i")
             .arg(&signed)
             .output();
-        let shown = String::from_utf8_lossy(&said.stdout).into_owned()
-            + &String::from_utf8_lossy(&said.stderr);
-        assert!(said.status.success(), "{name}: {shown}");
+        let shown = String::from_utf8_lossy(&output.stdout).into_owned()
+            + &String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{name}: {shown}");
         assert!(shown.contains("GoodSignature"), "{name}: {shown}");
     }
 

@@ -214,7 +214,7 @@ fn verify(
     signature: &std::path::Path,
     options: &[&str],
 ) {
-    let said = program("openssl")
+    let output = program("openssl")
         .args(["dgst", &format!("-{hash}"), "-verify"])
         .arg(public)
         .args(options)
@@ -222,7 +222,7 @@ fn verify(
         .arg(signature)
         .arg(data)
         .text();
-    assert!(said.contains("Verified OK"), "{said}");
+    assert!(output.contains("Verified OK"), "{output}");
 }
 
 /// Reads a public key out of the token, as PEM.

@@ -55,9 +55,9 @@ impl Sshd {
             .spawn()
             .expect("sshd");
         let sshd = Self { child, port };
-        let patience = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_secs(20);
         while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(Instant::now() < patience, "sshd does not listen");
+            assert!(Instant::now() < deadline, "sshd does not listen");
             std::thread::yield_now();
         }
         sshd
@@ -109,11 +109,11 @@ fn ssh_logs_in_with_a_key_in_the_hsm_and_with_a_certificate_that_the_hsm_signed(
             .args(["-o", "IdentityAgent=none", "-p", &sshd.port.to_string()])
     };
 
-    let said = ssh(with_pin(&region, "ssh"))
+    let output = ssh(with_pin(&region, "ssh"))
         .args(["-o", "IdentityFile=none", "-I", &module])
         .args([&format!("{user}@127.0.0.1"), "echo", "logged in"])
         .text();
-    assert_eq!(said.trim(), "logged in");
+    assert_eq!(output.trim(), "logged in");
 
     // A certificate for an ordinary key, signed by the CA key in the HSM.
     let ordinary = scratch.file("ordinary");
@@ -124,12 +124,12 @@ fn ssh_logs_in_with_a_key_in_the_hsm_and_with_a_certificate_that_the_hsm_signed(
         .args(["-I", "test", "-n", &user, "-V", "+10m"])
         .arg(scratch.file("ordinary.pub"))
         .ok();
-    let said = ssh(program("ssh"))
+    let output = ssh(program("ssh"))
         .args(["-o", "IdentitiesOnly=yes", "-i"])
         .arg(&ordinary)
         .args([&format!("{user}@127.0.0.1"), "echo", "certified"])
         .text();
-    assert_eq!(said.trim(), "certified");
+    assert_eq!(output.trim(), "certified");
 }
 
 on_every_token!(an_agent_signs_with_the_example_keys);
@@ -142,11 +142,11 @@ fn an_agent_signs_with_the_example_keys(token: &dyn Token) {
         echo \"somebody $(cat key.pub)\" > allowed
         ssh-keygen -Y verify -f allowed -I somebody -n file -s file.sig < file";
     let manual = token.manual("sh", "ssh-add -s");
-    let said = token
+    let output = token
         .shell(&format!("trap 'kill $SSH_AGENT_PID' EXIT\n{manual}{sign}"))
         .env("SSH_ASKPASS", askpass(token))
         .env("SSH_ASKPASS_REQUIRE", "force")
         .text();
-    assert!(said.contains(" example-rsa-2048\n"), "{said}");
-    assert!(said.contains("Good \"file\" signature for somebody"), "{said}");
+    assert!(output.contains(" example-rsa-2048\n"), "{output}");
+    assert!(output.contains("Good \"file\" signature for somebody"), "{output}");
 }

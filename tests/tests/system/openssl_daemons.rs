@@ -48,9 +48,9 @@ fn serves(site: &Site, server: &TlsServer, protocol: &[&str], logins_before: usi
     let address = format!("127.0.0.1:{}", server.port);
     for _ in 0..3 {
         let client = program("openssl").args(["s_client", "-brief", "-connect", &address]);
-        let said = client.args(protocol).input("QUIT\n").output();
-        let said = String::from_utf8_lossy(&said.stderr).into_owned();
-        assert!(said.contains("Peer certificate: CN = web"), "{said}");
+        let output = client.args(protocol).input("QUIT\n").output();
+        let output = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.contains("Peer certificate: CN = web"), "{output}");
     }
     logins(&site.region) - logins_before
 }
@@ -216,8 +216,8 @@ fn postgresql(site: &Site) {
     // It prints nothing of an error but the reason.
     site.region.strongroom("down").ok();
     ask().fails();
-    let said = log();
-    assert!(said.contains("could not accept SSL connection: no HSM answers"), "{said}");
+    let output = log();
+    assert!(output.contains("could not accept SSL connection: no HSM answers"), "{output}");
     site.region.start();
     assert_eq!(ask().text(), "t\n");
     drop(server);

@@ -22,21 +22,21 @@ fn openssl_makes_a_request_and_a_certificate_with_a_key_in_the_hsm() {
             .args(["-subj", "/CN=strongroom.example", "-out"])
             .arg(&request)
             .ok();
-        let said =
+        let output =
             program("openssl").args(["req", "-verify", "-noout", "-in"]).arg(&request).output();
-        assert!(said.status.success(), "{said:?}");
+        assert!(output.status.success(), "{output:?}");
 
         openssl(&region, &configuration)
             .args(["req", "-x509", "-new", "-engine", "pkcs11", "-keyform", "engine", "-key", &key])
             .args(["-subj", "/CN=strongroom.example", "-days", "30", "-out"])
             .arg(&certificate)
             .ok();
-        let said = program("openssl")
+        let output = program("openssl")
             .args(["verify", "-CAfile"])
             .arg(&certificate)
             .arg(&certificate)
             .text();
-        assert!(said.contains("OK"), "{said}");
+        assert!(output.contains("OK"), "{output}");
     }
 }
 

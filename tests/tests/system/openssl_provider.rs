@@ -20,14 +20,14 @@ fn the_manuals_commands_lead_from_the_installation_to_a_certificate() {
     let script: Vec<String> =
         mine.map(|block| block.replace("strongroom env", "strongroom env --dir region")).collect();
     let path = std::env::var("PATH").expect("a path");
-    let said = region
+    let output = region
         .program("bash")
         .env("PATH", format!("{}:{path}", release().display()))
         .dir(region.scratch.path())
         .args(["-e", "-u", "-x", "-c", &script.concat()])
         .text();
-    assert!(said.contains("Strongroom CloudHSM Provider"), "{said}");
-    assert!(said.contains("Verified OK"), "{said}");
+    assert!(output.contains("Strongroom CloudHSM Provider"), "{output}");
+    assert!(output.contains("Verified OK"), "{output}");
 }
 
 /// One region for all of it.
@@ -130,16 +130,16 @@ fn be_an_authority_and_read_mail(region: &Region) {
             "cms -sign -nodetach -in message -signer mail.crt -inkey mail.key -keyopt \
              rsa_padding_mode:{padding} -outform PEM -out signed"
         ));
-        let said = alone("cms -verify -in signed -inform PEM -CAfile ca.crt");
-        assert!(said.contains("for your eyes only"), "{said}");
+        let output = alone("cms -verify -in signed -inform PEM -CAfile ca.crt");
+        assert!(output.contains("for your eyes only"), "{output}");
     }
     for padding in ["pkcs1", "oaep"] {
         alone(&format!(
             "cms -encrypt -aes-256-cbc -in message -outform PEM -out sealed -recip mail.crt -keyopt \
              rsa_padding_mode:{padding}"
         ));
-        let said = openssl("cms -decrypt -in sealed -inform PEM -recip mail.crt -inkey mail.key");
-        assert!(said.contains("for your eyes only"), "{said}");
+        let output = openssl("cms -decrypt -in sealed -inform PEM -recip mail.crt -inkey mail.key");
+        assert!(output.contains("for your eyes only"), "{output}");
     }
 }
 
@@ -178,8 +178,8 @@ fn shake_hands_by_rsa(region: &Region) {
         TlsServer::openssl(region.openssl(), &region.scratch.file("old.key"), &certificate);
     let client = ["s_client", "-tls1_2", "-cipher", "AES128-SHA256", "-connect"];
     let address = format!("127.0.0.1:{}", server.port);
-    let said = program("openssl").args(client).arg(address).text();
-    assert!(said.contains("Cipher is AES128-SHA256"), "{said}");
+    let output = program("openssl").args(client).arg(address).text();
+    assert!(output.contains("Cipher is AES128-SHA256"), "{output}");
 }
 
 /// The program in the manual, with the key's name in both forms.
@@ -206,8 +206,8 @@ fn a_program_encrypts_by_aes_gcm_in_the_hsm() {
     for key in ["pkcs11:object=payroll;type=secret-key", reference] {
         assert_eq!(gcm(key).text(), "a message\n");
     }
-    let said = gcm("pkcs11:object=nobody").fails();
-    assert!(said.contains("no such AES key"), "{said}");
+    let output = gcm("pkcs11:object=nobody").fails();
+    assert!(output.contains("no such AES key"), "{output}");
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn a_local_token_agrees_on_secrets_and_is_named_by_uris() {
     assert_eq!(ours.len(), 32);
     assert_eq!(ours, derive(program("openssl").dir(folder), "b.key", "a.pub"));
 
-    let said = openssl().args(["pkey", "-pubout", "-in", "pkcs11:object=other"]).fails();
-    assert!(said.contains("no such object"), "{said}");
+    let output = openssl().args(["pkey", "-pubout", "-in", "pkcs11:object=other"]).fails();
+    assert!(output.contains("no such object"), "{output}");
 }
 
 #[test]
@@ -264,8 +264,8 @@ fn random_numbers_are_the_hsms_where_the_configuration_says_so() {
     assert_eq!(bytes.len(), 2_000_000);
     assert!(bytes.chunks(1000).all(|part| part.iter().any(|byte| *byte != part[0])));
     region.strongroom("down").ok();
-    let said = random().fails();
-    assert!(said.contains("no connection to the HSM"), "{said}");
+    let output = random().fails();
+    assert!(output.contains("no connection to the HSM"), "{output}");
     region.start();
 }
 
@@ -287,8 +287,8 @@ fn a_key_file_of_another_cluster_is_told_from_one_of_this() {
     let data = region.scratch.write("data", "data");
     let sign = |key: &Path| region.openssl().args(["dgst", "-sha256", "-sign"]).arg(key).arg(&data);
     sign(&here).ok();
-    let said = sign(&there).fails();
-    assert!(said.contains("is not the one that the key file speaks of"), "{said}");
+    let output = sign(&there).fails();
+    assert!(output.contains("is not the one that the key file speaks of"), "{output}");
 }
 
 on_every_token!(
@@ -312,8 +312,8 @@ fn a_wrong_pin_does_not_lock_the_user_out(token: &dyn Token) {
             [(format!("{}\r", token.pin()), "Windows"), ("password".into(), "user:password")]
         {
             for _ in 0..5 {
-                let said = sign("tls.key").env("CLOUDHSM_PIN", &pin).fails();
-                assert!(said.contains(cause), "{said}");
+                let output = sign("tls.key").env("CLOUDHSM_PIN", &pin).fails();
+                assert!(output.contains(cause), "{output}");
             }
         }
     }
@@ -360,8 +360,8 @@ fn a_server_starts_without_an_hsm_and_serves_when_there_is_one() {
     let make = ["req", "-x509", "-new", "-subj", "/CN=localhost", "-days", "30", "-out"];
     region.openssl().args(make).arg(&certificate).arg("-key").arg(&key).ok();
     region.strongroom("down").ok();
-    let said = region.openssl().args(["dgst", "-sha256", "-sign", "tls.key", "tls.crt"]).fails();
-    assert!(said.contains(":no HSM answers:"), "{said}");
+    let output = region.openssl().args(["dgst", "-sha256", "-sign", "tls.key", "tls.crt"]).fails();
+    assert!(output.contains(":no HSM answers:"), "{output}");
     let server = TlsServer::openssl(region.openssl(), &key, &certificate);
     assert!(!server.shakes_hands());
     region.start();
@@ -374,10 +374,10 @@ fn an_errors_reason_says_what_to_look_for(token: &dyn Token) {
     let data = token.scratch().write("data", "data");
     let reason = |change: &dyn Fn(Program) -> Program| {
         let sign = change(token.openssl().args(["dgst", "-sha256", "-sign"]).arg(&key)).arg(&data);
-        let said = sign.fails();
-        let error = said.lines().find(|line| line.contains(":strongroom:")).expect(&said);
+        let output = sign.fails();
+        let error = output.lines().find(|line| line.contains(":strongroom:")).expect(&output);
         // Thread, "error", number, library, function, reason, file, line, words.
-        error.split(':').nth(5).expect(&said).to_owned()
+        error.split(':').nth(5).expect(&output).to_owned()
     };
     let wrong_pin = token.wrong_pin();
     let is = |words: &str, change: &dyn Fn(Program) -> Program| assert_eq!(reason(change), words);

@@ -65,8 +65,8 @@ fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
             .arg(format!("https://localhost:{mutual}/"))
     };
     curl().fails();
-    let said = curl().arg("--cert").arg(&client_certificate).arg("--key").arg(&client_key).text();
-    assert_eq!(said, "CN=client");
+    let output = curl().arg("--cert").arg(&client_certificate).arg("--key").arg(&client_key).text();
+    assert_eq!(output, "CN=client");
     drop(nginx);
 
     let apache = apache(&site, &key, &certificate);

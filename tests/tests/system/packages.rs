@@ -45,7 +45,7 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
     let archive = scratch.file(&format!("strongroom-{}", env!("CARGO_PKG_VERSION")));
     for (name, tree) in [("of-package", package.join("usr")), ("of-archive", archive)] {
         let dir = scratch.file(name);
-        let said = packed(&tree, "strongroom")
+        let output = packed(&tree, "strongroom")
             .args(["up", "--hsms", "1", "--address", &unused_address(), "--dir"])
             .arg(&dir)
             .text();
@@ -57,7 +57,7 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
             .env("CLOUDHSM_PIN", pin(&environment))
             .output();
         packed(&tree, "strongroom").args(["down", "--dir"]).arg(&dir).ok();
-        assert!(said.contains("Verified OK"), "{said}");
+        assert!(output.contains("Verified OK"), "{output}");
         let module = tree.join("lib/strongroom/libstrongroom_pkcs11.so");
         assert!(environment.contains(&module.display().to_string()), "{environment}");
         assert!(keys.status.success(), "{keys:?}");
@@ -155,7 +155,7 @@ fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
         let program = program(alone.join("strongroom").to_str().expect("a path"));
         program.args([command, "--dir"]).arg(scratch.file("region"))
     };
-    let said = strongroom("up").args(["--address", &unused_address()]).text();
+    let output = strongroom("up").args(["--address", &unused_address()]).text();
     let environment = strongroom("env").text();
     let listed = program("sh")
         .arg("-ec")
@@ -163,7 +163,7 @@ fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
         .args(["sh", &environment])
         .output();
     strongroom("down").ok();
-    assert!(said.contains("Verified OK"), "{said}");
+    assert!(output.contains("Verified OK"), "{output}");
     let module = scratch.file("region/lib/libstrongroom_pkcs11.so");
     assert!(environment.contains(&module.display().to_string()), "{environment}");
     assert!(String::from_utf8_lossy(&listed.stdout).contains("Private Key Object"), "{listed:?}");
@@ -234,9 +234,9 @@ fn the_image_is_a_region_with_known_users_for_programs_outside() {
     let mut region = enter(&words(&config["Entrypoint"])).into_command();
     let mut region = region.spawn().expect("the entry point");
     let health = words(&config["Healthcheck"]["Test"]);
-    let patience = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !enter(&health[1..]).output().status.success() {
-        assert!(Instant::now() < patience && region.try_wait().expect("a child").is_none());
+        assert!(Instant::now() < deadline && region.try_wait().expect("a child").is_none());
         std::thread::sleep(Duration::from_millis(50));
     }
 
@@ -310,12 +310,12 @@ fn the_package_installs_on_a_clean_debian_serves_as_its_own_user_and_goes() {
         echo all of it
     "#;
     // Namespaces of its own: its mounts and processes end with it.
-    let said = program("unshare")
+    let output = program("unshare")
         .args(["--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-ec"])
         .arg("ip link set lo up; mount -t proc proc \"$0/proc\"; exec chroot \"$0\" sh -ec \"$1\"")
         .arg(&root)
         .arg(script)
         .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
         .text();
-    assert!(said.ends_with("all of it\n"), "{said}");
+    assert!(output.ends_with("all of it\n"), "{output}");
 }

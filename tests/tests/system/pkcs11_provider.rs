@@ -59,14 +59,14 @@ fn serves_tls(token: &dyn Token, variants: &[&[&str]]) {
             let client = format!(
                 "s_client -quiet -verify_return_error -CAfile web.crt -connect 127.0.0.1:{port}"
             );
-            let said = program("openssl")
+            let output = program("openssl")
                 .args(client.split(' '))
                 .dir(scratch.path())
                 .input("GET / HTTP/1.0\r\n\r\n")
                 .output();
             assert!(
-                String::from_utf8_lossy(&said.stdout).contains("New, TLSv1.3"),
-                "{kind} {variant:?}: {said:?}\n{}",
+                String::from_utf8_lossy(&output.stdout).contains("New, TLSv1.3"),
+                "{kind} {variant:?}: {output:?}\n{}",
                 std::fs::read_to_string(&log).expect("its log")
             );
         }

@@ -8,7 +8,7 @@ use strongroom_tests::{Region, program};
 fn a_region_that_has_moved_opens_its_older_backups() {
     let region = Region::up("moved");
     let (old, new) = (region.dir(), region.scratch.file("new"));
-    let run = |words: &str, dir| program("strongroom").args(words.split(' ')).arg("--dir").arg(dir);
+    let run = |args: &str, dir| program("strongroom").args(args.split(' ')).arg("--dir").arg(dir);
     run("backup create", &old).ok();
     for (from, to) in [(&old, &new), (&new, &old)] {
         run("down", from).ok();
@@ -40,11 +40,11 @@ fn a_secret_that_is_missing_is_named_and_not_made_anew() {
         region.strongroom("down").ok();
         let path = region.dir().join(name);
         fs::rename(&path, &aside).expect("put aside");
-        let said = format!("{:?}", region.strongroom("up").output());
+        let output = format!("{:?}", region.strongroom("up").output());
         let made_anew = path.exists();
         fs::rename(&aside, &path).expect("put back");
         assert!(!made_anew, "{name} was made anew");
-        assert!(said.contains("missing") || said.contains(name), "{name}: {said}");
+        assert!(output.contains("missing") || output.contains(name), "{name}: {output}");
     }
     assert!(region.start().contains("Verified OK"));
 }

@@ -68,9 +68,9 @@ fn work(module: &Module, keys: Keys, done: &AtomicU64, stop: &AtomicBool) {
 fn all_go_on(rounds: &[AtomicU64]) {
     let now = || rounds.iter().map(|done| done.load(Ordering::Relaxed));
     let before: Vec<u64> = now().collect();
-    let patience = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while now().zip(&before).any(|(now, &before)| now < before + 2) {
-        assert!(Instant::now() < patience, "threads stand still: {before:?}");
+        assert!(Instant::now() < deadline, "threads stand still: {before:?}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }

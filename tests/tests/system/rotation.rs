@@ -71,7 +71,7 @@ fn gcm() -> CK_GCM_PARAMS {
 
 /// Messages made by some version: text and ciphertext, text and signature.
 #[derive(Default)]
-struct Made {
+struct RecordedOutput {
     sealed: Mutex<Vec<(Vec<u8>, Vec<u8>)>>,
     signed: Mutex<Vec<(Vec<u8>, Vec<u8>)>>,
 }
@@ -92,7 +92,7 @@ fn round(
     session: CK_SESSION_HANDLE,
     old: &Handles,
     number: u64,
-    made: &Made,
+    made: &RecordedOutput,
 ) -> Called {
     let text = format!("message {number}").into_bytes();
     let new = Handles::of(module, session)?;
@@ -122,7 +122,7 @@ fn keys_rotate_while_programs_sign_and_decrypt_and_none_notices() {
          {PRIVATE} --public-attributes verify=true --private-attributes sign=true"
     ));
     let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
-    let (made, stop) = (Made::default(), AtomicBool::new(false));
+    let (made, stop) = (RecordedOutput::default(), AtomicBool::new(false));
     let rounds = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let _stop = StopAtEnd(&stop);

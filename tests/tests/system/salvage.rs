@@ -41,8 +41,8 @@ fn a_damaged_audit_record_costs_a_lone_hsm_no_key() {
     assert!(refusal.contains("strongroom salvage --dir"), "{refusal}");
     assert!(!refusal.contains("strongroom replace"), "{refusal}");
 
-    let said = region.strongroom("salvage").text();
-    assert_eq!(said.matches("lost:").count(), 1, "{said}");
+    let output = region.strongroom("salvage").text();
+    assert_eq!(output.matches("lost:").count(), 1, "{output}");
     assert!(region.strongroom("salvage").text().contains("is intact"));
     region.start();
     assert_eq!(encrypt(region.pkcs11_tool(), "71"), before);
@@ -75,8 +75,8 @@ fn a_damaged_key_costs_a_token_that_key_alone() {
     let salvage = || token.program("strongroom").arg("salvage");
     let wrong = token.scratch.file("no token");
     assert!(salvage().arg("--dir").arg(&wrong).fails().contains("no store") && !wrong.exists());
-    let said = salvage().text();
-    assert!(said.contains(r#"its content is damaged (label "key-02")"#), "{said}");
+    let output = salvage().text();
+    assert!(output.contains(r#"its content is damaged (label "key-02")"#), "{output}");
     assert_eq!(encrypt(token.logged_in(), "01"), before);
     generate(token.logged_in(), "03");
     token.stop();

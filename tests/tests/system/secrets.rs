@@ -46,16 +46,16 @@ fn no_key_material_and_no_password_in_folder_logs_or_a_clients_memory() {
         .args(["--type", "secrkey", "--key-type", "AES:32", "--id", "c1", "--label", "canary"])
         .ok();
     let plain = region.scratch.write("plain", [0; 64]);
-    let said = tool()
+    let output = tool()
         .args(["--encrypt", "--id", "c1", "-m", "AES-CBC-PAD", "--iv", &"00".repeat(16)])
         .arg("--input-file")
         .arg(&plain)
         .arg("--output-file")
         .arg(region.scratch.file("cipher"))
         .output();
-    assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-    absent(&said.stdout, "what the client prints");
-    absent(&said.stderr, "what the client logs at trace level");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    absent(&output.stdout, "what the client prints");
+    absent(&output.stderr, "what the client logs at trace level");
 
     region
         .program("cloudhsm-cli")

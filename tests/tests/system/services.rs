@@ -35,13 +35,13 @@ fn the_service_keeps_two_hsms_running_when_the_third_does_not_start() {
     assert!(service.0.wait().expect("its end").success());
 }
 
-fn service_that_says(region: &Region, words: &str) -> ByHand {
+fn service_that_says(region: &Region, message: &str) -> ByHand {
     let mut up = strongroom(region, "up").arg("--foreground").into_command();
     let mut service =
         ByHand(up.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the service"));
     let mut lines =
         BufReader::new(service.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok);
-    lines.find(|line| line.starts_with(words)).expect(words);
+    lines.find(|line| line.starts_with(message)).expect(message);
     service
 }
 

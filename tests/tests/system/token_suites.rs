@@ -65,16 +65,16 @@ fn pkcs11_check(token: &dyn Token, differences: &str, passed_min: usize) {
         .env("P11TEST_PIN", token.pin())
         .dir(token.scratch().path())
         .output();
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let failed: BTreeSet<String> = said
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let failed: BTreeSet<String> = printed
         .lines()
         .filter_map(|line| line.strip_prefix("FAILED ").or_else(|| line.strip_prefix("ERROR ")))
         .filter_map(|line| Some(line.split(' ').next()?.rsplit("testcases/").next()?.to_owned()))
         .collect();
     let known = skipped(differences).into_iter().collect();
     let changed: Vec<_> = failed.symmetric_difference(&known).collect();
-    assert!(changed.is_empty(), "{said}\nnew or gone: {changed:#?}");
-    let counts = said.lines().rfind(|line| line.contains(" passed, ")).expect("a summary");
+    assert!(changed.is_empty(), "{printed}\nnew or gone: {changed:#?}");
+    let counts = printed.lines().rfind(|line| line.contains(" passed, ")).expect("a summary");
     println!("pkcs11-check: {counts}");
     let passed = counts.split(", ").find_map(|part| part.strip_suffix(" passed")?.parse().ok());
     assert!(passed >= Some(passed_min), "{counts}");
@@ -116,13 +116,13 @@ on_every_token!(an_ordinary_program_on_pykcs11_works);
 
 fn an_ordinary_program_on_pykcs11_works(token: &dyn Token) {
     let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
-    let said = token
+    let output = token
         .program(python.to_str().expect("a path"))
         .arg(client("pykcs11.py"))
         .arg(module())
         .arg(token.pin())
         .text();
-    assert!(said.ends_with("ok\n"), "{said}");
+    assert!(output.ends_with("ok\n"), "{output}");
 }
 
 #[test]
@@ -130,14 +130,14 @@ fn an_ordinary_program_on_pykcs11_works(token: &dyn Token) {
 fn an_ordinary_program_on_graphene_and_pkcs11js_works() {
     let packages = node_modules();
     let token = LocalToken::initialised("graphene");
-    let said = token
+    let output = token
         .program("node")
         .env("NODE_PATH", &packages)
         .arg(client("graphene.js"))
         .arg(module())
         .arg(USER_PIN)
         .text();
-    assert!(said.ends_with("ok\n"), "{said}");
+    assert!(output.ends_with("ok\n"), "{output}");
 }
 
 /// graphene-pk11 over pkcs11js, from npm, whose native part is compiled here.

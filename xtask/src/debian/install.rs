@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::packages::Package;
 use super::{described, names};
-use crate::run::{Result, at, run, said};
+use crate::run::{Result, at, run, stdout_of};
 
 /// Debian's packages ask this program whether they may start a service.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
@@ -15,7 +15,7 @@ const DENY_ALL: &str = "#!/bin/sh\n# `cargo xtask test --system` is installing p
 
 /// Fails unless this process may install packages.
 pub(crate) fn require_root() -> Result {
-    if said(Command::new("id").arg("-u"))? == "0" {
+    if stdout_of(Command::new("id").arg("-u"))? == "0" {
         return Ok(());
     }
     Err("--system needs root: it installs Debian packages and runs system daemons. \

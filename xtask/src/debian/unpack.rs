@@ -10,7 +10,7 @@ use std::process::Command;
 
 use super::packages::Package;
 use super::{described, missing, names};
-use crate::run::{Result, answers, at, entries, run, said, tools};
+use crate::run::{Result, answers, at, entries, run, stdout_of, tools};
 
 /// Environment variables and their values.
 pub(crate) type Environment = Vec<(&'static str, OsString)>;
@@ -28,7 +28,7 @@ pub(crate) fn unpack(packages: &[Package]) -> Result<Environment> {
         }
         eprintln!("Unpacking these packages into {}.\n{}", root.display(), described(&wanted));
         for package in download(&folder, &names(&wanted))? {
-            said(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&root))?;
+            stdout_of(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&root))?;
             fs::remove_file(&package).map_err(at(&package))?;
         }
         link_to_installed_libraries(&root)?;
@@ -43,7 +43,7 @@ fn download(folder: &Path, packages: &[&str]) -> Result<Vec<PathBuf>> {
     for partial in [lists.join("partial"), archives.join("partial")] {
         fs::create_dir_all(&partial).map_err(at(&partial))?;
     }
-    let user = said(Command::new("id").arg("-un"))?;
+    let user = stdout_of(Command::new("id").arg("-un"))?;
     let configuration = folder.join("apt.conf");
     // The machine's hooks would refresh its own caches.
     let text = format!(

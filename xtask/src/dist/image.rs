@@ -11,7 +11,7 @@ use std::process::Command;
 
 use super::{DOCUMENTS, VERSION, at, make, sbom, write};
 use crate::build::LINKS;
-use crate::run::{Result, release, run, said};
+use crate::run::{Result, release, run, stdout_of};
 
 /// The user who runs the region and owns its folder.
 const USER: u32 = 65532;
@@ -43,8 +43,12 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
     run(Command::new("gzip").arg("-n").arg(&tar))?;
     let layer = keep(&blobs, &folder.join("layer.tar.gz"))?;
 
-    let created =
-        said(Command::new("date").args(["-u", "+%Y-%m-%dT%H:%M:%SZ", "-d", &format!("@{time}")]))?;
+    let created = stdout_of(Command::new("date").args([
+        "-u",
+        "+%Y-%m-%dT%H:%M:%SZ",
+        "-d",
+        &format!("@{time}"),
+    ]))?;
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -137,9 +141,9 @@ fn lay_out(root: &Path, copyright: &str) -> Result {
 
 /// The paths of the programs' shared libraries and loader.
 fn linked(programs: &[&Path]) -> Result<BTreeSet<PathBuf>> {
-    let said = said(Command::new("ldd").args(programs))?;
+    let output = stdout_of(Command::new("ldd").args(programs))?;
     let paths =
-        said.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':'));
+        output.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':'));
     Ok(paths.map(PathBuf::from).collect())
 }
 
@@ -159,6 +163,6 @@ fn keep(blobs: &Path, file: &Path) -> Result<(String, u64)> {
 
 /// SHA-256, in hexadecimal digits.
 fn digest(file: &Path) -> Result<String> {
-    let said = said(Command::new("sha256sum").arg(file))?;
-    Ok(said.split(' ').next().unwrap_or_default().to_owned())
+    let output = stdout_of(Command::new("sha256sum").arg(file))?;
+    Ok(output.split(' ').next().unwrap_or_default().to_owned())
 }

@@ -6,12 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::entries;
-use crate::run::{Result, cargo, root, said};
+use crate::run::{Result, cargo, root, stdout_of};
 
 /// Our own licence, then each text with its crates. `linked` selects packages for `cargo tree`.
 pub(super) fn text(linked: &[&str]) -> Result<String> {
     let listed = ["tree", "--prefix", "none", "--edges", "normal", "--format", "{p}|{l}"];
-    let tree = said(cargo(&listed).args(linked))?;
+    let tree = stdout_of(cargo(&listed).args(linked))?;
     let sources = sources()?;
     let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut lines: Vec<&str> = tree.lines().collect();

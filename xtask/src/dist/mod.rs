@@ -17,7 +17,7 @@ use std::process::Command;
 use crate::build::{self, FOR_WINDOWS, LINKS, MODULE, PROVIDER, WINDOWS};
 use crate::debian;
 use crate::java::JAR;
-use crate::run::{Result, at, entries, release, root, run, said};
+use crate::run::{Result, at, entries, release, root, run, stdout_of};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -166,7 +166,7 @@ fn add_man_pages_and_completions(tree: &Path) -> Result {
     // Without -n, gzip stores each file's time.
     run(Command::new("gzip").arg("-9nr").arg(&pages))?;
     for (shell, directory, file) in COMPLETIONS {
-        let script = said(strongroom().args(["completions", shell]))? + "\n";
+        let script = stdout_of(strongroom().args(["completions", shell]))? + "\n";
         write(&make(&tree.join(directory))?.join(file), &script)?;
     }
     Ok(())
@@ -176,8 +176,8 @@ fn add_man_pages_and_completions(tree: &Path) -> Result {
 fn pack_for_debian(folder: &Path, tree: &Path, time: &str) -> Result {
     let package = folder.join("debian");
     run(Command::new("cp").arg("-a").arg(tree).arg(make(&package)?.join("usr")))?;
-    let architecture = said(Command::new("dpkg").arg("--print-architecture"))?;
-    let size = said(Command::new("du").args(["-k", "-s", "--apparent-size"]).arg(&package))?;
+    let architecture = stdout_of(Command::new("dpkg").arg("--print-architecture"))?;
+    let size = stdout_of(Command::new("du").args(["-k", "-s", "--apparent-size"]).arg(&package))?;
     let glibc = newest_glibc(BUILT.iter().map(|(file, place)| tree.join(place).join(file)))?;
     let values = [
         ("@VERSION@", VERSION.to_owned()),
@@ -226,7 +226,7 @@ fn time() -> Result<String> {
     if let Ok(time) = std::env::var("SOURCE_DATE_EPOCH") {
         return Ok(time);
     }
-    said(Command::new("git").args(["log", "-1", "--format=%ct"]).current_dir(root()))
+    stdout_of(Command::new("git").args(["log", "-1", "--format=%ct"]).current_dir(root()))
         .map_err(|e| format!("{e}\nset SOURCE_DATE_EPOCH where this is no git checkout"))
 }
 

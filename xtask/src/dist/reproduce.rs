@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::Command;
 
 use super::at;
-use crate::run::{Result, cargo, root, run, said};
+use crate::run::{Result, cargo, root, run, stdout_of};
 
 /// Prints the packages' hashes, or fails and keeps both folders.
 pub(crate) fn reproduce() -> Result {
     // Outside the repository, because cargo also reads the settings of all folders above a build.
-    let base = said(Command::new("mktemp").args(["-d", "-t", "strongroom-reproduce.XXXXXX"]))?;
+    let base = stdout_of(Command::new("mktemp").args(["-d", "-t", "strongroom-reproduce.XXXXXX"]))?;
     let base = Path::new(&base);
     let first = hashes(&base.join("one"))?;
     let second = hashes(&base.join("another/deeper-folder"))?;
@@ -24,5 +24,7 @@ pub(crate) fn reproduce() -> Result {
 fn hashes(folder: &Path) -> Result<String> {
     run(Command::new("git").args(["clone", "--quiet"]).arg(root()).arg(folder))?;
     run(cargo(&["xtask", "dist", "--image", "--lambda"]).current_dir(folder))?;
-    said(Command::new("sh").args(["-c", "sha256sum *"]).current_dir(folder.join("target/dist")))
+    stdout_of(
+        Command::new("sh").args(["-c", "sha256sum *"]).current_dir(folder.join("target/dist")),
+    )
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use super::{VERSION, at};
-use crate::run::{Result, cargo, root, said};
+use crate::run::{Result, cargo, root, stdout_of};
 
 pub(super) const FILE: &str = "sbom.cdx.json";
 const PRODUCT: &str = "strongroom";
@@ -24,7 +24,7 @@ pub(super) fn text(selection: &[&str]) -> Result<String> {
         "--format",
         "|{p}|{l}|",
     ];
-    let tree = said(cargo(&listed).args(selection))?;
+    let tree = stdout_of(cargo(&listed).args(selection))?;
     let path = root().join("Cargo.lock");
     let lock = fs::read_to_string(&path).map_err(at(&path))?;
     let mut components = BTreeSet::new();

@@ -13,7 +13,7 @@ use super::Scope;
 use super::process::{self, TestResult};
 use super::programs::Program;
 use crate::debian::Environment;
-use crate::run::{Result, said};
+use crate::run::{Result, stdout_of};
 
 /// A process counts as hung and is killed after this many seconds.
 const TIMEOUT_S: u32 = 900;
@@ -280,7 +280,7 @@ impl fmt::Display for Counts {
 
 /// The names of a program's tests.
 fn list(program: &Program, options: &[&str]) -> Result<Vec<String>> {
-    let listed = said(program.command().args(["--list", "--format", "terse"]).args(options))?;
+    let listed = stdout_of(program.command().args(["--list", "--format", "terse"]).args(options))?;
     Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
 
@@ -291,7 +291,7 @@ fn ignored(program: &Program) -> Result<Vec<(String, String)>> {
         return Ok(Vec::new());
     }
     // A list has no reasons. Asked to run these tests, the program prints the reasons instead.
-    let output = said(program.command().arg("--exact").args(&tests))?;
+    let output = stdout_of(program.command().arg("--exact").args(&tests))?;
     let with_reason = |test: String| {
         let start = format!("test {test} ... ignored, ");
         let reason = output.lines().find_map(|line| line.strip_prefix(&start));

@@ -66,14 +66,14 @@ fn a_user_with_mfa_logs_in_with_a_signed_token_and_an_admin_resets_it() {
 
 /// Waits until a file is there and whole.
 fn wait_for(path: &std::path::Path) {
-    let patience = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     loop {
         let whole = std::fs::read(path)
             .is_ok_and(|text| serde_json::from_slice::<serde_json::Value>(&text).is_ok());
         if whole {
             return;
         }
-        assert!(std::time::Instant::now() < patience, "{} is not written", path.display());
+        assert!(std::time::Instant::now() < deadline, "{} is not written", path.display());
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
 }

@@ -66,10 +66,10 @@ fn admins_change_users_together_from_the_day_that_they_set_a_quorum() {
 
     // One admin can't thin out the audit log, by either tool.
     session.run("quorum token-sign set-quorum-value --service cluster --value 2");
-    let audit = |words: &[&str]| {
+    let audit = |args: &[&str]| {
         strongroom_tests::program("strongroom")
             .arg("audit")
-            .args(words)
+            .args(args)
             .arg("--dir")
             .arg(region.dir())
     };
@@ -117,8 +117,8 @@ fn users_of_a_key_sign_with_it_together() {
                     --private-label together --public-attributes verify=true --private-attributes \
                     sign=true --share-crypto-users bob";
     let three = format!("{generate} --use-private-key-quorum-value 3");
-    let said = refusal(&single(&region, &alice.user, &three).output());
-    assert_eq!(said, "Invalid quorum value provided.");
+    let output = refusal(&single(&region, &alice.user, &three).output());
+    assert_eq!(output, "Invalid quorum value provided.");
     let values = "--use-private-key-quorum-value 2 --manage-private-key-quorum-value 2";
     let made = alice.run(&region, &format!("{generate} {values}"));
     assert_eq!(

@@ -114,7 +114,7 @@ fn a_thousand_guesses_at_all_hsms_at_once_are_five() {
             region.scratch.write(&format!("hsm-{hsm}.json"), config)
         })
         .collect();
-    let words: Vec<String> = std::thread::scope(|scope| {
+    let messages: Vec<String> = std::thread::scope(|scope| {
         let sessions: Vec<_> = (0..SESSIONS)
             .map(|session| {
                 let config = &configs[session % 3];
@@ -134,11 +134,11 @@ fn a_thousand_guesses_at_all_hsms_at_once_are_five() {
             .collect();
         sessions.into_iter().flat_map(|session| session.join().expect("no panic")).collect()
     });
-    assert!(words.len() >= 1000);
-    let wrong = words.iter().filter(|said| said.contains("password is wrong")).count();
-    let locked = words.iter().filter(|said| said.contains("locked")).count();
+    assert!(messages.len() >= 1000);
+    let wrong = messages.iter().filter(|output| output.contains("password is wrong")).count();
+    let locked = messages.iter().filter(|output| output.contains("locked")).count();
     assert_eq!(wrong, 5, "guesses that were looked at");
-    assert_eq!(wrong + locked, words.len(), "{words:?}");
+    assert_eq!(wrong + locked, messages.len(), "{messages:?}");
     let users = data(&anonymous(&region, "user list").output());
     let user = users["users"].as_array().expect("users").iter();
     let user = user.clone().find(|user| user["username"] == *right.name).expect("the user");

@@ -71,14 +71,14 @@ fn wrong_lengths(form: Form) -> &'static [usize] {
 }
 
 /// A call with a template, and its code.
-type Give<'a> = Box<dyn Fn(&[CK_ATTRIBUTE]) -> CK_RV + 'a>;
+type TemplateCall<'a> = Box<dyn Fn(&[CK_ATTRIBUTE]) -> CK_RV + 'a>;
 
 /// A function that makes or changes objects from a template.
 struct Maker<'a> {
     name: &'static str,
     /// The template's other attributes.
     base: Vec<CK_ATTRIBUTE>,
-    give: Give<'a>,
+    give: TemplateCall<'a>,
 }
 
 const P256: [u8; 10] = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];

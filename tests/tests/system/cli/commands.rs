@@ -290,11 +290,11 @@ fn what_is_refused_is_one_object_and_exit_code_1() {
         ),
         ("user create --username eve --role admin --password eve-password", "only an admin"),
     ] {
-        let said = refusal(&single(&region, &user, command).output());
-        assert!(said.contains(says), "{command}: {said}");
+        let output = refusal(&single(&region, &user, command).output());
+        assert!(output.contains(says), "{command}: {output}");
     }
-    let said = refusal(&anonymous(&region, "key list").output());
-    assert!(said.contains("Not logged in"), "{said}");
+    let output = refusal(&anonymous(&region, "key list").output());
+    assert!(output.contains("Not logged in"), "{output}");
 
     // A script learns of one failure among its commands from the exit code.
     let script = anonymous(&region, "interactive").input("user list\nkey list\nuser list\n");
@@ -354,7 +354,7 @@ impl Files {
 
     fn openssl_accepts(&self, signature: &[u8], options: &[&str]) {
         std::fs::write(&self.signature, signature).expect("a scratch file");
-        let said = program("openssl")
+        let output = program("openssl")
             .args(["dgst", &format!("-{}", self.hash), "-verify"])
             .arg(&self.public)
             .args(options)
@@ -362,7 +362,7 @@ impl Files {
             .arg(&self.signature)
             .arg(&self.data)
             .text();
-        assert!(said.contains("Verified OK"), "{said}");
+        assert!(output.contains("Verified OK"), "{output}");
     }
 }
 

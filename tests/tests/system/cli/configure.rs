@@ -45,8 +45,8 @@ fn an_address_and_the_ca_make_a_configuration_that_works_and_pins_the_cluster() 
         .replace(region.variable("HSM_CA_FILE"), other.variable("HSM_CA_FILE"))
         .replace(region.variable("CLUSTER_ID"), other.variable("CLUSTER_ID"));
     let moved = region.scratch.write("moved.json", moved);
-    let said = refusal(&list(program("cloudhsm-cli").env("STRONGROOM_CONFIG", &moved)).output());
-    assert!(said.contains("pinned key"), "{said}");
+    let output = refusal(&list(program("cloudhsm-cli").env("STRONGROOM_CONFIG", &moved)).output());
+    assert!(output.contains("pinned key"), "{output}");
 }
 
 /// Scripts for AWS's tools keep working with each tool, even with options that have no effect here.
@@ -82,11 +82,11 @@ fn nothing_is_written_for_an_hsm_that_is_not_the_owners() {
     };
     let ca = region.variable("HSM_CA_FILE");
     let foreign = other.variable("HSM_CA_FILE");
-    let said = configure(&region.address, &["--hsm-ca-cert", foreign]).fails();
-    assert!(said.contains("certificate"), "{said}");
+    let output = configure(&region.address, &["--hsm-ca-cert", foreign]).fails();
+    assert!(output.contains("certificate"), "{output}");
     let pin = "ab".repeat(32);
-    let said = configure(&region.address, &["--hsm-ca-cert", ca, "--cluster-key", &pin]).fails();
-    assert!(said.contains("pinned key"), "{said}");
+    let output = configure(&region.address, &["--hsm-ca-cert", ca, "--cluster-key", &pin]).fails();
+    assert!(output.contains("pinned key"), "{output}");
     configure(&format!("{}:1", region.address), &["--hsm-ca-cert", ca]).fails();
     configure(&region.address, &[]).fails();
     assert!(!file.exists(), "nothing was written");
@@ -111,8 +111,8 @@ fn cluster_key(region: &Region) -> String {
     let pem = format!("-----BEGIN CERTIFICATE-----{}-----END CERTIFICATE-----\n", &cluster[..end]);
     let key = program("openssl").args(["x509", "-pubkey", "-noout"]).input(pem).ok();
     let der = program("openssl").args(["pkey", "-pubin", "-outform", "DER"]).input(key).ok();
-    let said = program("openssl").args(["dgst", "-sha256", "-r"]).input(der).text();
-    said.split_whitespace().next().expect("a digest").to_owned()
+    let output = program("openssl").args(["dgst", "-sha256", "-r"]).input(der).text();
+    output.split_whitespace().next().expect("a digest").to_owned()
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn two_clusters_are_configured_by_their_ids_and_told_apart_by_each_program() {
         let keys = data(&list(program("cloudhsm-cli")).args(["--cluster-id", id]).output());
         assert!(keys["total_key_count"].as_u64() > Some(0));
         data(&list(program("cloudhsm-cli").env("STRONGROOM_CLUSTER", id)).output());
-        let said = refusal(&list(program("cloudhsm-cli")).output());
-        assert!(said.contains("--cluster-id") && said.contains(id), "{said}");
+        let output = refusal(&list(program("cloudhsm-cli")).output());
+        assert!(output.contains("--cluster-id") && output.contains(id), "{output}");
     }
     for (slot, region) in ["0", "1"].iter().zip(&regions) {
         let keys = program("pkcs11-tool")
@@ -160,24 +160,27 @@ fn two_clusters_are_configured_by_their_ids_and_told_apart_by_each_program() {
             .args(["key", "replicate", "--filter", "attr.class=secret-key"])
             .args(["--source-cluster-id", from, "--destination-cluster-id", to])
     };
-    let said = refusal(&replicate(program("cloudhsm-cli")).output());
-    assert!(said.contains("DESTINATION_CLOUDHSM_PIN") && said.contains(to), "{said}");
+    let output = refusal(&replicate(program("cloudhsm-cli")).output());
+    assert!(output.contains("DESTINATION_CLOUDHSM_PIN") && output.contains(to), "{output}");
     let pin = format!("{}:{}", users[1].name, users[1].password);
     let both = replicate(program("cloudhsm-cli"))
         .env("DESTINATION_CLOUDHSM_ROLE", "crypto-user")
         .env("DESTINATION_CLOUDHSM_PIN", pin);
-    let said = refusal(&both.output());
-    assert!(said.contains("no masking key in common"), "{said}");
+    let output = refusal(&both.output());
+    assert!(output.contains("no masking key in common"), "{output}");
     let unknown = ["--cluster-id", "cluster-aaaaaaaaaaa", "--config"];
-    let said = regions[0].program("configure-cli").args(unknown).arg(&file).fails();
-    assert!(said.contains("cluster-aaaaaaaaaaa"), "{said}");
-    let said = regions[0]
+    let output = regions[0].program("configure-cli").args(unknown).arg(&file).fails();
+    assert!(output.contains("cluster-aaaaaaaaaaa"), "{output}");
+    let output = regions[0]
         .program("configure-cli")
         .env("AWS_SECRET_ACCESS_KEY", "not-the-secret")
         .args(["add-cluster", "--cluster-id", "cluster-aaaaaaaaaaa", "--config"])
         .arg(&file)
         .fails();
-    assert!(said.contains("DescribeClusters: ") && !said.contains("not-the-secret"), "{said}");
+    assert!(
+        output.contains("DescribeClusters: ") && !output.contains("not-the-secret"),
+        "{output}"
+    );
 
     let remove = ["remove-cluster", "--cluster-id", regions[0].variable("CLUSTER_ID"), "--config"];
     program("configure-cli").args(remove).arg(&file).ok();

@@ -58,12 +58,12 @@ fn five_failures_lock_a_user_and_an_admin_unlocks_it() {
     let right = User::crypto_user(&region);
     let wrong = User { password: "not-the-password".to_owned(), ..right.clone() };
     for attempt in 1..=5 {
-        let said = refusal(&single(&region, &wrong, "key list").output());
-        assert!(said.contains("password is wrong"), "{attempt}: {said}");
+        let output = refusal(&single(&region, &wrong, "key list").output());
+        assert!(output.contains("password is wrong"), "{attempt}: {output}");
     }
     for user in [&wrong, &right] {
-        let said = refusal(&single(&region, user, "key list").output());
-        assert!(said.contains("locked"), "{said}");
+        let output = refusal(&single(&region, user, "key list").output());
+        assert!(output.contains("locked"), "{output}");
     }
     // It is on disk: a restart forgives nothing.
     region.strongroom("down").ok();
@@ -124,8 +124,8 @@ fn a_crypto_user_neither_sees_nor_uses_anothers_private_keys() {
                 "crypto sign ecdsa --key-filter key-reference={reference} --hash-function sha256 --data YWJj"
             ),
         ] {
-            let said = refusal(&single(&region, &other, &command).output());
-            assert!(said.contains("matched 0 keys"), "{command}: {said}");
+            let output = refusal(&single(&region, &other, &command).output());
+            assert!(output.contains("matched 0 keys"), "{command}: {output}");
         }
     }
     // It may take a public key, which only its owner may delete.

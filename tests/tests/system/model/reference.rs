@@ -57,7 +57,7 @@ pub(crate) struct Model {
 pub(crate) type OperationSlot<'a> = (&'a mut Option<Operation>, fn(&[u8]) -> Vec<u8>);
 
 /// Selects one of a session's operations.
-pub(crate) type Sort = fn(&mut Session) -> OperationSlot<'_>;
+pub(crate) type OperationSelector = fn(&mut Session) -> OperationSlot<'_>;
 
 /// SHA-256.
 pub(crate) fn digest(session: &mut Session) -> OperationSlot<'_> {
@@ -76,14 +76,14 @@ pub(crate) fn mac(session: &mut Session) -> OperationSlot<'_> {
     (&mut session.sign, hmac)
 }
 
-type Coded<T> = Result<T, CK_RV>;
+type CkResult<T> = Result<T, CK_RV>;
 
-fn code<T>(result: Coded<T>) -> CK_RV {
+fn code<T>(result: CkResult<T>) -> CK_RV {
     result.err().unwrap_or(CKR_OK)
 }
 
 impl Model {
-    fn session(&mut self, session: CK_SESSION_HANDLE) -> Coded<&mut Session> {
+    fn session(&mut self, session: CK_SESSION_HANDLE) -> CkResult<&mut Session> {
         self.sessions.get_mut(&session).ok_or(CKR_SESSION_HANDLE_INVALID)
     }
 
@@ -108,7 +108,7 @@ impl Model {
         CKR_OK
     }
 
-    pub(crate) fn state(&mut self, session: CK_SESSION_HANDLE) -> Coded<CK_STATE> {
+    pub(crate) fn state(&mut self, session: CK_SESSION_HANDLE) -> CkResult<CK_STATE> {
         let login = self.login;
         let writes = self.session(session)?.writes;
         Ok(match (login, writes) {
@@ -187,7 +187,7 @@ impl Model {
         &mut self,
         session: CK_SESSION_HANDLE,
         object: CK_OBJECT_HANDLE,
-    ) -> Coded<&mut Object> {
+    ) -> CkResult<&mut Object> {
         self.session(session)?;
         let user = self.login == Some(Login::User);
         let object = self.objects.get_mut(&object).filter(|object| user || !object.private);
@@ -198,7 +198,7 @@ impl Model {
         &mut self,
         session: CK_SESSION_HANDLE,
         object: CK_OBJECT_HANDLE,
-    ) -> Coded<&mut Object> {
+    ) -> CkResult<&mut Object> {
         let writes = self.session(session)?.writes;
         let object = self.visible(session, object)?;
         if object.session.is_none() && !writes { Err(CKR_SESSION_READ_ONLY) } else { Ok(object) }
@@ -230,7 +230,7 @@ impl Model {
         &mut self,
         session: CK_SESSION_HANDLE,
         kind: Kind,
-    ) -> Coded<Vec<CK_OBJECT_HANDLE>> {
+    ) -> CkResult<Vec<CK_OBJECT_HANDLE>> {
         self.session(session)?;
         let user = self.login == Some(Login::User);
         let seen = |object: &Object| object.kind == kind && (user || !object.private);
@@ -270,7 +270,12 @@ impl Model {
         }))
     }
 
-    pub(crate) fn update(&mut self, session: CK_SESSION_HANDLE, data: &[u8], sort: Sort) -> CK_RV {
+    pub(crate) fn update(
+        &mut self,
+        session: CK_SESSION_HANDLE,
+        data: &[u8],
+        sort: OperationSelector,
+    ) -> CK_RV {
         code(self.session(session).and_then(|session| {
             let operation = sort(session).0.as_mut().ok_or(CKR_OPERATION_NOT_INITIALIZED)?;
             operation.parts.get_or_insert_default().extend_from_slice(data);
@@ -284,8 +289,8 @@ impl Model {
         session: CK_SESSION_HANDLE,
         room: Option<usize>,
         data: &[u8],
-        sort: Sort,
-    ) -> Coded<Vec<u8>> {
+        sort: OperationSelector,
+    ) -> CkResult<Vec<u8>> {
         self.end(session, room, Some(data), sort)
     }
 
@@ -294,8 +299,8 @@ impl Model {
         &mut self,
         session: CK_SESSION_HANDLE,
         room: Option<usize>,
-        sort: Sort,
-    ) -> Coded<Vec<u8>> {
+        sort: OperationSelector,
+    ) -> CkResult<Vec<u8>> {
         self.end(session, room, None, sort)
     }
 
@@ -304,8 +309,8 @@ impl Model {
         session: CK_SESSION_HANDLE,
         room: Option<usize>,
         whole: Option<&[u8]>,
-        sort: Sort,
-    ) -> Coded<Vec<u8>> {
+        sort: OperationSelector,
+    ) -> CkResult<Vec<u8>> {
         let key = sort(self.session(session)?).0.as_ref().map(|operation| operation.key);
         let key = key.ok_or(CKR_OPERATION_NOT_INITIALIZED)?;
         let gone = key != 0 && self.visible(session, key).is_err();
@@ -328,7 +333,7 @@ impl Model {
     }
 }
 
-fn begin(place: &mut Option<Operation>, key: CK_OBJECT_HANDLE) -> Coded<()> {
+fn begin(place: &mut Option<Operation>, key: CK_OBJECT_HANDLE) -> CkResult<()> {
     if place.is_some() {
         return Err(CKR_OPERATION_ACTIVE);
     }

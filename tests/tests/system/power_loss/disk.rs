@@ -52,7 +52,7 @@ pub(crate) struct Disk {
 
 /// The power is gone.
 #[derive(Debug)]
-pub(crate) struct Dead;
+pub(crate) struct PowerLost;
 
 impl Disk {
     pub(crate) fn new(seed: u64) -> Self {
@@ -103,7 +103,7 @@ impl Disk {
     }
 
     /// Makes a file if it is missing: with a durable name, if the caller has seen to that.
-    pub(crate) fn create(&mut self, name: &str, durable: bool) -> Result<(), Dead> {
+    pub(crate) fn create(&mut self, name: &str, durable: bool) -> Result<(), PowerLost> {
         self.alive()?;
         let file = self.files.entry(name.to_owned()).or_default();
         if file.seen.is_none() {
@@ -118,7 +118,7 @@ impl Disk {
     }
 
     /// Deletes a file. Until the folder is synced, a power loss may bring it back.
-    pub(crate) fn delete(&mut self, name: &str, synced: bool) -> Result<(), Dead> {
+    pub(crate) fn delete(&mut self, name: &str, synced: bool) -> Result<(), PowerLost> {
         self.change()?;
         if let Some(file) = self.files.get_mut(name) {
             file.seen = None;
@@ -131,22 +131,27 @@ impl Disk {
     }
 
     /// The file's content.
-    pub(crate) fn read(&self, name: &str) -> Result<&[u8], Dead> {
+    pub(crate) fn read(&self, name: &str) -> Result<&[u8], PowerLost> {
         self.alive()?;
         Ok(self.files.get(name).and_then(|file| file.seen.as_deref()).unwrap_or_default())
     }
 
-    pub(crate) fn write(&mut self, name: &str, offset: usize, bytes: &[u8]) -> Result<(), Dead> {
+    pub(crate) fn write(
+        &mut self,
+        name: &str,
+        offset: usize,
+        bytes: &[u8],
+    ) -> Result<(), PowerLost> {
         self.unsynced(name, Unsynced::Write { offset, bytes: bytes.to_vec() })
     }
 
-    pub(crate) fn truncate(&mut self, name: &str, length: usize) -> Result<(), Dead> {
+    pub(crate) fn truncate(&mut self, name: &str, length: usize) -> Result<(), PowerLost> {
         self.unsynced(name, Unsynced::Truncate { length })
     }
 
     /// Makes a file's changes durable. With a new file its folder is synced too, as SQLite does on Linux: names that
     /// were deleted do not come back.
-    pub(crate) fn sync(&mut self, name: &str) -> Result<(), Dead> {
+    pub(crate) fn sync(&mut self, name: &str) -> Result<(), PowerLost> {
         // A sync that the power interrupts has synced nothing for certain.
         self.change()?;
         self.syncs += 1;
@@ -161,7 +166,7 @@ impl Disk {
         Ok(())
     }
 
-    fn unsynced(&mut self, name: &str, unsynced: Unsynced) -> Result<(), Dead> {
+    fn unsynced(&mut self, name: &str, unsynced: Unsynced) -> Result<(), PowerLost> {
         self.alive()?;
         let file = self.files.entry(name.to_owned()).or_default();
         unsynced.apply(file.seen.get_or_insert_default());
@@ -169,12 +174,12 @@ impl Disk {
         self.change()
     }
 
-    fn alive(&self) -> Result<(), Dead> {
-        if self.dead { Err(Dead) } else { Ok(()) }
+    fn alive(&self) -> Result<(), PowerLost> {
+        if self.dead { Err(PowerLost) } else { Ok(()) }
     }
 
     /// Counts a change.
-    fn change(&mut self) -> Result<(), Dead> {
+    fn change(&mut self) -> Result<(), PowerLost> {
         self.alive()?;
         if let Some(left) = &mut self.power_for {
             *left = left.saturating_sub(1);

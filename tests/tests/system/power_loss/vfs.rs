@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError};
 
 use rusqlite::ffi;
 
-use super::disk::{Dead, Disk};
+use super::disk::{Disk, PowerLost};
 
 /// A region of the write-ahead log's shared memory, as SQLite asks for it.
 type Region = Box<[u64]>;
@@ -244,7 +244,7 @@ unsafe extern "C" fn full_path_name(
     ffi::SQLITE_OK
 }
 
-fn code(result: Result<(), Dead>, error: c_int) -> c_int {
+fn code(result: Result<(), PowerLost>, error: c_int) -> c_int {
     if result.is_ok() { ffi::SQLITE_OK } else { error }
 }
 

@@ -12,36 +12,37 @@ enum Aead {
 
 /// The parameter's fields other than the nonce.
 #[derive(Clone, Copy)]
-struct Said<'a> {
+struct MessageParameters<'a> {
     generator: CK_GENERATOR_FUNCTION,
     fixed_bits: CK_ULONG,
     tag_bits: CK_ULONG,
     aad: &'a [u8],
 }
 
-const GIVEN: Said<'static> =
-    Said { generator: CKG_NO_GENERATE, fixed_bits: 0, tag_bits: 128, aad: &[] };
-const MADE: Said<'static> = Said { generator: CKG_GENERATE_RANDOM, ..GIVEN };
+const GIVEN: MessageParameters<'static> =
+    MessageParameters { generator: CKG_NO_GENERATE, fixed_bits: 0, tag_bits: 128, aad: &[] };
+const MADE: MessageParameters<'static> =
+    MessageParameters { generator: CKG_GENERATE_RANDOM, ..GIVEN };
 
 impl Aead {
     /// Calls `with` the mechanism.
     fn with<T>(
         self,
         nonce: &mut [u8],
-        said: Said<'_>,
+        fields: MessageParameters<'_>,
         with: impl FnOnce(&mut CK_MECHANISM) -> T,
     ) -> T {
-        let (aad, aad_bytes) = (said.aad.as_ptr().cast_mut(), said.aad.len() as CK_ULONG);
+        let (aad, aad_bytes) = (fields.aad.as_ptr().cast_mut(), fields.aad.len() as CK_ULONG);
         match self {
             Self::Gcm => {
                 let mut params = CK_GCM_WRAP_PARAMS {
                     pIv: nonce.as_mut_ptr(),
                     ulIvLen: nonce.len() as CK_ULONG,
-                    ulIvFixedBits: said.fixed_bits,
-                    ivGenerator: said.generator,
+                    ulIvFixedBits: fields.fixed_bits,
+                    ivGenerator: fields.generator,
                     pAAD: aad,
                     ulAADLen: aad_bytes,
-                    ulTagBits: said.tag_bits,
+                    ulTagBits: fields.tag_bits,
                 };
                 with(&mut with_parameter(CKM_AES_GCM, &mut params))
             }
@@ -50,11 +51,11 @@ impl Aead {
                     ulDataLen: 0,
                     pNonce: nonce.as_mut_ptr(),
                     ulNonceLen: nonce.len() as CK_ULONG,
-                    ulNonceFixedBits: said.fixed_bits,
-                    nonceGenerator: said.generator,
+                    ulNonceFixedBits: fields.fixed_bits,
+                    nonceGenerator: fields.generator,
                     pAAD: aad,
                     ulAADLen: aad_bytes,
-                    ulMACLen: said.tag_bits / 8,
+                    ulMACLen: fields.tag_bits / 8,
                 };
                 with(&mut with_parameter(CKM_AES_CCM, &mut params))
             }
@@ -64,24 +65,26 @@ impl Aead {
     fn wrap(
         self,
         nonce: &mut [u8],
-        said: Said<'_>,
+        fields: MessageParameters<'_>,
         wrapping: CK_OBJECT_HANDLE,
         key: CK_OBJECT_HANDLE,
         associated: &[u8],
     ) -> Result<Vec<u8>, CK_RV> {
-        self.with(nonce, said, |mechanism| wrap_by(mechanism, wrapping, key, associated))
+        self.with(nonce, fields, |mechanism| wrap_by(mechanism, wrapping, key, associated))
     }
 
     fn unwrap(
         self,
         nonce: &mut [u8],
-        said: Said<'_>,
+        fields: MessageParameters<'_>,
         key: CK_OBJECT_HANDLE,
         wrapped: &[u8],
         associated: &[u8],
         template: &[CK_ATTRIBUTE],
     ) -> Result<CK_OBJECT_HANDLE, CK_RV> {
-        self.with(nonce, said, |mechanism| unwrap_by(mechanism, key, wrapped, associated, template))
+        self.with(nonce, fields, |mechanism| {
+            unwrap_by(mechanism, key, wrapped, associated, template)
+        })
     }
 }
 
@@ -165,8 +168,8 @@ fn a_key_travels_under_a_nonce_of_the_hsms_with_its_associated_data() {
         let key = counting(CKK_AES, 32);
         let mut nonces = Vec::new();
         for tag_bits in [96, 128] {
-            let made = Said { tag_bits, ..MADE };
-            let given = Said { tag_bits, ..GIVEN };
+            let made = MessageParameters { tag_bits, ..MADE };
+            let given = MessageParameters { tag_bits, ..GIVEN };
             let mut nonce = [0; 12];
             let wrapped = aead.wrap(&mut nonce, made, wrapping, key, b"ours").expect("wrapped");
             assert_eq!(wrapped.len() as CK_ULONG, 32 + tag_bits / 8);
@@ -176,7 +179,7 @@ fn a_key_travels_under_a_nonce_of_the_hsms_with_its_associated_data() {
             let value = module.value(session, back.expect("unwrapped"), CKA_VALUE);
             assert_eq!(value, Ok((0..32).collect()));
             // The associated data may stand in the parameter, and C_UnwrapKey reads it there.
-            let inside = Said { aad: b"ours", ..given };
+            let inside = MessageParameters { aad: b"ours", ..given };
             for beside in [&b"ours"[..], b""] {
                 let back = aead.unwrap(&mut nonce, inside, wrapping, &wrapped, beside, &open());
                 assert!(back.is_ok());
@@ -342,19 +345,19 @@ fn nonces_and_tags_that_would_be_guessed_or_come_twice_are_refused() {
     let key = counting(CKK_AES, 32);
     let weak = CKR_MECHANISM_PARAM_INVALID;
     for aead in [Aead::Gcm, Aead::Ccm] {
-        for said in [
-            Said { generator: CKG_GENERATE_COUNTER, ..MADE },
-            Said { generator: CKG_GENERATE_COUNTER_XOR, ..MADE },
-            Said { generator: 99, ..MADE },
-            Said { fixed_bits: 32, ..MADE },
-            Said { tag_bits: 32, ..MADE },
-            Said { tag_bits: 136, ..MADE },
+        for fields in [
+            MessageParameters { generator: CKG_GENERATE_COUNTER, ..MADE },
+            MessageParameters { generator: CKG_GENERATE_COUNTER_XOR, ..MADE },
+            MessageParameters { generator: 99, ..MADE },
+            MessageParameters { fixed_bits: 32, ..MADE },
+            MessageParameters { tag_bits: 32, ..MADE },
+            MessageParameters { tag_bits: 136, ..MADE },
         ] {
-            let refused = aead.wrap(&mut [0; 12], said, wrapping, key, b"");
+            let refused = aead.wrap(&mut [0; 12], fields, wrapping, key, b"");
             assert_eq!(refused, Err(weak), "{aead:?}");
         }
         assert_eq!(aead.wrap(&mut [0; 8], MADE, wrapping, key, b""), Err(weak), "a short nonce");
-        let short = Said { tag_bits: 32, ..GIVEN };
+        let short = MessageParameters { tag_bits: 32, ..GIVEN };
         let refused = aead.unwrap(&mut [0; 12], short, wrapping, &[0; 36], b"", &open());
         assert_eq!(refused, Err(weak));
     }

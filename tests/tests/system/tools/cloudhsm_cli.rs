@@ -363,8 +363,9 @@ fn attributes(user: &Cli, admin: &Cli) {
         ("colour", "red", "Unknown key attribute"),
         ("sign", "maybe", "not true or false"),
     ] {
-        let said = user.fails(&format!("key set-attribute {filter} --name {name} --value {value}"));
-        assert!(said.contains(says), "{said}");
+        let output =
+            user.fails(&format!("key set-attribute {filter} --name {name} --value {value}"));
+        assert!(output.contains(says), "{output}");
     }
 }
 

@@ -546,9 +546,9 @@ fn single_commands(kmu: &Kmu, name: &str, password: &str) {
     // Not on the command line, where others can read it.
     let text = run("findKey -l kmu-wrapper").input(format!("{password}\n")).text();
     assert!(text.contains("start index 0::1\n"), "{text}");
-    let said = run("-p wrong-password findKey -l kmu-wrapper").fails();
-    assert!(said.contains("Cfm3LoginHSM returned: 0xa3 : HSM Error: RET_USER_LOGIN_FAILURE"));
-    assert!(!said.contains("Cfm3FindKey"), "{said}");
+    let output = run("-p wrong-password findKey -l kmu-wrapper").fails();
+    assert!(output.contains("Cfm3LoginHSM returned: 0xa3 : HSM Error: RET_USER_LOGIN_FAILURE"));
+    assert!(!output.contains("Cfm3FindKey"), "{output}");
     let text = kmu.region.program("key_mgmt_util").args(["singlecmd", "listUsers"]).text();
     assert!(text.contains("Number Of Users found"), "{text}");
     kmu.region
