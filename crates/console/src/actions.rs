@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::api::Service;
+use crate::context::RequestContext;
 use crate::form::Form;
 use crate::reply::{PageError, Result};
-use crate::visit::RequestContext;
 
 /// A change that the API has accepted.
 pub(crate) struct AcceptedChange {

@@ -8,8 +8,8 @@ use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
 use crate::inspector::{HsmSample, SampleError, StatusLevel};
+use crate::model::{Cluster, Hsm};
 use crate::monitor::{HsmMonitor, HsmReading, RateHistory};
-use crate::shapes::{Cluster, Hsm};
 use crate::view::text::counted;
 
 /// A member is alive if the leader has heard it this recently, even if the control plane can't reach it.

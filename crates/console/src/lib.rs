@@ -16,20 +16,20 @@
 mod actions;
 mod api;
 mod cache;
+mod context;
 mod csv;
 mod form;
-mod gate;
 mod health;
 mod inspector;
+mod model;
 mod monitor;
 mod pages;
 mod reply;
+mod router;
 mod server;
 mod sessions;
 mod settings;
-mod shapes;
 mod view;
-mod visit;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

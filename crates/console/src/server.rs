@@ -19,9 +19,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 
 use crate::form::Form;
-use crate::gate::Request;
-use crate::pages::door;
+use crate::pages::login;
 use crate::reply::{Download, PageError, Reply, Result};
+use crate::router::Request;
 use crate::view::layout::Page;
 use crate::{Console, SessionStore, Settings};
 
@@ -177,7 +177,7 @@ async fn send_file(mut download: Download, sender: mpsc::Sender<Bytes>) -> Optio
 }
 
 fn refuse(problem: &PageError) -> Response<ResponseBody> {
-    html(problem.status, door::problem(problem))
+    html(problem.status, login::problem(problem))
 }
 
 fn html(status: StatusCode, page: Markup) -> Response<ResponseBody> {

@@ -3,7 +3,7 @@
 use strongroom_aws::document::{Document, DocumentBuilder};
 pub(crate) use strongroom_aws::error::{ApiError, ErrorCode};
 
-use crate::front::operation::Protocol;
+use crate::server::operation::Protocol;
 use crate::state::DatabaseError;
 
 /// The name in CloudHSM's model, and the status: 400 if the model blames the client, else 500.

@@ -8,7 +8,7 @@ use strongroom_aws::encoding::form_value;
 use strongroom_aws::timestamp::parse_iso8601_ms;
 use strongroom_aws::xml;
 
-use crate::front::AwsService;
+use crate::server::AwsService;
 
 /// A form carries no types. These lists name CloudWatch's members that are not strings.
 const TIMES: [&str; 2] = ["StartTime", "EndTime"];

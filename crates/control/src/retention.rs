@@ -109,7 +109,7 @@ impl RetentionClock {
 /// # Errors
 /// If the file can't be written.
 pub fn confirm_clock(folder: &Path) -> Result<(), Error> {
-    let now_ms = crate::run::now_ms().to_string();
+    let now_ms = crate::control_plane::now_ms().to_string();
     Ok(write_atomically(&folder.join(CONFIRMED_FILE), now_ms.as_bytes())?)
 }
 
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn downtime_is_a_gap_until_the_clock_is_confirmed() {
         let folder = tempfile::tempdir().unwrap();
-        let month_ago_ms = crate::run::now_ms() - 30 * DAY_MS;
+        let month_ago_ms = crate::control_plane::now_ms() - 30 * DAY_MS;
         RetentionClock::open(folder.path(), None).save(Vec::new(), month_ago_ms).unwrap();
         let (clock, now_ms) =
             (RetentionClock::open(folder.path(), None), month_ago_ms + 30 * DAY_MS);
@@ -167,6 +167,6 @@ mod tests {
         clock.save(vec!["backup-1".to_owned()], now_ms).unwrap();
         assert!(held_backups(folder.path()).unwrap().message.contains("backup-1"));
         confirm_clock(folder.path()).unwrap();
-        assert_eq!(clock.unseen_ms(0, crate::run::now_ms()), 0);
+        assert_eq!(clock.unseen_ms(0, crate::control_plane::now_ms()), 0);
     }
 }

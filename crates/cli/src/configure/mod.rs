@@ -4,11 +4,11 @@
 //! `-a` it connects to each HSM, checks the chain up to the customer's CA, and records the cluster
 //! key, which the clients pin from then on. Nothing is written unless all of it succeeded.
 
+mod config_path;
 mod control_plane;
-mod grammar;
-mod place;
+mod ignored_options;
+mod options;
 mod sdk3;
-mod settled;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -23,7 +23,7 @@ use strongroom_client::trust::PeerIdentity;
 
 use crate::error::Error;
 pub use control_plane::ControlPlane;
-use grammar::{ClusterCommand, ClusterOptions, Options};
+use options::{ClusterCommand, ClusterOptions, Options};
 use sdk3::Sdk3Options;
 
 /// Runs the tool under the name `name`.
@@ -77,7 +77,7 @@ fn probe(
 fn run(options: &Options, environment: &Environment, probe: HsmProbe<'_>) -> Result<String, Error> {
     let path = match &options.config {
         Some(path) => path.clone(),
-        None => place::of(environment)?,
+        None => config_path::of(environment)?,
     };
     let mut document = ConfigDocument::open(&path)?;
     let before = document.clone();
@@ -192,7 +192,7 @@ fn apply(options: &Options, document: &mut ConfigDocument) -> Result<(), Error> 
         document.set_retry_mode(mode.into());
     }
     if let Some(kind) = options.log_type {
-        document.set_log_terminal(kind == grammar::LogType::Term);
+        document.set_log_terminal(kind == options::LogType::Term);
     }
     if let Some(file) = &options.log_file {
         document.set_log_file(&absolute(file)?);

@@ -10,8 +10,8 @@ use clap::Parser;
 use serde_json::{Value, json};
 use strongroom_client::config::{ConfigDocument, Environment, ServerAddress};
 
-use super::grammar::{self, Options};
-use super::{HsmProbe, place};
+use super::options::{self, Options};
+use super::{HsmProbe, config_path};
 use crate::error::Error;
 use crate::key_file;
 
@@ -23,13 +23,13 @@ const CMU_FILE: &str = "cloudhsm_mgmt_util.cfg";
 #[command(name = "configure", version, max_term_width = 100, arg_required_else_help = true)]
 pub(super) struct Sdk3Options {
     /// Address of an HSM of the cluster, for all clients.
-    #[arg(short, value_name = "HSM IP", value_parser = grammar::server)]
+    #[arg(short, value_name = "HSM IP", value_parser = options::server)]
     address: Option<ServerAddress>,
     /// Write cloudhsm_mgmt_util.cfg out of the client configuration.
     #[arg(short = 'm')]
     management: bool,
     /// Write cloudhsm_mgmt_util.cfg with this HSM first.
-    #[arg(long, value_name = "HSM IP", value_parser = grammar::server)]
+    #[arg(long, value_name = "HSM IP", value_parser = options::server)]
     cmu: Option<ServerAddress>,
     /// The customer's CA certificate, which signed the cluster's.
     #[arg(long, value_name = "FILE")]
@@ -46,7 +46,7 @@ pub(super) fn run(
 ) -> Result<String, Error> {
     let path = match &options.config {
         Some(path) => path.clone(),
-        None => place::of(environment)?,
+        None => config_path::of(environment)?,
     };
     let mut report = String::new();
     if let Some(address) = &options.address {

@@ -4,12 +4,12 @@ use maud::{Markup, html};
 use strongroom_files::hex;
 use strongroom_wire::message::{JoinPolicy, JoinRequestInfo};
 
+use crate::context::RequestContext;
 use crate::inspector::{HsmSample, StatusLevel};
+use crate::model::Cluster;
 use crate::reply::Result;
-use crate::shapes::Cluster;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fingerprint, heading};
-use crate::visit::RequestContext;
 
 pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let cards: Vec<_> =

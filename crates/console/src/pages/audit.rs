@@ -10,15 +10,15 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use strongroom_aws::encoding::percent_encode;
 
-use super::records::{self, BATCH, EventPage, EventRow};
+use super::event_list::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
+use crate::context::RequestContext;
 use crate::inspector::{ClusterFolder, StatusLevel};
+use crate::model::Cluster;
 use crate::reply::{Download, PageError, Result};
-use crate::shapes::Cluster;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::text;
 use crate::view::widgets::{badge, commands, heading, waiting};
-use crate::visit::RequestContext;
 
 const VERIFIER: &str = "audit-verify.py";
 const CUSTOMER_CA: &str = "customerCA.crt";
@@ -52,7 +52,7 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
             h2 { "Management records" }
             p.hint { "The control plane's unsigned copy: logins, and changes to users, keys and members." }
         }
-        (records::list(visit, "/audit.csv", &filter, |token| fetch(visit, cluster, hsm_id, token))?)
+        (event_list::list(visit, "/audit.csv", &filter, |token| fetch(visit, cluster, hsm_id, token))?)
     };
     // Otherwise the list stands still, so that you can read it.
     Ok(Page { is_live: is_verifying, ..Page::still(NavigationItem::Audit, "Audit", body) })
@@ -61,7 +61,9 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
 pub(super) fn csv(visit: &RequestContext<'_>) -> Result<Download> {
     let clusters = visit.clusters()?;
     let (cluster, hsm_id) = chosen(visit, &clusters).ok_or_else(|| PageError::not_found("HSM"))?;
-    records::export(visit, &format!("{hsm_id}.csv"), |token| fetch(visit, cluster, hsm_id, token))
+    event_list::export(visit, &format!("{hsm_id}.csv"), |token| {
+        fetch(visit, cluster, hsm_id, token)
+    })
 }
 
 /// One of the files that the page lists. The name is only compared, and never becomes a path.

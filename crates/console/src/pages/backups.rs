@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 use serde_json::json;
 
+use crate::context::RequestContext;
 use crate::inspector::{DrillResult, StatusLevel};
+use crate::model::{Backup, Cluster};
 use crate::reply::{PageError, Result};
-use crate::shapes::{Backup, Cluster};
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fact, heading, waiting};
 use crate::view::{forms, text};
-use crate::visit::RequestContext;
 
 /// A drill that is older than this shows red.
 const DRILL_DAYS: u64 = 30;

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use strongroom_pki::Certificate;
 
+use crate::context::RequestContext;
 use crate::health::{ClusterView, NodeView};
 use crate::inspector::{ClusterFolder, SampleError, StatusLevel};
-use crate::shapes::Cluster;
+use crate::model::Cluster;
 use crate::view::chart::{LATENCY, OPERATIONS};
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fact, heading};
 use crate::view::{forms, text};
-use crate::visit::RequestContext;
 
 /// The control plane restarts a dead HSM within a second, which is easy to miss. Its tile says so for this long.
 const JUST_STARTED_SECONDS: u64 = 60;

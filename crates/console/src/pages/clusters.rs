@@ -2,12 +2,12 @@
 
 use maud::html;
 
+use crate::context::RequestContext;
 use crate::inspector::StatusLevel;
 use crate::reply::Result;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::text::{counted, kind};
 use crate::view::widgets::{badge, heading};
-use crate::visit::RequestContext;
 
 pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let clusters = visit.clusters()?;

@@ -3,13 +3,13 @@
 use maud::html;
 use serde_json::{Value, json};
 
-use super::records::{self, BATCH, EventPage, EventRow};
+use super::event_list::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
+use crate::context::RequestContext;
 use crate::reply::{Download, Result};
 use crate::view::forms;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::heading;
-use crate::visit::RequestContext;
 
 pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     let filter = forms::select(
@@ -20,13 +20,13 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     );
     let body = html! {
         (heading("Events", "Who did what to your clusters, backups and HSM users. Open a row to see its whole record."))
-        (records::list(visit, "/events.csv", &filter, |token| fetch(visit, token))?)
+        (event_list::list(visit, "/events.csv", &filter, |token| fetch(visit, token))?)
     };
     Ok(Page::still(NavigationItem::Events, "Events", body))
 }
 
 pub(super) fn csv(visit: &RequestContext<'_>) -> Result<Download> {
-    records::export(visit, "events.csv", |token| fetch(visit, token))
+    event_list::export(visit, "events.csv", |token| fetch(visit, token))
 }
 
 fn fetch(visit: &RequestContext<'_>, token: Option<&str>) -> Result<EventPage> {

@@ -2,15 +2,15 @@
 
 use maud::{Markup, html};
 
+use crate::context::RequestContext;
 use crate::health::NodeView;
 use crate::inspector::{Diagnostics, HostReport, HsmSample};
+use crate::model::Cluster;
 use crate::reply::{PageError, Result};
-use crate::shapes::Cluster;
 use crate::view::chart::{ERRORS, LATENCY, OPERATIONS, PROCESSOR};
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, fact, heading, waiting};
 use crate::view::{forms, text};
-use crate::visit::RequestContext;
 
 pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) -> Result<Page> {
     let health = visit.health(cluster);

@@ -5,15 +5,15 @@ mod audit;
 mod backups;
 mod cluster;
 mod clusters;
-pub(crate) mod door;
+mod event_list;
 mod events;
 mod hsm;
-mod records;
+pub(crate) mod login;
 mod setup;
 
+use crate::context::RequestContext;
 use crate::reply::{Download, PageError, Result};
 use crate::view::layout::Page;
-use crate::visit::RequestContext;
 
 /// A path's target.
 pub(crate) enum RouteTarget {

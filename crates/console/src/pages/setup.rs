@@ -6,14 +6,14 @@ use maud::{Markup, html};
 use strongroom_files::hex;
 use strongroom_wire::PORT_CLIENTS;
 
+use crate::context::RequestContext;
 use crate::health::ClusterView;
 use crate::inspector::StatusLevel;
+use crate::model::{Cluster, Hsm};
 use crate::reply::{Download, PageError, Result};
-use crate::shapes::{Cluster, Hsm};
 use crate::view::forms;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fingerprint, heading, waiting};
-use crate::visit::RequestContext;
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum SetupStep {

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 
 use super::text;
-use crate::shapes::Backup;
-use crate::visit::RequestContext;
+use crate::context::RequestContext;
+use crate::model::Backup;
 
 /// A form for one operation of the API, with the ids that it is about. It posts to its own page.
 pub(crate) fn change(

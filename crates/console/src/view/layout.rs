@@ -3,8 +3,8 @@
 use maud::{DOCTYPE, Markup, html};
 
 use super::widgets::badge;
+use crate::context::RequestContext;
 use crate::inspector::StatusLevel;
-use crate::visit::RequestContext;
 
 /// A page without its frame.
 pub(crate) struct Page {

@@ -4,7 +4,7 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, TAGS_MAX, missing};
 
 use super::page::PageRequest;
-use super::{Api, ApiCall, Result, clusters, shapes, shared, shown};
+use super::{Api, ApiCall, Result, clusters, output, resource_policy, shown};
 use crate::api_error::ApiError;
 use crate::ids;
 use crate::state::{
@@ -42,7 +42,9 @@ pub(super) fn to_restore(
     let found = Backup::find(state, id)?.filter(|backup| {
         let is_own = backup.account == call.caller.account;
         let is_named = named == id || named == arn(api, backup);
-        is_named && (is_own || named != id && shared::allows(backup, call.caller, "CreateCluster"))
+        is_named
+            && (is_own
+                || named != id && resource_policy::allows(backup, call.caller, "CreateCluster"))
     });
     let backup = found.ok_or_else(|| not_found(named))?;
     ready(&backup)?;
@@ -81,7 +83,7 @@ fn shape(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document
         members = members.with("DeleteTimestamp", Document::Time(delete_ms));
     }
     Ok(members
-        .with("TagList", shapes::tag_list(&tags::of(state, &backup.id)?))
+        .with("TagList", output::tag_list(&tags::of(state, &backup.id)?))
         .text("HsmType", backup.hsm_type.as_str())
         .text("Mode", backup.mode.as_str())
         .done())
@@ -120,7 +122,7 @@ pub(super) fn describe(
     let fits = |backup: &Backup| {
         let is_shared = || {
             backup.account != call.caller.account
-                && shared::allows(backup, call.caller, "DescribeBackups")
+                && resource_policy::allows(backup, call.caller, "DescribeBackups")
         };
         (!others || is_shared())
             && filters.iter().all(|(field, values)| passes(backup, field, values))
@@ -383,7 +385,7 @@ pub(super) fn put_policy(
     let mut backup = named_by_arn(api, state, call, input)?;
     ready(&backup)?;
     let refused = |why| ApiError::invalid(format!("The policy is not valid: {why}."));
-    shared::check(policy).map_err(refused)?;
+    resource_policy::check(policy).map_err(refused)?;
     backup.policy = Some(policy.to_owned());
     backup.put(state)?;
     Ok(policy_of(api, &backup).done())

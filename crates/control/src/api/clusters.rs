@@ -7,7 +7,7 @@ use strongroom_aws::input::{Input, missing, tag_error};
 use strongroom_pki::{Certificate, calendar};
 
 use super::page::PageRequest;
-use super::{Api, ApiCall, Result, shapes, shown};
+use super::{Api, ApiCall, Result, output, shown};
 use crate::api_error::{ApiError, ErrorCode};
 use crate::ids;
 use crate::provisioner::OwnerCertificates;
@@ -204,7 +204,7 @@ pub(super) fn describe(
     clusters.retain(passes);
     let name = |cluster: &Cluster| format!("{:020}{}", cluster.created_ms, cluster.id);
     let (clusters, out) = page.cut(clusters, name, DocumentBuilder::default());
-    let clusters = clusters.iter().map(|cluster| shapes::cluster(api, state, cluster));
+    let clusters = clusters.iter().map(|cluster| output::cluster(api, state, cluster));
     Ok(out.with("Clusters", Document::List(clusters.collect::<Result<_>>()?)).done())
 }
 
@@ -380,7 +380,7 @@ pub(super) fn not_going(cluster: &Cluster) -> Result<()> {
 }
 
 fn reply(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> Result<Document> {
-    let cluster = shapes::cluster(api, state, cluster)?;
+    let cluster = output::cluster(api, state, cluster)?;
     Ok(DocumentBuilder::default().with("Cluster", cluster).done())
 }
 

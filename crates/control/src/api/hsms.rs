@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
 
-use super::{Api, ApiCall, Result, backups, clusters, shapes};
+use super::{Api, ApiCall, Result, backups, clusters, output};
 use crate::api_error::{ApiError, ErrorCode};
 use crate::ids;
-use crate::placing::{self, PlacementRequest};
+use crate::placement::{self, PlacementRequest};
 use crate::provisioner::PlacementError;
 use crate::region_file::JoinPolicy;
 use crate::state::{Cluster, ClusterState, Hsm, HsmState, Task, TaskKind, Transaction};
@@ -64,7 +64,7 @@ pub(super) fn create(
     hsm.insert(state)?;
     cluster.update(state)?;
     Task::add(state, &cluster.id, TaskKind::CreateHsm, Some(&hsm.id), None)?;
-    Ok(DocumentBuilder::default().with("Hsm", shapes::hsm(&hsm, Some(&cluster.hsm_type))).done())
+    Ok(DocumentBuilder::default().with("Hsm", output::hsm(&hsm, Some(&cluster.hsm_type))).done())
 }
 
 /// Whether a cluster can have another HSM now.
@@ -135,7 +135,7 @@ fn address(
         Some(address) => vec![address.into()],
         None => subnet.addresses.usable().map(IpAddr::V4).collect(),
     };
-    let found = placing::find(state, &*api.provisioner, wanted, &addresses)?;
+    let found = placement::find(state, &*api.provisioner, wanted, &addresses)?;
     let address = found.map_err(|why| match why {
         PlacementError::Full => {
             ApiError::new(ErrorCode::Service, "The region's hosts have no room for another HSM.")

@@ -7,10 +7,10 @@ pub(crate) mod backups;
 mod clusters;
 mod console;
 mod hsms;
+pub(crate) mod monitoring;
+mod output;
 mod page;
-pub(crate) mod records;
-mod shapes;
-mod shared;
+mod resource_policy;
 mod tags;
 
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::provisioner::Provisioner;
 use crate::region_file::{AccessPolicy, RegionFile};
 use crate::state::{SdkInvocation, StateDatabase, Transaction};
 use crate::stop_points::stop_point;
-use crate::work::WorkSignal;
+use crate::worker::WorkSignal;
 
 /// An invocation's id of SDKs is a UUID; longer ones are not remembered.
 const INVOCATION_CHARS_MAX: usize = 64;

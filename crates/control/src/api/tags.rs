@@ -4,7 +4,7 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, TAGS_MAX, missing};
 
 use super::page::PageRequest;
-use super::{Api, ApiCall, Result, backups, clusters, shapes};
+use super::{Api, ApiCall, Result, backups, clusters, output};
 use crate::ids;
 use crate::state::{Transaction, tags};
 
@@ -65,5 +65,5 @@ pub(super) fn list(
     let (found, out) =
         page.cut(found, |(number, _)| format!("{number:03}"), DocumentBuilder::default());
     let found: Vec<_> = found.into_iter().map(|(_, tag)| tag).collect();
-    Ok(out.with("TagList", shapes::tag_list(&found)).done())
+    Ok(out.with("TagList", output::tag_list(&found)).done())
 }

@@ -12,7 +12,7 @@ use crate::provisioner::{HsmHealth, HsmPlacement, ProvisionError};
 use crate::retention::RetentionClock;
 use crate::state::HsmState;
 use crate::testing::{FakeProvisioner, REGION_FILE};
-use crate::work::WorkerState;
+use crate::worker::WorkerState;
 
 const NOW: u64 = 1_795_532_400_000;
 const SUBNETS: &str = r#"["subnet-0a1b2c3d4e5f60701","subnet-0a1b2c3d4e5f60702"]"#;

@@ -5,10 +5,10 @@
 //! - [`BackupStore`]: if the files are, and how they come from other regions.
 
 mod settings;
-mod shelf;
+mod store;
 
 pub(crate) use settings::BackupSettings;
-pub(crate) use shelf::{BackupStore, CopiedBackup};
+pub(crate) use store::{BackupStore, CopiedBackup};
 
 use std::path::Path;
 

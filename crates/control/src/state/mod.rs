@@ -7,9 +7,9 @@ mod backups;
 pub(crate) mod clusters;
 mod database;
 mod hsms;
+mod idempotency;
 mod journal;
-mod moving;
-mod replies;
+mod migration;
 mod schema;
 pub(crate) mod tags;
 
@@ -24,8 +24,8 @@ pub use database::DatabaseError;
 use database::{Database, Postgres, values};
 pub(crate) use database::{PostgresSettings, Result, Transaction};
 pub(crate) use hsms::{Hsm, HsmState};
+pub(crate) use idempotency::SdkInvocation;
 pub(crate) use journal::{Task, TaskKind};
-pub(crate) use replies::SdkInvocation;
 
 use crate::error::Error;
 use crate::ids;
@@ -49,11 +49,11 @@ impl StateDatabase {
         region: &str,
     ) -> Result<Self, Error> {
         let Some(server) = server else {
-            moving::check_is_here(file)?;
+            migration::check_is_here(file)?;
             return Self::prepare(in_file(file)?, region);
         };
         let mut database = Database::Postgres(Box::new(Postgres::open(server)?));
-        moving::move_in(&mut database, file)?;
+        migration::move_in(&mut database, file)?;
         Self::prepare(database, region)
     }
 

@@ -18,10 +18,10 @@ use strongroom_aws::document::Document;
 
 use crate::api::Caller;
 use crate::api_error::{ApiError, ErrorCode};
-use crate::front::{AwsService, RateLimiter};
 use crate::history::{HistoryDatabase, TrailEvent};
 use crate::ids;
 use crate::region_file::RateLimit;
+use crate::server::{AwsService, RateLimiter};
 
 /// The trail's name. Its files also use it as the bucket's name if the region has no bucket.
 pub(crate) const TRAIL: &str = "strongroom";

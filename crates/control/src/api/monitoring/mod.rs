@@ -15,9 +15,9 @@ use strongroom_aws::input::Input;
 
 use super::{ApiCall, OPERATIONS, Operation, Result, shown};
 use crate::api_error::{ApiError, ErrorCode};
-use crate::front::AwsService;
 use crate::history::HistoryDatabase;
 use crate::region_file::RegionFile;
+use crate::server::AwsService;
 use crate::state::StateDatabase;
 use crate::trail::TrailDelivery;
 

@@ -14,9 +14,9 @@ use crate::api::{AccountResources, Service};
 use crate::form::Form;
 use crate::health::ClusterView;
 use crate::inspector::{AuditExport, ClusterFolder, Diagnostics, VerifiedRange};
+use crate::model::{BackupList, Cluster, ClusterList, Hsm};
 use crate::reply::{PageError, Result};
 use crate::sessions::Session;
-use crate::shapes::{BackupList, Cluster, ClusterList, Hsm};
 
 /// How often an open page repeats an HSM's check-up.
 const CHECKUP_SECONDS: u64 = 5;

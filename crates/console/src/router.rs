@@ -9,13 +9,13 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use strongroom_pki::calendar;
 
+use crate::context::RequestContext;
 use crate::form::Form;
 use crate::inspector::StatusLevel;
 use crate::pages::{self, RouteTarget};
 use crate::reply::{PageError, Reply, Result};
 use crate::sessions::Session;
 use crate::view::layout;
-use crate::visit::RequestContext;
 use crate::{Console, actions, lock};
 
 /// Path, content type and text.
@@ -59,7 +59,7 @@ impl Console {
         if path == "/sign-in" {
             return Ok(Reply::Html(
                 StatusCode::OK,
-                pages::door::sign_in(request.query.filled("code")),
+                pages::login::sign_in(request.query.filled("code")),
             ));
         }
         let session = self.session(request, now)?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use strongroom_client::config::{self, ServerAddress};
 
-use super::settled::ResolvedOptions;
+use super::ignored_options::ResolvedOptions;
 use crate::attributes;
 
 /// Write the configuration that the clients of a cluster read.

@@ -8,7 +8,7 @@ use strongroom_files::pem;
 use super::WorkerState;
 use super::tasks::message;
 use crate::ids;
-use crate::placing;
+use crate::placement;
 use crate::provisioner::{HsmHealth, ProvisionError};
 use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
 
@@ -183,7 +183,7 @@ impl WorkerState {
                 HsmHealth::Lost(_) => replaced(),
                 HsmHealth::Stranded(_) => {
                     let provisioner = &*self.provisioner;
-                    match placing::elsewhere(state, provisioner, &self.file, cluster, &failed)? {
+                    match placement::elsewhere(state, provisioner, &self.file, cluster, &failed)? {
                         Some(moved) => moved.update(state).and_then(|()| replaced()),
                         // Wait until there is room, or the host is back.
                         None => Ok(()),

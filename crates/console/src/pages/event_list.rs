@@ -3,12 +3,12 @@
 use maud::{Markup, html};
 use strongroom_files::escape;
 
+use crate::context::RequestContext;
 use crate::csv;
 use crate::inspector::StatusLevel;
 use crate::reply::{Download, Result};
 use crate::view::widgets::badge;
 use crate::view::{forms, text};
-use crate::visit::RequestContext;
 
 /// The API gives at most this many events in a call.
 pub(super) const BATCH: usize = 50;

@@ -12,21 +12,21 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::api::Api;
-use crate::api::records::MonitoringApi;
+use crate::api::monitoring::MonitoringApi;
 use crate::backups::BackupStore;
 use crate::error::Error;
-use crate::front::{ApiServer, MetricsEndpoint, serve};
-use crate::gather::HsmPoller;
 use crate::history::HistoryDatabase;
 use crate::identity::HardwareIdentity;
 use crate::metrics::{LatestReadings, OtlpExporter};
 use crate::outbound::s3_environment;
+use crate::poller::HsmPoller;
 use crate::provisioner::{HsmSettings, Provisioner};
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
+use crate::server::{ApiServer, MetricsEndpoint, serve};
 use crate::state::{Backup, StateDatabase};
 use crate::trail::{Trail, TrailDelivery};
-use crate::work::{WorkSignal, WorkerState};
+use crate::worker::{WorkSignal, WorkerState};
 
 /// Threads that wait for the state's disk, at most.
 const BLOCKING_THREADS_MAX: usize = 16;

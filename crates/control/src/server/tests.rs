@@ -16,7 +16,7 @@ use crate::provisioner::Provisioner;
 use crate::state::StateDatabase;
 use crate::testing::{FakeProvisioner, REGION_FILE};
 use crate::trail::TrailDelivery;
-use crate::work::WorkSignal;
+use crate::worker::WorkSignal;
 
 const NOW: u64 = 1_795_532_400;
 

@@ -10,8 +10,8 @@ use super::MonitoringApi;
 use super::pattern::FilterPattern;
 use crate::api::{ApiCall, Result, shown};
 use crate::api_error::{ApiError, of_history};
-use crate::gather::DAYS;
 use crate::history::{LogQuery, LogRecord, LogStream};
+use crate::poller::DAYS;
 
 /// "Log group `/aws/cloudhsm/<cluster>`".
 const PREFIX: &str = "/aws/cloudhsm/";

@@ -2,28 +2,28 @@
 //! of bounded size and depth.
 
 mod console;
+mod http;
+mod metrics_endpoint;
 pub(crate) mod operation;
-mod scrapes;
-mod server;
 mod service;
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub(crate) use scrapes::MetricsEndpoint;
-pub(crate) use server::serve;
+pub(crate) use http::serve;
+pub(crate) use metrics_endpoint::MetricsEndpoint;
 pub(crate) use service::AwsService;
 pub(crate) use strongroom_aws::throttle::RateLimiter;
 
 use strongroom_aws::document::Document;
 use strongroom_aws::sigv4::{self, Request};
 
-use crate::api::records::metrics::query_name;
-use crate::api::records::{CallEffect, MonitoringApi, effect};
+use crate::api::monitoring::metrics::query_name;
+use crate::api::monitoring::{CallEffect, MonitoringApi, effect};
 use crate::api::{Api, ApiCall, Caller};
 use crate::api_error::{self, ApiError, ErrorCode};
-use crate::front::operation::{FORM, Protocol, RequestHead};
 use crate::region_file::RegionFile;
+use crate::server::operation::{FORM, Protocol, RequestHead};
 use crate::trail::{CallRecord, Trail};
 use crate::{ids, query};
 

@@ -10,7 +10,7 @@ use strongroom_console::{self as console, AccountResources, SignedInUser, Subnet
 use super::operation::Protocol;
 use super::{ApiServer, AwsService, new_request_id};
 use crate::api::ApiCall;
-use crate::api::records::{CallEffect, effect};
+use crate::api::monitoring::{CallEffect, effect};
 use crate::api_error::{ApiError, ErrorCode};
 use crate::trail::CallRecord;
 
