@@ -126,7 +126,7 @@ impl<'a> CborReader<'a> {
 
     fn list(&mut self, length: Option<u64>, depth: usize) -> Result<Document, String> {
         let mut values = Vec::new();
-        while self.goes_on(length, values.len()) {
+        while self.has_more(length, values.len()) {
             values.push(self.document(depth + 1)?);
         }
         Ok(Document::List(values))
@@ -134,7 +134,7 @@ impl<'a> CborReader<'a> {
 
     fn map(&mut self, length: Option<u64>, depth: usize) -> Result<Document, String> {
         let (mut members, mut names) = (Vec::new(), BTreeSet::new());
-        while self.goes_on(length, members.len()) {
+        while self.has_more(length, members.len()) {
             let Document::Text(name) = self.document(depth + 1)? else {
                 return Err("a member's name is not text".to_owned());
             };
@@ -146,7 +146,7 @@ impl<'a> CborReader<'a> {
         Ok(Document::Map(members))
     }
 
-    fn goes_on(&mut self, length: Option<u64>, so_far: usize) -> bool {
+    fn has_more(&mut self, length: Option<u64>, so_far: usize) -> bool {
         match length {
             Some(length) => (so_far as u64) < length,
             None => !self.at_break(),

@@ -23,11 +23,11 @@ use crate::error::{ApiError, ErrorCode};
 pub use threads::BlockingPool;
 
 /// The longest wait for a handshake, for a request's headers, and for its body.
-const PATIENCE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The first line and the headers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// How long answers under way may take after the signal to stop.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a caller may go on sending a request that was refused.
 const LINGER: Duration = Duration::from_secs(2);
 /// How much of such a request is read and thrown away.
@@ -53,9 +53,9 @@ impl HttpServer {
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
     {
-        let places = Arc::new(Semaphore::new(self.connections_max as usize));
+        let permits = Arc::new(Semaphore::new(self.connections_max as usize));
         loop {
-            let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+            let Ok(place) = Arc::clone(&permits).acquire_owned().await else { return };
             let accepted = tokio::select! {
                 accepted = self.listener.accept() => accepted,
                 () = stopped(&mut stop) => break,
@@ -75,7 +75,7 @@ impl HttpServer {
                 let handle = move |request| handle(request, from);
                 match tls {
                     None => connection(stream, handle, its_stop).await,
-                    Some(tls) => match timeout(PATIENCE, tls.accept(stream)).await {
+                    Some(tls) => match timeout(READ_TIMEOUT, tls.accept(stream)).await {
                         Ok(Ok(stream)) => connection(stream, handle, its_stop).await,
                         Ok(Err(e)) => tracing::debug!(%from, "a TLS handshake failed: {e}"),
                         Err(_) => {}
@@ -88,7 +88,7 @@ impl HttpServer {
                 None => drop(tokio::spawn(serve(stream))),
             }
         }
-        let _ = timeout(STOP_PATIENCE, places.acquire_many(self.connections_max)).await;
+        let _ = timeout(SHUTDOWN_TIMEOUT, permits.acquire_many(self.connections_max)).await;
     }
 }
 
@@ -113,7 +113,7 @@ async fn connection<F, B>(
     let mut builder = http1::Builder::new();
     // A client that has sent its request and closed its half still gets its answer.
     builder.half_close(true);
-    builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(HEAD_BYTES_MAX);
+    builder.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let ended = {
         let mut connection =
             std::pin::pin!(builder.serve_connection(TokioIo::new(&mut stream), service));
@@ -155,7 +155,7 @@ pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, ApiE
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_large());
     }
-    match timeout(PATIENCE, Limited::new(body, bytes_max).collect()).await {
+    match timeout(READ_TIMEOUT, Limited::new(body, bytes_max).collect()).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes().to_vec()),
         Ok(Err(e)) if e.is::<LengthLimitError>() => Err(too_large()),
         Ok(Err(_)) => Err(ApiError::new(

@@ -1,6 +1,6 @@
 //! An operation's input, member by member: of the right type, within the model's limits.
 //!
-//! Each method fails with AWS's words for an invalid request. An absent member is `None`.
+//! Each method fails with AWS's message for an invalid request. An absent member is `None`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -15,10 +15,10 @@ pub(crate) struct AcceptedChange {
     pub(crate) next: Option<String>,
 }
 
-pub(crate) fn run(visit: &RequestContext<'_>, form: &Form) -> Result<AcceptedChange> {
+pub(crate) fn run(context: &RequestContext<'_>, form: &Form) -> Result<AcceptedChange> {
     let operation = form.text("operation");
     let (cluster, hsm, backup) = (form.text("cluster"), form.text("hsm"), form.text("backup"));
-    let call = |input| visit.call::<Value>(Service::CloudHsm, operation, &input);
+    let call = |input| context.call::<Value>(Service::CloudHsm, operation, &input);
     let (notice, next) = match operation {
         "CreateCluster" => {
             let made = call(new_cluster(form)?)?;
@@ -64,7 +64,7 @@ pub(crate) fn run(visit: &RequestContext<'_>, form: &Form) -> Result<AcceptedCha
             (Some("Deletion started."), Some(format!("/clusters/{cluster}")))
         }
         "DeleteCluster" => {
-            confirm(form, visit.cluster(cluster)?.name())?;
+            confirm(form, context.cluster(cluster)?.name())?;
             call(json!({ "ClusterId": cluster }))?;
             (Some("Deletion started."), Some("/clusters".to_owned()))
         }

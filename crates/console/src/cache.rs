@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::lock;
 
 /// How long a page waits for all its new answers together.
-const PATIENCE: Duration = Duration::from_millis(10);
+const WAIT_TIMEOUT: Duration = Duration::from_millis(10);
 const FORGOTTEN: Duration = Duration::from_secs(10 * 60);
 
 /// The last answer for each key. At most one thread works on a key.
@@ -65,6 +65,6 @@ impl<T: Clone + Send + 'static> Cache<T> {
         };
         slot.is_busy = std::thread::Builder::new().spawn(work).is_ok();
         drop(slots);
-        receiver.recv_timeout(PATIENCE.saturating_sub(page_began.elapsed())).ok().or(known)
+        receiver.recv_timeout(WAIT_TIMEOUT.saturating_sub(page_began.elapsed())).ok().or(known)
     }
 }

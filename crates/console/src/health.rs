@@ -13,7 +13,7 @@ use crate::monitor::{HsmMonitor, HsmReading, RateHistory};
 use crate::view::text::counted;
 
 /// A member is alive if the leader has heard it this recently, even if the control plane can't reach it.
-const HEARD_MS: u64 = 1000;
+const LAST_CONTACT_MS: u64 = 1000;
 
 /// A cluster's HSMs, and its witness if it has one.
 pub(crate) struct ClusterView {
@@ -105,61 +105,62 @@ impl ClusterView {
         })
     }
 
-    pub(crate) fn verdict(&self) -> HealthSummary {
+    pub(crate) fn summary(&self) -> HealthSummary {
         let count =
             |test: fn(&NodeView) -> bool| self.nodes.iter().filter(|node| test(node)).count();
         let (voters, votes, serving) =
             (count(NodeView::is_voter), count(NodeView::votes), count(NodeView::serves));
         let needed = voters / 2 + 1;
-        let tally = format!(
+        let vote_count = format!(
             "A change to keys or users needs {needed} of {voters} votes, and can get {votes}."
         );
-        let verdict = |tone, headline: &str, detail: &str| HealthSummary {
+        let summary = |tone, headline: &str, detail: &str| HealthSummary {
             tone,
             headline: headline.to_owned(),
             detail: detail.to_owned(),
         };
         if self.nodes.iter().all(|node| node.is_joining() && node.member.is_none()) {
-            return verdict(
+            return summary(
                 StatusLevel::Neutral,
                 "No HSM runs yet",
                 "Programs can use this cluster once it has an HSM.",
             );
         }
         if serving == 0 {
-            return verdict(
+            return summary(
                 StatusLevel::Bad,
                 "No HSM serves",
                 "The control plane reaches no HSM that can use keys.",
             );
         }
         if votes < needed {
-            let detail =
-                format!("{tally} Existing keys work for as long as the cut-off policy allows.");
-            return verdict(StatusLevel::Bad, "Changes have stopped", &detail);
+            let detail = format!(
+                "{vote_count} Existing keys work for as long as the cut-off policy allows."
+            );
+            return summary(StatusLevel::Bad, "Changes have stopped", &detail);
         }
         if !self.nodes.iter().any(NodeView::leads) {
-            return verdict(
+            return summary(
                 StatusLevel::Warning,
                 "Changes wait for a leader",
                 "The HSMs hold an election. Existing keys still work.",
             );
         }
         match (votes - needed).min(serving - 1) {
-            0 if serving == 1 => verdict(
+            0 if serving == 1 => summary(
                 StatusLevel::Warning,
                 "Everything stops if one HSM fails",
                 "Only one HSM serves the keys. Run three to survive a failure.",
             ),
-            0 => verdict(
+            0 => summary(
                 StatusLevel::Warning,
                 "Changes stop if one more HSM fails",
-                &format!("{tally} Existing keys would still work."),
+                &format!("{vote_count} Existing keys would still work."),
             ),
             spare => {
-                let tally = match self.zone_with_more_votes_than(votes - needed) {
-                    Some(zone) => format!("{tally} Changes stop if all of zone {zone} fails."),
-                    None => tally,
+                let vote_count = match self.zone_with_more_votes_than(votes - needed) {
+                    Some(zone) => format!("{vote_count} Changes stop if all of zone {zone} fails."),
+                    None => vote_count,
                 };
                 let margin =
                     format!("{} can fail, and nothing stops", counted(spare as u64, "HSM"));
@@ -167,17 +168,17 @@ impl ClusterView {
                     matches!(node.condition().0, StatusLevel::Bad | StatusLevel::Warning)
                 }) {
                     0 if self.problems().any(|problem| problem.severity() > Severity::Notice) => {
-                        verdict(
+                        summary(
                             StatusLevel::Warning,
                             "Check the warnings",
-                            &format!("{margin}. {tally}"),
+                            &format!("{margin}. {vote_count}"),
                         )
                     }
-                    0 => verdict(StatusLevel::Good, &format!("Healthy: {margin}"), &tally),
-                    unwell => verdict(
+                    0 => summary(StatusLevel::Good, &format!("Healthy: {margin}"), &vote_count),
+                    unhealthy => summary(
                         StatusLevel::Warning,
-                        &format!("Check {}", counted(unwell as u64, "HSM")),
-                        &format!("Another {margin}. {tally}"),
+                        &format!("Check {}", counted(unhealthy as u64, "HSM")),
+                        &format!("Another {margin}. {vote_count}"),
                     ),
                 }
             }
@@ -219,7 +220,9 @@ impl NodeView {
         match &self.reading.sample {
             _ if self.hsm.state == "DELETE_IN_PROGRESS" => (StatusLevel::Neutral, "Leaving"),
             Err(_) if self.is_joining() => (StatusLevel::Neutral, "Starting"),
-            Err(_) if self.is_heard() => (StatusLevel::Warning, "Only its peers reach it"),
+            Err(_) if self.is_reached_by_leader() => {
+                (StatusLevel::Warning, "Only its peers reach it")
+            }
             Err(SampleError::Stopped) => (StatusLevel::Bad, "Down"),
             Err(SampleError::NoAnswer) => (StatusLevel::Bad, "No answer"),
             Ok(sample) if sample.status.disk_full => (StatusLevel::Bad, "Disk full"),
@@ -246,10 +249,10 @@ impl NodeView {
         self.member.as_ref().is_some_and(|member| member.role() != MemberRole::Learner)
     }
 
-    fn is_heard(&self) -> bool {
+    fn is_reached_by_leader(&self) -> bool {
         let contact_ms = self.member.as_ref().and_then(|member| member.last_contact_ms);
         matches!(self.reading.sample, Err(SampleError::NoAnswer))
-            && contact_ms.is_some_and(|ms| ms < HEARD_MS)
+            && contact_ms.is_some_and(|ms| ms < LAST_CONTACT_MS)
     }
 
     fn votes(&self) -> bool {
@@ -257,7 +260,7 @@ impl NodeView {
             sample.trouble.is_none()
                 && matches!(sample.status.state(), HsmState::Serving | HsmState::CatchingUp)
         };
-        self.is_voter() && (self.is_heard() || self.sample().is_some_and(can_vote))
+        self.is_voter() && (self.is_reached_by_leader() || self.sample().is_some_and(can_vote))
     }
 
     fn serves(&self) -> bool {
@@ -267,7 +270,7 @@ impl NodeView {
                 && matches!(sample.status.state(), HsmState::Serving | HsmState::CutOff)
         };
         let has_keys = self.member.as_ref().is_some_and(|member| !member.witness);
-        has_keys && (self.is_heard() || self.sample().is_some_and(uses_keys))
+        has_keys && (self.is_reached_by_leader() || self.sample().is_some_and(uses_keys))
     }
 }
 
@@ -321,7 +324,7 @@ mod tests {
                 let sample = Arc::get_mut(node.reading.sample.as_mut().unwrap()).unwrap();
                 sample.problems.push(Problem::new(severity, "the cause"));
             }
-            assert_eq!(health.verdict().headline, headline);
+            assert_eq!(health.summary().headline, headline);
             assert_eq!(health.warnings().len(), 1);
         }
     }
@@ -333,7 +336,7 @@ mod tests {
             for (node, zone) in health.nodes.iter_mut().zip(zones.chars()) {
                 node.hsm.zone = zone.into();
             }
-            assert_eq!(health.verdict().detail.contains("zone b"), is_named);
+            assert_eq!(health.summary().detail.contains("zone b"), is_named);
         }
     }
 
@@ -352,7 +355,7 @@ mod tests {
         ] {
             for letters in clusters.split(' ') {
                 let health = ClusterView { nodes: letters.chars().map(node).collect(), best: None };
-                assert_eq!(health.verdict().headline, headline, "{letters}");
+                assert_eq!(health.summary().headline, headline, "{letters}");
             }
         }
     }

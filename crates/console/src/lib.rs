@@ -4,10 +4,13 @@
 //! nothing, and must never ask for a password or a key.
 //!
 //! ```text
-//! server ─▶ gate ──┬─ GET ──▶ pages ───┬─▶ visit ─▶ Api         what the viewer may see and do
-//! HTTP      Host,  └─ POST ─▶ actions ─┘     └────▶ Inspector   how those HSMs are, through `monitor` and `cache`
+//! server ─▶ router ─┬─ GET ──▶ pages ───┬─▶ context ─▶ Api               what the user may see and do
+//! HTTP      Host,   └─ POST ─▶ actions ─┘      └─────▶ ClusterInspector  the HSMs' health, via `monitor` and `cache`
 //!           session, Origin, token
 //! ```
+//!
+//! Beside these: `settings`, `sessions`, `form` and `reply` (request and response), `model` (the API's outputs), `health`
+//! (a cluster's summary), `view` (HTML parts) and `csv`.
 //!
 //! A live page is an ordinary page: `server` renders it again twice a second, and `assets/console.js` merges the result.
 

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// An HSM hangs if its last sample is older than this.
 const STALE: Duration = Duration::from_millis(1500);
 /// How long a page waits for the first samples.
-const PATIENCE: Duration = Duration::from_millis(500);
+const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A thread ends when no page has shown its HSM for this long.
 const UNWATCHED: Duration = Duration::from_secs(10 * 60);
 
@@ -77,11 +77,12 @@ impl HsmMonitor {
         let keys: Vec<HsmKey> =
             hsm_ids.map(|hsm_id| (cluster_id.to_owned(), hsm_id.clone())).collect();
         keys.iter().for_each(|key| self.watch(key));
-        let is_pending =
-            |hsm: &MonitoredHsm| hsm.latest.is_none() && hsm.started.elapsed() < PATIENCE;
+        let is_pending = |hsm: &MonitoredHsm| {
+            hsm.latest.is_none() && hsm.started.elapsed() < FIRST_SAMPLE_TIMEOUT
+        };
         drop(self.shared.sampled.wait_timeout_while(
             lock(&self.shared.watched),
-            PATIENCE,
+            FIRST_SAMPLE_TIMEOUT,
             |watched| keys.iter().filter_map(|key| watched.get(key)).any(is_pending),
         ));
         let watched = lock(&self.shared.watched);

@@ -1,4 +1,4 @@
-//! The checks that every request passes, in this order: Host, Origin, session, form token.
+//! Checks each request (Host, Origin, session, form token, in this order), and routes it to a page or an action.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -63,9 +63,9 @@ impl Console {
             ));
         }
         let session = self.session(request, now)?;
-        let visit = self.visit(&session, request, now);
+        let context = self.context(&session, request, now);
         if !is_post {
-            return show(&visit, request, None);
+            return show(&context, request, None);
         }
         if !session.form_token.is(request.form.text("token")) {
             return Err(PageError::new(
@@ -80,13 +80,13 @@ impl Console {
                 set_cookie: Some(self.cookie("") + "; Max-Age=0"),
             });
         }
-        match actions::run(&visit, &request.form) {
+        match actions::run(&context, &request.form) {
             Ok(done) => {
                 *lock(&session.notice) = done.notice;
                 let to = done.next.unwrap_or_else(|| format!("{}{path}", self.sessions.url));
                 Ok(Reply::Redirect { to, set_cookie: None })
             }
-            Err(refusal) => show(&visit, request, Some(refusal)),
+            Err(refusal) => show(&context, request, Some(refusal)),
         }
     }
 
@@ -123,14 +123,14 @@ impl Console {
             user = session.viewer.user,
             "signed in to the console"
         );
-        self.visit(&session, request, now).start_watching();
+        self.context(&session, request, now).start_watching();
         Ok(Reply::Redirect {
             to: "/".to_owned(),
             set_cookie: Some(self.cookie(session.cookie.text())),
         })
     }
 
-    fn visit<'a>(
+    fn context<'a>(
         &'a self,
         session: &'a Session,
         request: &'a Request,
@@ -178,20 +178,20 @@ impl Console {
 
 /// The page at the request's path. Forms post to their own page, so a refusal appears above the form.
 fn show(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: &Request,
     refusal: Option<PageError>,
 ) -> Result<Reply> {
-    Ok(match (pages::route(visit, request.head.uri.path())?, refusal) {
+    Ok(match (pages::route(context, request.head.uri.path())?, refusal) {
         (RouteTarget::Page(page), Some(PageError { status, message })) => {
-            Reply::Html(status, layout::frame(visit, &page, Some((StatusLevel::Bad, &message))))
+            Reply::Html(status, layout::frame(context, &page, Some((StatusLevel::Bad, &message))))
         }
         (_, Some(refusal)) => return Err(refusal),
         (RouteTarget::Page(page), None) if request.is_live() => Reply::Update(page),
         (RouteTarget::Page(page), None) => {
             let notice =
-                lock(&visit.session.notice).take().map(|notice| (StatusLevel::Good, notice));
-            Reply::Html(StatusCode::OK, layout::frame(visit, &page, notice))
+                lock(&context.session.notice).take().map(|notice| (StatusLevel::Good, notice));
+            Reply::Html(StatusCode::OK, layout::frame(context, &page, notice))
         }
         (RouteTarget::Download(download), None) => Reply::Download(download),
         (RouteTarget::Redirect(to), None) => Reply::Redirect { to, set_cookie: None },

@@ -1,4 +1,4 @@
-//! The process's life: it opens the state, binds the port, and runs the workers and the front until it is told to stop.
+//! The process's life: it opens the state, binds the port, and runs the workers and the API server until it is told to stop.
 
 use std::fs::{File, TryLockError};
 use std::net::{SocketAddr, TcpListener};
@@ -41,7 +41,7 @@ const SCRAPE_TOKEN: &str = "metrics-token";
 const TRAIL: &str = "trail";
 const TRAIL_KEY: &str = "trail.key";
 /// The time for running answers when the process stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A control plane's files and address.
 #[derive(Clone, Debug)]
@@ -58,10 +58,10 @@ pub struct Config {
 pub struct ControlPlane {
     runtime: Runtime,
     listener: tokio::net::TcpListener,
-    front: Arc<ApiServer>,
+    api_server: Arc<ApiServer>,
     console: Option<(ConsoleListener, Console)>,
-    work: Arc<WorkerState>,
-    gatherer: Arc<HsmPoller>,
+    worker: Arc<WorkerState>,
+    poller: Arc<HsmPoller>,
     /// The folder's lock.
     lock: File,
 }
@@ -97,13 +97,15 @@ impl ControlPlane {
             .enable_all()
             .build()
             .map_err(Error::io("starting the runtime"))?;
-        let shelf = backups.map(|backups| {
+        let backup_store = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
             let opened = BackupStore::open(&folder);
-            let reaching = opened.and_then(|shelf| shelf.reaching(backups, &s3_environment(&file)));
-            reaching.map(Arc::new).map_err(Error::io(folder.display().to_string()))
+            let store = opened.and_then(|backup_store| {
+                backup_store.with_remotes(backups, &s3_environment(&file))
+            });
+            store.map(Arc::new).map_err(Error::io(folder.display().to_string()))
         });
-        let shelf = shelf.transpose()?;
+        let backup_store = backup_store.transpose()?;
         let listener = {
             let _inside = runtime.enter();
             tokio::net::TcpListener::from_std(listener).map_err(listening)?
@@ -117,16 +119,23 @@ impl ControlPlane {
         let port = port.inspect_err(|why| tracing::error!("the console does not start: {why}"));
         let console = port.as_ref().map(ConsoleListener::sessions).map_err(Clone::clone);
         let inspector = Arc::clone(&provisioner);
-        let api =
-            Api { state, file: Arc::clone(&file), identity, provisioner, shelf, wake, console };
+        let api = Api {
+            state,
+            file: Arc::clone(&file),
+            identity,
+            provisioner,
+            backup_store,
+            wake,
+            console,
+        };
         let last_backup_ms = api.state.read(Backup::last_created_ms)?;
         let retention = Arc::new(RetentionClock::open(&config.folder, last_backup_ms));
-        let work = Arc::new(WorkerState::new(&api, now_ms, Arc::clone(&retention)));
-        if let Err(e) = work.mark_parked() {
+        let worker = Arc::new(WorkerState::new(&api, now_ms, Arc::clone(&retention)));
+        if let Err(e) = worker.mark_parked() {
             tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
         }
         // Watch once now, so that the first answer knows the clusters of `up`.
-        work.watch();
+        worker.watch();
         let history = Arc::new(HistoryDatabase::open(&config.folder.join(HISTORY))?);
         let trail = Trail::new(Arc::clone(&history), &file.region)?;
         let bucket = file
@@ -149,7 +158,7 @@ impl ControlPlane {
             path: config.region_file.clone(),
             problem: format!("otlp: {problem}"),
         })?;
-        let gatherer = HsmPoller::new(
+        let poller = HsmPoller::new(
             &api,
             Arc::clone(&history),
             Arc::clone(&delivery),
@@ -157,15 +166,15 @@ impl ControlPlane {
             retention,
             now_ms,
         );
-        let scrapes = MetricsEndpoint::open(&config.folder.join(SCRAPE_TOKEN), latest)?;
+        let metrics_endpoint = MetricsEndpoint::open(&config.folder.join(SCRAPE_TOKEN), latest)?;
         let state = Arc::clone(&api.state);
-        let records = MonitoringApi { state, file, history, delivery };
-        let front = Arc::new(ApiServer::new(api, records, trail, scrapes, now_ms));
+        let monitoring = MonitoringApi { state, file, history, delivery };
+        let api_server = Arc::new(ApiServer::new(api, monitoring, trail, metrics_endpoint, now_ms));
         let console = port.ok().map(|port| {
-            let console = Console::new(Arc::clone(&front) as _, inspector, port.sessions());
+            let console = Console::new(Arc::clone(&api_server) as _, inspector, port.sessions());
             (port, console)
         });
-        Ok(Self { runtime, listener, front, console, work, gatherer: Arc::new(gatherer), lock })
+        Ok(Self { runtime, listener, api_server, console, worker, poller: Arc::new(poller), lock })
     }
 
     /// The console's address, unless it has failed to start.
@@ -175,23 +184,23 @@ impl ControlPlane {
 
     /// Serves until `wait_for_stop` returns. Tasks that are under way are done by the next process.
     pub fn serve(self, wait_for_stop: impl FnOnce()) {
-        let Self { runtime, listener, front, console, work, gatherer, lock: _lock } = self;
+        let Self { runtime, listener, api_server, console, worker, poller, lock: _lock } = self;
         let (stop, stopped) = watch::channel(false);
-        Arc::clone(&work).start();
-        let gathering = Arc::clone(&gatherer).start();
+        Arc::clone(&worker).start();
+        let polling = Arc::clone(&poller).start();
         if let Some((port, console)) = console {
             // Live pages never finish, so nothing waits for this task. It ends with the runtime.
             runtime.spawn(port.serve(console, stopped.clone()));
         }
-        let serving = runtime.spawn(serve(listener, front, stopped));
+        let serving = runtime.spawn(serve(listener, api_server, stopped));
         wait_for_stop();
-        work.stop();
+        worker.stop();
         let _ = stop.send(true);
         let _ = runtime.block_on(serving);
         // This also delivers the events of the last calls.
-        gatherer.stop();
-        let _ = gathering.join();
-        runtime.shutdown_timeout(STOP_PATIENCE);
+        poller.stop();
+        let _ = polling.join();
+        runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     }
 }
 

@@ -59,16 +59,16 @@ pub fn distinguished_name(name: &[u8]) -> Result<DistinguishedName, String> {
 fn distinguished(parts: Vec<NamePart>) -> Result<DistinguishedName, String> {
     let mut name = DistinguishedName::new();
     for NamePart { kind, tag, text } in parts {
-        let words = || String::from_utf8(text.clone()).map_err(|e| e.to_string());
+        let utf8 = || String::from_utf8(text.clone()).map_err(|e| e.to_string());
         let bad = |e: rcgen::Error| format!("the name's {kind}: {e}");
         let value = match tag {
-            Tag::Utf8String => DnValue::Utf8String(words()?),
+            Tag::Utf8String => DnValue::Utf8String(utf8()?),
             Tag::PrintableString => {
-                DnValue::PrintableString(words()?.as_str().try_into().map_err(bad)?)
+                DnValue::PrintableString(utf8()?.as_str().try_into().map_err(bad)?)
             }
-            Tag::Ia5String => DnValue::Ia5String(words()?.as_str().try_into().map_err(bad)?),
+            Tag::Ia5String => DnValue::Ia5String(utf8()?.as_str().try_into().map_err(bad)?),
             Tag::TeletexString => {
-                DnValue::TeletexString(TeletexString::try_from(words()?.as_str()).map_err(bad)?)
+                DnValue::TeletexString(TeletexString::try_from(utf8()?.as_str()).map_err(bad)?)
             }
             Tag::BmpString => DnValue::BmpString(BmpString::from_utf16be(text).map_err(bad)?),
             other if other.number().value() == UNIVERSAL_STRING => {

@@ -7,15 +7,18 @@
 //! It must never see a key, a password or anything that a client says to an HSM: clusters that run do not
 //! need it. It holds one kind of secret, those of access keys, in the region file.
 //!
-//! - `front`: HTTP, signatures, the two protocols, rates.
-//! - `api`: the operations; in `api::records` those of the history services.
-//! - `state`: rows and journal, in SQLite.
-//! - `backups`: making and storing backups.
-//! - `work`: the journal's tasks, and the watch over running HSMs.
+//! - `control_plane`: start and stop. `region_file`, `access`, `outbound`: the configuration.
+//! - `server`: HTTP, signatures, protocols (`query` is the oldest) and rate limits.
+//! - `api`: the operations; in `api::monitoring` those of CloudTrail and CloudWatch.
+//! - `state`: rows and journal, in SQLite or PostgreSQL.
+//! - `worker`: runs the journal's tasks and watches the HSMs, through `provisioner`. `placement` picks their addresses.
+//! - `backups`: stores backups. `retention`: the clock by which they expire.
 //! - `history`: events, logs and metrics, in a separate database.
-//! - `gather`: polls the HSMs, and trims the history.
+//! - `poller`: polls the HSMs through `observer`, and trims the history.
 //! - `metrics`: the HSMs' metrics and their export.
 //! - `trail`: an event for each call, and the files that events are delivered in.
+//! - `identity`, [`csr`]: the region's hardware certificates, and a cluster's signing request.
+//! - `ids`, `error`, `api_error`, `stop_points`: used by all.
 
 #![forbid(unsafe_code)]
 

@@ -22,17 +22,17 @@ pub(crate) struct PlacementRequest<'a> {
 pub(crate) fn find(
     state: &Transaction<'_>,
     provisioner: &dyn Provisioner,
-    wanted: &PlacementRequest<'_>,
+    request: &PlacementRequest<'_>,
     addresses: &[IpAddr],
 ) -> state::Result<Result<IpAddr, PlacementError>> {
     let hsms = Hsm::all(state)?;
     let taken: Vec<IpAddr> = hsms.iter().map(|hsm| hsm.address).collect();
-    let siblings = hsms.iter().filter(|hsm| hsm.cluster_id == wanted.cluster.id);
+    let siblings = hsms.iter().filter(|hsm| hsm.cluster_id == request.cluster.id);
     let siblings: Vec<IpAddr> = siblings.map(|hsm| hsm.address).collect();
     Ok(provisioner.find_place(&PlacementConstraints {
-        cluster_id: &wanted.cluster.id,
-        kept: wanted.kept,
-        zone: wanted.zone,
+        cluster_id: &request.cluster.id,
+        kept: request.kept,
+        zone: request.zone,
         addresses,
         taken: &taken,
         siblings: &siblings,
@@ -58,8 +58,8 @@ pub(crate) fn elsewhere(
     for (zone, subnet_id) in subnets {
         let Some((_, subnet)) = file.subnet(&cluster.account, subnet_id) else { continue };
         let addresses: Vec<IpAddr> = subnet.addresses.usable().map(IpAddr::V4).collect();
-        let wanted = PlacementRequest { cluster, kept: None, zone, subnet_id };
-        if let Ok(address) = find(state, provisioner, &wanted, &addresses)? {
+        let request = PlacementRequest { cluster, kept: None, zone, subnet_id };
+        if let Ok(address) = find(state, provisioner, &request, &addresses)? {
             let address_v6 = cluster.address_v6(subnet, address);
             let (zone, subnet_id) = (zone.clone(), subnet_id.clone());
             return Ok(Some(Hsm { zone, subnet_id, address, address_v6, ..hsm.clone() }));

@@ -79,22 +79,22 @@ impl HsmPoller {
     /// Begins, until it is told to stop.
     pub(crate) fn start(self: Arc<Self>) -> JoinHandle<()> {
         thread::spawn(move || {
-            let (mut delivered_s, mut told_s) = (0, 0);
-            while !self.waits_in_vain() {
-                self.ask_all();
+            let (mut delivered_s, mut exported_s) = (0, 0);
+            while !self.wait_for_stop() {
+                self.poll_all();
                 let now_s = (self.clock)() / 1000;
                 if let Some(otlp) = &self.otlp
-                    && now_s.abs_diff(told_s) >= otlp.every_seconds
+                    && now_s.abs_diff(exported_s) >= otlp.every_seconds
                 {
-                    told_s = now_s;
-                    otlp.tell(now_s * 1000);
+                    exported_s = now_s;
+                    otlp.export(now_s * 1000);
                 }
                 if now_s.abs_diff(delivered_s) >= DELIVERY_S {
                     delivered_s = now_s;
-                    self.keep(now_s, false);
+                    self.maintain(now_s, false);
                 }
             }
-            self.keep((self.clock)() / 1000, true);
+            self.maintain((self.clock)() / 1000, true);
         })
     }
 
@@ -105,16 +105,16 @@ impl HsmPoller {
     }
 
     /// Waits for the next tick. Returns whether to stop.
-    fn waits_in_vain(&self) -> bool {
+    fn wait_for_stop(&self) -> bool {
         let waited =
             self.stopped.1.wait_timeout_while(lock(&self.stopped.0), TICK, |stopped| !*stopped);
         *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Delivers events, and forgets old ones.
-    fn keep(&self, now_s: u64, ends: bool) {
+    fn maintain(&self, now_s: u64, is_last_run: bool) {
         for account in &self.file.accounts {
-            if let Err(e) = self.keep_account(&account.id, now_s, ends) {
+            if let Err(e) = self.maintain_account(&account.id, now_s, is_last_run) {
                 tracing::error!(account = account.id, "events are not delivered: {e}");
             }
         }
@@ -129,12 +129,12 @@ impl HsmPoller {
         }
     }
 
-    fn keep_account(&self, account: &str, now_s: u64, ends: bool) -> Result<(), Error> {
+    fn maintain_account(&self, account: &str, now_s: u64, is_last_run: bool) -> Result<(), Error> {
         let delivery = &self.delivery;
         let delivered = delivery
             .write()
             .and_then(|()| delivery.deliver(account, now_s))
-            .and_then(|()| delivery.sign(account, now_s, ends));
+            .and_then(|()| delivery.sign(account, now_s, is_last_run));
         // Do this even while a bucket is unreachable.
         let before_ms = self.retention.cutoff_ms(DAYS * DAY_MS, now_s * 1000);
         delivery.forget(account, before_ms / 1000)?;
@@ -143,7 +143,7 @@ impl HsmPoller {
     }
 
     /// Polls each HSM that has no poll pending. Each gets a thread, so that a frozen one delays no other.
-    fn ask_all(self: &Arc<Self>) {
+    fn poll_all(self: &Arc<Self>) {
         let clusters = self.state.read(|state| {
             let clusters = Cluster::all(state, None)?.into_iter();
             let with_hsms =
@@ -156,15 +156,15 @@ impl HsmPoller {
         });
         for (hsms, cluster) in clusters {
             // HSMs that are being created or deleted are not unhealthy.
-            let stands = |hsm: &Hsm| matches!(hsm.state, HsmState::Active | HsmState::Degraded);
-            for hsm in hsms.into_iter().filter(stands) {
+            let is_running = |hsm: &Hsm| matches!(hsm.state, HsmState::Active | HsmState::Degraded);
+            for hsm in hsms.into_iter().filter(is_running) {
                 if !lock(&self.busy).insert(hsm.id.clone()) {
                     continue;
                 }
-                let (gatherer, account) = (Arc::clone(self), cluster.account.clone());
+                let (poller, account) = (Arc::clone(self), cluster.account.clone());
                 thread::spawn(move || {
-                    let _end = PollGuard { gatherer: &gatherer, hsm_id: &hsm.id };
-                    if let Err(e) = gatherer.ask(&account, &hsm.cluster_id, &hsm.id) {
+                    let _guard = PollGuard { poller: &poller, hsm_id: &hsm.id };
+                    if let Err(e) = poller.poll(&account, &hsm.cluster_id, &hsm.id) {
                         tracing::debug!(hsm = hsm.id, "is not heard: {e}");
                     }
                 });
@@ -191,37 +191,37 @@ impl HsmPoller {
     }
 
     /// Fetches an HSM's new management records and its load.
-    fn ask(&self, account: &str, cluster_id: &str, hsm_id: &str) -> Result<(), String> {
+    fn poll(&self, account: &str, cluster_id: &str, hsm_id: &str) -> Result<(), String> {
         let failed = |e: rusqlite::Error| e.to_string();
         let known =
             self.history.read(|db| LogCursor::find(db, cluster_id, hsm_id)).map_err(failed)?;
-        let mut place = known.clone().unwrap_or_default();
-        let heard = self.provisioner.hear(cluster_id, hsm_id, place.next);
-        let readings = heard.as_ref().ok().map(|heard| &heard.readings);
+        let mut cursor = known.clone().unwrap_or_default();
+        let report = self.provisioner.hear(cluster_id, hsm_id, cursor.next);
+        let readings = report.as_ref().ok().map(|report| &report.readings);
         self.measure(account, (cluster_id, hsm_id), readings).map_err(failed)?;
-        let mut page = heard.map_err(|failure| failure.words().to_owned())?.log;
+        let mut page = report.map_err(|failure| failure.words().to_owned())?.log;
         loop {
-            if page.chain_id != place.chain {
+            if page.chain_id != cursor.chain {
                 // A new chain is read from its beginning.
-                let is_from_beginning = place.next == 0;
-                place = LogCursor { chain: page.chain_id.clone(), next: 0 };
+                let is_from_beginning = cursor.next == 0;
+                cursor = LogCursor { chain: page.chain_id.clone(), next: 0 };
                 if !is_from_beginning {
-                    page = self.next_page(cluster_id, hsm_id, &place)?;
+                    page = self.next_page(cluster_id, hsm_id, &cursor)?;
                     continue;
                 }
             }
-            let is_last = page.next > page.last || page.next <= place.next;
-            place.next = page.next.max(place.next);
-            if known.as_ref() == Some(&place) {
+            let is_last = page.next > page.last || page.next <= cursor.next;
+            cursor.next = page.next.max(cursor.next);
+            if known.as_ref() == Some(&cursor) {
                 return Ok(());
             }
             let now_ms = (self.clock)();
             let origin = RecordOrigin { region: &self.file.region, account, cluster_id, hsm_id };
             let keep = |db: &Transaction<'_>| {
                 for change in &page.changes {
-                    keep_change(db, &origin, change, now_ms)?;
+                    record_change(db, &origin, change, now_ms)?;
                 }
-                place.keep(db, account, cluster_id, hsm_id, now_ms)
+                cursor.keep(db, account, cluster_id, hsm_id, now_ms)
             };
             // An HSM's log grows all the time, even if nobody manages anything.
             let kept = if page.changes.is_empty() {
@@ -233,7 +233,7 @@ impl HsmPoller {
             if is_last {
                 return Ok(());
             }
-            page = self.next_page(cluster_id, hsm_id, &place)?;
+            page = self.next_page(cluster_id, hsm_id, &cursor)?;
         }
     }
 
@@ -241,15 +241,15 @@ impl HsmPoller {
         &self,
         cluster_id: &str,
         hsm_id: &str,
-        place: &LogCursor,
+        cursor: &LogCursor,
     ) -> Result<LogPage, String> {
-        let heard = self.provisioner.hear(cluster_id, hsm_id, place.next);
-        heard.map(|heard| heard.log).map_err(|failure| failure.words().to_owned())
+        let report = self.provisioner.hear(cluster_id, hsm_id, cursor.next);
+        report.map(|report| report.log).map_err(|failure| failure.words().to_owned())
     }
 }
 
 /// A record for the HSM's stream, and, if it is about users, an event.
-fn keep_change(
+fn record_change(
     db: &Connection,
     origin: &RecordOrigin<'_>,
     change: &ChangeRecord,
@@ -269,13 +269,13 @@ fn keep_change(
 
 /// Marks a poll as finished, even after a panic.
 struct PollGuard<'a> {
-    gatherer: &'a HsmPoller,
+    poller: &'a HsmPoller,
     hsm_id: &'a str,
 }
 
 impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.gatherer.busy).remove(self.hsm_id);
+        lock(&self.poller.busy).remove(self.hsm_id);
     }
 }
 

@@ -256,7 +256,7 @@ impl ProvisionError {
     #[must_use]
     pub fn words(&self) -> &str {
         match self {
-            Self::Later(words) | Self::Refused(words) | Self::Away(words) => words,
+            Self::Later(message) | Self::Refused(message) | Self::Away(message) => message,
         }
     }
 }

@@ -119,10 +119,10 @@ pub(crate) fn encode_error(
     request_id: &str,
 ) -> Vec<u8> {
     let fault = if status < 500 { "Sender" } else { "Receiver" };
-    let (namespace, words) = (namespace(action), xml::escaped(message));
+    let (namespace, message) = (namespace(action), xml::escaped(message));
     format!(
         "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{fault}</Type><Code>{code}</Code>\
-         <Message>{words}</Message></Error><RequestId>{request_id}</RequestId></ErrorResponse>"
+         <Message>{message}</Message></Error><RequestId>{request_id}</RequestId></ErrorResponse>"
     )
     .into_bytes()
 }

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::{STOP_PATIENCE, stopped};
+use super::{SHUTDOWN_TIMEOUT, stopped};
 
 tokio::task_local! {
     /// Set for a connection that has its own thread.
@@ -80,7 +80,7 @@ fn on_this_thread<F: Future<Output = ()>>(
         tokio::select! {
             () = &mut served => {}
             // The process waits for this thread, so a slow caller must not keep it.
-            () = stopped(&mut stop) => drop(timeout(STOP_PATIENCE, served).await),
+            () = stopped(&mut stop) => drop(timeout(SHUTDOWN_TIMEOUT, served).await),
         }
         Ok(())
     })

@@ -8,7 +8,7 @@ use crate::error::Error;
 
 /// `STRONGROOM_CONFIG`; else `client.json` in `STRONGROOM_DIR`; else the user's file; but the system's if it is there
 /// and the user has none, since that is the one in use.
-pub(super) fn of(environment: &Environment) -> Result<PathBuf, Error> {
+pub(super) fn find(environment: &Environment) -> Result<PathBuf, Error> {
     if let Some(path) = &environment.config {
         return Ok(path.clone());
     }
@@ -36,12 +36,12 @@ mod tests {
             system: "/nowhere/etc/client.json".into(),
             ..Environment::default()
         };
-        let place = |environment: &Environment| of(environment).ok().unwrap();
-        assert_eq!(place(&environment), PathBuf::from("/nowhere/config/strongroom/client.json"));
+        let path = |environment: &Environment| find(environment).ok().unwrap();
+        assert_eq!(path(&environment), PathBuf::from("/nowhere/config/strongroom/client.json"));
         environment.dir = Some("/region".into());
-        assert_eq!(place(&environment), PathBuf::from("/region/client.json"));
+        assert_eq!(path(&environment), PathBuf::from("/region/client.json"));
         environment.config = Some("/c.json".into());
-        assert_eq!(place(&environment), PathBuf::from("/c.json"));
-        assert!(of(&Environment::default()).is_err());
+        assert_eq!(path(&environment), PathBuf::from("/c.json"));
+        assert!(find(&Environment::default()).is_err());
     }
 }

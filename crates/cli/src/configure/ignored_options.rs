@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 /// Two options each, to switch it on and off, and why neither has an effect.
-const SETTLED: [([&str; 2], &str); 3] = [
+const IGNORED: [([&str; 2], &str); 3] = [
     (
         ["enable-certificate-storage", "disable-certificate-storage"],
         "certificates can always be stored in the HSM",
@@ -20,9 +20,9 @@ const SETTLED: [([&str; 2], &str); 3] = [
 
 /// The options that were given.
 #[derive(Default)]
-pub(super) struct ResolvedOptions(Vec<(&'static str, &'static str)>);
+pub(super) struct IgnoredOptions(Vec<(&'static str, &'static str)>);
 
-impl ResolvedOptions {
+impl IgnoredOptions {
     /// A line for each.
     pub(super) fn report(&self) -> String {
         let lines = self.0.iter().map(|(option, why)| format!("No effect:   --{option}: {why}\n"));
@@ -30,9 +30,9 @@ impl ResolvedOptions {
     }
 }
 
-impl Args for ResolvedOptions {
+impl Args for IgnoredOptions {
     fn augment_args(command: Command) -> Command {
-        let arguments = SETTLED.iter().flat_map(|(options, why)| {
+        let arguments = IGNORED.iter().flat_map(|(options, why)| {
             let [on, off] = *options;
             [(on, off), (off, on)].map(|(option, opposite)| {
                 Arg::new(option)
@@ -50,9 +50,9 @@ impl Args for ResolvedOptions {
     }
 }
 
-impl FromArgMatches for ResolvedOptions {
+impl FromArgMatches for IgnoredOptions {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let all = SETTLED.iter().flat_map(|(options, why)| options.map(|option| (option, *why)));
+        let all = IGNORED.iter().flat_map(|(options, why)| options.map(|option| (option, *why)));
         Ok(Self(all.filter(|(option, _)| matches.get_flag(option)).collect()))
     }
 

@@ -3,6 +3,10 @@
 //! In: options. Out: the client configuration file, which all of Strongroom's clients read. With
 //! `-a` it connects to each HSM, checks the chain up to the customer's CA, and records the cluster
 //! key, which the clients pin from then on. Nothing is written unless all of it succeeded.
+//!
+//! - `options`, `ignored_options`: the command line. `sdk3`: the older tool, `configure`.
+//! - `config_path`: which file to write.
+//! - `control_plane`: looks up a cluster's HSMs.
 
 mod config_path;
 mod control_plane;
@@ -77,11 +81,11 @@ fn probe(
 fn run(options: &Options, environment: &Environment, probe: HsmProbe<'_>) -> Result<String, Error> {
     let path = match &options.config {
         Some(path) => path.clone(),
-        None => config_path::of(environment)?,
+        None => config_path::find(environment)?,
     };
     let mut document = ConfigDocument::open(&path)?;
     let before = document.clone();
-    let mut report = options.settled.report();
+    let mut report = options.ignored.report();
     match &options.command {
         None => {
             if document.clusters().len() > 1 {
@@ -91,13 +95,13 @@ fn run(options: &Options, environment: &Environment, probe: HsmProbe<'_>) -> Res
                 document.add_cluster(id)?;
             }
             apply(options, &mut document)?;
-            place_cluster(&options.cluster, &mut document, probe, &mut report)?;
+            configure_cluster(&options.cluster, &mut document, probe, &mut report)?;
         }
         Some(ClusterCommand::AddCluster(cluster)) => {
             let id = cluster.cluster_id.as_deref();
             let id = id.ok_or_else(|| Error::usage("add-cluster needs --cluster-id"))?;
             document.add_cluster(id)?;
-            place_cluster(cluster, &mut document, probe, &mut report)?;
+            configure_cluster(cluster, &mut document, probe, &mut report)?;
         }
         Some(ClusterCommand::RemoveCluster { cluster_id }) => {
             if !document.remove_cluster(cluster_id) {
@@ -118,7 +122,7 @@ fn run(options: &Options, environment: &Environment, probe: HsmProbe<'_>) -> Res
 }
 
 /// The trust anchors, and the addresses and identities of the HSMs.
-fn place_cluster(
+fn configure_cluster(
     options: &ClusterOptions,
     document: &mut ConfigDocument,
     probe: HsmProbe<'_>,
@@ -282,12 +286,11 @@ mod tests {
         fn configure(&self, options: &str, probe: HsmProbe<'_>) -> Result<String, Error> {
             let ca = self.0.join("customerCA.crt").display().to_string();
             let file = self.0.join("client.json").display().to_string();
-            let words: Vec<String> = format!("configure-cli {options} --config {file}")
+            let args: Vec<String> = format!("configure-cli {options} --config {file}")
                 .split_whitespace()
                 .map(|word| word.replace("CA", &ca))
                 .collect();
-            let options =
-                Options::try_parse_from(words).map_err(|e| Error::usage(e.to_string()))?;
+            let options = Options::try_parse_from(args).map_err(|e| Error::usage(e.to_string()))?;
             run(&options, &Environment::default(), probe)
         }
 
@@ -430,9 +433,9 @@ mod tests {
         let folder = Folder::new("sdk3");
         let config = folder.0.join("client.json").display().to_string();
         let ca = folder.0.join("customerCA.crt").display().to_string();
-        let run = |words: &[&str]| {
-            let words = [&["configure", "--config", &config], words].concat();
-            let options = Sdk3Options::try_parse_from(words).unwrap();
+        let run = |args: &[&str]| {
+            let args = [&["configure", "--config", &config], args].concat();
+            let options = Sdk3Options::try_parse_from(args).unwrap();
             sdk3::run(&options, &Environment::default(), &|_, _| Ok(identity(7)))
         };
         assert!(run(&["-m"]).is_err(), "no HSM is known");
@@ -489,8 +492,8 @@ mod tests {
             folder.configure(&given, &nobody).ok().unwrap();
             let json = folder.json();
             let cluster = &json["clusters"][0]["cluster"];
-            let said = ["client_cert_hsm_tls_file", "client_key_hsm_tls_file"];
-            for (name, end) in said.iter().zip(["pem", "key"]) {
+            let members = ["client_cert_hsm_tls_file", "client_key_hsm_tls_file"];
+            for (name, end) in members.iter().zip(["pem", "key"]) {
                 let path = cluster[name].as_str().unwrap();
                 assert!(path.ends_with(&format!("{wanted}.{end}")), "{path}");
             }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use strongroom_client::config::{self, ServerAddress};
 
-use super::ignored_options::ResolvedOptions;
+use super::ignored_options::IgnoredOptions;
 use crate::attributes;
 
 /// Write the configuration that the clients of a cluster read.
@@ -34,7 +34,7 @@ pub(super) struct Options {
     #[arg(long)]
     pub(super) enable_validate_key_at_init: bool,
     #[command(flatten)]
-    pub(super) settled: ResolvedOptions,
+    pub(super) ignored: IgnoredOptions,
     /// Java's getEncoded gives the value of an extractable key.
     #[arg(long, conflicts_with = "disable_clear_key_extraction_in_software")]
     pub(super) enable_clear_key_extraction_in_software: bool,

@@ -46,17 +46,17 @@ pub(super) fn run(
 ) -> Result<String, Error> {
     let path = match &options.config {
         Some(path) => path.clone(),
-        None => config_path::of(environment)?,
+        None => config_path::find(environment)?,
     };
     let mut report = String::new();
     if let Some(address) = &options.address {
-        let mut words = vec!["configure".into(), "-a".into(), address.to_string()];
+        let mut args = vec!["configure".into(), "-a".into(), address.to_string()];
         if let Some(file) = &options.hsm_ca_cert {
-            words.extend(["--hsm-ca-cert".into(), file.display().to_string()]);
+            args.extend(["--hsm-ca-cert".into(), file.display().to_string()]);
         }
-        words.extend(["--config".into(), path.display().to_string()]);
+        args.extend(["--config".into(), path.display().to_string()]);
         let client =
-            Options::try_parse_from(words).map_err(|error| Error::usage(error.to_string()))?;
+            Options::try_parse_from(args).map_err(|error| Error::usage(error.to_string()))?;
         report += &super::run(&client, environment, probe)?;
     }
     if options.management || options.cmu.is_some() {

@@ -11,9 +11,9 @@ use crate::reply::Result;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, commands, fingerprint, heading};
 
-pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
+pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
     let cards: Vec<_> =
-        visit.clusters()?.iter().flat_map(|cluster| waiting_hsms(visit, cluster)).collect();
+        context.clusters()?.iter().flat_map(|cluster| waiting_hsms(context, cluster)).collect();
     let body = html! {
         (heading("Approvals", "You approve in a terminal, because the console has no HSM user's login."))
         @if cards.is_empty() {
@@ -25,8 +25,8 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
     Ok(Page::live(NavigationItem::Approvals, "Approvals", body))
 }
 
-fn waiting_hsms(visit: &RequestContext<'_>, cluster: &Cluster) -> Vec<Markup> {
-    let health = visit.health(cluster);
+fn waiting_hsms(context: &RequestContext<'_>, cluster: &Cluster) -> Vec<Markup> {
+    let health = context.health(cluster);
     let Some((status, rule)) =
         health.status().and_then(|status| Some((status, status.join_policy?)))
     else {
@@ -37,10 +37,10 @@ fn waiting_hsms(visit: &RequestContext<'_>, cluster: &Cluster) -> Vec<Markup> {
         JoinPolicy::Quorum => status
             .waiting
             .iter()
-            .map(|request| by_admins(visit, cluster, request, rule.approvals))
+            .map(|request| by_admins(context, cluster, request, rule.approvals))
             .collect(),
         JoinPolicy::Owner => {
-            let how = by_owner(visit, cluster);
+            let how = by_owner(context, cluster);
             let card = |it: &HsmSample| {
                 card(cluster, &it.status.hsm_id, &it.fingerprint, "Needs the owner", &how)
             };
@@ -61,7 +61,7 @@ fn card(cluster: &Cluster, hsm_id: &str, device_key: &[u8], state: &str, how: &M
 }
 
 fn by_admins(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     cluster: &Cluster,
     request: &JoinRequestInfo,
     needed: u32,
@@ -69,14 +69,14 @@ fn by_admins(
     let how = html! {
         p { "Then each admin runs this, with " code { "CLOUDHSM_ROLE=admin" } " and their " code { "CLOUDHSM_PIN" } ":" }
         (commands(&[&format!("cloudhsm-cli cluster join approve --fingerprint {}", hex(&request.fingerprint))]))
-        @if visit.folder(cluster).is_managed_by_up { p { "After the last approval, run " code { "strongroom up" } " again." } }
+        @if context.folder(cluster).is_managed_by_up { p { "After the last approval, run " code { "strongroom up" } " again." } }
         @if !request.approved_by.is_empty() { p.hint { "Approved by " (request.approved_by.join(", ")) } }
     };
     let state = format!("{} of {needed} approvals", request.approved_by.len());
     card(cluster, &request.hsm_id, &request.fingerprint, &state, &how)
 }
 
-fn by_owner(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
+fn by_owner(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     html! {
         p {
             "Then run this in the folder with " code { "customerCA.key" } ". It enrols the control plane's machine for a year. \
@@ -91,7 +91,7 @@ fn by_owner(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
             "    openssl x509 -req -CA join.crt -CAkey join.key -days 365 -extfile ca.ext | cat join.crt - > host.crt",
         ]))
         p { "Bring the two files to that machine, and install them as the control plane's user:" }
-        (commands(&[&format!("install -m 600 host.key host.crt {}", visit.folder(cluster).dir)]))
+        (commands(&[&format!("install -m 600 host.key host.crt {}", context.folder(cluster).dir)]))
     }
 }
 

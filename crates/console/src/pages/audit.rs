@@ -23,11 +23,11 @@ use crate::view::widgets::{badge, commands, heading, waiting};
 const VERIFIER: &str = "audit-verify.py";
 const CUSTOMER_CA: &str = "customerCA.crt";
 
-pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
-    let clusters = visit.clusters()?;
+pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
+    let clusters = context.clusters()?;
     let title =
         heading("Audit", "Each HSM logs every change and every use of a key, and signs its log.");
-    let Some((cluster, hsm_id)) = chosen(visit, &clusters) else {
+    let Some((cluster, hsm_id)) = chosen(context, &clusters) else {
         return Ok(Page::still(
             NavigationItem::Audit,
             "Audit",
@@ -44,7 +44,7 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
             }
         }
     };
-    let (exports, is_verifying) = exports(visit, cluster);
+    let (exports, is_verifying) = exports(context, cluster);
     let body = html! {
         (title)
         (exports)
@@ -52,23 +52,28 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
             h2 { "Management records" }
             p.hint { "The control plane's unsigned copy: logins, and changes to users, keys and members." }
         }
-        (event_list::list(visit, "/audit.csv", &filter, |token| fetch(visit, cluster, hsm_id, token))?)
+        (event_list::list(context, "/audit.csv", &filter, |token| fetch(context, cluster, hsm_id, token))?)
     };
     // Otherwise the list stands still, so that you can read it.
     Ok(Page { is_live: is_verifying, ..Page::still(NavigationItem::Audit, "Audit", body) })
 }
 
-pub(super) fn csv(visit: &RequestContext<'_>) -> Result<Download> {
-    let clusters = visit.clusters()?;
-    let (cluster, hsm_id) = chosen(visit, &clusters).ok_or_else(|| PageError::not_found("HSM"))?;
-    event_list::export(visit, &format!("{hsm_id}.csv"), |token| {
-        fetch(visit, cluster, hsm_id, token)
+pub(super) fn csv(context: &RequestContext<'_>) -> Result<Download> {
+    let clusters = context.clusters()?;
+    let (cluster, hsm_id) =
+        chosen(context, &clusters).ok_or_else(|| PageError::not_found("HSM"))?;
+    event_list::export(context, &format!("{hsm_id}.csv"), |token| {
+        fetch(context, cluster, hsm_id, token)
     })
 }
 
 /// One of the files that the page lists. The name is only compared, and never becomes a path.
-pub(super) fn file(visit: &RequestContext<'_>, cluster: &Cluster, name: &str) -> Result<Download> {
-    let folder = visit.folder(cluster);
+pub(super) fn file(
+    context: &RequestContext<'_>,
+    cluster: &Cluster,
+    name: &str,
+) -> Result<Download> {
+    let folder = context.folder(cluster);
     let path = match name {
         VERIFIER => {
             return Ok(Download::text(
@@ -98,20 +103,20 @@ fn customer_ca(folder: &ClusterFolder) -> Result<Download> {
 
 /// The HSM that the query names, or the first if it names none.
 fn chosen<'a>(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     clusters: &'a [Cluster],
 ) -> Option<(&'a Cluster, &'a str)> {
     let mut hsms = clusters
         .iter()
         .flat_map(|cluster| cluster.hsms.iter().map(move |hsm| (cluster, hsm.id.as_str())));
-    hsms.find(|(_, id)| visit.query.filled("hsm").is_none_or(|wanted| wanted == *id))
+    hsms.find(|(_, id)| context.query.filled("hsm").is_none_or(|wanted| wanted == *id))
 }
 
 /// The card of signed logs, and whether one is still being verified.
-fn exports(visit: &RequestContext<'_>, cluster: &Cluster) -> (Markup, bool) {
-    let folder = visit.folder(cluster);
+fn exports(context: &RequestContext<'_>, cluster: &Cluster) -> (Markup, bool) {
+    let folder = context.folder(cluster);
     let verifications: Vec<_> =
-        folder.exports.iter().map(|export| visit.verification(cluster, export)).collect();
+        folder.exports.iter().map(|export| context.verification(cluster, export)).collect();
     let link = |name: &str| html! { a download href={ (cluster.path()) "/audit/" (percent_encode(name)) } { (name) } };
     let card = html! {
         section #exports .card.stack {
@@ -163,14 +168,14 @@ fn how_to_share(folder: &ClusterFolder) -> Markup {
 }
 
 fn fetch(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     cluster: &Cluster,
     hsm_id: &str,
     token: Option<&str>,
 ) -> Result<EventPage> {
     let group = format!("/aws/cloudhsm/{}", cluster.id);
     let input = json!({ "logGroupName": group, "logStreamName": hsm_id, "limit": BATCH, "nextToken": token });
-    let found: Value = match visit.call(Service::Logs, "GetLogEvents", &input) {
+    let found: Value = match context.call(Service::Logs, "GetLogEvents", &input) {
         // A new HSM has no stream for some seconds.
         Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(EventPage::default()),
         found => found?,

@@ -14,47 +14,47 @@ use crate::view::{forms, text};
 /// A drill that is older than this shows red.
 const DRILL_DAYS: u64 = 30;
 
-pub(super) fn list(visit: &RequestContext<'_>) -> Result<Page> {
-    let clusters = visit.clusters()?;
-    let listed = visit.backups(&json!({ "NextToken": visit.query.filled("older") }))?;
+pub(super) fn list(context: &RequestContext<'_>) -> Result<Page> {
+    let clusters = context.clusters()?;
+    let listed = context.backups(&json!({ "NextToken": context.query.filled("older") }))?;
     let body = html! {
         (heading("Backups", "A backup holds a cluster's keys and users, sealed. Open one to restore or copy it."))
-        @if visit.catalogue().makes_backups {
-            div.columns { @for cluster in clusters.iter().filter(|cluster| !cluster.needs_setup()) { (summary(visit, cluster)?) } }
+        @if context.catalogue().makes_backups {
+            div.columns { @for cluster in clusters.iter().filter(|cluster| !cluster.needs_setup()) { (summary(context, cluster)?) } }
         } @else {
             (banner(StatusLevel::Bad, "This region makes no backups", "Ask the operator to add “backups” to the region file."))
         }
         div.card.rows {
             div.row.titles aria-hidden="true" { @for column in ["Time (UTC)", "Backup", "Age", "Cluster", "State"] { span { (column) } } }
-            @for backup in &listed.backups { (row(backup, &clusters, visit.now)) }
+            @for backup in &listed.backups { (row(backup, &clusters, context.now)) }
             @if listed.backups.is_empty() { p.empty { "There is no backup yet." } }
         }
-        @if let Some(token) = &listed.next_token { p { a.button href=(visit.query.link_with("older", token)) { "Older backups" } } }
+        @if let Some(token) = &listed.next_token { p { a.button href=(context.query.link_with("older", token)) { "Older backups" } } }
     };
     Ok(Page::live(NavigationItem::Backups, "Backups", body))
 }
 
-pub(super) fn page(visit: &RequestContext<'_>, id: &str) -> Result<Page> {
-    let found = visit.backups(&json!({ "Filters": { "backupIds": [id] } }))?.backups.pop();
+pub(super) fn page(context: &RequestContext<'_>, id: &str) -> Result<Page> {
+    let found = context.backups(&json!({ "Filters": { "backupIds": [id] } }))?.backups.pop();
     let backup = found.ok_or_else(|| PageError::not_found("backup"))?;
     let body = html! {
         (heading(id, html! {
-            "Made " (text::ago(backup.create_timestamp as u64, visit.now)) " from " (backup.cluster_id)
+            "Made " (text::ago(backup.create_timestamp as u64, context.now)) " from " (backup.cluster_id)
             @if let Some(region) = &backup.source_region { " in " (region) }
         }))
         @if let Some(end) = backup.delete_timestamp {
             (banner(StatusLevel::Warning, "This backup will be deleted", html! { "You can keep it until " (text::time(end as u64)) " UTC." }))
-            (forms::change(visit, "RestoreBackup", &[("backup", id)], html! { button.primary { "Keep this backup" } }))
+            (forms::change(context, "RestoreBackup", &[("backup", id)], html! { button.primary { "Keep this backup" } }))
         } @else if backup.state == "READY" {
             div.columns {
                 section.card.stack {
                     h2 { "Restore" }
                     p { "You get a new cluster with the backup's keys, users and passwords. The original does not change." }
-                    (forms::new_cluster(visit, Some(&backup)))
+                    (forms::new_cluster(context, Some(&backup)))
                 }
-                (copy(visit, id))
+                (copy(context, id))
             }
-            (forms::delete(visit, "DeleteBackup", &[("backup", id)], id, "You can undo this for seven days."))
+            (forms::delete(context, "DeleteBackup", &[("backup", id)], id, "You can undo this for seven days."))
         } @else {
             (waiting("An HSM is writing this backup…"))
         }
@@ -62,22 +62,22 @@ pub(super) fn page(visit: &RequestContext<'_>, id: &str) -> Result<Page> {
     Ok(Page::live(NavigationItem::Backups, id, body))
 }
 
-fn summary(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
+fn summary(context: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
     let input =
         json!({ "Filters": { "clusterIds": [cluster.id], "states": ["READY"] }, "MaxResults": 1 });
-    let (newest, folder) = (visit.backups(&input)?.backups.pop(), visit.folder(cluster));
+    let (newest, folder) = (context.backups(&input)?.backups.pop(), context.folder(cluster));
     Ok(html! {
         section.card.stack id=(cluster.id) {
             div.spread {
                 h2 { (cluster.name()) }
-                (forms::change(visit, "CreateBackup", &[("cluster", &cluster.id)], html! { button { "Back up now" } }))
+                (forms::change(context, "CreateBackup", &[("cluster", &cluster.id)], html! { button { "Back up now" } }))
             }
             dl.facts {
                 @match newest {
-                    Some(backup) => (fact("Newest backup", text::ago(backup.create_timestamp as u64, visit.now))),
+                    Some(backup) => (fact("Newest backup", text::ago(backup.create_timestamp as u64, context.now))),
                     None => (fact("Newest backup", badge(StatusLevel::Bad, "None"))),
                 }
-                (fact("Last drill", drill(folder.drill.as_ref(), visit.now)))
+                (fact("Last drill", drill(folder.drill.as_ref(), context.now)))
             }
             p.hint {
                 "A drill proves that the newest backup restores. Run one every " (DRILL_DAYS) " days, on the control plane's machine:"
@@ -118,8 +118,8 @@ fn row(backup: &Backup, clusters: &[Cluster], now: u64) -> Markup {
     }
 }
 
-fn copy(visit: &RequestContext<'_>, id: &str) -> Markup {
-    let regions = visit.catalogue().other_regions;
+fn copy(context: &RequestContext<'_>, id: &str) -> Markup {
+    let regions = context.catalogue().other_regions;
     html! {
         section.card.stack {
             h2 { "Copy to another region" }
@@ -127,7 +127,7 @@ fn copy(visit: &RequestContext<'_>, id: &str) -> Markup {
             @if regions.is_empty() {
                 p.hint { "No other region is set up. The operator lists them under " code { "backups.regions" } " in the region file." }
             } @else {
-                (forms::change(visit, "CopyBackupToRegion", &[("backup", id)], html! {
+                (forms::change(context, "CopyBackupToRegion", &[("backup", id)], html! {
                     (forms::select("Region", "region", "", regions.iter().map(|name| (name.as_str(), name.as_str()))))
                     button { "Copy the backup" }
                 }))

@@ -17,9 +17,9 @@ use crate::view::{forms, text};
 /// The control plane restarts a dead HSM within a second, which is easy to miss. Its tile says so for this long.
 const JUST_STARTED_SECONDS: u64 = 60;
 
-pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster) -> Page {
-    let (health, folder) = (visit.health(cluster), visit.folder(cluster));
-    let (verdict, history) = (health.verdict(), health.history());
+pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Page {
+    let (health, folder) = (context.health(cluster), context.folder(cluster));
+    let (summary, history) = (health.summary(), health.history());
     let body = html! {
         (heading(cluster.name(), html! {
             @if cluster.name() != cluster.id { (cluster.id) " · " }
@@ -31,20 +31,20 @@ pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster) -> Page {
                 "Programs can't use this cluster yet. " a href={ (cluster.path()) "/setup" } { "Continue the setup" }
             }))
         } @else {
-            (banner(verdict.tone, &verdict.headline, &verdict.detail))
+            (banner(summary.tone, &summary.headline, &summary.detail))
         }
         @if health.awaits_approval() {
             p #approval { (badge(StatusLevel::Warning, html! { "An HSM waits to join. " a href="/approvals" { "Approve it" } })) }
         }
-        (zones(visit, cluster, &health, &folder))
+        (zones(context, cluster, &health, &folder))
         div.columns {
-            (OPERATIONS.card(&history, visit.now))
-            (LATENCY.card(&history, visit.now))
-            (facts(&health, &folder, visit.now))
+            (OPERATIONS.card(&history, context.now))
+            (LATENCY.card(&history, context.now))
+            (facts(&health, &folder, context.now))
         }
         (advice(&health, &folder))
         @if cluster.hsms.is_empty() && !folder.is_managed_by_up {
-            (forms::delete(visit, "DeleteCluster", &[("cluster", &cluster.id)], cluster.name(),
+            (forms::delete(context, "DeleteCluster", &[("cluster", &cluster.id)], cluster.name(),
                 "This destroys the cluster's keys and users. Only a backup can bring them back."))
         }
     };
@@ -52,7 +52,7 @@ pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster) -> Page {
 }
 
 fn zones(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     cluster: &Cluster,
     health: &ClusterView,
     folder: &ClusterFolder,
@@ -67,9 +67,9 @@ fn zones(
             @for zone in zones {
                 section.zone {
                     h2 { "Zone " (zone) }
-                    @for node in health.nodes.iter().filter(|node| node.hsm.zone == *zone) { (tile(cluster, node, visit.now)) }
+                    @for node in health.nodes.iter().filter(|node| node.hsm.zone == *zone) { (tile(cluster, node, context.now)) }
                     @if can_grow && cluster.subnet_mapping.contains_key(zone) {
-                        (forms::change(visit, "CreateHsm", &[("cluster", &cluster.id), ("zone", zone)], html! {
+                        (forms::change(context, "CreateHsm", &[("cluster", &cluster.id), ("zone", zone)], html! {
                             button.quiet aria-label={ "Add an HSM in " (zone) } { "+ Add an HSM" }
                         }))
                     }

@@ -9,12 +9,12 @@ use crate::view::layout::{NavigationItem, Page};
 use crate::view::text::{counted, kind};
 use crate::view::widgets::{badge, heading};
 
-pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
-    let clusters = visit.clusters()?;
+pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
+    let clusters = context.clusters()?;
     let body = html! {
         div.spread {
             (heading("Clusters", "A cluster is a group of HSMs that hold the same keys and users."))
-            @if visit.session.viewer.may_change { a.button.primary href="/clusters/new" { "Create a cluster" } }
+            @if context.session.viewer.may_change { a.button.primary href="/clusters/new" { "Create a cluster" } }
         }
         @if clusters.is_empty() { p.card.empty { "Your account has no cluster yet." } }
         @for cluster in &clusters {
@@ -26,8 +26,8 @@ pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
                 @if cluster.needs_setup() {
                     (badge(StatusLevel::Neutral, "Setup is not finished"))
                 } @else {
-                    @let verdict = visit.health(cluster).verdict();
-                    (badge(verdict.tone, verdict.headline))
+                    @let summary = context.health(cluster).summary();
+                    (badge(summary.tone, summary.headline))
                 }
             }
         }

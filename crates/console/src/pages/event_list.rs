@@ -37,13 +37,13 @@ pub(super) struct EventPage {
 
 /// The search form with the page's own `filter`, and the records that fit. `fetch` gives the batch behind a token.
 pub(super) fn list(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     csv_path: &str,
     filter: &Markup,
     fetch: impl Fn(Option<&str>) -> Result<EventPage>,
 ) -> Result<Markup> {
-    let query = visit.query;
-    let EventPage { records, older } = search(visit, BATCH, SEARCHED_MAX, fetch)?;
+    let query = context.query;
+    let EventPage { records, older } = search(context, BATCH, SEARCHED_MAX, fetch)?;
     Ok(html! {
         form.filters role="search" {
             label { "Search" input type="search" name="search" value=(query.text("search")); }
@@ -64,11 +64,11 @@ pub(super) fn list(
 }
 
 pub(super) fn export(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     name: &str,
     fetch: impl Fn(Option<&str>) -> Result<EventPage>,
 ) -> Result<Download> {
-    let EventPage { records, older } = search(visit, EXPORTED_MAX, EXPORTED_MAX, fetch)?;
+    let EventPage { records, older } = search(context, EXPORTED_MAX, EXPORTED_MAX, fetch)?;
     let mut file = csv::line(COLUMNS);
     for EventRow { time, what, user, about, error, .. } in &records {
         file +=
@@ -88,20 +88,20 @@ pub(super) fn export(
 
 /// Fetches batches until `enough` records fit the query, or `read_max` were read.
 fn search(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     enough: usize,
     read_max: usize,
     fetch: impl Fn(Option<&str>) -> Result<EventPage>,
 ) -> Result<EventPage> {
-    let words = visit.query.text("search").to_lowercase();
-    let only_refused = visit.query.text("result") == "refused";
+    let terms = context.query.text("search").to_lowercase();
+    let only_refused = context.query.text("result") == "refused";
     let fits = |record: &EventRow| {
         let text = record.text.to_lowercase();
         (record.error.is_some() || !only_refused)
-            && words.split_whitespace().all(|word| text.contains(word))
+            && terms.split_whitespace().all(|term| text.contains(term))
     };
     let mut found =
-        EventPage { records: Vec::new(), older: visit.query.filled("older").map(str::to_owned) };
+        EventPage { records: Vec::new(), older: context.query.filled("older").map(str::to_owned) };
     for _ in 0..read_max / BATCH {
         let batch = fetch(found.older.as_deref())?;
         found.records.extend(batch.records.into_iter().filter(fits));

@@ -11,31 +11,31 @@ use crate::view::forms;
 use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::heading;
 
-pub(super) fn page(visit: &RequestContext<'_>) -> Result<Page> {
+pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
     let filter = forms::select(
         "Show",
         "show",
-        visit.query.text("show"),
+        context.query.text("show"),
         [("", "Changes"), ("all", "Changes and reads")],
     );
     let body = html! {
         (heading("Events", "Who did what to your clusters, backups and HSM users. Open a row to see its whole record."))
-        (event_list::list(visit, "/events.csv", &filter, |token| fetch(visit, token))?)
+        (event_list::list(context, "/events.csv", &filter, |token| fetch(context, token))?)
     };
     Ok(Page::still(NavigationItem::Events, "Events", body))
 }
 
-pub(super) fn csv(visit: &RequestContext<'_>) -> Result<Download> {
-    event_list::export(visit, "events.csv", |token| fetch(visit, token))
+pub(super) fn csv(context: &RequestContext<'_>) -> Result<Download> {
+    event_list::export(context, "events.csv", |token| fetch(context, token))
 }
 
-fn fetch(visit: &RequestContext<'_>, token: Option<&str>) -> Result<EventPage> {
+fn fetch(context: &RequestContext<'_>, token: Option<&str>) -> Result<EventPage> {
     let mut input = json!({ "MaxResults": BATCH, "NextToken": token });
-    if visit.query.text("show") != "all" {
+    if context.query.text("show") != "all" {
         input["LookupAttributes"] =
             json!([{ "AttributeKey": "ReadOnly", "AttributeValue": "false" }]);
     }
-    let found: Value = visit.call(Service::CloudTrail, "LookupEvents", &input)?;
+    let found: Value = context.call(Service::CloudTrail, "LookupEvents", &input)?;
     let records = found["Events"].as_array().into_iter().flatten().map(record).collect();
     Ok(EventPage { records, older: text(&found["NextToken"]) })
 }

@@ -12,14 +12,14 @@ use crate::view::layout::{NavigationItem, Page};
 use crate::view::widgets::{badge, banner, fact, heading, waiting};
 use crate::view::{forms, text};
 
-pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) -> Result<Page> {
-    let health = visit.health(cluster);
+pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) -> Result<Page> {
+    let health = context.health(cluster);
     let node = health
         .nodes
         .iter()
         .find(|node| node.hsm.id == hsm_id)
         .ok_or_else(|| PageError::not_found("HSM"))?;
-    let checkup = visit.checkup(cluster, &node.hsm);
+    let checkup = context.checkup(cluster, &node.hsm);
     let report = checkup.as_ref().map(|(checkup, _)| &checkup.report);
     let (tone, condition) = node.condition();
     let consequence = match cluster.hsms.len() {
@@ -32,7 +32,7 @@ pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) 
         }))
         (banner(tone, condition, explanation(node)))
         div.columns.four {
-            @for chart in [OPERATIONS, LATENCY, ERRORS, PROCESSOR] { (chart.card(&node.reading.history, visit.now)) }
+            @for chart in [OPERATIONS, LATENCY, ERRORS, PROCESSOR] { (chart.card(&node.reading.history, context.now)) }
         }
         div.columns {
             section.card.stack {
@@ -48,7 +48,7 @@ pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) 
             section #doctor .card.stack {
                 h2 { "Doctor's findings" }
                 @match &checkup {
-                    Some((checkup, time)) => (findings(checkup, &text::ago(*time, visit.now))),
+                    Some((checkup, time)) => (findings(checkup, &text::ago(*time, context.now))),
                     None => (waiting("Checking…")),
                 }
             }
@@ -61,8 +61,8 @@ pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str) 
                 None => (waiting("Reading…")),
             }
         }
-        @if !visit.folder(cluster).is_managed_by_up {
-            (forms::delete(visit, "DeleteHsm", &[("cluster", &cluster.id), ("hsm", hsm_id)], hsm_id, consequence))
+        @if !context.folder(cluster).is_managed_by_up {
+            (forms::delete(context, "DeleteHsm", &[("cluster", &cluster.id), ("hsm", hsm_id)], hsm_id, consequence))
         }
     };
     Ok(Page::live(NavigationItem::Clusters, hsm_id, body))

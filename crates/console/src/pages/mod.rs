@@ -22,33 +22,37 @@ pub(crate) enum RouteTarget {
     Redirect(String),
 }
 
-pub(crate) fn route(visit: &RequestContext<'_>, path: &str) -> Result<RouteTarget> {
+pub(crate) fn route(context: &RequestContext<'_>, path: &str) -> Result<RouteTarget> {
     use RouteTarget::{Download, Page, Redirect};
     let segments: Vec<_> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     Ok(match segments[..] {
-        [] => Redirect(home(visit)?),
-        ["clusters"] => Page(clusters::page(visit)?),
-        ["clusters", "new"] => Page(setup::first_page(visit)),
-        ["clusters", id] => Page(cluster::page(visit, &visit.cluster(id)?)),
-        ["clusters", id, "setup"] => Page(setup::page(visit, &visit.cluster(id)?)?),
-        ["clusters", id, "cluster.csr"] => Download(setup::request(visit.cluster(id)?)?),
-        ["clusters", id, "hsms", hsm_id] => Page(hsm::page(visit, &visit.cluster(id)?, hsm_id)?),
-        ["clusters", id, "audit", name] => Download(audit::file(visit, &visit.cluster(id)?, name)?),
-        ["events"] => Page(events::page(visit)?),
-        ["events.csv"] => Download(events::csv(visit)?),
-        ["audit"] => Page(audit::page(visit)?),
-        ["audit.csv"] => Download(audit::csv(visit)?),
-        ["backups"] => Page(backups::list(visit)?),
-        ["backups", id] => Page(backups::page(visit, id)?),
-        ["approvals"] => Page(approvals::page(visit)?),
+        [] => Redirect(home(context)?),
+        ["clusters"] => Page(clusters::page(context)?),
+        ["clusters", "new"] => Page(setup::first_page(context)),
+        ["clusters", id] => Page(cluster::page(context, &context.cluster(id)?)),
+        ["clusters", id, "setup"] => Page(setup::page(context, &context.cluster(id)?)?),
+        ["clusters", id, "cluster.csr"] => Download(setup::request(context.cluster(id)?)?),
+        ["clusters", id, "hsms", hsm_id] => {
+            Page(hsm::page(context, &context.cluster(id)?, hsm_id)?)
+        }
+        ["clusters", id, "audit", name] => {
+            Download(audit::file(context, &context.cluster(id)?, name)?)
+        }
+        ["events"] => Page(events::page(context)?),
+        ["events.csv"] => Download(events::csv(context)?),
+        ["audit"] => Page(audit::page(context)?),
+        ["audit.csv"] => Download(audit::csv(context)?),
+        ["backups"] => Page(backups::list(context)?),
+        ["backups", id] => Page(backups::page(context, id)?),
+        ["approvals"] => Page(approvals::page(context)?),
         _ => return Err(PageError::not_found("page")),
     })
 }
 
 /// The most useful page to begin with.
-fn home(visit: &RequestContext<'_>) -> Result<String> {
-    Ok(match &visit.clusters()?[..] {
-        [] if visit.session.viewer.may_change => "/clusters/new".to_owned(),
+fn home(context: &RequestContext<'_>) -> Result<String> {
+    Ok(match &context.clusters()?[..] {
+        [] if context.session.viewer.may_change => "/clusters/new".to_owned(),
         [only] => only.path(),
         _ => "/clusters".to_owned(),
     })

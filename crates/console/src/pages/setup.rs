@@ -35,17 +35,17 @@ const STEPS: [(SetupStep, &str); 6] = [
     (SetupStep::Use, "Make a first signature"),
 ];
 
-pub(super) fn first_page(visit: &RequestContext<'_>) -> Page {
+pub(super) fn first_page(context: &RequestContext<'_>) -> Page {
     let title = "Set up a cluster";
     let body = html! {
         (heading(title, "Six steps to your first signature. You need a terminal with Strongroom and OpenSSL."))
-        (steps(SetupStep::Create, &forms::new_cluster(visit, None)))
+        (steps(SetupStep::Create, &forms::new_cluster(context, None)))
     };
     Page::still(NavigationItem::Clusters, title, body)
 }
 
-pub(super) fn page(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<Page> {
-    let (step, content) = current_step(visit, cluster)?;
+pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Result<Page> {
+    let (step, content) = current_step(context, cluster)?;
     let title = format!("Set up {}", cluster.name());
     let body = html! {
         (heading(&title, html! { "You can leave, and continue later from " a href=(cluster.path()) { "the cluster's page" } "." }))
@@ -60,13 +60,13 @@ pub(super) fn request(cluster: Cluster) -> Result<Download> {
     Ok(Download::text("cluster.csr", pem))
 }
 
-fn current_step(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<(SetupStep, Markup)> {
-    let health = visit.health(cluster);
+fn current_step(context: &RequestContext<'_>, cluster: &Cluster) -> Result<(SetupStep, Markup)> {
+    let health = context.health(cluster);
     Ok(match (cluster.state.as_str(), cluster.hsms.first(), &cluster.certificates.cluster_csr) {
         ("CREATE_IN_PROGRESS", ..) => {
             (SetupStep::Create, progress("Creating the cluster…", cluster.state_message.as_deref()))
         }
-        (_, None, _) => (SetupStep::StartHsm, start_hsm(visit, cluster)),
+        (_, None, _) => (SetupStep::StartHsm, start_hsm(context, cluster)),
         ("UNINITIALIZED", Some(hsm), None) => {
             (SetupStep::StartHsm, progress("Starting the HSM…", hsm.state_message.as_deref()))
         }
@@ -75,16 +75,16 @@ fn current_step(visit: &RequestContext<'_>, cluster: &Cluster) -> Result<(SetupS
                 .map_err(PageError::internal)?;
             let key = strongroom_audit::key_sha256(&request.public_key);
             // People paste the digits, or the log's whole line.
-            if visit
+            if context
                 .query
                 .text("fingerprint")
                 .to_lowercase()
                 .replace([' ', ':'], "")
                 .contains(&hex(&key))
             {
-                (SetupStep::Certify, certify(visit, cluster))
+                (SetupStep::Certify, certify(context, cluster))
             } else {
-                (SetupStep::Compare, compare(visit, cluster, hsm, &key))
+                (SetupStep::Compare, compare(context, cluster, hsm, &key))
             }
         }
         ("INITIALIZE_IN_PROGRESS", ..) => (
@@ -121,22 +121,22 @@ fn progress(what: &str, message: Option<&str>) -> Markup {
     html! { (waiting(what)) @if let Some(message) = message { p { (message) } } }
 }
 
-fn start_hsm(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
+fn start_hsm(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     let zones = cluster.subnet_mapping.keys().map(|zone| (zone.as_str(), zone.as_str()));
     let fields = html! {
         p { "The first HSM makes the cluster's key, and a request for you to sign it." }
         (forms::select("Zone", "zone", "", zones))
         button.primary { "Start the HSM" }
     };
-    forms::change(visit, "CreateHsm", &[("cluster", &cluster.id)], fields)
+    forms::change(context, "CreateHsm", &[("cluster", &cluster.id)], fields)
 }
 
-fn compare(visit: &RequestContext<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8]) -> Markup {
+fn compare(context: &RequestContext<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8]) -> Markup {
     html! {
         p { "Before you sign, make sure that the request comes from your HSM. The request's key has this fingerprint:" }
         (fingerprint(key))
         div.stack {
-            @match visit.checkup(cluster, hsm).map(|(checkup, _)| (checkup.host, checkup.report)) {
+            @match context.checkup(cluster, hsm).map(|(checkup, _)| (checkup.host, checkup.report)) {
                 Some((host, Ok(report))) => {
                     p { "The HSM has printed its own. Run this on " (host.as_deref().unwrap_or("the control plane's machine")) ":" }
                     (commands(&[&format!("grep -o 'cluster key fingerprint.*' {} | tail -1", report.log_file)]))
@@ -147,7 +147,7 @@ fn compare(visit: &RequestContext<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8])
         }
         form.stack {
             label { "Paste what the host printed" input name="fingerprint" required autocomplete="off"; }
-            @if visit.query.filled("fingerprint").is_some() {
+            @if context.query.filled("fingerprint").is_some() {
                 p role="alert" { (badge(StatusLevel::Bad, "The fingerprints differ. If you pasted all 64 digits, don't sign this request.")) }
             }
             button.primary { "Compare" }
@@ -155,7 +155,7 @@ fn compare(visit: &RequestContext<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8])
     }
 }
 
-fn certify(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
+fn certify(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     html! {
         p { (badge(StatusLevel::Good, "The fingerprints match.")) }
         @if let Some(message) = &cluster.state_message { p { (message) } }
@@ -169,7 +169,7 @@ fn certify(visit: &RequestContext<'_>, cluster: &Cluster) -> Markup {
             "    -CA customerCA.crt -CAkey customerCA.key -CAcreateserial",
         ]))
         p { "Upload the two certificates. Keep " code { "customerCA.key" } " safe, and never upload it." }
-        (forms::change(visit, "InitializeCluster", &[("cluster", &cluster.id)], html! {
+        (forms::change(context, "InitializeCluster", &[("cluster", &cluster.id)], html! {
             div.columns { (upload("signed", "cluster.crt")) (upload("anchor", "customerCA.crt")) }
             button.primary { "Upload the certificates" }
         }))

@@ -8,24 +8,24 @@ use crate::model::Backup;
 
 /// A form for one operation of the API, with the ids that it is about. It posts to its own page.
 pub(crate) fn change(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     operation: &str,
     ids: &[(&str, &str)],
     fields: Markup,
 ) -> Markup {
     html! {
         form method="post" {
-            @for (name, value) in [("token", visit.session.form_token.text()), ("operation", operation)].iter().chain(ids) {
+            @for (name, value) in [("token", context.session.form_token.text()), ("operation", operation)].iter().chain(ids) {
                 input type="hidden" name=(name) value=(value);
             }
-            fieldset.stack disabled[!visit.session.viewer.may_change] { (fields) }
+            fieldset.stack disabled[!context.session.viewer.may_change] { (fields) }
         }
     }
 }
 
 /// A folded form that deletes something once you have typed its name.
 pub(crate) fn delete(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     operation: &str,
     ids: &[(&str, &str)],
     name: &str,
@@ -34,7 +34,7 @@ pub(crate) fn delete(
     html! {
         details #delete .card {
             summary { "Delete " (name) "…" }
-            (change(visit, operation, ids, html! {
+            (change(context, operation, ids, html! {
                 p { (consequence) }
                 label { span { "Type " code { (name) } " to confirm" } input name="confirm" required autocomplete="off"; }
                 button.danger { "Delete" }
@@ -59,8 +59,8 @@ pub(crate) fn select<'a>(
 }
 
 /// The form for a cluster that is empty, or restored from a backup.
-pub(crate) fn new_cluster(visit: &RequestContext<'_>, backup: Option<&Backup>) -> Markup {
-    let catalogue = visit.catalogue();
+pub(crate) fn new_cluster(context: &RequestContext<'_>, backup: Option<&Backup>) -> Markup {
+    let catalogue = context.catalogue();
     let Some(first) = catalogue.subnets.first() else {
         return html! { p { "Your account has no subnet. Ask the operator to add one to the region file." } };
     };
@@ -91,7 +91,7 @@ pub(crate) fn new_cluster(visit: &RequestContext<'_>, backup: Option<&Backup>) -
         button.primary { @if backup.is_some() { "Restore into a new cluster" } @else { "Create cluster" } }
     };
     change(
-        visit,
+        context,
         "CreateCluster",
         backup.map(|backup| ("backup", backup.id.as_str())).as_slice(),
         fields,

@@ -45,11 +45,11 @@ const NAVIGATION: [(NavigationItem, &str, &str); 5] = [
 
 /// A page for a signed-in viewer, with the result of their last change.
 pub(crate) fn frame(
-    visit: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     page: &Page,
     notice: Option<(StatusLevel, &str)>,
 ) -> Markup {
-    let viewer = &visit.session.viewer;
+    let viewer = &context.session.viewer;
     let body = html! {
         header {
             a.skip href="#page" { "Skip to the content" }
@@ -61,7 +61,7 @@ pub(crate) fn frame(
             }
             @if page.is_live { button #live .needs-script type="button" title="Pause or resume updates" { "Live" } }
             form method="post" action="/sign-out" {
-                input type="hidden" name="token" value=(visit.session.form_token.text());
+                input type="hidden" name="token" value=(context.session.form_token.text());
                 button { "Sign out" }
             }
         }

@@ -195,7 +195,7 @@ pub(super) fn create(
     input: Input<'_>,
 ) -> Result<Document> {
     let cluster = clusters::named(state, call, input)?;
-    if api.shelf.is_none() {
+    if api.backup_store.is_none() {
         return Err(ApiError::invalid(
             "This region makes no backups: its region file has no member `backups`.",
         ));

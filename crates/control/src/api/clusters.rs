@@ -106,7 +106,7 @@ pub(super) fn create(
         vpc_id,
         security_group: ids::new_hex("sg-")?,
         created_ms: call.now_ms,
-        keeps: true,
+        is_managed: true,
         csr: None,
         hsm_certificate: None,
         cluster_certificate: backup.as_ref().map(|backup| backup.cluster_certificate.clone()),
@@ -223,7 +223,7 @@ pub(super) fn modify(
             "The request changes neither HsmType nor BackupRetentionPolicy.",
         ));
     }
-    not_going(&cluster)?;
+    check_not_being_deleted(&cluster)?;
     if let Some(next) = hsm_type.filter(|next| *next != cluster.hsm_type) {
         change_type(api, state, &mut cluster, next, call.now_ms)?;
     }
@@ -242,7 +242,7 @@ fn change_type(
     next: &str,
     now_ms: u64,
 ) -> Result<()> {
-    if !cluster.keeps || cluster.state != ClusterState::Active {
+    if !cluster.is_managed || cluster.state != ClusterState::Active {
         return Err(ApiError::invalid(format!(
             "You can change the HSM type only of an ACTIVE cluster that is not managed by `strongroom up`; {} \
              is {}.",
@@ -260,7 +260,7 @@ fn change_type(
             cluster.hsm_type, cluster.mode
         )));
     }
-    if api.shelf.is_some() {
+    if api.backup_store.is_some() {
         super::backups::schedule(state, cluster, now_ms)?;
     }
     cluster.next_type = Some(next.to_owned());
@@ -280,8 +280,8 @@ pub(super) fn delete(
     input: Input<'_>,
 ) -> Result<Document> {
     let mut cluster = named(state, call, input)?;
-    not_going(&cluster)?;
-    if !cluster.keeps {
+    check_not_being_deleted(&cluster)?;
+    if !cluster.is_managed {
         return Err(ApiError::invalid(
             "`strongroom up` manages this cluster. To delete it, run `strongroom down` and remove its folder.",
         ));
@@ -371,7 +371,7 @@ fn is_certificate_text(text: &str) -> bool {
 }
 
 /// Refuses a cluster that is being deleted.
-pub(super) fn not_going(cluster: &Cluster) -> Result<()> {
+pub(super) fn check_not_being_deleted(cluster: &Cluster) -> Result<()> {
     if cluster.state == ClusterState::DeleteInProgress {
         let message = format!("The cluster {} is being deleted.", cluster.id);
         return Err(ApiError::invalid(message));

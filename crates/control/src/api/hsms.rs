@@ -38,13 +38,13 @@ pub(super) fn create(
         )));
     };
     let parked = cluster.parked_hsm.take();
-    let wanted = PlacementRequest {
+    let request = PlacementRequest {
         cluster: &cluster,
         kept: parked.as_deref(),
         zone,
         subnet_id: &subnet_id,
     };
-    let (address, address_v6) = address(api, state, &wanted, asked)?;
+    let (address, address_v6) = address(api, state, &request, asked)?;
     let hsm = Hsm {
         // A parked HSM has the keys, and keeps its id.
         id: match &parked {
@@ -69,7 +69,7 @@ pub(super) fn create(
 
 /// Whether a cluster can have another HSM now.
 fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
-    if !cluster.keeps {
+    if !cluster.is_managed {
         return Err(ApiError::invalid(
             "`strongroom up` manages this cluster's HSMs; `strongroom up --hsms N` adds one.",
         ));
@@ -117,11 +117,11 @@ fn check_quotas(
 fn address(
     api: &Api,
     state: &Transaction<'_>,
-    wanted: &PlacementRequest<'_>,
+    request: &PlacementRequest<'_>,
     asked: Option<&str>,
 ) -> Result<(IpAddr, Option<Ipv6Addr>)> {
-    let subnet_id = wanted.subnet_id;
-    let found = api.file.subnet(&wanted.cluster.account, subnet_id);
+    let subnet_id = request.subnet_id;
+    let found = api.file.subnet(&request.cluster.account, subnet_id);
     let (_, subnet) = found.ok_or_else(|| {
         ApiError::invalid(format!("The subnet {subnet_id} does not exist any more."))
     })?;
@@ -135,7 +135,7 @@ fn address(
         Some(address) => vec![address.into()],
         None => subnet.addresses.usable().map(IpAddr::V4).collect(),
     };
-    let found = placement::find(state, &*api.provisioner, wanted, &addresses)?;
+    let found = placement::find(state, &*api.provisioner, request, &addresses)?;
     let address = found.map_err(|why| match why {
         PlacementError::Full => {
             ApiError::new(ErrorCode::Service, "The region's hosts have no room for another HSM.")
@@ -148,7 +148,7 @@ fn address(
             "The cluster's keys are kept on the host {host}. Create the HSM in its zone."
         )),
     })?;
-    Ok((address, wanted.cluster.address_v6(subnet, address)))
+    Ok((address, request.cluster.address_v6(subnet, address)))
 }
 
 /// DeleteHsm.
@@ -180,7 +180,7 @@ pub(super) fn delete(
         let name = named.into_iter().flatten().next().unwrap_or_default();
         return Err(ApiError::not_found(format!("The requested HSM {name} does not exist.")));
     };
-    if !cluster.keeps {
+    if !cluster.is_managed {
         return Err(ApiError::invalid(format!(
             "`strongroom up` manages this cluster's HSMs; `strongroom leave {}` removes this one.",
             hsm.id
@@ -188,7 +188,7 @@ pub(super) fn delete(
     }
     if hsm.state != HsmState::DeleteInProgress {
         // Back up while its keys still exist, if a backup is possible.
-        if api.shelf.is_some()
+        if api.backup_store.is_some()
             && cluster.state == ClusterState::Active
             && hsm.state == HsmState::Active
         {

@@ -2,6 +2,9 @@
 //!
 //! In: a caller whose signature has been checked, an operation's name and its input. Everything in the input is checked
 //! before anything happens. Out: the operation's output, or AWS's error. Slow work goes into the journal.
+//!
+//! - `clusters`, `hsms`, `backups`, `tags`, `console`: the operations. `monitoring`: those of other services.
+//! - `resource_policy`: who may use a shared backup. `output`, `page`: structures and paging of the responses.
 
 pub(crate) mod backups;
 mod clusters;
@@ -40,7 +43,7 @@ pub(crate) struct Api {
     pub(crate) identity: Arc<HardwareIdentity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
     /// `None` if the region makes no backups.
-    pub(crate) shelf: Option<Arc<BackupStore>>,
+    pub(crate) backup_store: Option<Arc<BackupStore>>,
     pub(crate) wake: WorkSignal,
     /// The console's sessions, or why it does not run.
     pub(crate) console: std::result::Result<Arc<SessionStore>, String>,

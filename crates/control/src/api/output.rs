@@ -10,8 +10,8 @@ pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> 
     let restore = PendingRestore::find(state, &cluster.id)?;
     let mut hsms = Hsm::of_cluster(state, &cluster.id)?;
     for hsm in hsms.iter_mut().filter(|hsm| hsm.state == HsmState::Active) {
-        if let Some(words) = api.provisioner.impairment(&hsm.id) {
-            (hsm.state, hsm.message) = (HsmState::Degraded, Some(words));
+        if let Some(message) = api.provisioner.impairment(&hsm.id) {
+            (hsm.state, hsm.message) = (HsmState::Degraded, Some(message));
         }
     }
     let hsms = hsms.iter().map(|found| hsm(found, Some(&cluster.hsm_type))).collect();

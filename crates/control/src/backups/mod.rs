@@ -2,7 +2,7 @@
 //!
 //! - [`BackupOperations`]: the provisioner's operations to make and restore one.
 //! - [`BackupSettings`]: the region file's settings.
-//! - [`BackupStore`]: if the files are, and how they come from other regions.
+//! - [`BackupStore`]: where the files are, and how they come from other regions.
 
 mod settings;
 mod store;

@@ -26,9 +26,9 @@ use super::BackupSettings;
 const ARRIVALS_EVERY: Duration = Duration::from_secs(10);
 const PARTIAL: &str = "partial";
 const ARRIVALS: &str = "arrivals";
-const LETTER: &str = "json";
+const METADATA: &str = "json";
 /// Room for 50 tags of 384 characters, and a margin.
-const LETTER_BYTES_MAX: u64 = 256 * 1024;
+const METADATA_BYTES_MAX: u64 = 256 * 1024;
 
 /// The region's backups.
 pub(crate) struct BackupStore {
@@ -37,7 +37,7 @@ pub(crate) struct BackupStore {
     /// Where other regions find copies.
     others: BTreeMap<String, BackupLocation>,
     /// When the bucket was last asked for copies of other regions.
-    asked: Mutex<Option<Instant>>,
+    last_poll: Mutex<Option<Instant>>,
 }
 
 /// Another region's backups.
@@ -70,7 +70,7 @@ impl BackupStore {
             folder: folder.to_owned(),
             bucket: None,
             others: BTreeMap::new(),
-            asked: Mutex::default(),
+            last_poll: Mutex::default(),
         })
     }
 
@@ -78,21 +78,21 @@ impl BackupStore {
     ///
     /// # Errors
     /// If a bucket's settings are invalid.
-    pub(crate) fn reaching(
+    pub(crate) fn with_remotes(
         mut self,
         settings: &BackupSettings,
         variable: Environment<'_>,
     ) -> io::Result<Self> {
         self.bucket = settings.bucket.as_ref().map(|it| Bucket::open(it, variable)).transpose()?;
         for region in &settings.regions {
-            let place = match (&region.folder, &region.bucket) {
+            let location = match (&region.folder, &region.bucket) {
                 (Some(folder), _) => BackupLocation::Folder(folder.clone()),
                 (None, Some(bucket)) => {
                     BackupLocation::Bucket(Bucket::open(bucket, variable)?.into())
                 }
                 (None, None) => continue,
             };
-            self.others.insert(region.name.clone(), place);
+            self.others.insert(region.name.clone(), location);
         }
         Ok(self)
     }
@@ -104,10 +104,10 @@ impl BackupStore {
 
     /// The same, brought from the bucket if the folder has lost it.
     pub(crate) fn fetch(&self, backup_id: &str) -> io::Result<PathBuf> {
-        self.at_hand(backup_id, self.file(backup_id))
+        self.fetch_if_missing(backup_id, self.file(backup_id))
     }
 
-    fn at_hand(&self, name: &str, file: PathBuf) -> io::Result<PathBuf> {
+    fn fetch_if_missing(&self, name: &str, file: PathBuf) -> io::Result<PathBuf> {
         if let Some(bucket) = self.bucket.as_ref().filter(|_| !file.exists()) {
             let partial = file.with_extension(PARTIAL);
             bucket.get(name, &partial)?;
@@ -151,12 +151,12 @@ impl BackupStore {
     ) -> io::Result<()> {
         let backup = self.fetch(backup_id)?;
         let name = format!("{}-{backup_id}-{}", arrival.source_region, arrival.copied_ms);
-        let letter = serde_json::to_vec(arrival)?;
+        let metadata = serde_json::to_vec(arrival)?;
         let folder = match self.others.get(region) {
             Some(BackupLocation::Folder(folder)) => folder.join(ARRIVALS),
             Some(BackupLocation::Bucket(bucket)) => {
                 bucket.put(&format!("{ARRIVALS}/{name}"), &backup)?;
-                return bucket.write(&format!("{ARRIVALS}/{name}.{LETTER}"), letter);
+                return bucket.write(&format!("{ARRIVALS}/{name}.{METADATA}"), metadata);
             }
             None => return Err(io::Error::other("backups can't be copied to this region")),
         };
@@ -166,8 +166,8 @@ impl BackupStore {
         File::open(&partial)?.sync_all()?;
         fs::rename(&partial, &file)?;
         sync(&folder)?;
-        let path = folder.join(format!("{name}.{LETTER}"));
-        strongroom_seal::write_atomically(&path, &letter).map_err(io::Error::other)
+        let path = folder.join(format!("{name}.{METADATA}"));
+        strongroom_seal::write_atomically(&path, &metadata).map_err(io::Error::other)
     }
 
     /// Backups that have come, by their names.
@@ -176,12 +176,12 @@ impl BackupStore {
         for entry in fs::read_dir(self.folder.join(ARRIVALS))? {
             let path = entry?.path();
             let name = path.file_stem().and_then(|name| name.to_str()).map(str::to_owned);
-            let (Some(name), Some(LETTER)) =
+            let (Some(name), Some(METADATA)) =
                 (name, path.extension().and_then(|extension| extension.to_str()))
             else {
                 continue;
             };
-            if path.metadata()?.len() > LETTER_BYTES_MAX {
+            if path.metadata()?.len() > METADATA_BYTES_MAX {
                 tracing::warn!("{}: too long for a copied backup's metadata", path.display());
                 continue;
             }
@@ -190,10 +190,10 @@ impl BackupStore {
                 Err(e) => tracing::warn!("{}: {e}", path.display()),
             }
         }
-        if let Some(bucket) = self.bucket.as_ref().filter(|_| self.is_to_ask()) {
+        if let Some(bucket) = self.bucket.as_ref().filter(|_| self.is_poll_due()) {
             for (object, bytes) in bucket.list(ARRIVALS)? {
-                let name = object.strip_suffix(LETTER).and_then(|name| name.strip_suffix('.'));
-                let Some(name) = name.filter(|_| bytes <= LETTER_BYTES_MAX) else { continue };
+                let name = object.strip_suffix(METADATA).and_then(|name| name.strip_suffix('.'));
+                let Some(name) = name.filter(|_| bytes <= METADATA_BYTES_MAX) else { continue };
                 match serde_json::from_slice(&bucket.read(&format!("{ARRIVALS}/{object}"))?) {
                     Ok(arrival) => found.push((name.to_owned(), arrival)),
                     Err(e) => tracing::warn!("{object}: {e}"),
@@ -204,18 +204,18 @@ impl BackupStore {
         Ok(found)
     }
 
-    fn is_to_ask(&self) -> bool {
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = asked.is_none_or(|asked| asked.elapsed() >= ARRIVALS_EVERY);
+    fn is_poll_due(&self) -> bool {
+        let mut last_poll = self.last_poll.lock().unwrap_or_else(PoisonError::into_inner);
+        let due = last_poll.is_none_or(|last_poll| last_poll.elapsed() >= ARRIVALS_EVERY);
         if due {
-            *asked = Some(Instant::now());
+            *last_poll = Some(Instant::now());
         }
         due
     }
 
     /// An arrival's backup, until it is taken.
     pub(crate) fn arrived(&self, name: &str) -> io::Result<PathBuf> {
-        self.at_hand(&format!("{ARRIVALS}/{name}"), self.arrival(name))
+        self.fetch_if_missing(&format!("{ARRIVALS}/{name}"), self.arrival(name))
     }
 
     fn arrival(&self, name: &str) -> PathBuf {
@@ -232,8 +232,8 @@ impl BackupStore {
 
     /// Removes a handled arrival.
     pub(crate) fn forget(&self, name: &str) -> io::Result<()> {
-        let letter = format!("{name}.{LETTER}");
-        for part in [name, &letter] {
+        let metadata = format!("{name}.{METADATA}");
+        for part in [name, &metadata] {
             remove(&self.arrival(part))?;
             let bucket = self.bucket.as_ref();
             bucket.map_or(Ok(()), |bucket| bucket.remove(&format!("{ARRIVALS}/{part}")))?;

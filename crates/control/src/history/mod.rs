@@ -2,6 +2,8 @@
 //!
 //! A database beside the region's state: it is written all the time and loses its old rows, and a region
 //! that has lost its history works as before.
+//!
+//! Modules, one for each kind of row: `events`, `files`, `logs`, `metrics`.
 
 mod events;
 mod files;

@@ -73,17 +73,17 @@ impl LatestReadings {
 
     /// All of it, for a scrape.
     pub(crate) fn text(&self, now_ms: u64) -> String {
-        self.seen(now_ms, text)
+        self.with_results(now_ms, text)
     }
 
     /// Runs `make` on the current HSMs' latest polls.
-    pub(super) fn seen<T>(
+    pub(super) fn with_results<T>(
         &self,
         now_ms: u64,
         make: impl FnOnce(&BTreeMap<HsmKey, PollResult>) -> T,
     ) -> T {
         let mut all = self.lock();
-        all.retain(|_, seen| now_ms.saturating_sub(seen.at_ms) < FORGOTTEN_MS);
+        all.retain(|_, poll| now_ms.saturating_sub(poll.at_ms) < FORGOTTEN_MS);
         make(&all)
     }
 
@@ -100,22 +100,22 @@ fn text(all: &BTreeMap<HsmKey, PollResult>) -> String {
         |name: &str, kind: &str, help: &str, value: &dyn Fn(&PollResult) -> Option<f64>| {
             let _ = writeln!(text, "# HELP strongroom_hsm_{name} {help}");
             let _ = writeln!(text, "# TYPE strongroom_hsm_{name} {kind}");
-            for (hsm, seen) in all.iter() {
-                if let Some(value) = value(seen).filter(|value| !value.is_nan()) {
+            for (hsm, poll) in all.iter() {
+                if let Some(value) = value(poll).filter(|value| !value.is_nan()) {
                     let _ = writeln!(text, "strongroom_hsm_{name}{{{}}} {value}", labels(hsm));
                 }
             }
         };
-    let up = |seen: &PollResult| Some(f64::from(u8::from(seen.answers)));
+    let up = |poll: &PollResult| Some(f64::from(u8::from(poll.answers)));
     family("up", "gauge", "1 while the HSM answers.", &up);
     for (name, kind, help, value) in FAMILIES {
-        family(name, kind, help, &|seen| seen.readings.as_ref().map(value));
+        family(name, kind, help, &|poll| poll.readings.as_ref().map(value));
     }
     let name = "strongroom_hsm_request_duration_seconds";
     let _ = writeln!(text, "# HELP {name} How long requests took in the HSM.");
     let _ = writeln!(text, "# TYPE {name} histogram");
-    for (hsm, seen) in all.iter() {
-        let Some(readings) = &seen.readings else { continue };
+    for (hsm, poll) in all.iter() {
+        let Some(readings) = &poll.readings else { continue };
         let labels = labels(hsm);
         for power in BOUNDS {
             let bound = 1_u64 << power;

@@ -2,6 +2,8 @@
 //!
 //! In: an HSM's readings every few seconds. Out: statistics of each minute, kept in the history, and the newest
 //! readings, for Prometheus and for collectors of OTLP.
+//!
+//! Modules: `latest` has the newest readings, and `otlp` exports them.
 
 mod latest;
 mod otlp;

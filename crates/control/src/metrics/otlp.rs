@@ -18,8 +18,8 @@ use super::latest::{BOUNDS, FAMILIES, HsmKey, PollResult};
 use crate::region_file::SecretAccessKey;
 
 /// A collector that does not answer misses no more than some readings.
-const PATIENCE: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
 const MESSAGE_CHARS_MAX: usize = 500;
 const EVERY_SECONDS: u64 = 60;
 /// AGGREGATION_TEMPORALITY_CUMULATIVE: since the HSM has started.
@@ -57,7 +57,7 @@ impl OtlpExporter {
     /// Sends nothing yet.
     ///
     /// # Errors
-    /// If the settings are invalid, in words.
+    /// If the settings are invalid, as a message.
     pub(crate) fn open(
         settings: &OtlpSettings,
         latest: Arc<LatestReadings>,
@@ -74,33 +74,33 @@ impl OtlpExporter {
         }
         let url = format!("{}/v1/metrics", settings.endpoint.trim_end_matches('/'));
         let url = http_client::parse_endpoint(&url)?;
-        let (every_seconds, agent) = (settings.every_seconds, http_client::agent(PATIENCE));
+        let (every_seconds, agent) = (settings.every_seconds, http_client::agent(TIMEOUT));
         Ok(Self { every_seconds, agent, url, headers, runtime: runtime.clone(), latest })
     }
 
     /// Sends the newest readings without waiting for an answer.
-    pub(crate) fn tell(&self, now_ms: u64) {
-        let Some(request) = self.latest.seen(now_ms, request) else { return };
-        let mut asked = Request::post(&self.url);
-        if let Some(headers) = asked.headers_mut() {
+    pub(crate) fn export(&self, now_ms: u64) {
+        let Some(request) = self.latest.with_results(now_ms, request) else { return };
+        let mut builder = Request::post(&self.url);
+        if let Some(headers) = builder.headers_mut() {
             headers.clone_from(&self.headers);
         }
         let (agent, url) = (self.agent.clone(), self.url.clone());
-        let asked = asked.body(request.to_string());
+        let builder = builder.body(request.to_string());
         self.runtime.spawn_blocking(move || {
-            let answered = asked.map_err(Into::into).and_then(|asked| agent.run(asked));
-            match answered {
-                Ok(mut answer) if answer.status().is_success() => {
+            let result = builder.map_err(Into::into).and_then(|builder| agent.run(builder));
+            match result {
+                Ok(mut response) if response.status().is_success() => {
                     let body =
-                        answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+                        response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
                     if let Some((count, why)) = partial_success(&body.unwrap_or_default()) {
                         tracing::warn!(
                             "{url} rejected {count} data points (partialSuccess): {why:?}"
                         );
                     }
                 }
-                Ok(answer) => {
-                    tracing::warn!("{url} did not accept the metrics: {}", answer.status())
+                Ok(response) => {
+                    tracing::warn!("{url} did not accept the metrics: {}", response.status())
                 }
                 Err(e) => tracing::warn!("{url} did not accept the metrics: {e}"),
             }
@@ -109,9 +109,9 @@ impl OtlpExporter {
 }
 
 /// How many data points the collector rejected, and its message. An empty `partialSuccess` means full success.
-fn partial_success(answer: &[u8]) -> Option<(u64, String)> {
-    let answer: Value = serde_json::from_slice(answer).ok()?;
-    let partial = &answer["partialSuccess"];
+fn partial_success(response: &[u8]) -> Option<(u64, String)> {
+    let response: Value = serde_json::from_slice(response).ok()?;
+    let partial = &response["partialSuccess"];
     let count = &partial["rejectedDataPoints"];
     let count = count.as_u64().or_else(|| count.as_str()?.parse().ok()).unwrap_or(0);
     let message = partial["errorMessage"].as_str().unwrap_or_default();
@@ -121,20 +121,20 @@ fn partial_success(answer: &[u8]) -> Option<(u64, String)> {
 
 /// An ExportMetricsServiceRequest; none if there is nothing to tell.
 fn request(all: &BTreeMap<HsmKey, PollResult>) -> Option<Value> {
-    let resources: Vec<Value> = all.iter().map(|(name, seen)| resource(name, seen)).collect();
+    let resources: Vec<Value> = all.iter().map(|(name, poll)| resource(name, poll)).collect();
     (!resources.is_empty()).then(|| json!({ "resourceMetrics": resources }))
 }
 
 /// One HSM.
-fn resource((cluster_id, hsm_id): &HsmKey, seen: &PollResult) -> Value {
-    let time = (seen.at_ms * 1_000_000).to_string();
+fn resource((cluster_id, hsm_id): &HsmKey, poll: &PollResult) -> Value {
+    let time = (poll.at_ms * 1_000_000).to_string();
     let number = |value: f64| json!([{ "timeUnixNano": time, "asDouble": value }]);
     let mut metrics = vec![json!({
         "name": "strongroom.hsm.up",
         "description": "1 while the HSM answers.",
-        "gauge": { "dataPoints": number(f64::from(u8::from(seen.answers))) },
+        "gauge": { "dataPoints": number(f64::from(u8::from(poll.answers))) },
     })];
-    if let Some(readings) = &seen.readings {
+    if let Some(readings) = &poll.readings {
         for (name, kind, help, value) in FAMILIES {
             if value(readings).is_nan() {
                 continue;

@@ -57,18 +57,18 @@ impl console::Api for ApiServer {
             ));
         }
         let request_id = &new_request_id();
-        let called = CallRecord {
+        let call_record = CallRecord {
             service,
             operation,
             caller,
-            is_proved: true,
+            is_authenticated: true,
             input: Some(input),
             from,
             agent: Some(AGENT),
             request_id,
             now_ms,
         };
-        Ok(json::value(&self.trail.changing(&called, answer)?))
+        Ok(json::value(&self.trail.changing(&call_record, answer)?))
     }
 
     fn catalogue(&self, viewer: &SignedInUser) -> AccountResources {

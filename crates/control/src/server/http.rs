@@ -1,4 +1,4 @@
-//! HTTP/1.1: connections in, whole requests of bounded size to the front, answers out.
+//! HTTP/1.1: connections in, whole requests of bounded size to the API server, responses out.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,21 +18,21 @@ const CONNECTIONS_MAX: u32 = 256;
 /// Serves until `stop` says so.
 pub(crate) async fn serve(
     listener: TcpListener,
-    front: Arc<ApiServer>,
+    api_server: Arc<ApiServer>,
     stop: watch::Receiver<bool>,
 ) {
     let server =
         HttpServer { listener, tls: None, connections_max: CONNECTIONS_MAX, threads: None };
-    server.serve(move |request, from| handle(request, from, Arc::clone(&front)), stop).await;
+    server.serve(move |incoming, from| handle(incoming, from, Arc::clone(&api_server)), stop).await;
 }
 
 async fn handle(
-    request: Request<Incoming>,
+    incoming: Request<Incoming>,
     from: SocketAddr,
-    front: Arc<ApiServer>,
+    api_server: Arc<ApiServer>,
 ) -> Response<Full<Bytes>> {
-    let (parts, body) = request.into_parts();
-    let mut arrived = HttpRequest {
+    let (parts, body) = incoming.into_parts();
+    let mut request = HttpRequest {
         from: from.ip(),
         method: parts.method.as_str().to_owned(),
         path: parts.uri.path().to_owned(),
@@ -41,24 +41,25 @@ async fn handle(
         body: Vec::new(),
     };
     match http::read_body(body, BODY_BYTES_MAX).await {
-        Ok(body) => arrived.body = body,
+        Ok(body) => request.body = body,
         Err(error) => {
-            let answer = HttpResponse::refusal(arrived.head().protocol(), error);
+            let answer = HttpResponse::refusal(request.head().protocol(), error);
             // The rest of the request is unread, so the connection must close.
             let mut response = response(answer);
             response.headers_mut().insert("connection", "close".parse().expect("a header's value"));
             return response;
         }
     }
-    if let Some((status, text)) = front.scrapes.answer(&arrived, (front.clock)()) {
+    if let Some((status, text)) = api_server.metrics_endpoint.answer(&request, (api_server.clock)())
+    {
         let response = Response::builder()
             .status(status)
             .header("content-type", "text/plain; version=0.0.4; charset=utf-8");
         return response.body(Full::new(Bytes::from(text))).expect("headers of plain text");
     }
     // The answer may block on the disk.
-    let protocol = arrived.head().protocol();
-    let answered = tokio::task::spawn_blocking(move || front.answer(&arrived)).await;
+    let protocol = request.head().protocol();
+    let answered = tokio::task::spawn_blocking(move || api_server.answer(&request)).await;
     let bug = |_| {
         let failure = ApiError::new(
             ErrorCode::InternalFailure,

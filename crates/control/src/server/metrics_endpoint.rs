@@ -52,18 +52,18 @@ impl MetricsEndpoint {
     }
 
     /// The status and text for a scrape; `None` for any other request.
-    pub(super) fn answer(&self, arrived: &HttpRequest, now_ms: u64) -> Option<(u16, String)> {
-        if arrived.path != PATH || arrived.method != "GET" {
+    pub(super) fn answer(&self, request: &HttpRequest, now_ms: u64) -> Option<(u16, String)> {
+        if request.path != PATH || request.method != "GET" {
             return None;
         }
-        let given = arrived.text("authorization").and_then(|text| text.strip_prefix("Bearer "));
+        let given = request.text("authorization").and_then(|text| text.strip_prefix("Bearer "));
         let given = given.unwrap_or_default().as_bytes();
         if bool::from(given.ct_eq(self.token.as_bytes())) {
             Some((200, self.latest.text(now_ms)))
         } else {
-            let words =
+            let message =
                 "Scrapes are authorized by the token in the control plane's file metrics-token.\n";
-            Some((401, words.to_owned()))
+            Some((401, message.to_owned()))
         }
     }
 }

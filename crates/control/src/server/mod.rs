@@ -1,5 +1,10 @@
-//! The front: HTTP, signatures, protocols and rates. The layers behind it see only authenticated callers, and documents
-//! of bounded size and depth.
+//! The API server: HTTP, signatures, protocols and rate limits. The layers behind it see only authenticated callers, and
+//! documents of bounded size and depth.
+//!
+//! - `http`: accepts connections, and reads whole requests.
+//! - `operation`, `service`: which operation of which service a request names.
+//! - `metrics_endpoint`: `GET /metrics`.
+//! - `console`: the console's calls, which need no signature.
 
 mod console;
 mod http;
@@ -34,9 +39,9 @@ pub(crate) const BODY_BYTES_MAX: usize = 128 * 1024;
 pub(crate) struct ApiServer {
     file: Arc<RegionFile>,
     api: Api,
-    records: MonitoringApi,
+    monitoring: MonitoringApi,
     trail: Trail,
-    scrapes: MetricsEndpoint,
+    metrics_endpoint: MetricsEndpoint,
     throttle: Mutex<RateLimiter>,
     /// Milliseconds since 1970.
     clock: fn() -> u64,
@@ -101,7 +106,7 @@ impl HttpResponse {
 struct KnownCaller {
     caller: Caller,
     /// Whether its secret has signed the request.
-    is_proved: bool,
+    is_authenticated: bool,
     refusal: Option<ApiError>,
 }
 
@@ -133,21 +138,21 @@ impl HttpRequest {
 impl ApiServer {
     pub(crate) fn new(
         api: Api,
-        records: MonitoringApi,
+        monitoring: MonitoringApi,
         trail: Trail,
-        scrapes: MetricsEndpoint,
+        metrics_endpoint: MetricsEndpoint,
         clock: fn() -> u64,
     ) -> Self {
         let file = Arc::clone(&api.file);
         let throttle = Mutex::new(RateLimiter::new(file.rate));
-        Self { file, api, records, trail, scrapes, throttle, clock }
+        Self { file, api, monitoring, trail, metrics_endpoint, throttle, clock }
     }
 
     /// Answers one request.
-    pub(crate) fn answer(&self, arrived: &HttpRequest) -> HttpResponse {
-        let head = arrived.head();
+    pub(crate) fn answer(&self, request: &HttpRequest) -> HttpResponse {
+        let head = request.head();
         let request_id = new_request_id();
-        let result = self.result(arrived, head, &request_id);
+        let result = self.result(request, head, &request_id);
         let (service, operation) = head.operation().unwrap_or((AwsService::CloudHsm, ""));
         let is_metrics = |_: &&ApiError| service == AwsService::CloudWatch;
         let query_error = result.as_ref().err().filter(is_metrics).map(|error| {
@@ -163,50 +168,51 @@ impl ApiServer {
 
     fn result(
         &self,
-        arrived: &HttpRequest,
+        request: &HttpRequest,
         head: RequestHead<'_>,
         request_id: &str,
     ) -> Result<Document, ApiError> {
         let now_ms = (self.clock)();
         let (service, operation) = head.operation()?;
         let effect = effect(service, operation);
-        let KnownCaller { caller, is_proved, refusal } = self.know(arrived, service, now_ms)?;
-        let called = CallRecord {
+        let KnownCaller { caller, is_authenticated, refusal } =
+            self.authenticate(request, service, now_ms)?;
+        let call_record = CallRecord {
             service,
             operation,
             caller: &caller,
-            is_proved,
+            is_authenticated,
             input: None,
-            from: arrived.from,
-            agent: arrived.text("user-agent"),
+            from: request.from,
+            agent: request.text("user-agent"),
             request_id,
             now_ms,
         };
         if let Some(error) = refusal {
             if effect != CallEffect::Unrecorded {
-                self.trail.refused(&called, effect == CallEffect::Reads, &error);
+                self.trail.refused(&call_record, effect == CallEffect::Reads, &error);
             }
             return Err(error);
         }
-        let input = head.protocol().decode(&arrived.body);
-        let called = CallRecord { input: input.as_ref().ok(), ..called };
+        let input = head.protocol().decode(&request.body);
+        let call_record = CallRecord { input: input.as_ref().ok(), ..call_record };
         let answer = || {
             let call = ApiCall {
                 caller: &caller,
                 operation,
                 input: input.as_ref().map_err(Clone::clone)?,
-                body: &arrived.body,
+                body: &request.body,
                 // The second name is the PHP SDK's.
-                invocation: arrived
+                invocation: request
                     .text("amz-sdk-invocation-id")
-                    .or_else(|| arrived.text("aws-sdk-invocation-id")),
+                    .or_else(|| request.text("aws-sdk-invocation-id")),
                 now_ms,
             };
             self.dispatch(service, &call)
         };
         match effect {
-            CallEffect::Changes => self.trail.changing(&called, answer),
-            CallEffect::Reads => self.trail.reading(&called, answer),
+            CallEffect::Changes => self.trail.changing(&call_record, answer),
+            CallEffect::Reads => self.trail.reading(&call_record, answer),
             CallEffect::Unrecorded => answer(),
         }
     }
@@ -217,7 +223,7 @@ impl ApiServer {
             AwsService::CloudTrail
             | AwsService::Logs
             | AwsService::CloudWatch
-            | AwsService::Sts => self.records.call(service, call),
+            | AwsService::Sts => self.monitoring.call(service, call),
         }
     }
 
@@ -225,28 +231,28 @@ impl ApiServer {
     ///
     /// # Errors
     /// The refusal of a request that names no access key of the region.
-    fn know(
+    fn authenticate(
         &self,
-        arrived: &HttpRequest,
+        request: &HttpRequest,
         service: AwsService,
         now_ms: u64,
     ) -> Result<KnownCaller, ApiError> {
-        let request = Request {
-            method: &arrived.method,
-            path: &arrived.path,
-            query: &arrived.query,
-            headers: &arrived.headers,
-            body: &arrived.body,
+        let signed = Request {
+            method: &request.method,
+            path: &request.path,
+            query: &request.query,
+            headers: &request.headers,
+            body: &request.body,
         };
         let secret = |id: &str| self.file.access_key(id).map(|(_, key)| &key.secret);
         let (region, signed_for) = (&self.file.region, service.signed_for());
-        let key_id = match sigv4::verify(&request, region, signed_for, now_ms / 1000, secret) {
+        let key_id = match sigv4::verify(&signed, region, signed_for, now_ms / 1000, secret) {
             Ok(key_id) => key_id,
             // Tell the account about callers who name its access key without knowing the secret.
             Err(error) => {
-                let claimed = sigv4::claimed_key(&request).and_then(|id| self.caller(id));
+                let claimed = sigv4::claimed_key(&signed).and_then(|id| self.caller(id));
                 let Some(caller) = claimed else { return Err(error) };
-                return Ok(KnownCaller { caller, is_proved: false, refusal: Some(error) });
+                return Ok(KnownCaller { caller, is_authenticated: false, refusal: Some(error) });
             }
         };
         let caller = self.caller(&key_id).ok_or_else(|| {
@@ -257,7 +263,7 @@ impl ApiServer {
             throttle.admits(&key_id, now_ms)
         };
         let throttled = || ApiError::new(ErrorCode::Throttling, "Rate exceeded");
-        Ok(KnownCaller { caller, is_proved: true, refusal: (!admitted).then(throttled) })
+        Ok(KnownCaller { caller, is_authenticated: true, refusal: (!admitted).then(throttled) })
     }
 
     fn caller(&self, key_id: &str) -> Option<Caller> {

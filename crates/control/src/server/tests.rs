@@ -1,4 +1,4 @@
-//! Signed requests through the front, and bytes through a port.
+//! Signed requests through the API server, and bytes through a port.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -20,7 +20,7 @@ use crate::worker::WorkSignal;
 
 const NOW: u64 = 1_795_532_400;
 
-fn front(file: &str) -> Arc<ApiServer> {
+fn api_server(file: &str) -> Arc<ApiServer> {
     let folder = tempfile::tempdir().unwrap();
     let file = Arc::new(RegionFile::parse(file.as_bytes()).unwrap());
     let state = Arc::new(StateDatabase::in_memory(&file.region));
@@ -34,7 +34,7 @@ fn front(file: &str) -> Arc<ApiServer> {
         (folder.path().join("trail"), None),
         folder.path().join("trail.key"),
     );
-    let records = MonitoringApi {
+    let monitoring = MonitoringApi {
         state: Arc::clone(&state),
         file: Arc::clone(&file),
         history,
@@ -47,11 +47,18 @@ fn front(file: &str) -> Arc<ApiServer> {
         Some(HsmReadings::default()),
         NOW * 1_000,
     );
-    let scrapes = MetricsEndpoint::open(&folder.path().join("token"), latest).unwrap();
+    let metrics_endpoint = MetricsEndpoint::open(&folder.path().join("token"), latest).unwrap();
     let wake = WorkSignal::default();
-    let api =
-        Api { state, file, identity, provisioner, shelf: None, wake, console: Err(String::new()) };
-    Arc::new(ApiServer::new(api, records, trail, scrapes, || NOW * 1_000))
+    let api = Api {
+        state,
+        file,
+        identity,
+        provisioner,
+        backup_store: None,
+        wake,
+        console: Err(String::new()),
+    };
+    Arc::new(ApiServer::new(api, monitoring, trail, metrics_endpoint, || NOW * 1_000))
 }
 
 fn signer() -> Signer<'static> {
@@ -65,7 +72,7 @@ fn signer() -> Signer<'static> {
     }
 }
 
-fn arrived(sent: SignedRequest) -> HttpRequest {
+fn http_request(sent: SignedRequest) -> HttpRequest {
     let SignedRequest { path, query, headers, body } = sent;
     let from = [127, 0, 0, 1].into();
     HttpRequest { from, method: "POST".to_owned(), path, query, headers, body }
@@ -78,7 +85,7 @@ fn by_json(operation: &str, body: &[u8]) -> HttpRequest {
         ("host", "127.0.0.1:8550"),
         ("x-amz-target", target.as_str()),
     ];
-    arrived(signer().sign("/", &headers, body))
+    http_request(signer().sign("/", &headers, body))
 }
 
 fn by_cbor(operation: &str, body: &[u8]) -> HttpRequest {
@@ -88,26 +95,26 @@ fn by_cbor(operation: &str, body: &[u8]) -> HttpRequest {
         ("host", "127.0.0.1:8550"),
         ("smithy-protocol", "rpc-v2-cbor"),
     ];
-    arrived(signer().sign(&path, &headers, body))
+    http_request(signer().sign(&path, &headers, body))
 }
 
 #[test]
 fn both_protocols_say_the_same() {
-    let front = front(REGION_FILE);
-    let json = front.answer(&by_json("DescribeClusters", b"{}"));
-    let cbor = front.answer(&by_cbor("DescribeClusters", b"\xa0"));
+    let api_server = api_server(REGION_FILE);
+    let json = api_server.answer(&by_json("DescribeClusters", b"{}"));
+    let cbor = api_server.answer(&by_cbor("DescribeClusters", b"\xa0"));
     assert_eq!((json.status, cbor.status), (200, 200));
     assert_eq!(json::decode(&json.body), cbor::decode(&cbor.body));
     let failing = br#"{"ClusterId":"cluster-abcdefghijk"}"#;
-    let json = front.answer(&by_json("DeleteCluster", failing));
+    let json = api_server.answer(&by_json("DeleteCluster", failing));
     let input = DocumentBuilder::default().text("ClusterId", "cluster-abcdefghijk").done();
-    let cbor = front.answer(&by_cbor("DeleteCluster", &cbor::encode(&input)));
+    let cbor = api_server.answer(&by_cbor("DeleteCluster", &cbor::encode(&input)));
     assert_eq!((json.status, cbor.status), (400, 400));
     assert_eq!(json::decode(&json.body), cbor::decode(&cbor.body));
-    let said = String::from_utf8(json.body).unwrap();
+    let body = String::from_utf8(json.body).unwrap();
     assert!(
-        said.starts_with(r#"{"__type":"CloudHsmResourceNotFoundException","Message":""#),
-        "{said}"
+        body.starts_with(r#"{"__type":"CloudHsmResourceNotFoundException","Message":""#),
+        "{body}"
     );
 }
 
@@ -115,50 +122,51 @@ fn both_protocols_say_the_same() {
 fn an_errors_text_in_cbor_is_spelled_as_its_model_spells_it() {
     let path = "/service/GraniteServiceVersion20100801/operation/GetMetricStatistics";
     let headers = [("host", "127.0.0.1:8550"), ("smithy-protocol", "rpc-v2-cbor")];
-    let metrics = arrived(Signer { service: "monitoring", ..signer() }.sign(path, &headers, b""));
-    for (asked, member) in [(metrics, "message"), (by_cbor("DeleteCluster", b""), "Message")] {
-        let error = cbor::decode(&front(REGION_FILE).answer(&asked).body).unwrap();
+    let metrics =
+        http_request(Signer { service: "monitoring", ..signer() }.sign(path, &headers, b""));
+    for (request, member) in [(metrics, "message"), (by_cbor("DeleteCluster", b""), "Message")] {
+        let error = cbor::decode(&api_server(REGION_FILE).answer(&request).body).unwrap();
         assert!(error.member(member).is_some(), "{error:?}");
     }
 }
 
 #[test]
 fn bad_bodies_are_refused_in_the_protocol_of_the_request() {
-    let front = front(REGION_FILE);
+    let api_server = api_server(REGION_FILE);
     let deep = "[".repeat(50_000);
     for body in [b"{".as_slice(), b"[]", b"\xff", deep.as_bytes()] {
-        let answer = front.answer(&by_json("DescribeClusters", body));
+        let answer = api_server.answer(&by_json("DescribeClusters", body));
         assert_eq!((answer.status, answer.protocol), (400, Protocol::Json));
         assert!(String::from_utf8(answer.body).unwrap().contains("SerializationException"));
     }
     for body in [b"\xbf".as_slice(), b"\x80", b"\xff", &[0x81; 50_000]] {
-        let answer = front.answer(&by_cbor("DescribeClusters", body));
+        let answer = api_server.answer(&by_cbor("DescribeClusters", body));
         assert_eq!((answer.status, answer.protocol), (400, Protocol::Cbor));
     }
 }
 
 #[test]
 fn a_target_that_was_changed_on_the_way_does_nothing() {
-    let front = front(REGION_FILE);
-    let mut arrived = by_json("DescribeClusters", b"{}");
-    let target = arrived.headers.iter_mut().find(|(name, _)| name == "x-amz-target").unwrap();
+    let api_server = api_server(REGION_FILE);
+    let mut http_request = by_json("DescribeClusters", b"{}");
+    let target = http_request.headers.iter_mut().find(|(name, _)| name == "x-amz-target").unwrap();
     target.1 = b"BaldrApiService.DeleteCluster".to_vec();
-    assert_eq!(front.answer(&arrived).status, 403);
+    assert_eq!(api_server.answer(&http_request).status, 403);
     let mut moved = by_cbor("DescribeClusters", b"");
     moved.path = "/service/BaldrApiService/operation/DeleteCluster".to_owned();
-    assert_eq!(front.answer(&moved).status, 403);
+    assert_eq!(api_server.answer(&moved).status, 403);
 }
 
 #[test]
 fn a_key_that_calls_too_often_is_throttled_and_strangers_do_not_count() {
-    let front = front(&REGION_FILE.replace(r#""burst": 100"#, r#""burst": 2"#));
+    let api_server = api_server(&REGION_FILE.replace(r#""burst": 100"#, r#""burst": 2"#));
     let mut stranger = by_json("DescribeClusters", b"{}");
     stranger.body.push(b' ');
-    (0..5).for_each(|_| assert_eq!(front.answer(&stranger).status, 403));
+    (0..5).for_each(|_| assert_eq!(api_server.answer(&stranger).status, 403));
     let codes: Vec<u16> =
-        (0..3).map(|_| front.answer(&by_json("DescribeClusters", b"{}")).status).collect();
+        (0..3).map(|_| api_server.answer(&by_json("DescribeClusters", b"{}")).status).collect();
     assert_eq!(codes, [200, 200, 400]);
-    let throttled = front.answer(&by_json("DescribeClusters", b"{}")).body;
+    let throttled = api_server.answer(&by_json("DescribeClusters", b"{}")).body;
     assert!(String::from_utf8(throttled).unwrap().contains("ThrottlingException"));
 }
 
@@ -169,10 +177,10 @@ fn served() -> (tokio::runtime::Runtime, std::net::SocketAddr) {
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, stopped) = tokio::sync::watch::channel(false);
-    let front = front(REGION_FILE);
+    let api_server = api_server(REGION_FILE);
     runtime.spawn(async move {
         let _stop = stop;
-        serve(listener, front, stopped).await;
+        serve(listener, api_server, stopped).await;
     });
     (runtime, address)
 }
@@ -241,16 +249,16 @@ fn prometheus_is_answered_with_its_token_alone() {
         "GET /metrics HTTP/1.1\r\nhost: a\r\nconnection: close\r\nauthorization: Bearer x\r\n\r\n";
     let (answer, _) = exchange(address, head, b"", 0);
     assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
-    let front = front(REGION_FILE);
+    let api_server = api_server(REGION_FILE);
     let scrape = |token: &str| {
         let headers = vec![("authorization".to_owned(), format!("Bearer {token}").into_bytes())];
         let (from, body, query) = ([127, 0, 0, 1].into(), Vec::new(), String::new());
         let (method, path) = ("GET".to_owned(), "/metrics".to_owned());
-        let arrived = HttpRequest { from, method, path, query, headers, body };
-        front.scrapes.answer(&arrived, NOW * 1_000).unwrap()
+        let http_request = HttpRequest { from, method, path, query, headers, body };
+        api_server.metrics_endpoint.answer(&http_request, NOW * 1_000).unwrap()
     };
     assert_eq!(scrape("").0, 401);
-    let (status, text) = scrape(front.scrapes.token());
+    let (status, text) = scrape(api_server.metrics_endpoint.token());
     assert_eq!(status, 200);
     let up = r#"strongroom_hsm_up{cluster_id="cluster-abcdefghijk",hsm_id="hsm-abcdefghijk"} 1"#;
     assert!(text.contains(up), "{text}");

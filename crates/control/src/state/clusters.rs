@@ -27,7 +27,7 @@ pub(crate) struct Cluster {
     pub(crate) security_group: String,
     pub(crate) created_ms: u64,
     /// Whether the control plane keeps its HSMs running; `strongroom up` does so itself for its own.
-    pub(crate) keeps: bool,
+    pub(crate) is_managed: bool,
     /// PEM, from the first HSM's start on.
     pub(crate) csr: Option<String>,
     /// PEM, with the request.
@@ -117,7 +117,7 @@ impl Cluster {
             vpc_id: row.get(7)?,
             security_group: row.get(8)?,
             created_ms: row.get(9)?,
-            keeps: row.get(10)?,
+            is_managed: row.get(10)?,
             csr: row.get(11)?,
             hsm_certificate: row.get(12)?,
             cluster_certificate: row.get(13)?,
@@ -178,7 +178,7 @@ impl Cluster {
                 &self.vpc_id,
                 &self.security_group,
                 self.created_ms,
-                self.keeps,
+                self.is_managed,
                 &self.csr,
                 &self.hsm_certificate,
                 &self.cluster_certificate,

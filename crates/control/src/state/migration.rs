@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::database::{Database, Row, values};
-use super::{REGION, bring_up, in_file};
+use super::{REGION, in_file, upgrade_schema};
 use crate::error::Error;
 
 /// Each after those that it refers to.
@@ -46,11 +46,11 @@ pub(super) fn move_in(to: &mut Database, file: &Path) -> Result<(), Error> {
     }
     let mut from = in_file(file)?;
     let old = from.begin()?;
-    bring_up(&old)?;
+    upgrade_schema(&old)?;
     let change = to.begin()?;
     let key = |row: &Row| row.get::<Vec<u8>>(1);
     if change.version()? == 0 {
-        bring_up(&change)?;
+        upgrade_schema(&change)?;
         for table in TABLES {
             for row in
                 old.rows(&format!("SELECT * FROM {table}"), values![], |row| Ok(row.all()))?

@@ -2,6 +2,9 @@
 //!
 //! A request changes rows and adds a task to the journal in one transaction. A worker changes rows and removes the task
 //! in another. So the next control plane finishes the work of a killed one, and a refused request causes none.
+//!
+//! - `database`, `schema`, `migration`: the connection, its tables, and the move from SQLite to PostgreSQL.
+//! - `clusters`, `hsms`, `backups`, `tags`, `journal`, `idempotency`: the rows.
 
 mod backups;
 pub(crate) mod clusters;
@@ -66,7 +69,7 @@ impl StateDatabase {
 
     fn prepare(mut database: Database, region: &str) -> Result<Self, Error> {
         let change = database.begin()?;
-        bring_up(&change)?;
+        upgrade_schema(&change)?;
         let kept = |row: &database::Row| Ok((row.get::<String>(0)?, row.get::<Vec<u8>>(1)?));
         let (name, token_key) = match change.first(REGION, values![], kept)? {
             Some(kept) => kept,
@@ -132,7 +135,7 @@ fn in_file(path: &Path) -> Result<Database> {
 }
 
 /// Does the steps of the schema that a database lacks.
-fn bring_up(change: &Transaction<'_>) -> Result<(), Error> {
+fn upgrade_schema(change: &Transaction<'_>) -> Result<(), Error> {
     let version = change.version()?;
     let Some(steps) = STEPS.get(version as usize..) else {
         let newer = format!("it has version {version}; this program knows {}", STEPS.len());

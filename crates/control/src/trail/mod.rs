@@ -1,7 +1,9 @@
 //! CloudTrail's part: an event for each call of the region's API, and for each change to an HSM user.
 //!
 //! The trail records a changing call before it runs, and its result before it answers. So even a crash leaves no change
-//! without an event. `api::records` finds events; [`TrailDelivery`] writes them into files.
+//! without an event. `api::monitoring` finds events; [`TrailDelivery`] writes them into files.
+//!
+//! Modules: `record` and `hsm_users` build events, `delivery` writes their files, and `key` signs the digests.
 
 mod delivery;
 mod hsm_users;
@@ -47,7 +49,7 @@ pub(crate) struct CallRecord<'a> {
     pub(crate) operation: &'a str,
     pub(crate) caller: &'a Caller,
     /// Whether the caller has signed it: else somebody has only named the access key.
-    pub(crate) is_proved: bool,
+    pub(crate) is_authenticated: bool,
     /// `None` if it is malformed.
     pub(crate) input: Option<&'a Document>,
     pub(crate) from: IpAddr,
@@ -72,11 +74,11 @@ impl Trail {
     /// Answers a call that only reads, and records it.
     pub(crate) fn reading(
         &self,
-        called: &CallRecord<'_>,
+        call_record: &CallRecord<'_>,
         answer: impl FnOnce() -> Result<Document>,
     ) -> Result<Document> {
         let answer = answer();
-        let mut event = record::begun(called, ids::new_uuid()?, &self.region, true);
+        let mut event = record::begun(call_record, ids::new_uuid()?, &self.region, true);
         record::ended(&mut event, &answer);
         self.history.change(|db| event.write(db, false)).map_err(not_recorded)?;
         answer
@@ -85,31 +87,31 @@ impl Trail {
     /// Records a changing call, then answers it.
     pub(crate) fn changing(
         &self,
-        called: &CallRecord<'_>,
+        call_record: &CallRecord<'_>,
         answer: impl FnOnce() -> Result<Document>,
     ) -> Result<Document> {
-        let mut event = record::begun(called, ids::new_uuid()?, &self.region, false);
+        let mut event = record::begun(call_record, ids::new_uuid()?, &self.region, false);
         self.history.change(|db| event.write(db, true)).map_err(not_recorded)?;
         let answer = answer();
         record::ended(&mut event, &answer);
         if let Err(e) = self.history.change(|db| event.write(db, false)) {
             // The change is done, but its event shows no result.
-            tracing::error!("the end of {} is not recorded: {e}", called.operation);
+            tracing::error!("the end of {} is not recorded: {e}", call_record.operation);
         }
         answer
     }
 
     /// Records a call that was refused before anything was looked at.
-    pub(crate) fn refused(&self, called: &CallRecord<'_>, read_only: bool, error: &ApiError) {
+    pub(crate) fn refused(&self, call_record: &CallRecord<'_>, read_only: bool, error: &ApiError) {
         let admitted = {
             let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-            refusals.admits(&called.caller.access_key, called.now_ms)
+            refusals.admits(&call_record.caller.access_key, call_record.now_ms)
         };
         let Some(id) = ids::new_uuid().ok().filter(|_| admitted) else { return };
-        let mut event = record::begun(called, id, &self.region, read_only);
+        let mut event = record::begun(call_record, id, &self.region, read_only);
         record::ended(&mut event, &Err(error.clone()));
         if let Err(e) = self.history.change(|db| event.write(db, false)) {
-            tracing::error!("a refused {} is not recorded: {e}", called.operation);
+            tracing::error!("a refused {} is not recorded: {e}", call_record.operation);
         }
     }
 
@@ -132,9 +134,9 @@ impl Trail {
 fn not_recorded(error: rusqlite::Error) -> ApiError {
     tracing::error!("the region's history: {error}");
     if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull) {
-        let words =
+        let message =
             "The call cannot be recorded: disk full. Free some space on the control plane's disk.";
-        return ApiError::new(ErrorCode::InternalFailure, words);
+        return ApiError::new(ErrorCode::InternalFailure, message);
     }
     ApiError::new(
         ErrorCode::InternalFailure,

@@ -18,15 +18,15 @@ const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";
 
 /// A call that is not answered yet.
 pub(super) fn begun(
-    called: &CallRecord<'_>,
+    call_record: &CallRecord<'_>,
     id: String,
     region: &str,
     read_only: bool,
 ) -> TrailEvent {
-    let caller = called.caller;
-    let source = called.service.source();
-    let input = called.input.cloned().unwrap_or(Document::Null);
-    let identity = if called.is_proved {
+    let caller = call_record.caller;
+    let source = call_record.service.source();
+    let input = call_record.input.cloned().unwrap_or(Document::Null);
+    let identity = if call_record.is_authenticated {
         json!({
             "type": "IAMUser",
             "principalId": caller.principal(),
@@ -45,15 +45,15 @@ pub(super) fn begun(
     let record = json!({
         "eventVersion": VERSION,
         "userIdentity": identity,
-        "eventTime": time(called.now_ms),
+        "eventTime": time(call_record.now_ms),
         "eventSource": source,
-        "eventName": called.operation,
+        "eventName": call_record.operation,
         "awsRegion": region,
-        "sourceIPAddress": called.from.to_string(),
-        "userAgent": called.agent.map(|agent| agent.chars().take(AGENT_CHARS_MAX).collect::<String>()),
+        "sourceIPAddress": call_record.from.to_string(),
+        "userAgent": call_record.agent.map(|agent| agent.chars().take(AGENT_CHARS_MAX).collect::<String>()),
         "requestParameters": shown(&input),
         "responseElements": null,
-        "requestID": called.request_id,
+        "requestID": call_record.request_id,
         "eventID": id,
         "readOnly": read_only,
         "eventType": "AwsApiCall",
@@ -66,11 +66,11 @@ pub(super) fn begun(
     TrailEvent {
         id,
         account: caller.account.clone(),
-        time_ms: called.now_ms,
+        time_ms: call_record.now_ms,
         source,
-        name: called.operation.to_owned(),
+        name: call_record.operation.to_owned(),
         read_only,
-        user: called.is_proved.then(|| caller.user.clone()),
+        user: call_record.is_authenticated.then(|| caller.user.clone()),
         access_key: Some(caller.access_key.clone()),
         resources,
         record,

@@ -18,12 +18,12 @@ fn caller() -> Caller {
     }
 }
 
-fn called<'a>(caller: &'a Caller, operation: &'a str, input: &'a Document) -> CallRecord<'a> {
+fn call_record<'a>(caller: &'a Caller, operation: &'a str, input: &'a Document) -> CallRecord<'a> {
     CallRecord {
         service: AwsService::CloudHsm,
         operation,
         caller,
-        is_proved: true,
+        is_authenticated: true,
         input: Some(input),
         from: [127, 0, 0, 1].into(),
         agent: Some("aws-cli/2"),
@@ -59,7 +59,7 @@ fn an_event_is_as_in_awss_guide() {
         .text("State", "CREATE_IN_PROGRESS")
         .done();
     let output = DocumentBuilder::default().with("Hsm", hsm).done();
-    trail.changing(&called(&caller, "CreateHsm", &input), || Ok(output)).unwrap();
+    trail.changing(&call_record(&caller, "CreateHsm", &input), || Ok(output)).unwrap();
     let event = events(&history).remove(0);
     // "get-api-logs-using-cloudtrail": lower-case first letters, with request and response.
     let record = &event.record;
@@ -85,7 +85,7 @@ fn no_secret_is_in_an_event_wherever_it_was_put() {
         .with("TagList", Document::List(vec![tag]))
         .done();
     let answer = || Err(ApiError::invalid("no"));
-    trail.changing(&called(&caller, "InitializeCluster", &input), answer).unwrap_err();
+    trail.changing(&call_record(&caller, "InitializeCluster", &input), answer).unwrap_err();
     let text = events(&history)[0].record.to_string();
     assert!(!text.contains("MIGHAg") && !text.contains("hunter2"), "{text}");
     assert_eq!(text.matches("HIDDEN_DUE_TO_SECURITY_REASONS").count(), 3, "{text}");
@@ -96,7 +96,7 @@ fn a_change_is_recorded_before_it_is_made_and_one_that_was_cut_short_says_so() {
     let (history, trail) = trail();
     let caller = caller();
     let input = DocumentBuilder::default().done();
-    let call = called(&caller, "CreateCluster", &input);
+    let call = call_record(&caller, "CreateCluster", &input);
     let cut_short = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         trail.changing(&call, || {
             assert_eq!(history.read(TrailEvent::left_open).unwrap().len(), 1);
@@ -115,7 +115,8 @@ fn who_only_names_an_access_key_is_told_of_but_fills_nothing() {
     let (history, trail) = trail();
     let caller = caller();
     let input = DocumentBuilder::default().done();
-    let call = CallRecord { is_proved: false, ..called(&caller, "DeleteCluster", &input) };
+    let call =
+        CallRecord { is_authenticated: false, ..call_record(&caller, "DeleteCluster", &input) };
     let error = ApiError::new(ErrorCode::InvalidSignature, "no");
     (0..1_000).for_each(|_| trail.refused(&call, false, &error));
     let events = events(&history);

@@ -69,7 +69,7 @@ fn cluster(
         vpc_id: vpc.id.clone(),
         security_group: ids::new_hex("sg-")?,
         created_ms: now_ms,
-        keeps: false,
+        is_managed: false,
         csr: None,
         hsm_certificate: None,
         cluster_certificate: None,

@@ -2,7 +2,7 @@
 
 use std::sync::PoisonError;
 
-use super::{AGAIN_MS, WorkerState};
+use super::{BACKOFF_MS, WorkerState};
 use crate::api::backups::{DELETION_MS, schedule, tag};
 use crate::backups::{BackupStore, CopiedBackup};
 use crate::error::Error;
@@ -17,7 +17,7 @@ use crate::stop_points::stop_point;
 /// Attempts at a backup, with growing pauses, before the cluster's other tasks go on.
 const ATTEMPTS_MAX: u32 = 4;
 /// The pause before the next round of attempts.
-const ANEW_MS: u64 = 10 * 60 * 1000;
+const RETRY_PAUSE_MS: u64 = 10 * 60 * 1000;
 const HOUR_MS: u64 = 3600 * 1000;
 
 impl WorkerState {
@@ -27,10 +27,12 @@ impl WorkerState {
         let is_due = |backup: &Backup| {
             backup.state == BackupState::CreateInProgress && backup.source.is_none()
         };
-        let (Some(backup), Some(shelf)) = (found.into_iter().find(is_due), &self.shelf) else {
+        let (Some(backup), Some(backup_store)) =
+            (found.into_iter().find(is_due), &self.backup_store)
+        else {
             return self.end(task, |_| Ok(()));
         };
-        let (file, partial) = (shelf.file(&backup.id), shelf.partial(&backup.id));
+        let (file, partial) = (backup_store.file(&backup.id), backup_store.partial(&backup.id));
         // A backup that was complete when a control plane died is not made again.
         let made = match file.exists() {
             true => Ok(()),
@@ -38,37 +40,39 @@ impl WorkerState {
         };
         let made = made.and_then(|()| {
             stop_point("back-up:made");
-            shelf.keep(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))
+            backup_store.keep(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))
         });
         stop_point("back-up:kept");
         match made.and_then(|()| self.provisioner.describe(&file).map_err(ProvisionError::Refused))
         {
-            Ok(facts) => self.end(task, |state| {
+            Ok(metadata) => self.end(task, |state| {
                 Backup {
                     state: BackupState::Ready,
-                    mode: facts.mode,
-                    cluster_certificate: facts.cluster_certificate,
-                    trust_anchor: facts.trust_anchor,
+                    mode: metadata.mode,
+                    cluster_certificate: metadata.cluster_certificate,
+                    trust_anchor: metadata.trust_anchor,
                     ..backup.clone()
                 }
                 .put(state)
             }),
-            Err(ProvisionError::Later(words)) if task.attempts + 1 < ATTEMPTS_MAX => {
-                tracing::warn!(cluster = cluster.id, "back-up: {words}");
-                let due_ms = (self.clock)() + AGAIN_MS * u64::from(task.attempts + 1);
+            Err(ProvisionError::Later(message)) if task.attempts + 1 < ATTEMPTS_MAX => {
+                tracing::warn!(cluster = cluster.id, "back-up: {message}");
+                let due_ms = (self.clock)() + BACKOFF_MS * u64::from(task.attempts + 1);
                 Ok(self.state.change(|state| task.postpone(state, due_ms))?)
             }
             Err(failure) => {
                 tracing::error!(cluster = cluster.id, "no backup: {}", failure.words());
                 self.pause(&cluster.id);
-                shelf.remove(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
+                backup_store
+                    .remove(&backup.id)
+                    .map_err(|e| ProvisionError::Later(e.to_string()))?;
                 self.end(task, |state| backup.delete(state))
             }
         }
     }
 
     fn pause(&self, cluster_id: &str) {
-        let until = (self.clock)() + ANEW_MS;
+        let until = (self.clock)() + RETRY_PAUSE_MS;
         let mut pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
         pauses.insert(cluster_id.to_owned(), until);
     }
@@ -76,7 +80,9 @@ impl WorkerState {
     fn is_pausing(&self, cluster_id: &str) -> bool {
         let pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
         let now_ms = (self.clock)();
-        pauses.get(cluster_id).is_some_and(|until| (now_ms + 1..=now_ms + ANEW_MS).contains(until))
+        pauses
+            .get(cluster_id)
+            .is_some_and(|until| (now_ms + 1..=now_ms + RETRY_PAUSE_MS).contains(until))
     }
 
     /// The backup that a cluster's first HSM must restore.
@@ -91,18 +97,18 @@ impl WorkerState {
     }
 
     /// Runs all backup work that is due.
-    pub(crate) fn keep_backups(&self) {
-        let (Some(shelf), Some(_)) = (&self.shelf, &self.file.backups) else {
+    pub(crate) fn maintain_backups(&self) {
+        let (Some(backup_store), Some(_)) = (&self.backup_store, &self.file.backups) else {
             if let Err(e) = self.retention.save(Vec::new(), (self.clock)()) {
                 tracing::error!("the retention clock: {e}");
             }
             return;
         };
         let tried = [
-            ("a backup that is due", self.make_due()),
-            ("an old backup", self.throw_away(shelf)),
-            ("a copy to another region", self.send(shelf)),
-            ("a copy from another region", self.receive(shelf)),
+            ("a backup that is due", self.schedule_due()),
+            ("an old backup", self.delete_expired(backup_store)),
+            ("a copy to another region", self.send(backup_store)),
+            ("a copy from another region", self.receive(backup_store)),
         ];
         for (what, result) in tried {
             if let Err(e) = result {
@@ -112,7 +118,7 @@ impl WorkerState {
     }
 
     /// A cluster is backed up when it has become active, and then at the configured interval.
-    fn make_due(&self) -> Result<(), Error> {
+    fn schedule_due(&self) -> Result<(), Error> {
         let (now_ms, hours) = ((self.clock)(), self.file.backups.as_ref().map(|it| it.every_hours));
         let age_ms = hours.unwrap_or(u64::MAX).saturating_mul(HOUR_MS);
         let clusters = self.state.read(|state| Cluster::all(state, None))?;
@@ -141,7 +147,7 @@ impl WorkerState {
     }
 
     /// Expires old backups, which you can undelete for a week, and deletes them after that.
-    fn throw_away(&self, shelf: &BackupStore) -> Result<(), Error> {
+    fn delete_expired(&self, backup_store: &BackupStore) -> Result<(), Error> {
         let (now_ms, mut held) = ((self.clock)(), Vec::new());
         // The time that it would be if the clock had skipped nothing since then.
         let seen_ms =
@@ -152,7 +158,7 @@ impl WorkerState {
                 held.push(backup.id);
                 continue;
             }
-            shelf.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
+            backup_store.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
             self.state.change(|state| backup.delete(state))?;
             tracing::info!(cluster = backup.cluster_id, "{} is deleted", backup.id);
         }
@@ -173,7 +179,7 @@ impl WorkerState {
         self.retention.save(held, now_ms)
     }
 
-    fn send(&self, shelf: &BackupStore) -> Result<(), Error> {
+    fn send(&self, backup_store: &BackupStore) -> Result<(), Error> {
         for copy in self.state.read(PendingCopy::all)? {
             let settings = self.file.backups.iter().flat_map(|settings| &settings.regions);
             let region = settings.into_iter().find(|region| region.name == copy.region);
@@ -189,7 +195,7 @@ impl WorkerState {
                     copied_ms: copy.at_ms,
                     tags: copy.tags.clone(),
                 };
-                let sent = shelf.send(&backup.id, &region.name, &arrival);
+                let sent = backup_store.send(&backup.id, &region.name, &arrival);
                 sent.map_err(Error::io(format!("{} to {}", backup.id, copy.region)))?;
                 stop_point("copy:sent");
             }
@@ -198,26 +204,26 @@ impl WorkerState {
         Ok(())
     }
 
-    fn receive(&self, shelf: &BackupStore) -> Result<(), Error> {
-        for (name, arrival) in shelf.arrivals().map_err(Error::io("backups that arrive"))? {
+    fn receive(&self, backup_store: &BackupStore) -> Result<(), Error> {
+        for (name, arrival) in backup_store.arrivals().map_err(Error::io("backups that arrive"))? {
             let known = self.state.read(|state| Backup::arrived(state, &name))?;
             let backup = match known {
                 Some(backup) => backup,
-                None => match self.arrived(shelf, &name, &arrival)? {
+                None => match self.arrived(backup_store, &name, &arrival)? {
                     Some(backup) => backup,
                     None => continue,
                 },
             };
             stop_point("arrival:noted");
             if backup.state == BackupState::CreateInProgress {
-                let taken = shelf.take(&name, &backup.id);
+                let taken = backup_store.take(&name, &backup.id);
                 taken.map_err(Error::io(format!("{name}, which arrives")))?;
                 stop_point("arrival:taken");
                 let ready = Backup { state: BackupState::Ready, ..backup };
                 self.state.change(|state| ready.put(state))?;
                 tracing::info!("{} has come from {}", ready.id, arrival.source_region);
             }
-            shelf.forget(&name).map_err(Error::io(format!("{name}, which has arrived")))?;
+            backup_store.forget(&name).map_err(Error::io(format!("{name}, which has arrived")))?;
         }
         Ok(())
     }
@@ -225,20 +231,21 @@ impl WorkerState {
     /// The row for an arrived copy; `None` if it is not a backup or its account is unknown.
     fn arrived(
         &self,
-        shelf: &BackupStore,
+        backup_store: &BackupStore,
         name: &str,
         arrival: &CopiedBackup,
     ) -> Result<Option<Backup>, Error> {
-        let file = shelf.arrived(name).map_err(Error::io(name.to_owned()))?;
-        let facts = self.provisioner.describe(&file);
-        let facts = match facts {
-            Ok(facts) if self.file.account(&arrival.account).is_some() => facts,
-            told => {
-                let words = told.err().unwrap_or_else(|| "this region has no such account".into());
+        let file = backup_store.arrived(name).map_err(Error::io(name.to_owned()))?;
+        let metadata = self.provisioner.describe(&file);
+        let metadata = match metadata {
+            Ok(metadata) if self.file.account(&arrival.account).is_some() => metadata,
+            other => {
+                let message =
+                    other.err().unwrap_or_else(|| "this region has no such account".into());
                 tracing::warn!(
-                    "{name}, which another region has copied here, is left out: {words}"
+                    "{name}, which another region has copied here, is left out: {message}"
                 );
-                shelf.forget(name).map_err(Error::io(name.to_owned()))?;
+                backup_store.forget(name).map_err(Error::io(name.to_owned()))?;
                 return Ok(None);
             }
         };
@@ -251,9 +258,9 @@ impl WorkerState {
             never_expires: false,
             retention_days: 0,
             hsm_type: arrival.hsm_type.clone(),
-            mode: facts.mode,
-            cluster_certificate: facts.cluster_certificate,
-            trust_anchor: facts.trust_anchor,
+            mode: metadata.mode,
+            cluster_certificate: metadata.cluster_certificate,
+            trust_anchor: metadata.trust_anchor,
             delete_ms: None,
             source: Some(CopySource {
                 copy_ms: (self.clock)(),

@@ -2,6 +2,8 @@
 //! HSMs.
 //!
 //! A killed process leaves its task in the journal. The next one runs it again, and skips the finished steps.
+//!
+//! Modules: `tasks` runs a task, `watch` checks health, `adopt` lists the clusters of `up`, `backups` does timed work.
 
 mod adopt;
 mod backups;
@@ -25,8 +27,8 @@ use crate::state::{StateDatabase, Task};
 /// The polling interval for the journal and the HSMs.
 const TICK: Duration = Duration::from_secs(1);
 /// The pause after a failed task grows by this much with each attempt.
-const AGAIN_MS: u64 = 500;
-const AGAIN_MS_MAX: u64 = 30_000;
+const BACKOFF_MS: u64 = 500;
+const BACKOFF_MS_MAX: u64 = 30_000;
 
 /// Tells the workers that the journal has something new.
 #[derive(Clone, Default)]
@@ -52,7 +54,7 @@ pub(crate) struct WorkerState {
     pub(crate) file: Arc<RegionFile>,
     pub(crate) identity: Arc<HardwareIdentity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
-    pub(crate) shelf: Option<Arc<BackupStore>>,
+    pub(crate) backup_store: Option<Arc<BackupStore>>,
     pub(crate) wake: WorkSignal,
     pub(crate) clock: fn() -> u64,
     retention: Arc<RetentionClock>,
@@ -73,7 +75,7 @@ impl WorkerState {
             file: Arc::clone(&api.file),
             identity: Arc::clone(&api.identity),
             provisioner: Arc::clone(&api.provisioner),
-            shelf: api.shelf.clone(),
+            backup_store: api.backup_store.clone(),
             wake: api.wake.clone(),
             clock,
             retention,
@@ -90,13 +92,13 @@ impl WorkerState {
         let watch = move || {
             while !watcher.is_stopped() {
                 watcher.watch();
-                watcher.keep_backups();
+                watcher.maintain_backups();
                 watcher.end.wait();
             }
         };
         let work = move || {
             while !self.is_stopped() {
-                self.hand_out();
+                self.dispatch();
                 self.wake.wait();
             }
         };
@@ -114,7 +116,7 @@ impl WorkerState {
     }
 
     /// Starts a thread for each idle cluster that has a task due.
-    fn hand_out(self: &Arc<Self>) {
+    fn dispatch(self: &Arc<Self>) {
         for task in self.due() {
             if !self.begin(&task.cluster_id) {
                 continue;
@@ -133,7 +135,7 @@ impl WorkerState {
         match self.state.read(Task::firsts) {
             Ok(tasks) => {
                 // No pause is that long: the clock was ahead when it began.
-                let is_due = |due: u64| due <= now_ms || due > now_ms + 2 * AGAIN_MS_MAX;
+                let is_due = |due: u64| due <= now_ms || due > now_ms + 2 * BACKOFF_MS_MAX;
                 tasks.into_iter().filter(|(_, due)| is_due(*due)).map(|(task, _)| task).collect()
             }
             Err(e) => {

@@ -1,7 +1,7 @@
 //! Runs each kind of task: first the provisioner's part, which can be repeated, then the change of the state together
 //! with the task's end.
 
-use super::{AGAIN_MS, AGAIN_MS_MAX, WorkerState};
+use super::{BACKOFF_MS, BACKOFF_MS_MAX, WorkerState};
 use crate::api::backups::schedule;
 use crate::provisioner::{
     ClusterQuota, HsmPlacement, OwnerCertificates, ProvisionError, RemovalOutcome,
@@ -35,9 +35,9 @@ impl WorkerState {
         match self.attempt(task) {
             Ok(()) => tracing::info!(cluster = task.cluster_id, hsm = task.hsm_id, "{kind}: done"),
             Err(failure) => {
-                let words = failure.words();
-                tracing::warn!(cluster = task.cluster_id, hsm = task.hsm_id, "{kind}: {words}");
-                if let Err(e) = self.put_off(task, &failure) {
+                let message = failure.words();
+                tracing::warn!(cluster = task.cluster_id, hsm = task.hsm_id, "{kind}: {message}");
+                if let Err(e) = self.postpone(task, &failure) {
                     tracing::error!("{kind}: {}", e.words());
                 }
             }
@@ -106,10 +106,11 @@ impl WorkerState {
     fn create_hsm(&self, task: &Task, cluster: &Cluster) -> Result<()> {
         let Some(hsm) = self.hsm(task)? else { return Ok(()) };
         let place = self.place(&hsm, &hsm.id);
-        let restores = match (self.to_restore(cluster)?, &self.shelf) {
-            (Some(backup), Some(shelf)) => {
-                let file =
-                    shelf.fetch(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
+        let restores = match (self.to_restore(cluster)?, &self.backup_store) {
+            (Some(backup), Some(backup_store)) => {
+                let file = backup_store
+                    .fetch(&backup.id)
+                    .map_err(|e| ProvisionError::Later(e.to_string()))?;
                 let policy = self.file.join_policy;
                 self.provisioner.restore_hsm(&cluster.id, &place, policy, &file)?;
                 true
@@ -141,7 +142,7 @@ impl WorkerState {
             }
             if restores {
                 PendingRestore::end(state, &cluster.id)?;
-            } else if self.shelf.is_some() && cluster.state == ClusterState::Active {
+            } else if self.backup_store.is_some() && cluster.state == ClusterState::Active {
                 schedule(state, cluster, (self.clock)()).map_err(state_error)?;
             }
             Hsm { state: HsmState::Active, message: None, ..hsm.clone() }.update(state)
@@ -184,7 +185,7 @@ impl WorkerState {
         let owner = OwnerCertificates { request, signed_certificate, trust_anchor };
         let refused = match self.provisioner.initialise(&cluster.id, &owner) {
             Ok(()) => None,
-            Err(ProvisionError::Refused(words)) => Some(message(&words)),
+            Err(ProvisionError::Refused(message)) => Some(state_message(&message)),
             Err(later) => return Err(later),
         };
         stop_point("initialise:given");
@@ -215,13 +216,15 @@ impl WorkerState {
 
     fn restart_hsm(&self, task: &Task, cluster: &Cluster) -> Result<()> {
         let Some(hsm) = self.hsm(task)? else { return Ok(()) };
-        let (now, words) = match self.provisioner.restart_hsm(&cluster.id, &hsm.id) {
+        let (now, message) = match self.provisioner.restart_hsm(&cluster.id, &hsm.id) {
             Ok(()) => (HsmState::Active, None),
             // The watch says whether its host comes back.
-            Err(ProvisionError::Away(words)) => (HsmState::Degraded, Some(message(&words))),
+            Err(ProvisionError::Away(message)) => {
+                (HsmState::Degraded, Some(state_message(&message)))
+            }
             Err(other) => return Err(other),
         };
-        self.end(task, |state| Hsm { state: now, message: words, ..hsm.clone() }.update(state))
+        self.end(task, |state| Hsm { state: now, message, ..hsm.clone() }.update(state))
     }
 
     fn replace_hsm(&self, task: &Task, cluster: &Cluster) -> Result<()> {
@@ -252,17 +255,17 @@ impl WorkerState {
     }
 
     /// Tries again later, and says on the HSM or the cluster why.
-    fn put_off(&self, task: &Task, failure: &ProvisionError) -> Result<()> {
-        let pause = AGAIN_MS.saturating_mul(u64::from(task.attempts) + 1).min(AGAIN_MS_MAX);
+    fn postpone(&self, task: &Task, failure: &ProvisionError) -> Result<()> {
+        let pause = BACKOFF_MS.saturating_mul(u64::from(task.attempts) + 1).min(BACKOFF_MS_MAX);
         let due_ms = (self.clock)() + pause;
-        let words = Some(message(failure.words()));
+        let message = Some(state_message(failure.words()));
         let noted = self.state.change(|state| {
             task.postpone(state, due_ms)?;
             let hsms = Hsm::of_cluster(state, &task.cluster_id)?;
             match hsms.into_iter().find(|hsm| Some(&hsm.id) == task.hsm_id.as_ref()) {
-                Some(hsm) => Hsm { message: words, ..hsm }.update(state),
+                Some(hsm) => Hsm { message, ..hsm }.update(state),
                 None => match Cluster::find(state, &task.cluster_id)? {
-                    Some(cluster) => Cluster { message: words, ..cluster }.update(state),
+                    Some(cluster) => Cluster { message, ..cluster }.update(state),
                     None => Ok(()),
                 },
             }
@@ -291,6 +294,6 @@ fn change(
 }
 
 /// Formats a StateMessage.
-pub(super) fn message(words: &str) -> String {
-    words.chars().take(MESSAGE_CHARS_MAX).collect()
+pub(super) fn state_message(message: &str) -> String {
+    message.chars().take(MESSAGE_CHARS_MAX).collect()
 }

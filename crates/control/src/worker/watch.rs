@@ -6,7 +6,7 @@ use std::sync::PoisonError;
 use strongroom_files::pem;
 
 use super::WorkerState;
-use super::tasks::message;
+use super::tasks::state_message;
 use crate::ids;
 use crate::placement;
 use crate::provisioner::{HsmHealth, ProvisionError};
@@ -46,7 +46,7 @@ impl WorkerState {
             );
             if is_watched
                 && !is_busy
-                && let Err(e) = self.look(&cluster)
+                && let Err(e) = self.check_health(&cluster)
             {
                 tracing::error!(cluster = cluster.id, "the watch: {e}");
             }
@@ -78,13 +78,13 @@ impl WorkerState {
         })
     }
 
-    fn look(&self, cluster: &Cluster) -> state::Result<()> {
+    fn check_health(&self, cluster: &Cluster) -> state::Result<()> {
         let has_hsms = self.state.read(|state| Hsm::of_cluster(state, &cluster.id))?;
         if has_hsms.is_empty() {
             return Ok(());
         }
-        let look = self.provisioner.look(&cluster.id);
-        if look.active && cluster.state == ClusterState::Initialized {
+        let cluster_health = self.provisioner.look(&cluster.id);
+        if cluster_health.active && cluster.state == ClusterState::Initialized {
             tracing::info!(cluster = cluster.id, "active");
             self.state.change(|state| match Cluster::find(state, &cluster.id)? {
                 Some(now) if now.state == ClusterState::Initialized => {
@@ -93,23 +93,23 @@ impl WorkerState {
                 _ => Ok(()),
             })?;
         }
-        for (hsm_id, health) in &look.hsms {
+        for (hsm_id, health) in &cluster_health.hsms {
             let row = has_hsms.iter().find(|hsm| &hsm.id == hsm_id);
             match health {
                 HsmHealth::Well if row.is_some_and(|hsm| hsm.state == HsmState::Degraded) => {
                     self.is_back(hsm_id, &cluster.id)?;
                 }
                 HsmHealth::Well => {}
-                HsmHealth::Down(words)
-                | HsmHealth::Impaired(words)
-                | HsmHealth::Away(words)
-                | HsmHealth::Lost(words)
-                | HsmHealth::Stranded(words) => self.heal(cluster, hsm_id, words, health)?,
+                HsmHealth::Down(message)
+                | HsmHealth::Impaired(message)
+                | HsmHealth::Away(message)
+                | HsmHealth::Lost(message)
+                | HsmHealth::Stranded(message) => self.heal(cluster, hsm_id, message, health)?,
             }
         }
         self.give_up_restarting(cluster)?;
         self.wake.wake();
-        look.certificate.map_or(Ok(()), |der| self.note_certificate(cluster, &der))
+        cluster_health.certificate.map_or(Ok(()), |der| self.note_certificate(cluster, &der))
     }
 
     /// `strongroom renew` and admins replace the cluster's certificate without the API.
@@ -147,7 +147,7 @@ impl WorkerState {
         &self,
         cluster: &Cluster,
         hsm_id: &str,
-        words: &str,
+        message: &str,
         health: &HsmHealth,
     ) -> state::Result<()> {
         let successor = ids::new_base32("hsm-").ok();
@@ -159,13 +159,16 @@ impl WorkerState {
             if !stands || Task::waits_for(state, hsm_id)? {
                 return Ok(());
             }
-            let failed =
-                Hsm { state: HsmState::Degraded, message: Some(message(words)), ..hsm.clone() };
+            let failed = Hsm {
+                state: HsmState::Degraded,
+                message: Some(state_message(message)),
+                ..hsm.clone()
+            };
             if failed != hsm {
-                tracing::warn!(cluster = cluster.id, hsm = hsm_id, "has failed: {words}");
+                tracing::warn!(cluster = cluster.id, hsm = hsm_id, "has failed: {message}");
                 failed.update(state)?;
             }
-            if !cluster.keeps {
+            if !cluster.is_managed {
                 // `strongroom up` restarts and replaces its own HSMs.
                 return Ok(());
             }

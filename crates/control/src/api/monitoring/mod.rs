@@ -2,6 +2,8 @@
 //! CloudWatch.
 //!
 //! These operations only read. Any access key of the owning account may call them.
+//!
+//! Modules: `events`, `logs` with its filter `pattern`, and `metrics`.
 
 mod events;
 mod logs;
@@ -64,13 +66,13 @@ pub(crate) fn effect(service: AwsService, operation: &str) -> CallEffect {
             None => CallEffect::Unrecorded,
         };
     }
-    match look(service, operation) {
+    match find_operation(service, operation) {
         Some((.., false)) => CallEffect::Reads,
         _ => CallEffect::Unrecorded,
     }
 }
 
-fn look(
+fn find_operation(
     service: AwsService,
     operation: &str,
 ) -> Option<&'static (AwsService, &'static str, Handler, bool)> {
@@ -80,11 +82,12 @@ fn look(
 impl MonitoringApi {
     /// Answers a call.
     pub(crate) fn call(&self, service: AwsService, call: &ApiCall<'_>) -> Result<Document> {
-        let Some((_, _, answer, _)) = look(service, call.operation) else {
+        let Some((_, _, answer, _)) = find_operation(service, call.operation) else {
             let message = format!("There is no operation {} here.", shown(call.operation));
             return Err(ApiError::new(ErrorCode::UnknownOperation, message));
         };
-        answer(self, call, Input::of(call.input)).map_err(|error| in_words_of(service, error))
+        answer(self, call, Input::of(call.input))
+            .map_err(|error| with_service_error_code(service, error))
     }
 }
 
@@ -97,7 +100,7 @@ fn caller_identity(_: &MonitoringApi, call: &ApiCall<'_>, _: Input<'_>) -> Resul
 }
 
 /// Renames a common error for this service.
-fn in_words_of(service: AwsService, error: ApiError) -> ApiError {
+fn with_service_error_code(service: AwsService, error: ApiError) -> ApiError {
     let code = match (service, error.code) {
         (AwsService::CloudTrail, ErrorCode::InvalidRequest) => {
             ErrorCode::Other("InvalidParameterCombinationException", 400)

@@ -29,7 +29,7 @@ impl World {
     /// An active cluster and its first backup.
     fn backed_up(&self) -> (String, String) {
         let (cluster, _) = self.active();
-        self.work.keep_backups();
+        self.work.maintain_backups();
         self.work.finish();
         let backups = self.backups("{}");
         assert_eq!(backups.len(), 1);
@@ -60,11 +60,11 @@ fn a_cluster_is_backed_up_when_it_is_active_and_then_every_day() {
     world.backed_up();
     for count in 1..4 {
         passes(DAY_MS - 1);
-        world.work.keep_backups();
+        world.work.maintain_backups();
         world.work.finish();
         assert_eq!(world.backups("{}").len(), count, "the newest is fresh");
         passes(1);
-        world.work.keep_backups();
+        world.work.maintain_backups();
         world.work.finish();
         assert_eq!(world.backups("{}").len(), count + 1, "it is a day old");
     }
@@ -100,15 +100,15 @@ fn an_hsm_that_waits_for_shares_says_so_and_goes_on_when_they_are_there() {
     let out = world.ok("CreateCluster", &from(&backup, ""));
     let cluster = text(&out, &["Cluster", "ClusterId"]);
     world.work.finish();
-    let words = "it takes 2 of 3 key holders";
-    *world.fake.fails.lock().unwrap() = Some(ProvisionError::Refused(words.to_owned()));
+    let message = "it takes 2 of 3 key holders";
+    *world.fake.fails.lock().unwrap() = Some(ProvisionError::Refused(message.to_owned()));
     world.ok(
         "CreateHsm",
         &format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#),
     );
     let (task, _) = world.api.state.read(crate::state::Task::firsts).unwrap().remove(0);
     world.work.perform_now(&task);
-    assert_eq!(text(&world.hsms(&cluster)[0], &["StateMessage"]), words);
+    assert_eq!(text(&world.hsms(&cluster)[0], &["StateMessage"]), message);
     assert_eq!(text(&world.hsms(&cluster)[0], &["State"]), "CREATE_IN_PROGRESS");
     world.work.perform_now(&task);
     assert_eq!(text(&world.hsms(&cluster)[0], &["State"]), "ACTIVE");
@@ -163,14 +163,14 @@ fn a_deleted_backup_can_be_taken_back_for_a_week() {
     world.ok("RestoreBackup", &named(&backup));
     assert_eq!(world.state_of_backup(&backup), "READY");
     world.ok("DeleteBackup", &named(&backup));
-    let file = world.api.shelf.as_ref().unwrap().file(&backup);
+    let file = world.api.backup_store.as_ref().unwrap().file(&backup);
     assert!(file.exists());
     world.runs_for(DELETION_MS - 1);
-    world.work.keep_backups();
+    world.work.maintain_backups();
     assert!(file.exists());
     passes(1);
     assert_eq!(world.fails("RestoreBackup", &named(&backup)), ErrorCode::ResourceNotFound);
-    world.work.keep_backups();
+    world.work.maintain_backups();
     assert!(!file.exists());
     assert_eq!(world.fails("RestoreBackup", &named(&backup)), ErrorCode::ResourceNotFound);
 }
@@ -197,16 +197,16 @@ fn old_backups_go_by_themselves_but_the_last_one_and_those_that_never_expire() {
     let states = || -> Vec<_> { ids.iter().map(|id| world.state_of_backup(id)).collect() };
     let (gone, ready) = ("PENDING_DELETION", "READY");
     world.runs_for(88 * DAY_MS - 1);
-    world.work.keep_backups();
+    world.work.maintain_backups();
     assert_eq!(states(), [gone, ready, ready, ready, ready]);
     world.runs_for(4 * DAY_MS);
-    world.work.keep_backups();
+    world.work.maintain_backups();
     assert_eq!(states(), [gone, ready, gone, gone, ready]);
     let never = || world.backups(r#"{"Filters":{"neverExpires":["true"]}}"#).len();
     assert_eq!(never(), 1);
     // A restored backup stays.
     world.ok("RestoreBackup", &named(&ids[2]));
-    world.work.keep_backups();
+    world.work.maintain_backups();
     assert_eq!(states(), [gone, ready, ready, gone, ready]);
     assert_eq!(never(), 2);
 }
@@ -254,8 +254,8 @@ fn a_backup_is_shared_with_whom_its_policy_names() {
 #[test]
 fn a_copy_in_another_region_is_a_backup_of_its_own() {
     let west = World::with(&REGION_FILE.replacen(r#""region""#, r#""backups": {}, "region""#, 1));
-    let shelf = west._folder.path().join("shelf");
-    let east = world_beside(&shelf);
+    let backup_store = west._folder.path().join("shelf");
+    let east = world_beside(&backup_store);
     let (cluster, backup) = east.backed_up();
     let tag = |key| format!(r#""TagList":[{{"Key":"{key}","Value":"x"}}]"#);
     east.ok("TagResource", &format!(r#"{{"ResourceId":"{backup}",{}}}"#, tag("site")));
@@ -265,9 +265,9 @@ fn a_copy_in_another_region_is_a_backup_of_its_own() {
     let out = east.ok("CopyBackupToRegion", &copy("sr-west-1"));
     assert_eq!(text(&out, &["DestinationBackup", "SourceBackup"]), backup);
     assert!(west.backups("{}").is_empty());
-    east.work.keep_backups();
-    west.work.keep_backups();
-    west.work.keep_backups();
+    east.work.maintain_backups();
+    west.work.maintain_backups();
+    west.work.maintain_backups();
     let filter = format!(r#"{{"Filters":{{"sourceBackupIds":["{backup}"]}}}}"#);
     let found = west.backups(&filter);
     assert_eq!(found.len(), 1);
@@ -280,9 +280,9 @@ fn a_copy_in_another_region_is_a_backup_of_its_own() {
     west.ok("CreateCluster", &from(&id, ""));
     west.work.finish();
     // Garbage is not taken in.
-    let arrivals = shelf.join("arrivals");
+    let arrivals = backup_store.join("arrivals");
     std::fs::write(arrivals.join("x.json"), "{}").unwrap();
-    west.work.keep_backups();
+    west.work.maintain_backups();
     assert_eq!(west.backups("{}").len(), 1);
 }
 

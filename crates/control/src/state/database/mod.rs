@@ -21,14 +21,14 @@ pub enum DatabaseError {
     #[error(transparent)]
     Sqlite(#[from] rusqlite::Error),
     /// An error of the server or the connection.
-    #[error("PostgreSQL: {}", words(.0))]
+    #[error("PostgreSQL: {}", with_causes(.0))]
     Postgres(#[from] tokio_postgres::Error),
     /// Another session holds the lock.
     #[error(
         "another control plane uses this database; if it is gone, the server frees its lock within 30 s"
     )]
     Taken,
-    /// Anything else, in words.
+    /// Anything else, as a message.
     #[error("{0}")]
     Other(String),
     /// A value that this program has not written.
@@ -42,9 +42,9 @@ pub enum DatabaseError {
 }
 
 /// An error with its causes: PostgreSQL's own message is only there.
-fn words(error: &dyn std::error::Error) -> String {
+fn with_causes(error: &dyn std::error::Error) -> String {
     match error.source() {
-        Some(cause) => format!("{error}: {}", words(cause)),
+        Some(cause) => format!("{error}: {}", with_causes(cause)),
         None => error.to_string(),
     }
 }

@@ -14,7 +14,7 @@ use super::postgres_tls::TlsConnectorFactory;
 use super::{DatabaseError, Result, Value};
 
 /// The longest wait for a login or for the answer to a statement.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The advisory lock that keeps a second control plane out.
 const LOCK: i64 = i64::from_be_bytes(*b"strongro");
 
@@ -83,7 +83,7 @@ impl Session {
 }
 
 fn limited<T>(runtime: &Runtime, work: impl Future<Output = T>) -> Result<T> {
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, work).await }).map_err(|_| {
-        DatabaseError::Other(format!("PostgreSQL did not answer within {} s", PATIENCE.as_secs()))
+    runtime.block_on(async { tokio::time::timeout(TIMEOUT, work).await }).map_err(|_| {
+        DatabaseError::Other(format!("PostgreSQL did not answer within {} s", TIMEOUT.as_secs()))
     })
 }
