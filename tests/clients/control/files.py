@@ -134,7 +134,7 @@ def second_factors():
         print("loginHSM CO admin test-password", file=session.stdin)
         for at, form in enumerate(forms.text("")):
             print(f"createUser CO officer{at} test-password -2fa factor\ny", file=session.stdin, flush=True)
-            assert any("Leave it empty" in line for line in session.stdout)
+            assert any("press Enter if it is the same file" in line for line in session.stdout)
             file = {**json.loads(read("factor")), "PublicKey": read("rsa.pub")}
             Path("digest").write_bytes(base64.b64decode(file["Data"][0]["Digest"]))
             signature = openssl("pkeyutl -sign -pkeyopt digest:sha256 -inkey rsa.key -in digest")

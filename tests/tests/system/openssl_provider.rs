@@ -288,7 +288,7 @@ fn a_key_file_of_another_cluster_is_told_from_one_of_this() {
     let sign = |key: &Path| region.openssl().args(["dgst", "-sha256", "-sign"]).arg(key).arg(&data);
     sign(&here).ok();
     let output = sign(&there).fails();
-    assert!(output.contains("is not the one that the key file speaks of"), "{output}");
+    assert!(output.contains("does not match the key file"), "{output}");
 }
 
 on_every_token!(

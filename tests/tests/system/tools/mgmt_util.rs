@@ -208,7 +208,7 @@ fn refusals(region: &Region, officer: &str) {
         ("loginHSM CO admin wrong-password\n", "loginHSM failed: RET_USER_LOGIN_FAILURE\n"),
         ("loginHSM PRECO admin password\n", "The cluster is active: log in as CO\n"),
         ("createUser CU nobody password1\ny\n", "createUser failed: "),
-        ("list\n", "list is the beginning of listAttributes, listTokens, listUsers"),
+        ("list\n", "list is ambiguous: it matches listAttributes, listTokens, listUsers"),
         ("zeroize\n", "no such command"),
         ("server 3\n", "There is no server 3\n"),
         ("getCert /tmp/x 4\n", "server mode"),
@@ -459,7 +459,7 @@ impl Session {
     /// Types a change that every node refuses, and waits for the refusal's last line, so that the next command sees
     /// none of it.
     fn fails(&mut self, change: &str, error: &str) {
-        let seen = self.types(change, |seen| seen.contains("was done on no node\n"));
+        let seen = self.types(change, |seen| seen.contains("changed nothing on any server\n"));
         assert!(seen.contains(error), "no {error:?} after {change:?}: {seen}");
     }
 
