@@ -29,8 +29,10 @@ impl Node {
         self.read_barrier()?;
         let taken = self.shared.storage.snapshot().blocking_recv();
         let source = taken.map_err(|_| ReplicationError::Stopping)?;
-        source
-            .filter(|source| matches!(source.chunks, OutgoingChunks::Plain(_)))
-            .ok_or_else(|| ReplicationError::Storage("there is no state to read".to_owned()))
+        source.filter(|source| matches!(source.chunks, OutgoingChunks::Plain(_))).ok_or_else(|| {
+            ReplicationError::Storage(
+                "cannot read a snapshot: this node is a witness or has no state yet".to_owned(),
+            )
+        })
     }
 }

@@ -58,14 +58,19 @@ pub(crate) fn to_append(
 pub(crate) fn from_append(
     append: AppendEntries,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
-    let vote = append.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+    let vote =
+        append.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("the vote field is missing"))?;
     let prev_log_id = append.previous.as_ref().map(from_wire_log_id);
     let mut next = prev_log_id.as_ref().map_or(Some(0), |id| id.index.checked_add(1));
     let mut entries = Vec::with_capacity(append.entries.len());
     for entry in append.entries {
-        let log_id = entry.place.as_ref().map(from_wire_log_id).ok_or(Error::Peer("no place"))?;
+        let log_id = entry
+            .place
+            .as_ref()
+            .map(from_wire_log_id)
+            .ok_or(Error::Peer("the log id is missing"))?;
         if Some(log_id.index) != next {
-            return Err(Error::Peer("entries out of order"));
+            return Err(Error::Peer("the log entries are not consecutive"));
         }
         next = log_id.index.checked_add(1);
         entries.push(Entry { log_id, payload: payload::decode(&entry.payload)? });
@@ -104,7 +109,11 @@ pub(crate) fn to_request_vote(request: &VoteRequest<u64>) -> RequestVote {
 /// # Errors
 /// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_request_vote(request: &RequestVote) -> Result<VoteRequest<u64>, Error> {
-    let vote = request.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+    let vote = request
+        .vote
+        .as_ref()
+        .map(from_wire_vote)
+        .ok_or(Error::Peer("the vote field is missing"))?;
     Ok(VoteRequest::new(vote, request.last.as_ref().map(from_wire_log_id)))
 }
 
@@ -119,7 +128,8 @@ pub(crate) fn to_vote_reply(response: &VoteResponse<u64>) -> VoteReply {
 /// # Errors
 /// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_vote_reply(reply: &VoteReply) -> Result<VoteResponse<u64>, Error> {
-    let vote = reply.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
+    let vote =
+        reply.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("the vote field is missing"))?;
     Ok(VoteResponse::new(vote, reply.last.as_ref().map(from_wire_log_id), reply.granted))
 }
 

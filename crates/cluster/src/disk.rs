@@ -303,7 +303,9 @@ impl Disk for StoreDisk {
             SpooledSnapshot::File(received) => {
                 self.store.keep(position, members, secrets, received)
             }
-            SpooledSnapshot::Memory(_) => Err(Error::Snapshot("its chunks are not in a file")),
+            SpooledSnapshot::Memory(_) => {
+                Err(Error::Snapshot("its chunks were not spooled to a file"))
+            }
         }
     }
 

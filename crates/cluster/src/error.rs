@@ -12,12 +12,12 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] strongroom_store::Error),
     /// An attacker's fault, or the disk's: a log entry does not open.
-    #[error("log entry: {0}")]
+    #[error("invalid Raft log data: {0}")]
     Entry(&'static str),
     /// The operator's fault: the cluster uses a level that only newer software knows.
     #[error(
-        "this HSM's software is too old: it knows level {known} of the log, and the cluster is at {level}. \
-         Install the newer version here"
+        "this HSM's software is too old: it supports log level {known}, but the cluster is at level \
+         {level}. Install the newer version here"
     )]
     Outdated {
         /// The cluster's level.
@@ -26,22 +26,22 @@ pub enum Error {
         known: u32,
     },
     /// A peer's fault: its message makes no sense.
-    #[error("peer: {0}")]
+    #[error("invalid message from another HSM: {0}")]
     Peer(&'static str),
     /// The network's fault, or a peer's.
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The caller's fault.
-    #[error("options: {0}")]
+    #[error("invalid node setup: {0}")]
     Options(&'static str),
     /// The cluster's state does not allow it now.
-    #[error("not now: {0}")]
+    #[error("the cluster cannot make this change now: {0}")]
     NotNow(String),
     /// The crypto backend's fault.
     #[error("crypto: {0}")]
     Crypto(#[from] strongroom_crypto::Error),
     /// The observer's fault: the cluster's new secrets do not open, or can't be kept.
-    #[error("new secrets: {0}")]
+    #[error("cannot rotate the cluster's secrets: {0}")]
     Secrets(String),
     /// An attacker's fault, or the disk's: a Raft log row fails its check.
     #[error("the log can't be read: {0}")]
@@ -50,7 +50,7 @@ pub enum Error {
     #[error("can't start the storage thread: {0}")]
     Thread(std::io::Error),
     /// Nobody's fault: the node has stopped.
-    #[error("the node has stopped")]
+    #[error("this HSM's Raft node has stopped")]
     Stopped,
     /// A bug of ours: the storage thread panicked.
     #[error("the storage thread panicked")]

@@ -53,10 +53,10 @@ impl PeerHandler {
                 let from = request.from;
                 let result = match request.operation {
                     Some(operation) => self.answer(device, from, operation).await,
-                    None => Ok(refused("nothing is asked")),
+                    None => Ok(refused("the request has no operation that this version supports")),
                 };
                 result.unwrap_or_else(|error| {
-                    tracing::warn!(from, %error, "a peer's request was refused");
+                    tracing::warn!(from, %error, "refused a request from another HSM");
                     refused(&error.to_string())
                 })
             }
@@ -92,7 +92,7 @@ impl PeerHandler {
         };
         // A newcomer knows nobody yet; its listener decides whom it lets in.
         if !newcomer && !membership.nodes().any(is_sender) && !is_newer() {
-            return Err(refuse("not a member"));
+            return Err(refuse("the caller is not a member of the cluster"));
         }
         if request.fence > fence {
             if newcomer {
@@ -102,7 +102,7 @@ impl PeerHandler {
             }
         }
         if request.to != self.shared.node && !by_device {
-            return Err(refuse("meant for another node"));
+            return Err(refuse("the request is addressed to another node"));
         }
         match self.shared.abstains() {
             // That answer writes nothing.
@@ -126,7 +126,7 @@ impl PeerHandler {
             | PeerOperation::Stand(_)
                 if !self.shared.cleared.load(Ordering::Acquire) =>
             {
-                Ok(refused("not compared with the others yet"))
+                Ok(refused("this node has not finished its startup check; retry shortly"))
             }
             PeerOperation::Append(append) => self.append(from, append).await,
             PeerOperation::Vote(vote) => self.vote(from, &vote).await,
@@ -142,7 +142,9 @@ impl PeerHandler {
             PeerOperation::Welcome(_)
             | PeerOperation::Leave(_)
             | PeerOperation::Survey(_)
-            | PeerOperation::Rejoin(_) => Ok(refused("not asked here")),
+            | PeerOperation::Rejoin(_) => {
+                Ok(refused("internal error: this request is not for the Raft node"))
+            }
         }
     }
 
@@ -150,7 +152,9 @@ impl PeerHandler {
         let (kept, silence) = (append.kept, Duration::from_millis(append.silence_ms));
         let request = from_append(append)?;
         if request.vote.leader_id.node_id != from || !request.vote.committed {
-            return Err(Error::Peer("entries of another leader"));
+            return Err(Error::Peer(
+                "the sender of the log entries is not the leader that they name",
+            ));
         }
         self.shared.contacts.took_part(from);
         let vote = request.vote;
@@ -176,7 +180,9 @@ impl PeerHandler {
             && request.vote.leader_id >= self.shared.storage.durable().vote.leader_id
         {
             self.shared.end(ExitReason::Ahead { first, last: committed.index });
-            return Err(Error::Peer("its entries contradict committed ones"));
+            return Err(Error::Peer(
+                "the leader's log entries conflict with entries that this node has committed",
+            ));
         }
         Ok(())
     }
@@ -184,7 +190,7 @@ impl PeerHandler {
     async fn vote(&self, from: u64, vote: &RequestVote) -> Result<PeerResult, Error> {
         let request = from_request_vote(vote)?;
         if request.vote.leader_id.node_id != from {
-            return Err(Error::Peer("a vote for another candidate"));
+            return Err(Error::Peer("the sender requested a vote for a different node"));
         }
         self.shared.contacts.voted(from, to_wire_vote(&request.vote));
         if !self.shared.cleared.load(Ordering::Acquire) {
@@ -265,18 +271,18 @@ impl PeerHandler {
     fn forward(&self, from: u64, forward: ForwardProposals) -> Result<PeerResult, Error> {
         let leads = self.raft.metrics().borrow().current_leader == Some(self.shared.node);
         if !leads || self.shared.yielding.load(Ordering::Acquire) {
-            return Ok(refused("not the leader"));
+            return Ok(refused("this node is not the leader"));
         }
         if proposer::take_over(&self.shared, from, forward)? {
             Ok(PeerResult::Forward(ForwardReply {}))
         } else {
-            Ok(refused("no room for more proposals"))
+            Ok(refused("the leader's queue of changes is full; retry shortly"))
         }
     }
 
     async fn read_index(&self) -> Result<PeerResult, Error> {
         let Ok((read, _)) = self.raft.get_read_log_id().await else {
-            return Ok(refused("not the leader, or no majority"));
+            return Ok(refused("this node is not the leader, or cannot reach a majority"));
         };
         Ok(PeerResult::ReadIndex(ReadIndexReply { place: read.as_ref().map(to_wire_log_id) }))
     }
@@ -285,7 +291,9 @@ impl PeerHandler {
         if begin.secrets_epoch > 0 {
             // The chunks are sealed under these secrets. Known ones change nothing.
             let (Some(_), Some(observer)) = (&self.shared.keys, &self.shared.observer) else {
-                return Err(Error::Peer("secrets that this node can't open"));
+                return Err(Error::Peer(
+                    "the snapshot carries cluster secrets, which this node cannot decrypt",
+                ));
             };
             observer.secrets_rotated(begin.secrets_epoch, &begin.secrets)?;
         }
@@ -297,16 +305,20 @@ impl PeerHandler {
 
     async fn snapshot_chunk(&self, from: u64, chunk: &SnapshotChunk) -> Result<PeerResult, Error> {
         let mut inboxes = self.inboxes.lock().await;
-        inboxes.get_mut(&from).ok_or(Error::Peer("a chunk of no snapshot"))?.push(chunk)?;
+        inboxes
+            .get_mut(&from)
+            .ok_or(Error::Peer("received a snapshot chunk, but no transfer is in progress"))?
+            .push(chunk)?;
         Ok(PeerResult::Received(SnapshotAck {}))
     }
 
     async fn snapshot_end(&self, from: u64, end: &SnapshotEnd) -> Result<PeerResult, Error> {
         let inbox = self.inboxes.lock().await.remove(&from);
-        let inbox = inbox.ok_or(Error::Peer("the end of no snapshot"))?;
+        let inbox = inbox
+            .ok_or(Error::Peer("received the end of a snapshot, but no transfer is in progress"))?;
         let (vote, snapshot) = inbox.finish(end)?;
         if vote.leader_id.node_id != from || !vote.committed {
-            return Err(Error::Peer("a snapshot of another leader"));
+            return Err(Error::Peer("the sender of the snapshot is not the leader that it names"));
         }
         if self.shared.keys.is_none() && snapshot.meta.last_log_id <= self.log.committed() {
             return self.keep(snapshot).await;
@@ -319,7 +331,7 @@ impl PeerHandler {
     /// Stores a witness's snapshot, so that its log can be purged.
     async fn keep(&self, snapshot: openraft::Snapshot<TypeConfig>) -> Result<PeerResult, Error> {
         let SnapshotData::Received(inbox) = *snapshot.snapshot else {
-            return Err(Error::Peer("a malformed snapshot"));
+            return Err(Error::Peer("the snapshot is malformed"));
         };
         let (position, keep) = (inbox.position(), inbox.kept()?);
         // Applied entries must be on disk first, or the snapshot would be ahead of it.

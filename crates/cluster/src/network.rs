@@ -120,7 +120,9 @@ async fn early_ack(
 }
 
 fn unexpected_reply() -> RpcError {
-    RPCError::Network(NetworkError::new(&Error::Peer("another answer than to the question")))
+    RPCError::Network(NetworkError::new(&Error::Peer(
+        "unexpected reply type; check that the HSMs' versions match",
+    )))
 }
 
 impl RaftNetwork<TypeConfig> for PeerLink {
@@ -173,7 +175,7 @@ impl RaftNetwork<TypeConfig> for PeerLink {
         let sending = async {
             let sent = snapshot::send(&self.shared, self.to, &self.peer, vote, snapshot).await;
             if let Err(error) = &sent {
-                tracing::warn!(%error, to = self.to, "a snapshot was not sent");
+                tracing::warn!(%error, to = self.to, "cannot send a snapshot to another HSM; will retry");
                 tokio::time::sleep(BACKOFF).await;
             }
             sent

@@ -218,7 +218,9 @@ impl Node {
             None => (crate::raft::Vote::default(), 0),
         };
         if fence <= old_fence || !members.contains_key(&node) {
-            return Err(Error::Options("a fence that is not higher, or members without this node"));
+            return Err(Error::Options(
+                "a recovery needs a fence above the current one, and a member list that includes this node",
+            ));
         }
         let last = disk.log_state().last;
         let term = vote.leader_id.term.max(last.map_or(0, |last| last.term)) + 1;
@@ -627,7 +629,7 @@ impl Replicator for Node {
                 ReplicationError::Damaged(error.to_string())
             }
             error => {
-                tracing::error!(%error, "a sealed object can't be read");
+                tracing::error!(%error, "cannot read an object from the store");
                 ReplicationError::Storage(error.to_string())
             }
         })

@@ -157,7 +157,7 @@ fn now_ms() -> u64 {
 
 /// Ends the process without unwinding: no destructor may write to the store any more.
 fn abort(error: &Error) {
-    tracing::error!(%error, "fatal: this HSM ends, to start again from what its disk has");
+    tracing::error!(%error, "fatal error: this HSM is aborting; restart it to resume from its disk");
     std::process::abort();
 }
 

@@ -238,14 +238,14 @@ fn members(membership: &Membership) -> LogMembers {
 
 fn membership(members: LogMembers) -> Result<Membership, Error> {
     if members.members.len() > MEMBERS_MAX || members.voters.len() > 2 {
-        return Err(Error::Entry("it has too many members"));
+        return Err(Error::Entry("the membership has too many members or voter sets"));
     }
     let voters: Vec<BTreeSet<u64>> =
         members.voters.into_iter().map(|set| set.nodes.into_iter().collect()).collect();
     let nodes: BTreeMap<u64, Peer> =
         members.members.into_iter().map(from_member).collect::<Result<_, _>>()?;
     if voters.iter().flatten().any(|voter| !nodes.contains_key(voter)) {
-        return Err(Error::Entry("a voter is not a member"));
+        return Err(Error::Entry("a voter is missing from the member list"));
     }
     Ok(Membership::new(voters, nodes))
 }

@@ -63,7 +63,9 @@ pub(crate) fn config(
     if timing.heartbeat + timing.answer >= timing.election_min
         || timing.election_min >= timing.election_max
     {
-        return Err(Error::Options("a shorter time-out than an answer takes"));
+        return Err(Error::Options(
+            "the minimum election timeout must be above the heartbeat plus reply time, and below the maximum",
+        ));
     }
     let config = openraft::Config {
         cluster_name: "strongroom".to_owned(),

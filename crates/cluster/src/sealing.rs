@@ -98,7 +98,8 @@ impl EntrySealer {
         if cluster.epoch() != self.epoch {
             (self.epoch, self.key) = newest_key(&self.secrets, &cluster, self.boot)?;
         }
-        self.counter = self.counter.checked_add(1).ok_or(Error::Entry("the counter ran out"))?;
+        self.counter =
+            self.counter.checked_add(1).ok_or(Error::Entry("the nonce counter overflowed"))?;
         let hsm_id = self.secrets.hsm_id.as_bytes();
         let origin = EntryOrigin { epoch: self.epoch, boot: self.boot, hsm_id };
         let mut sealed = origin.header(self.counter)?;
@@ -126,14 +127,15 @@ fn newest_key(
 /// # Errors
 /// [`Error::Entry`] if it was not sealed by this cluster, has changed, or its epoch's key is gone.
 pub fn open(log_keys: &KeyRing, sealed: &[u8]) -> Result<SecretBytes, Error> {
-    let parsed = ParsedEntry::of(sealed).ok_or(Error::Entry("it is malformed"))?;
-    let log_key =
-        log_keys.at(parsed.origin.epoch).ok_or(Error::Entry("its key's epoch is not known"))?;
+    let parsed = ParsedEntry::of(sealed).ok_or(Error::Entry("the encrypted entry is malformed"))?;
+    let log_key = log_keys
+        .at(parsed.origin.epoch)
+        .ok_or(Error::Entry("this HSM does not have the key epoch that encrypted the entry"))?;
     parsed
         .origin
         .key(log_key.bytes())?
         .open(nonce(parsed.counter), &associated_data(parsed.header), parsed.ciphertext)
-        .map_err(|_| Error::Entry("it does not open"))
+        .map_err(|_| Error::Entry("the entry fails authentication"))
 }
 
 /// Opens an entry and decodes it.
@@ -144,7 +146,7 @@ pub(crate) fn open_entry(log_keys: &KeyRing, sealed: &[u8]) -> Result<Entry, Err
     let plaintext = open(log_keys, sealed)?;
     // An HSM of the cluster has sealed it, so it is not garbage.
     codec::decode_entry(plaintext.as_bytes())
-        .map_err(|_| Error::Entry("newer software wrote it: install that here"))
+        .map_err(|_| Error::Entry("newer software wrote the entry; upgrade this HSM"))
 }
 
 /// A sealed entry taken apart.
@@ -201,7 +203,10 @@ mod tests {
         let sealed = EntrySealer::new(secrets.clone(), BOOT).unwrap().seal(b"entry").unwrap();
         assert_eq!(open(&log(&secrets), &sealed).unwrap().as_bytes(), b"entry");
         let other = arc_secrets();
-        assert!(matches!(open(&log(&other), &sealed), Err(Error::Entry("it does not open"))));
+        assert!(matches!(
+            open(&log(&other), &sealed),
+            Err(Error::Entry("the entry fails authentication"))
+        ));
     }
 
     #[test]
@@ -229,7 +234,10 @@ mod tests {
         assert_eq!(open(&log(&secrets), &first).unwrap().as_bytes(), b"first");
         assert_eq!(open(&log(&secrets), &second).unwrap().as_bytes(), b"second");
         // The older keys open nothing that follows.
-        assert!(matches!(open(&old, &second), Err(Error::Entry("its key's epoch is not known"))));
+        assert!(matches!(
+            open(&old, &second),
+            Err(Error::Entry("this HSM does not have the key epoch that encrypted the entry"))
+        ));
     }
 
     #[test]

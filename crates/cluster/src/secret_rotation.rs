@@ -26,7 +26,9 @@ pub fn take_rotation(secrets: &RootSecrets, epoch: u64, sealed: &[u8]) -> Result
     let opened = secrets.sealing_key.open(ROTATION, &epoch.to_be_bytes(), sealed)?;
     let newer = ClusterSecrets::from_bytes(opened.as_bytes())?;
     if newer.epoch() != epoch {
-        return Err(Error::Secrets(format!("the copy for epoch {epoch} holds a different epoch")));
+        return Err(Error::Secrets(format!(
+            "the secrets sent for epoch {epoch} belong to a different epoch"
+        )));
     }
     secrets.add_epoch(newer)?;
     Ok(())

@@ -146,7 +146,7 @@ impl NodeShared {
     /// Why this node neither speaks nor listens to the others now.
     pub(crate) fn abstains(&self) -> Option<&'static str> {
         if self.ended.get().is_some() {
-            return Some("this node takes no part any more");
+            return Some("this node no longer takes part in the cluster");
         }
         self.storage.is_full().then_some("disk full")
     }
@@ -160,18 +160,22 @@ impl NodeShared {
                 } else if fenced.fence > self.fence.get() {
                     self.end(ExitReason::Fenced { fence: fenced.fence });
                 }
-                Err(TransportError::Unreachable("it is on the other side of a recovery".to_owned()))
+                Err(TransportError::Unreachable(
+                    "a recovery has separated that HSM from this one".to_owned(),
+                ))
             }
             Some(PeerResult::Removed(_)) => {
                 self.end(ExitReason::Removed);
-                Err(TransportError::Unreachable("this node was removed".to_owned()))
+                Err(TransportError::Unreachable(
+                    "this node was removed from the cluster".to_owned(),
+                ))
             }
             Some(PeerResult::Refused(refused)) => Err(TransportError::Unreachable(refused.reason)),
             Some(result) => {
                 self.contacts.answered(from, reply.clock_ms);
                 Ok(result)
             }
-            None => Err(TransportError::Broken("an empty reply".to_owned())),
+            None => Err(TransportError::Broken("the other HSM sent an empty reply".to_owned())),
         }
     }
 
@@ -185,7 +189,7 @@ impl NodeShared {
     /// This node takes no part any more.
     pub(crate) fn end(&self, why: ExitReason) {
         if self.ended.set(why).is_ok() {
-            tracing::error!(?why, "this node can't go on as the member that it was");
+            tracing::error!(?why, "this node's cluster membership has ended");
             self.proposals.close(&ReplicationError::CutOff);
             if let Some(observer) = &self.observer {
                 observer.ended(why);
@@ -195,7 +199,7 @@ impl NodeShared {
 
     /// Reports a record that failed its check on a read.
     pub(crate) fn damaged(&self, what: &str) {
-        tracing::error!("a record of the store fails its check: {what}");
+        tracing::error!("a record of the store failed its integrity check: {what}");
         if let Some(observer) = &self.observer {
             observer.damaged(what);
         }

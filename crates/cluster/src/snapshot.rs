@@ -73,7 +73,7 @@ pub(crate) async fn send(
 ) -> Result<Vote, Error> {
     let id = snapshot.meta.snapshot_id;
     let SnapshotData::Source(chunks, secrets) = *snapshot.snapshot else {
-        return Err(Error::Options("a malformed snapshot"));
+        return Err(Error::Options("the snapshot is malformed"));
     };
     let stored = &snapshot.meta.last_membership;
     let copies = copies(shared, &secrets)?;
@@ -104,14 +104,17 @@ pub(crate) async fn send(
     let end = PeerOperation::SnapshotEnd(SnapshotEnd { id: id.clone(), chunks: number });
     match ask(shared, to, peer, end, INSTALL_ANSWER).await? {
         PeerResult::Installed(SnapshotInstalled { vote: Some(vote) }) => Ok(from_wire_vote(&vote)),
-        _ => Err(Error::Peer("another answer than to a snapshot")),
+        _ => Err(Error::Peer(
+            "unexpected reply to a snapshot transfer; check that the HSMs' versions match",
+        )),
     }
 }
 
 /// The newest secrets, sealed to each HSM. They come from the state, or on a witness from its kept snapshot.
 fn copies(shared: &NodeShared, kept: &[u8]) -> Result<SecretsCopies, Error> {
     if shared.keys.is_none() {
-        return SecretsCopies::decode(kept).map_err(|_| Error::Entry("copies of secrets"));
+        return SecretsCopies::decode(kept)
+            .map_err(|_| Error::Entry("the stored copies of the cluster's secrets are malformed"));
     }
     let state = shared.state.read();
     let copies = state.members().filter_map(|member| {
@@ -133,7 +136,8 @@ fn sealed<'a>(
         OutgoingChunks::Sealed(chunks) => return Ok(Box::new(chunks.map(|chunk| Ok(chunk?)))),
         OutgoingChunks::Plain(chunks) => chunks,
     };
-    let keys = shared.keys.as_ref().ok_or(Error::Options("a witness reads no snapshot"))?;
+    let keys =
+        shared.keys.as_ref().ok_or(Error::Options("a witness has no key to encrypt a snapshot"))?;
     Ok(Box::new((0_u64..).zip(plain).map(move |(number, chunk)| {
         keys.seal(&Zeroizing::new(labelled(id, number, chunk?.as_bytes())))
     })))
@@ -150,7 +154,9 @@ async fn ask(
         Ok(result @ (PeerResult::Received(SnapshotAck {}) | PeerResult::Installed(_))) => {
             Ok(result)
         }
-        Ok(_) => Err(Error::Peer("another answer than to a snapshot")),
+        Ok(_) => Err(Error::Peer(
+            "unexpected reply to a snapshot transfer; check that the HSMs' versions match",
+        )),
         Err(error) => Err(Error::Transport(error)),
     }
 }
@@ -169,7 +175,8 @@ fn unlabelled(
 ) -> Result<SecretBytes, Error> {
     let plaintext = sealing::open(&secrets.cluster()?.log, sealed)?;
     let part = plaintext.as_bytes().strip_prefix(&labelled(id, number, &[])[..]);
-    part.map(SecretBytes::copied).ok_or(Error::Entry("a snapshot's chunk is out of place"))
+    part.map(SecretBytes::copied)
+        .ok_or(Error::Entry("a snapshot chunk is out of order, or from another snapshot"))
 }
 
 /// A snapshot that comes in.
@@ -187,11 +194,19 @@ impl SnapshotReceiver {
     /// # Errors
     /// If something is missing or malformed.
     pub(crate) fn open(begin: SnapshotBegin, spool: SnapshotSpool) -> Result<Self, Error> {
-        let vote = begin.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("no vote"))?;
-        let last = begin.last.as_ref().map(from_wire_log_id).ok_or(Error::Peer("no place"))?;
+        let vote = begin
+            .vote
+            .as_ref()
+            .map(from_wire_vote)
+            .ok_or(Error::Peer("the vote field is missing"))?;
+        let last = begin
+            .last
+            .as_ref()
+            .map(from_wire_log_id)
+            .ok_or(Error::Peer("the log id is missing"))?;
         let openraft::EntryPayload::Membership(membership) = payload::decode(&begin.membership)?
         else {
-            return Err(Error::Peer("no members"));
+            return Err(Error::Peer("the snapshot has no member list"));
         };
         let place = begin.membership_place.as_ref().map(from_wire_log_id);
         Ok(Self {
@@ -209,7 +224,7 @@ impl SnapshotReceiver {
     /// If it is not the next one, or the disk fails.
     pub(crate) fn push(&mut self, chunk: &SnapshotChunk) -> Result<(), Error> {
         if chunk.id != self.id || chunk.number != self.chunks {
-            return Err(Error::Peer("not the next chunk"));
+            return Err(Error::Peer("a snapshot chunk arrived out of order"));
         }
         self.spool.push(&chunk.sealed)?;
         self.chunks += 1;
@@ -223,7 +238,7 @@ impl SnapshotReceiver {
         end: &SnapshotEnd,
     ) -> Result<(Vote, openraft::Snapshot<TypeConfig>), Error> {
         if end.id != self.id || end.chunks != self.chunks {
-            return Err(Error::Peer("a snapshot with chunks missing"));
+            return Err(Error::Peer("the snapshot is missing chunks"));
         }
         let meta = SnapshotMeta {
             last_log_id: Some(payload::log_id(&self.position)),
@@ -264,7 +279,7 @@ impl SnapshotReceiver {
             let (id, secrets) = (id.clone(), secrets.clone());
             Ok(Box::new((0_u64..).zip(spooled.chunks()?).map(move |(number, sealed)| {
                 unlabelled(&secrets, &id, number, &sealed?)
-                    .map_err(|_| strongroom_store::Error::Snapshot("a chunk does not open"))
+                    .map_err(|_| strongroom_store::Error::Snapshot("a chunk cannot be decrypted"))
             })))
         })))
     }

@@ -55,7 +55,7 @@ pub(crate) fn older_than(
     tracing::error!(
         from = found.last + 1,
         to = accepted.last,
-        "the loss of log entries was accepted"
+        "starting from an older disk: the operator accepted the loss of these log entries"
     );
     // Skip the forgotten terms, so that no new entry has the id of a lost one.
     let vote = Vote::new(found.term.max(accepted.term).saturating_add(1), node);

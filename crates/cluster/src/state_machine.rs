@@ -157,16 +157,19 @@ impl StateMachine {
 
     fn rotate(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
         let observer = self.shared.observer.as_ref();
-        let observer =
-            observer.ok_or(Error::Options("secrets were rotated, and no observer opens them"))?;
+        let observer = observer.ok_or(Error::Options(
+            "the cluster's secrets were rotated, but this node has no observer to store them",
+        ))?;
         observer.secrets_rotated(epoch, sealed)
     }
 
     async fn install(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> Result<(), Error> {
         let SnapshotData::Received(inbox) = data else {
-            return Err(Error::Options("a snapshot that was not received"));
+            return Err(Error::Options(
+                "cannot install a snapshot that did not come from another HSM",
+            ));
         };
-        let last = meta.last_log_id.ok_or(Error::Peer("a snapshot of nothing"))?;
+        let last = meta.last_log_id.ok_or(Error::Peer("the snapshot has no last log id"))?;
         let position = inbox.position();
         let incoming = match &self.shared.keys {
             Some(keys) => inbox.opened(keys.secrets.clone())?,

@@ -22,7 +22,7 @@ pub enum TransportError {
     #[error("the connection failed: {0}")]
     Broken(String),
     /// No reply in time.
-    #[error("no reply in time")]
+    #[error("timed out waiting for a reply")]
     TimedOut,
 }
 

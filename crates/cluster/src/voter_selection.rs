@@ -65,7 +65,7 @@ pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft, log_entries_kept: u
         }
         if let Err(error) = reconcile(&shared, &raft, &metrics).await {
             // The next check comes soon.
-            tracing::debug!(%error, "members are not as they should be yet");
+            tracing::debug!(%error, "cannot update the Raft membership yet; will retry");
         }
         witnesses.relieve(&shared, &metrics, log_entries_kept);
     }
@@ -103,7 +103,7 @@ impl WitnessSnapshots {
                     Err(error) => Err(error),
                 };
                 if let Err(error) = sent {
-                    tracing::debug!(%error, node, "a witness got no snapshot: the next look sends one");
+                    tracing::debug!(%error, node, "cannot send a snapshot to a witness; will retry");
                     this.lock().remove(&node);
                 }
             });
@@ -308,7 +308,9 @@ pub(crate) async fn add_learner(raft: &Raft, node: u64, peer: Peer) -> Result<()
 
 pub(crate) async fn remove(shared: &NodeShared, raft: &Raft, node: u64) -> Result<(), Error> {
     if node == shared.node {
-        return Err(Error::NotNow("a leader can't remove itself".to_owned()));
+        return Err(Error::NotNow(
+            "this HSM is the leader and cannot remove itself; transfer leadership first".to_owned(),
+        ));
     }
     let gone = BTreeSet::from([node]);
     let change = if voters(&raft.metrics().borrow()).contains(&node) {
@@ -334,10 +336,12 @@ async fn change_members(
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::Fatal(fatal))) => Err(Error::fatal(fatal)),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
-            Err(Error::NotNow("another HSM leads".to_owned()))
+            Err(Error::NotNow("another HSM is the leader".to_owned()))
         }
         Ok(Err(RaftError::APIError(error))) => Err(Error::NotNow(error.to_string())),
-        Err(_) => Err(Error::NotNow("no majority has agreed yet".to_owned())),
+        Err(_) => {
+            Err(Error::NotNow("timed out waiting for a majority to commit the change".to_owned()))
+        }
     }
 }
 
@@ -356,9 +360,10 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
         return Ok(());
     }
     let successor = successor(shared, &metrics)
-        .ok_or_else(|| Error::NotNow("no other HSM is fit to lead".to_owned()))?;
+        .ok_or_else(|| Error::NotNow("no other HSM is ready to become the leader".to_owned()))?;
     let peer = metrics.membership_config.membership().get_node(&successor).cloned();
-    let peer = peer.ok_or_else(|| Error::NotNow("it is no longer a member".to_owned()))?;
+    let peer = peer
+        .ok_or_else(|| Error::NotNow("the chosen new leader is no longer a member".to_owned()))?;
     tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat).await;
     let metrics = raft.metrics().borrow().clone();
     let last =
@@ -370,7 +375,9 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let stand = PeerOperation::Stand(stand);
     match shared.call(successor, &peer, stand, shared.timing.answer).await {
         Ok(PeerResult::Standing(_)) => {}
-        Ok(_) => return Err(Error::Peer("another answer than to the question")),
+        Ok(_) => {
+            return Err(Error::Peer("unexpected reply type; check that the HSMs' versions match"));
+        }
         Err(error) => return Err(Error::Transport(error)),
     }
     // Poll, because the proposer waits on this channel too. tokio wakes two waiters in random order, which would make
@@ -379,7 +386,9 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let asked = Instant::now();
     while leads() {
         if asked.elapsed() > TRANSFER_TIMEOUT {
-            return Err(Error::NotNow("nobody took over".to_owned()));
+            return Err(Error::NotNow(
+                "timed out waiting for another HSM to become the leader".to_owned(),
+            ));
         }
         tokio::time::sleep(TRANSFER_LOOK).await;
     }

@@ -13,7 +13,7 @@ pub enum Error {
     #[error("{0}")]
     Configuration(String),
     /// The machine's fault: the data folder is not ours alone, or not to be used.
-    #[error("data folder {}: {problem}", folder.display())]
+    #[error("data directory {}: {problem}", folder.display())]
     Folder {
         /// The folder's path.
         folder: PathBuf,
@@ -31,8 +31,8 @@ pub enum Error {
     PinRefused(String),
     /// The key file of sealed secrets is missing. A new one would not open them.
     #[error(
-        "{} is missing, and only it opens the secrets beside it: put it back. If they were sealed with seal \
-         passphrase, use --seal passphrase",
+        "the seal's key file {} is missing, so the HSM's secrets cannot be decrypted: restore it. If they \
+         were sealed with seal passphrase, use --seal passphrase",
         .0.display()
     )]
     SealKeyMissing(PathBuf),
@@ -53,7 +53,7 @@ pub enum Error {
     #[error("cluster: {0}")]
     Cluster(#[from] strongroom_cluster::Error),
     /// The first entries of the log could not be made.
-    #[error("log: {0}")]
+    #[error("cannot commit to the cluster's log: {0}")]
     Replication(#[from] strongroom_vault::ReplicationError),
     /// The vault refused one of the HSM's own entries: a bug, or a store from elsewhere.
     #[error("vault: {0}")]
@@ -66,7 +66,7 @@ pub enum Error {
     Generation(u64),
     /// The HSM that lived there has destroyed its secrets.
     #[error(
-        "data folder {}: its HSM has destroyed its secrets ({reason}); a new one needs an empty folder",
+        "data directory {}: its HSM has destroyed its secrets ({reason}); use an empty directory for a new HSM",
         folder.display()
     )]
     Zeroised {

@@ -79,11 +79,15 @@ pub(crate) fn parse(
     parameters_bytes: usize,
     sealed: &[u8],
 ) -> Result<ParsedBlob<'_>, Error> {
-    const SHORT: Error = Error::Damaged("the blob is too short");
-    let rest = sealed.strip_prefix(MAGIC).ok_or(Error::Damaged("not a sealed blob"))?;
+    const SHORT: Error = Error::Damaged("the sealed file is too short");
+    let rest = sealed
+        .strip_prefix(MAGIC)
+        .ok_or(Error::Damaged("the file is not a sealed Strongroom file"))?;
     let (&[format, found], rest) = rest.split_first_chunk::<2>().ok_or(SHORT)?;
     if format != FORMAT {
-        return Err(Error::Damaged("the blob is of a format that this version does not know"));
+        return Err(Error::Damaged(
+            "the sealed file has a format that this version does not support",
+        ));
     }
     if found != kind as u8 {
         let found = BlobKind::from_byte(found).map_or_else(
@@ -110,7 +114,7 @@ pub(crate) fn open(
         return Err(wrong);
     }
     key.open(NONCE, parsed.header, parsed.ciphertext)
-        .map_err(|_| Error::Damaged("the blob has changed since it was sealed"))
+        .map_err(|_| Error::Damaged("the file has changed since it was sealed"))
 }
 
 /// The check value and the encryption key.

@@ -13,13 +13,13 @@ pub enum Error {
     #[error("the passphrase is empty")]
     EmptyPassphrase,
     /// The operator's fault: the key file is not the one that it was sealed with.
-    #[error("the key file is not the one that this was sealed with")]
+    #[error("wrong key file: the secrets were sealed with a different one")]
     WrongKey,
     /// The token has decrypted something else than the seal's key.
-    #[error("the token's key is not the one that sealed this")]
+    #[error("wrong token key: the secrets were sealed with a different one")]
     WrongToken,
     /// The operator's fault: sealed in another way.
-    #[error("this was sealed with seal {found}, not {expected}")]
+    #[error("the secrets were sealed with seal {found}, not {expected}; check --seal")]
     OtherSeal {
         /// The seal that was asked to open it.
         expected: &'static str,

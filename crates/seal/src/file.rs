@@ -28,7 +28,7 @@ impl FileSeal {
     pub fn open_or_create(path: &Path) -> Result<Self, Error> {
         tracing::warn!(
             key_file = %path.display(),
-            "SEAL `file` IS FOR DEVELOPMENT: anyone who reads this folder has all keys of this HSM. \
+            "SEAL `file` IS FOR DEVELOPMENT: anyone who can read this directory has all keys of this HSM. \
              Use `--seal passphrase` for keys that matter."
         );
         let key = match std::fs::metadata(path) {
@@ -46,7 +46,7 @@ impl FileSeal {
                 path: path.to_owned(),
                 source: std::io::Error::new(
                     ErrorKind::PermissionDenied,
-                    "others may read this key file: it must be yours, with mode 0600",
+                    "other users can read this key file: it must be owned by you, with mode 0600",
                 ),
             });
         }

@@ -61,7 +61,7 @@ impl PassphraseSeal {
 
     pub(crate) fn stretch(&self, cost: Argon2Cost, salt: &[u8]) -> Result<SecretBytes, Error> {
         let params = Params::new(cost.memory_kib, cost.passes, cost.lanes, Some(KEY_BYTES))
-            .map_err(|_| Error::Damaged("the parameters of the passphrase's hash"))?;
+            .map_err(|_| Error::Damaged("the Argon2 parameters in the sealed file are invalid"))?;
         let mut memory = Zeroizing::new(vec![Block::default(); params.block_count()]);
         let mut key = SecretBytes::zeroed(KEY_BYTES);
         Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
@@ -112,7 +112,7 @@ impl Argon2Cost {
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        const WRONG: Error = Error::Damaged("the parameters of the passphrase's hash");
+        const WRONG: Error = Error::Damaged("the Argon2 parameters in the sealed file are invalid");
         let (chunks, _) = bytes.as_chunks::<4>();
         let &[memory_kib, passes, lanes] = chunks else { return Err(WRONG) };
         let cost = Self {
@@ -199,6 +199,9 @@ mod tests {
         let file = crate::FileSeal::open_or_create(&folder.path().join("seal.key")).unwrap();
         let sealed = file.seal(b"secrets").unwrap();
         let error = seal_of(b"correct horse").open(&sealed).err().unwrap();
-        assert_eq!(error.to_string(), "this was sealed with seal file, not passphrase");
+        assert_eq!(
+            error.to_string(),
+            "the secrets were sealed with seal file, not passphrase; check --seal"
+        );
     }
 }

@@ -115,7 +115,11 @@ pub(crate) fn check(
             return Err(missing(chain.sequence + 1));
         }
         if !record.follows(&chain) {
-            return Err(Error::tampered("audit", record.sequence, "the chain is broken"));
+            return Err(Error::tampered(
+                "audit",
+                record.sequence,
+                "the audit hash chain is broken",
+            ));
         }
         chain = record.chain();
         Ok(())
@@ -124,7 +128,7 @@ pub(crate) fn check(
         return Err(Error::tampered(
             "audit",
             head.audit.sequence,
-            "the chain does not end where the head says",
+            "the audit chain does not end at the position recorded in the store's head",
         ));
     }
     Ok(())
@@ -153,9 +157,9 @@ fn record(opener: &RowOpener, row: &Row<'_>) -> Result<Record, Error> {
     let place = RowAddress { table: Table::Audit, key: &sequence.to_be_bytes(), version: 0 };
     let plaintext = opener.open(&place, &sealed)?;
     Record::parse(sequence, plaintext.as_bytes())
-        .ok_or_else(|| Error::tampered("audit", sequence, "it is malformed"))
+        .ok_or_else(|| Error::tampered("audit", sequence, "the data is malformed"))
 }
 
 fn missing(sequence: u64) -> Error {
-    Error::tampered("audit", sequence, "it is missing")
+    Error::tampered("audit", sequence, "the data is missing")
 }

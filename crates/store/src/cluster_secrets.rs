@@ -107,14 +107,17 @@ impl ClusterSecrets {
     /// # Errors
     /// If the backend fails.
     pub fn next(&self, rotation: RotationReason) -> Result<Self, Error> {
-        let epoch = self.epoch().checked_add(1).ok_or(Error::Bug("the epochs ran out"))?;
+        let epoch =
+            self.epoch().checked_add(1).ok_or(Error::Bug("the key epoch counter overflowed"))?;
         let (ticket, mut cluster_keys) =
             (self.ticket.with_epoch(epoch)?, self.cluster_keys.clone());
         let ticket = match rotation {
             RotationReason::Routine => ticket,
             RotationReason::Exposed { generation } => {
                 if generation <= self.generation() {
-                    return Err(Error::Bug("a new generation is not above the last"));
+                    return Err(Error::Bug(
+                        "the new key generation is not higher than the current one",
+                    ));
                 }
                 cluster_keys.push(ClusterKey::generate(generation)?);
                 ticket.since_epoch(epoch)
@@ -181,7 +184,7 @@ impl ClusterSecrets {
     /// [`Error::Tampered`] if the bytes are malformed, [`Error::Format`] if a newer version made them.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         let message = ClusterSecretsMessage::decode(bytes)
-            .map_err(|_| Error::tampered(NAME, "secrets", "they do not decode"))?;
+            .map_err(|_| Error::tampered(NAME, "secrets", "the secrets cannot be decoded"))?;
         Self::from_message(&message)
     }
 
@@ -218,7 +221,7 @@ impl ClusterSecrets {
         let mut generation = 0;
         for key in &cluster_keys {
             if key.generation <= generation || key.pkcs8.is_empty() {
-                return Err(wrong("a cluster key is malformed or not in its place"));
+                return Err(wrong("a cluster key is malformed or out of order"));
             }
             generation = key.generation;
         }
@@ -236,7 +239,7 @@ impl ClusterSecrets {
         };
         let epoch = secrets.epoch();
         if [&secrets.masking, &secrets.ticket].iter().any(|ring| ring.current().epoch() != epoch) {
-            return Err(wrong("the rings are of different epochs"));
+            return Err(wrong("the log, masking and ticket keys have different epochs"));
         }
         Ok(secrets)
     }

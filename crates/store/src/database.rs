@@ -43,7 +43,9 @@ pub(crate) fn open_writer(path: &Path) -> Result<Connection, Error> {
     // journal_mode answers with a row that names the resulting mode.
     let mode: String = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     if mode != "wal" {
-        return Err(Error::Bug("the store's file system does not allow a write-ahead log"));
+        return Err(Error::Bug(
+            "the store's file system does not support SQLite's write-ahead log",
+        ));
     }
     connection.execute_batch(
         "PRAGMA secure_delete = ON;
@@ -99,7 +101,11 @@ pub(crate) fn prepare(connection: &Connection) -> Result<DatabasePresence, Error
             Ok(DatabasePresence::No)
         }
         FORMAT if count("type IN ('trigger', 'view')")? == 0 => Ok(DatabasePresence::Yes),
-        0 | FORMAT => Err(Error::tampered("database", FILE, "its tables are not the store's")),
+        0 | FORMAT => Err(Error::tampered(
+            "database",
+            FILE,
+            "the database schema is not that of a Strongroom store",
+        )),
         found => Err(Error::Format { found, known: FORMAT }),
     }
 }

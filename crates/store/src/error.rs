@@ -24,7 +24,7 @@ pub enum Error {
         known: i64,
     },
     /// The operator's fault: a newer version wrote a record, whose form this one does not know.
-    #[error("newer software wrote {table}/{id}: install that here")]
+    #[error("newer software wrote {table}/{id}; upgrade this HSM")]
     Newer {
         /// The table.
         table: &'static str,
@@ -32,7 +32,7 @@ pub enum Error {
         id: String,
     },
     /// An attacker's fault, or the disk's: a record fails its check. The HSM refuses service.
-    #[error("tampered: {table}/{id}: {reason}")]
+    #[error("damaged or tampered: {table}/{id}: {reason}")]
     Tampered {
         /// The table, or the file.
         table: &'static str,
@@ -42,16 +42,18 @@ pub enum Error {
         reason: &'static str,
     },
     /// The damage leaves nothing that is safe to keep. The store is unchanged.
-    #[error("nothing can be salvaged safely: {0}. Restore a backup or a copy of the folder")]
+    #[error(
+        "nothing can be salvaged safely: {0}. Restore a backup or a copy of the data directory"
+    )]
     Unsalvageable(&'static str),
     /// The caller's fault: this HSM has not joined a cluster, or has left it.
-    #[error("this HSM has no secrets of a cluster")]
+    #[error("this HSM has no cluster secrets: it has not joined a cluster, or has left it")]
     NoCluster,
     /// The secrets belong to another cluster.
     #[error("the secrets belong to another cluster")]
     OtherCluster,
     /// A peer sent an invalid snapshot, or it was damaged on the way. The store is unchanged.
-    #[error("snapshot: {0}")]
+    #[error("invalid snapshot: {0}")]
     Snapshot(&'static str),
     /// The file system's fault.
     #[error("{}: {source}", path.display())]
@@ -80,10 +82,10 @@ pub enum Error {
     #[error("crypto: {0}")]
     Crypto(#[from] strongroom_crypto::Error),
     /// The operating system's fault, or that of the limits set for this process.
-    #[error("no memory that can be locked: {0}")]
+    #[error("cannot allocate locked memory: {0}")]
     Memory(#[source] std::io::Error),
     /// A bug of ours.
-    #[error("bug: {0}")]
+    #[error("internal error: {0}")]
     Bug(&'static str),
 }
 
@@ -106,7 +108,7 @@ impl Error {
 impl From<rusqlite::types::FromSqlError> for Error {
     /// A column of another type than the store writes.
     fn from(_: rusqlite::types::FromSqlError) -> Self {
-        Self::tampered("database", crate::database::FILE, "a column has another type")
+        Self::tampered("database", crate::database::FILE, "a column has an unexpected type")
     }
 }
 

@@ -81,7 +81,7 @@ fn close_to_others(path: &Path, mode: u32) -> Result<(), Error> {
     if metadata.is_symlink() || metadata.permissions().mode() & 0o077 == 0 {
         return Ok(());
     }
-    tracing::warn!(path = %path.display(), "was open to other users; closed to them");
+    tracing::warn!(path = %path.display(), "other users had access to this path; restricted it to its owner");
     std::fs::set_permissions(path, Permissions::from_mode(mode)).map_err(Error::io(path))
 }
 

@@ -169,7 +169,7 @@ impl Snapshot {
         }
         match header {
             Some(header) if decoder.has_ended() => Ok(Self { header, records, blobs }),
-            _ => Err(Error::Snapshot("it is not whole")),
+            _ => Err(Error::Snapshot("it is incomplete")),
         }
     }
 

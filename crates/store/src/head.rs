@@ -114,7 +114,7 @@ impl StoreHead {
             Table::Log => Ok(&mut self.log_rows),
             Table::Records => Ok(&mut self.records),
             Table::Blobs => Ok(&mut self.blobs),
-            Table::Meta | Table::Audit => Err(Error::Bug("a table without a tally")),
+            Table::Meta | Table::Audit => Err(Error::Bug("this table has no multiset hash")),
         }
     }
 
@@ -161,10 +161,14 @@ impl StoreHead {
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        let wrong = || Error::tampered("meta", NAME, "it does not decode");
+        let wrong = || Error::tampered("meta", NAME, "the data cannot be decoded");
         let message = HeadMessage::decode(bytes).map_err(|_| wrong())?;
         if message.format != FORMAT {
-            return Err(Error::tampered("meta", NAME, "its format differs from the database's"));
+            return Err(Error::tampered(
+                "meta",
+                NAME,
+                "its format version differs from the database's",
+            ));
         }
         let tally = |sum: &[u8], rows| MultisetHash::from_parts(sum, rows).ok_or_else(wrong);
         let hash = |bytes: &[u8]| bytes.try_into().map_err(|_| wrong());

@@ -103,7 +103,7 @@ impl KeyRing {
     /// If the backend fails, or the epoch is not above.
     pub(crate) fn with_epoch(&self, epoch: u64) -> Result<Self, Error> {
         if epoch <= self.current().epoch() {
-            return Err(Error::Bug("a new epoch is not above the last"));
+            return Err(Error::Bug("the new key epoch is not higher than the current one"));
         }
         let mut ring = self.clone();
         ring.keys.push(EpochKey::generate(epoch)?);

@@ -30,6 +30,6 @@ pub(crate) fn read(
         .prepare_cached("SELECT sealed FROM meta WHERE name = ?1")?
         .query_row([NAME], |row| row.get(0))
         .optional()?
-        .ok_or_else(|| Error::tampered("meta", NAME, "it is missing"))?;
+        .ok_or_else(|| Error::tampered("meta", NAME, "the data is missing"))?;
     Ok(Some(opener.open(&place(head.memberships), &sealed)?.into_plain()))
 }

@@ -158,7 +158,7 @@ pub(crate) fn head_row(connection: &Connection, opener: &RowOpener) -> Result<Se
     let sealed: Vec<u8> = connection
         .query_row("SELECT sealed FROM meta WHERE name = ?1", [StoreHead::name()], |row| row.get(0))
         .optional()?
-        .ok_or_else(|| Error::tampered("meta", StoreHead::name(), "it is missing"))?;
+        .ok_or_else(|| Error::tampered("meta", StoreHead::name(), "the data is missing"))?;
     opener.open(&StoreHead::place(), &sealed)
 }
 
@@ -174,7 +174,7 @@ fn check_audit_and_index(
         return Err(Error::tampered(
             "meta",
             StoreHead::name(),
-            "the records belong to another log index",
+            "the records do not match the recorded log index",
         ));
     }
     Ok(())
@@ -197,7 +197,7 @@ fn check_records(
             counting.add(&place, sealed);
             let id = || format!("version {version}");
             let (key, value) = crate::write::split_record(plaintext.as_bytes())
-                .ok_or_else(|| Error::tampered("records", id(), "it is malformed"))?;
+                .ok_or_else(|| Error::tampered("records", id(), "the data is malformed"))?;
             // It has opened, so an HSM of this cluster has written it.
             load(key, value).map_err(|_| Error::Newer { table: "records", id: id() })
         })?;
@@ -227,7 +227,7 @@ fn check_log(connection: &Connection, opener: &RowOpener, head: &StoreHead) -> R
     each(connection, "SELECT idx, sealed FROM log ORDER BY idx", |row| {
         let (index, sealed) = (unsigned(row.get(0)?), row.get_ref(1)?.as_blob()?);
         if index != expected {
-            return Err(Error::tampered("log", expected, "it is missing"));
+            return Err(Error::tampered("log", expected, "the data is missing"));
         }
         let position = LogRow::open(opener, index, sealed)?.position();
         tally.add(&RowHash::of(head.tally_key(), &log::place(&index.to_be_bytes()), sealed));
@@ -236,7 +236,11 @@ fn check_log(connection: &Connection, opener: &RowOpener, head: &StoreHead) -> R
         Ok(())
     })?;
     if last != head.log.last {
-        return Err(Error::tampered("log", expected, "the log does not end where the head says"));
+        return Err(Error::tampered(
+            "log",
+            expected,
+            "the log does not end at the position recorded in the store's head",
+        ));
     }
     same(tally, head.log_rows, "log")?;
     let applied = head.applied.map(|position| position.index);
@@ -256,7 +260,7 @@ fn same(found: MultisetHash, head: MultisetHash, table: &'static str) -> Result<
     if found == head {
         return Ok(());
     }
-    Err(Error::tampered(table, "all", "a row is missing, foreign or old"))
+    Err(Error::tampered(table, "all", "a row is missing, outdated or from another store"))
 }
 
 /// Calls `with` for each row.

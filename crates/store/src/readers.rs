@@ -83,7 +83,7 @@ struct PooledConnection<'a> {
 
 impl PooledConnection<'_> {
     fn connection(&self) -> Result<&Connection, Error> {
-        self.connection.as_ref().ok_or(Error::Bug("a reader without a connection"))
+        self.connection.as_ref().ok_or(Error::Bug("a reader has no database connection"))
     }
 }
 

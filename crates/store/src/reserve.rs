@@ -46,7 +46,7 @@ impl DiskReserve {
             .open()
             .and_then(|file| Ok(fallocate(file, FallocateFlags::empty(), 0, RESERVE_BYTES)?));
         if let Err(error) = filled {
-            tracing::info!(%error, "no disk space is set aside for a full disk");
+            tracing::info!(%error, "cannot reserve emergency disk space");
         }
         true
     }

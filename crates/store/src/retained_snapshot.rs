@@ -75,7 +75,7 @@ impl Store {
         received: &ReceivedSnapshot,
     ) -> Result<(), Error> {
         if self.head.applied.is_some_and(|applied| applied.index > position.index) {
-            return Err(Error::Snapshot("it is older than what is applied"));
+            return Err(Error::Snapshot("it is older than this HSM's current state"));
         }
         let version = self.head.kept + 1;
         let path = self.folder.path().join(file_name(version));
@@ -146,17 +146,17 @@ pub(crate) fn read(
     let sealed: Vec<u8> = connection
         .query_row("SELECT sealed FROM meta WHERE name = ?1", [NAME], |row| row.get(0))
         .optional()?
-        .ok_or_else(|| wrong("it is missing"))?;
+        .ok_or_else(|| wrong("the data is missing"))?;
     let row = parse(opener.open(&place(head.kept), &sealed)?.as_bytes())
-        .ok_or_else(|| wrong("it does not decode"))?;
+        .ok_or_else(|| wrong("the data cannot be decoded"))?;
     let name = file_name(head.kept);
     let path = folder.join(&name);
     let other = |reason| Error::tampered("file", &name, reason);
     if !path.exists() {
-        return Err(other("it is missing"));
+        return Err(other("the data is missing"));
     }
     if digest(&path)? != (row.length, row.digest) {
-        return Err(other("it differs from the stored snapshot"));
+        return Err(other("the snapshot file does not match its recorded length and hash"));
     }
     let RetainedSnapshotMessage { position, membership, secrets, .. } = row;
     Ok(Some(RetainedSnapshot { path, position, membership, secrets }))

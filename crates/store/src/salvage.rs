@@ -134,7 +134,13 @@ impl SalvagedStore {
             writer.insert_record(&key, &value, old.index)?;
         }
         for object in self.state.objects_after(Handle(0)) {
-            let unsteady = || Error::tampered("blobs", hex(&object.id.0), "it opened only once");
+            let unsteady = || {
+                Error::tampered(
+                    "blobs",
+                    hex(&object.id.0),
+                    "the object was readable at first, but failed on a second read",
+                )
+            };
             let blob = self.old.blob(object.id).ok_or_else(unsteady)?;
             writer.insert(Table::Blobs, &object.id.0, blob.as_bytes(), old.index)?;
         }
@@ -260,7 +266,7 @@ impl DamagedStore {
             damaged.clear();
         } else if damaged.is_empty() || seen.len() as u64 != self.head.records.rows {
             return Err(Error::Unsalvageable(
-                "records are missing or outdated, and may have restricted any key",
+                "records are missing or outdated, so any key might lose its restrictions",
             ));
         }
         Ok((state, damaged))

@@ -149,7 +149,8 @@ impl RowSealer {
         place: &RowAddress<'_>,
         plaintext: &[u8],
     ) -> Result<Vec<u8>, Error> {
-        self.counter = self.counter.checked_add(1).ok_or(Error::Bug("the counter ran out"))?;
+        self.counter =
+            self.counter.checked_add(1).ok_or(Error::Bug("the nonce counter overflowed"))?;
         let key = if place.table == Table::Audit { &self.audit } else { &self.state };
         let ciphertext = key.seal(nonce(self.counter), &place.associated_data(), plaintext);
         let mut sealed = Vec::with_capacity(HEADER_BYTES + ciphertext.len());
@@ -171,7 +172,11 @@ impl BootKeys {
     fn new(secrets: &RootSecrets, row: &BootRow) -> Result<Self, Error> {
         let key = |ring: &KeyRing, epoch| {
             let root = ring.at(epoch).ok_or_else(|| {
-                Error::tampered("boots", row.boot.number, "its keys' epoch is not known")
+                Error::tampered(
+                    "boots",
+                    row.boot.number,
+                    "this HSM does not have the key epoch that encrypted the row",
+                )
             })?;
             derive(root.bytes(), epoch, &row.boot, &secrets.hsm_id)
         };
@@ -214,14 +219,16 @@ impl RowOpener {
         let (header, ciphertext) = sealed
             .split_first_chunk::<HEADER_BYTES>()
             .filter(|(_, ciphertext)| ciphertext.len() >= TAG_BYTES)
-            .ok_or_else(|| tampered("it is too short"))?;
+            .ok_or_else(|| tampered("the encrypted row is too short"))?;
         let [format, numbers @ ..] = header;
         if *format != FORMAT {
-            return Err(tampered("its format is not known"));
+            return Err(tampered("its format is unknown"));
         }
         let (boot, counter) = split_numbers(numbers);
-        let (row, derived) =
-            self.boots.get(&boot).ok_or_else(|| tampered("it names an unknown boot"))?;
+        let (row, derived) = self
+            .boots
+            .get(&boot)
+            .ok_or_else(|| tampered("the row refers to an unknown boot number"))?;
         let derived = match derived.get() {
             Some(derived) => derived,
             None => {
@@ -231,7 +238,7 @@ impl RowOpener {
         };
         let key = if place.table == Table::Audit { &derived.audit } else { &derived.state };
         key.open(nonce(counter), &place.associated_data(), ciphertext)
-            .map_err(|_| tampered("it does not open"))
+            .map_err(|_| tampered("the row fails authentication"))
     }
 }
 

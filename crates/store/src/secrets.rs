@@ -277,7 +277,7 @@ impl RootSecrets {
     /// # Errors
     /// If the bytes are malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        let wrong = |_| Error::tampered(FILE, "secrets", "it does not decode");
+        let wrong = |_| Error::tampered(FILE, "secrets", "the data cannot be decoded");
         let FormatMessage { format } = FormatMessage::decode(bytes).map_err(wrong)?;
         let message = match format {
             FORMAT => SecretsMessage::decode(bytes).map_err(wrong)?,

@@ -16,7 +16,7 @@ impl AuditSigner {
     /// Uses the audit key of these secrets.
     pub(crate) fn new(secrets: &RootSecrets, boot: BootInfo) -> Result<Self, Error> {
         let key = SigningKey::from_pkcs8(secrets.audit_key.as_bytes())
-            .map_err(|_| Error::tampered("secrets.sealed", "audit key", "it is malformed"))?;
+            .map_err(|_| Error::tampered("secrets.sealed", "audit key", "the data is malformed"))?;
         Ok(Self { hsm_id: secrets.hsm_id.clone(), boot: boot.number, key })
     }
 
@@ -32,6 +32,6 @@ impl AuditSigner {
         time_ms: u64,
     ) -> Result<Checkpoint, Error> {
         Checkpoint::sign(&self.key, &self.hsm_id, chain_id, chain, time_ms, self.boot)
-            .map_err(|_| Error::Bug("the audit key does not sign"))
+            .map_err(|_| Error::Bug("cannot sign with the audit key"))
     }
 }

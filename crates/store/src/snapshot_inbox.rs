@@ -121,7 +121,7 @@ impl Drop for TemporaryFile {
         if let Err(error) = std::fs::remove_file(&self.0)
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!(path = %self.0.display(), %error, "a snapshot's file stays behind");
+            tracing::warn!(path = %self.0.display(), %error, "cannot delete a temporary snapshot file");
         }
     }
 }

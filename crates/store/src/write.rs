@@ -97,7 +97,7 @@ impl<'a> TransactionWriter<'a> {
             self.head.committed = Some(committed);
         }
         if !batch.applied.is_empty() && batch.applied_to.is_none() {
-            return Err(Error::Bug("entries are applied without a position"));
+            return Err(Error::Bug("a batch has applied entries but no log position"));
         }
         self.applied(&batch.applied)?;
         if let Some((position, membership)) = &batch.applied_to {
@@ -128,7 +128,7 @@ impl<'a> TransactionWriter<'a> {
     /// Truncates the log from `from`.
     fn truncate(&mut self, from: u64) -> Result<(), Error> {
         if from < self.head.log.first_index() || self.is_applied(from) {
-            return Err(Error::Bug("an entry that was applied is taken back"));
+            return Err(Error::Bug("cannot truncate a log entry that is already applied"));
         }
         if from >= self.head.log.next_index() {
             return Ok(());
@@ -152,13 +152,13 @@ impl<'a> TransactionWriter<'a> {
             .prepare_cached("SELECT sealed FROM log WHERE idx = ?1")?
             .query_row([signed(index)?], |row| row.get(0))
             .optional()?
-            .ok_or_else(|| Error::tampered("log", index, "it is missing"))?;
+            .ok_or_else(|| Error::tampered("log", index, "the data is missing"))?;
         Ok(LogRow::open(self.opener, index, &sealed)?.position())
     }
 
     fn append(&mut self, row: &LogRow) -> Result<(), Error> {
         if row.index != self.head.log.next_index() {
-            return Err(Error::Bug("a log entry is not the next one"));
+            return Err(Error::Bug("a log entry was appended out of order"));
         }
         let key = row.index.to_be_bytes();
         let place = log::place(&key);
@@ -175,7 +175,7 @@ impl<'a> TransactionWriter<'a> {
     fn applied(&mut self, entries: &[AppliedEntry]) -> Result<(), Error> {
         for entry in entries {
             if entry.index.0 != self.head.index.0 + 1 {
-                return Err(Error::Bug("an entry is not the next one"));
+                return Err(Error::Bug("an entry was applied out of order"));
             }
             self.change(RecordKind::Change, &entry.audit)?;
             self.head.index = entry.index;
@@ -213,10 +213,10 @@ impl<'a> TransactionWriter<'a> {
         membership: Option<&[u8]>,
     ) -> Result<(), Error> {
         if self.head.applied.is_some_and(|applied| position.index < applied.index) {
-            return Err(Error::Bug("the applied position goes back"));
+            return Err(Error::Bug("the applied log position moved backwards"));
         }
         if position.index >= self.head.log.next_index() {
-            return Err(Error::Bug("an entry is applied that the log does not have"));
+            return Err(Error::Bug("an applied entry is not in the log"));
         }
         self.head.applied = Some(position);
         match membership {
@@ -320,7 +320,7 @@ impl<'a> TransactionWriter<'a> {
     /// The log forgets its beginning, up to `to`.
     fn purge(&mut self, to: LogPosition) -> Result<(), Error> {
         if !self.is_applied(to.index) {
-            return Err(Error::Bug("an entry is forgotten that was not applied"));
+            return Err(Error::Bug("cannot purge a log entry that is not applied yet"));
         }
         let first = self.head.log.first_index();
         if to.index < first {
@@ -440,7 +440,7 @@ impl<'a> TransactionWriter<'a> {
             self.connection.prepare_cached(TableStatements::of(table)?.insert)?.execute(row);
         match inserted {
             Err(error) if error.sqlite_error_code() == Some(ErrorCode::ConstraintViolation) => {
-                Err(Error::Snapshot("a row comes twice"))
+                Err(Error::Snapshot("it contains a duplicate row"))
             }
             inserted => inserted.map(|_| ()).map_err(Error::from),
         }
@@ -485,7 +485,9 @@ impl TableStatements {
                 put: "INSERT OR REPLACE INTO blobs(id, version, sealed) VALUES (?1, ?2, ?3)",
                 delete: "DELETE FROM blobs WHERE id = ?1",
             }),
-            Table::Meta | Table::Log | Table::Audit => Err(Error::Bug("a table without a tally")),
+            Table::Meta | Table::Log | Table::Audit => {
+                Err(Error::Bug("this table has no multiset hash"))
+            }
         }
     }
 }

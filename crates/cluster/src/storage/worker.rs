@@ -126,7 +126,7 @@ impl DiskWorker {
     fn next(&self, queue: &mut WriteQueue) -> NextAction {
         match (self.full.swap(queue.is_full(), Ordering::AcqRel), queue.is_full()) {
             (false, true) => {
-                tracing::error!("disk full: this HSM takes no change until there is room")
+                tracing::error!("disk full: this HSM accepts no changes until you free some space")
             }
             // The line above may not have found room.
             (true, false) => tracing::warn!("the disk was full, and has room again"),
@@ -201,7 +201,9 @@ impl DiskWorker {
             }
             Err(Error::Store(DiskError::Full)) => {
                 // As after a crash: the next start says in the audit log how many uses may lack a record.
-                tracing::error!("disk full: this HSM stops without its last records of key use");
+                tracing::error!(
+                    "disk full: this HSM is stopping without writing its last key usage records to the audit log"
+                );
             }
             Err(error) => {
                 // The disk's content is unknown, so no caller may get an answer. The handler ends the process.

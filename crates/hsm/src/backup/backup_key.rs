@@ -37,7 +37,7 @@ pub(super) fn load(folder: &Path) -> Result<SealingKeyPair, Error> {
     // Not the HSM's own loss: a new HSM would fail in the same way.
     let unusable = |e: &dyn std::fmt::Display| {
         Error::Configuration(format!(
-            "the region's backup key in {} does not open: {e}. Put a copy of the folder back",
+            "cannot open the region's backup key in {}: {e}. Restore that directory from a copy",
             folder.display()
         ))
     };
@@ -50,7 +50,7 @@ pub(super) fn load(folder: &Path) -> Result<SealingKeyPair, Error> {
     }
     let key = SealingKeyPair::generate()?;
     keep(&seal, &path, key.to_secret_bytes().as_bytes())?;
-    tracing::warn!(folder = %folder.display(), "made a new backup key for the region: keep a copy");
+    tracing::warn!(folder = %folder.display(), "created a new backup key for the region: keep a copy of its directory");
     Ok(key)
 }
 

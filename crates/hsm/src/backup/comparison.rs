@@ -28,7 +28,9 @@ pub(super) fn compare(
     let (_, old) = backup.state()?;
     let state = member.node.state().read();
     if old.masking_domain() != state.masking_domain() {
-        return Err(BackupError::NotNow("this backup is from another cluster".to_owned()));
+        return Err(BackupError::NotNow(
+            "cannot compare: this backup is from another cluster".to_owned(),
+        ));
     }
     let differences = lines(&state.if_restored(&old));
     Ok(BackupContents { differences, ..contents(&backup.header, &old) })
@@ -43,7 +45,7 @@ fn lines(difference: &RestoreDifference) -> Vec<String> {
     };
     let key = |(handle, owner): &(Handle, String)| format!("key 0x{:016x} of {owner}", handle.0);
     list(&mut lines, "comes back", users_back, user);
-    list(&mut lines, "has the password of then again", passwords_back, user);
+    list(&mut lines, "gets the password from the backup", passwords_back, user);
     list(&mut lines, "is lost", users_lost, user);
     list(&mut lines, "comes back", keys_back, key);
     list(&mut lines, "is lost", keys_lost, key);
@@ -72,7 +74,7 @@ mod tests {
         };
         let lines = lines(&difference);
         assert_eq!(lines[0], "crypto user mallory comes back");
-        assert_eq!(lines[1], "admin admin has the password of then again");
+        assert_eq!(lines[1], "admin admin gets the password from the backup");
         assert_eq!(lines[2], "key 0x0000000000000000 of alice comes back");
         assert_eq!(lines.last().unwrap(), "and 7 more: comes back");
         assert_eq!(lines.len(), 2 + LINES_MAX + 1);

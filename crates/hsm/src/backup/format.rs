@@ -34,7 +34,7 @@ pub enum BackupError {
     NoBackup,
     /// A newer version made the backup.
     #[error(
-        "a newer version made this backup (level {0}; this HSM knows {LEVEL}): update it first"
+        "a newer version made this backup (level {0}; this HSM supports level {LEVEL}): upgrade this HSM first"
     )]
     TooNew(u32),
     /// The backup's FIPS mode differs from the HSM's.
@@ -52,7 +52,7 @@ pub enum BackupError {
     #[error("{0}")]
     NoKey(String),
     /// The HSM's role in the cluster does not allow this.
-    #[error("this HSM is {0}")]
+    #[error("cannot run this backup operation: {0}")]
     Part(&'static str),
     /// The cluster's fault: it can't be backed up, or not now.
     #[error("{0}")]
@@ -200,14 +200,14 @@ impl BackupHeader {
             return Err(BackupError::TooNew(magic[8].into()));
         }
         let header = read_bytes(file, HEADER_BYTES_MAX, "its header is too long")?;
-        let wrong = |_| BackupError::Damaged("its header does not decode");
+        let wrong = |_| BackupError::Damaged("its header is malformed");
         let header = HeaderMessage::decode(&header[..]).map_err(wrong)?;
         let description = BackupDescription::decode(&header.description[..]).map_err(wrong)?;
         if description.level != LEVEL {
             return Err(BackupError::TooNew(description.level));
         }
         if header.recipients.len() > RECIPIENTS_MAX {
-            return Err(BackupError::Damaged("it is sealed to too many"));
+            return Err(BackupError::Damaged("its header lists too many recipients"));
         }
         Ok(Self { description, hash: hash(&header.description), recipients: header.recipients })
     }
@@ -288,9 +288,9 @@ impl<R: Read> BackupPartReader<R> {
         let sealed = read_bytes(&mut self.file, PART_BYTES_MAX, "a part is too long")?;
         let (nonce, associated) = self.key.next(last);
         let opened = self.key.key.open(nonce, &associated, &sealed);
-        let part = opened.map_err(|_| BackupError::Damaged("a part is not as it was made"))?;
+        let part = opened.map_err(|_| BackupError::Damaged("a part fails its integrity check"))?;
         if last && self.file.read(&mut [0])? != 0 {
-            return Err(BackupError::Damaged("something follows its end"));
+            return Err(BackupError::Damaged("there is extra data after its end"));
         }
         self.ended = last;
         Ok(part)

@@ -109,7 +109,8 @@ pub(crate) fn receive_part(
     pending: &mut Option<BackupReceiver>,
     given: GiveBackupPart,
 ) -> Result<Option<BackupContents>, String> {
-    let BackupPart { bytes, last } = given.part.ok_or("the request has no part of a backup")?;
+    let BackupPart { bytes, last } =
+        given.part.ok_or("invalid request: the backup part is missing")?;
     let mut receiver = match pending.take() {
         Some(receiver) => receiver,
         None => BackupReceiver::begin(hsm)?,
@@ -125,9 +126,11 @@ pub(crate) fn receive_part(
             comparison::compare(hsm, keys, &member, &receiver.path)
         }
         (MembershipState::Member(_), true) => {
-            Err(BackupError::Part("a member of a cluster already"))
+            Err(BackupError::Part("this HSM already belongs to a cluster"))
         }
-        (MembershipState::Waiting(_), false) => Err(BackupError::Part("no member of a cluster")),
+        (MembershipState::Waiting(_), false) => {
+            Err(BackupError::Part("this HSM is not a member of a cluster"))
+        }
         (MembershipState::Retired(why), _) => Err(BackupError::Part(why)),
     };
     contents.map(Some).map_err(|e| e.to_string())
@@ -154,5 +157,5 @@ pub(crate) fn from_parts(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
 
 /// The client service of a member that has keys.
 fn service(member: &Member) -> Result<&crate::hsm::ClientComponents, BackupError> {
-    member.service.as_ref().ok_or(BackupError::Part("a witness, which has no keys"))
+    member.service.as_ref().ok_or(BackupError::Part("this HSM is a witness and has no keys"))
 }

@@ -65,7 +65,9 @@ pub(super) fn for_cluster(
 /// The key of one backup under the cluster's masking key.
 fn own_key(secrets: &ClusterSecrets, epoch: u64, hash: &[u8; 32]) -> Result<AeadKey, BackupError> {
     let masking = secrets.masking.at(epoch).ok_or_else(|| {
-        BackupError::NoKey("the cluster has replaced the key that this backup is under".to_owned())
+        BackupError::NoKey(
+            "the cluster no longer has the masking key that encrypts this backup".to_owned(),
+        )
     })?;
     let info = [OWN, &secrets.masking_domain, hash].concat();
     Ok(AeadKey::from_secret(&derive(masking.bytes(), &info))?)
@@ -126,17 +128,17 @@ fn missing_key_advice(keys: &BackupKeys, header: &BackupHeader) -> String {
     let domain = description.domain.as_ref().map(|domain| {
         let (given, _) = keys.shares().standing();
         format!(
-            "it takes {} of {} key holders of its security domain, and this HSM has {given} of their \
-             shares (`strongroom backup share`)",
+            "it needs the shares of {} of its security domain's {} key holders, and this HSM has {given} \
+             (add one with `strongroom backup share`)",
             domain.threshold,
             domain.holders.len()
         )
     });
     let region_key = description.fleet.then(|| {
-        "the HSMs of the region that it was made in can open it, and this HSM does not have their key \
-         (the region file's `backups`, `fleet`)"
+        "it needs the backup key of the region that created it, which this HSM lacks (set `fleet` under \
+         `backups` in the region file)"
             .to_owned()
     });
     let ways: Vec<String> = domain.into_iter().chain(region_key).collect();
-    format!("this backup does not open here: {}", ways.join("; or "))
+    format!("cannot decrypt this backup: {}", ways.join("; or "))
 }

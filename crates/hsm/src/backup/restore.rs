@@ -75,7 +75,7 @@ impl<'a> OpenedBackup<'a> {
         let mut chunks = parts.map(|part| {
             part.map_err(|e| {
                 wrong = Some(e);
-                strongroom_store::Error::Snapshot("a part is not as it was made")
+                strongroom_store::Error::Snapshot("a part fails its integrity check")
             })
         });
         let done = read(&mut chunks);
@@ -112,7 +112,7 @@ impl<'a> OpenedBackup<'a> {
         if opened == state.object_count() {
             Ok(())
         } else {
-            Err(BackupError::Damaged("not all of its keys open"))
+            Err(BackupError::Damaged("some of its keys cannot be decrypted"))
         }
     }
 }
@@ -127,7 +127,8 @@ pub(super) fn restore(
     path: &Path,
 ) -> Result<BackupContents, BackupError> {
     let device = hsm.device.as_ref().filter(|device| !device.witness);
-    let device = device.ok_or(BackupError::Part("none that can begin a cluster"))?;
+    let device =
+        device.ok_or(BackupError::Part("a witness or a local HSM cannot restore a backup"))?;
     let backup = OpenedBackup::new(hsm, keys, path)?;
     let (secrets, state) = backup.state()?;
     check_owner(&secrets, &state)?;
@@ -166,7 +167,7 @@ pub(super) fn restore(
 
 fn restored(member: &Member) {
     if !member.node.ready(READY_TIMEOUT) {
-        tracing::warn!("its own log was not agreed on in time");
+        tracing::warn!("timed out waiting for this HSM to commit its own Raft log");
     }
     member.node.append_event(ChangeRecord {
         time_ms: clock::now_ms(),
@@ -183,7 +184,7 @@ fn restored(member: &Member) {
 /// If the file system fails.
 pub(crate) fn discard_interrupted_restore(folder: &DataDirectory) -> Result<(), Error> {
     if let Some(aside) = Store::set_aside(folder)? {
-        tracing::warn!(?aside, "a restore was cut short: its store is set aside");
+        tracing::warn!(?aside, "a restore was interrupted: moved its incomplete store aside");
     }
     Ok(())
 }
@@ -191,7 +192,8 @@ pub(crate) fn discard_interrupted_restore(folder: &DataDirectory) -> Result<(), 
 /// The owner's certificate must be over a key among the secrets: without that key nobody can make a backup that passes
 /// for the cluster's.
 fn check_owner(secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
-    let wrong = || BackupError::Damaged("its secrets are not those of its owner's certificate");
+    let wrong =
+        || BackupError::Damaged("its cluster key does not match the cluster certificate in it");
     let certificate = state.cluster_certificate().and_then(|der| Certificate::from_der(der).ok());
     let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
     let key = cluster_key(&keys, state.certified_generation()).map_err(|_| wrong())?;

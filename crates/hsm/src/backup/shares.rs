@@ -56,7 +56,8 @@ impl ReceivedShares {
     pub(crate) fn take(&mut self, sealed: &[u8]) -> Result<(), BackupError> {
         let share = DomainShare::open(self.own_key()?, sealed).map_err(|_| {
             BackupError::NoKey(
-                "this is not a share that was sealed to this HSM since it was started".to_owned(),
+                "cannot decrypt the share: it is for another HSM, or this HSM has restarted since; run \
+                 `strongroom backup share` again".to_owned(),
             )
         })?;
         self.given.retain(|other| {

@@ -47,7 +47,7 @@ impl BackupWriter {
         };
         let source = member.node.read_all().map_err(crate::Error::from)?;
         let OutgoingChunks::Plain(chunks) = source.chunks else {
-            return Err(BackupError::Part("a witness, which has no keys"));
+            return Err(BackupError::Part("this HSM is a witness and has no keys"));
         };
         // Read after the snapshot began, so the secrets include its epoch's keys.
         let secrets = hsm.secrets.cluster()?.apart()?;
@@ -56,8 +56,8 @@ impl BackupWriter {
         let domain = description.domain.as_ref().map(|domain| domain.public_key.clone());
         if fleet.is_none() && domain.is_none() {
             return Err(BackupError::NotNow(
-                "nobody could open this backup: the cluster has no security domain (`cluster \
-                 security-domain create`), and the region does not let its HSMs open backups"
+                "refusing to create a backup that nobody could decrypt: the region has no backup key and \
+                 the cluster has no security domain; run `cluster security-domain create`"
                     .to_owned(),
             ));
         }
@@ -89,7 +89,10 @@ impl BackupWriter {
     /// # Errors
     /// If a record of this HSM's store fails its check, or the last part was given.
     pub(crate) fn next(&mut self) -> Result<BackupPart, BackupError> {
-        let plain = self.next.take().ok_or(BackupError::Part("done with this backup"))?;
+        let plain = self
+            .next
+            .take()
+            .ok_or(BackupError::Part("the last part of the backup was already sent"))?;
         self.next = self.rest.next().transpose()?;
         let last = self.next.is_none();
         Ok(BackupPart { bytes: self.key.seal(plain.as_bytes(), last), last })

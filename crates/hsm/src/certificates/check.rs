@@ -48,7 +48,7 @@ pub(crate) fn check_cluster_certificate(
     let of_anchor = |fault| error(CertificateRole::TrustAnchor, fault);
     chain::verify_root(&anchor).map_err(of_anchor)?;
     if let Err(fault) = chain::check_dates(&anchor, seconds(now)) {
-        tracing::warn!("{}; it is trusted all the same", of_anchor(fault));
+        tracing::warn!("{}; accepting it anyway", of_anchor(fault));
     }
     check(&cluster, (cluster_public_key, cluster_id), &anchor, now)
 }
@@ -108,7 +108,7 @@ fn error(which: CertificateRole, fault: ChainFault) -> CertificateError {
         ChainFault::Expired(until) => CertificateError::Expired { which, until },
         ChainFault::Name(cluster_id) => CertificateError::OtherSubject(cluster_id),
         ChainFault::NotCa if which == CertificateRole::Cluster => unfit(
-            "it says CA:FALSE; sign the request without extensions, or with CA:TRUE".to_owned(),
+            "it has CA:FALSE; sign the request without extensions, or with CA:TRUE".to_owned(),
         ),
         other => unfit(format!("it {other}")),
     }

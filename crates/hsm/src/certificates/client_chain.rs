@@ -64,14 +64,14 @@ pub(crate) fn anchor_of(
     chain: &[impl AsRef<[u8]>],
     now: u64,
 ) -> Result<u32, String> {
-    let (leaf, others) = chain.split_first().ok_or("it has no certificate")?;
+    let (leaf, others) = chain.split_first().ok_or("the client sent no certificate")?;
     if others.len() > CHAIN_MAX {
-        return Err("its chain is too long".to_owned());
+        return Err("the client's certificate chain is too long".to_owned());
     }
     let leaf = Certificate::from_der(leaf.as_ref()).map_err(|e| e.to_string())?;
     let others: Vec<_> =
         others.iter().filter_map(|der| Certificate::from_der(der.as_ref()).ok()).collect();
-    let mut problem = "its chain ends at no registered trust anchor".to_owned();
+    let mut problem = "the certificate chain does not lead to a registered trust anchor".to_owned();
     // From the top down. It grows upwards, by a CA under which it is good so far.
     let mut path = vec![&leaf];
     for _ in 0..=others.len() {
@@ -85,7 +85,8 @@ pub(crate) fn anchor_of(
             match check(anchor) {
                 Ok(()) => return Ok(*number),
                 Err(ChainError { depth, fault }) => {
-                    problem = format!("certificate {depth} below its trust anchor {fault}")
+                    problem =
+                        format!("certificate {depth} of the chain (0 is the trust anchor) {fault}")
                 }
             }
         }
@@ -136,7 +137,7 @@ pub(crate) fn verifier(anchors: Arc<ClientAnchors>) -> TlsVerifier {
     let verifier = TlsVerifier::new(move |leaf, rest, now| {
         let chain = [&[leaf.into()], rest].concat();
         anchors.anchor_of(&chain, now).map(drop).map_err(|why| {
-            tracing::info!("a client's certificate is refused: {why}");
+            tracing::info!("refused a client's certificate: {why}");
             CertificateError::UnknownIssuer.into()
         })
     });

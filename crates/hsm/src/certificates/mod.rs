@@ -79,7 +79,7 @@ pub enum CertificateError {
         problem: String,
     },
     /// PEM, but no X.509 certificate inside.
-    #[error("the {which} does not parse as X.509: {problem}")]
+    #[error("the {which} is not a valid X.509 certificate: {problem}")]
     Malformed {
         /// The certificate at fault.
         which: CertificateRole,
@@ -87,7 +87,10 @@ pub enum CertificateError {
         problem: String,
     },
     /// An algorithm that is not on the list, or a key that is too short.
-    #[error("the {which} uses {algorithm}; allowed are {}", strongroom_pki::ALLOWED)]
+    #[error(
+        "the {which} uses {algorithm}, which is not allowed; use one of: {}",
+        strongroom_pki::ALLOWED
+    )]
     Algorithm {
         /// The certificate at fault.
         which: CertificateRole,
@@ -107,7 +110,7 @@ pub enum CertificateError {
         which: CertificateRole,
     },
     /// Not valid yet.
-    #[error("the {which} is not valid yet: from {from}; check the clocks")]
+    #[error("the {which} is not valid yet (valid from {from}); check the clocks")]
     NotYetValid {
         /// The certificate at fault.
         which: CertificateRole,
@@ -124,12 +127,14 @@ pub enum CertificateError {
     },
     /// It certifies a different key than the request's.
     #[error(
-        "the signed cluster certificate is not over this cluster's key; sign the request that this \
-         HSM gives now"
+        "the signed cluster certificate is not for this cluster's key; fetch the cluster's current \
+         signing request and sign that"
     )]
     OtherKey,
     /// The subject lost the cluster's id.
-    #[error("the signed cluster certificate's subject does not have CN={0}, as its request has")]
+    #[error(
+        "the signed cluster certificate's subject lacks CN={0}; keep the subject of the signing request"
+    )]
     OtherSubject(String),
     /// A form or an extension that forbids the use.
     #[error("the {which} cannot be used: {problem}")]
@@ -146,7 +151,7 @@ pub enum CertificateError {
     #[error("the cluster is not initialised yet")]
     NotInitialised,
     /// Our own certificate could not be made.
-    #[error("cannot make the {what}: {problem}")]
+    #[error("cannot create the {what}: {problem}")]
     Making {
         /// The item being made.
         what: &'static str,
@@ -164,7 +169,7 @@ pub(crate) fn pem_certificate(
     pem: &str,
 ) -> Result<Vec<u8>, CertificateError> {
     if pem.len() > CERTIFICATE_BYTES_MAX {
-        let problem = format!("it has over {CERTIFICATE_BYTES_MAX} bytes");
+        let problem = format!("it is longer than {CERTIFICATE_BYTES_MAX} bytes");
         return Err(CertificateError::NotPem { which, problem });
     }
     if pem.contains("PRIVATE KEY-----") {

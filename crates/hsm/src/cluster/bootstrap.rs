@@ -28,7 +28,9 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
     };
     // The state may lag behind the log. With other members there is nothing to make, and they may not run yet.
     if incomplete && !member.node.ready(READY_TIMEOUT) {
-        return Err(Error::Start("its own log was not agreed on in time".to_owned()));
+        return Err(Error::Start(
+            "timed out waiting for this HSM to commit its own Raft log".to_owned(),
+        ));
     }
     let created = {
         let state = replicator.state().read();
@@ -76,14 +78,14 @@ fn check(config: &Config, (cluster_id, personality): (String, Personality)) -> R
     if config.cluster_id.as_ref().is_some_and(|asked| *asked != cluster_id) {
         return Err(Error::folder(
             &config.folder,
-            format!("the HSM there belongs to {cluster_id}"),
+            format!("its HSM belongs to {cluster_id}, not to the requested cluster"),
         ));
     }
     if personality != config.personality {
         let (is, asked) = (name(personality), name(config.personality));
         return Err(Error::folder(
             &config.folder,
-            format!("the HSM there has personality {is}, not {asked}"),
+            format!("its HSM has personality {is}, not {asked}; the personality cannot be changed"),
         ));
     }
     Ok(())

@@ -69,7 +69,7 @@ impl NodeObserver for NodeEventHandler {
             .name("ended".to_owned())
             .spawn(move || ended(&hsm, why, membership));
         if let Err(e) = spawned {
-            tracing::error!("can't start a thread to rejoin, so this HSM ends: {e}");
+            tracing::error!("exiting: cannot start a thread to rejoin the cluster: {e}");
             std::process::abort();
         }
     }
@@ -86,7 +86,7 @@ impl NodeObserver for NodeEventHandler {
             repairing.store(false, Ordering::Release);
         });
         if let Err(e) = spawned {
-            tracing::error!("can't start a thread to rejoin: {e}");
+            tracing::error!("cannot start a thread to rejoin the cluster: {e}");
             self.repairing.store(false, Ordering::Release);
         }
     }
@@ -100,7 +100,8 @@ fn repair(hsm: &Arc<Hsm>, membership: Membership) {
     }
     if !rejoin::is_redundant(hsm) {
         tracing::error!(
-            "the others cannot do without this HSM, so it refuses only what is damaged"
+            "cannot rebuild the damaged store now, because the cluster needs this HSM; it keeps serving \
+             all but the damaged record"
         );
         std::thread::sleep(REDUNDANCY_CHECK_PAUSE);
         return;
@@ -121,16 +122,18 @@ fn ended(hsm: &Arc<Hsm>, why: ExitReason, membership: Membership) {
             let message = if why == ExitReason::Copy {
                 rejoin::COPY
             } else {
-                "it has changes that its cluster lacks, and keeps them"
+                "it has changes that its cluster lacks; its data is kept"
             };
-            tracing::error!("this HSM serves nobody: {message}");
+            tracing::error!("this HSM stopped serving clients: {message}");
         }
         ExitReason::RolledBack => {
-            rejoin::begin(hsm, membership, "its disk is older than what the others saw of it");
+            rejoin::begin(hsm, membership, "its disk was rolled back to an older state");
         }
         ExitReason::Fenced { fence } => {
             if let Err(e) = recovery::fence::record_members(hsm, fence, &membership) {
-                tracing::warn!("this HSM cannot pass the recovery's fence on: {e}");
+                tracing::warn!(
+                    "cannot save the old member list, so this HSM cannot tell those members about the recovery: {e}"
+                );
             }
             hsm.fenced_by.store(fence, Ordering::Release);
             rejoin::begin(hsm, membership, "the cluster was recovered without its majority");

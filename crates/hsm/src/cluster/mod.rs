@@ -23,7 +23,8 @@ use crate::hsm::{Hsm, Member};
 /// A leader that stops waits this long for another one to lead.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The error for a reply of the wrong kind.
-const UNEXPECTED_REPLY: &str = "its answer makes no sense";
+const UNEXPECTED_REPLY: &str =
+    "the other HSM sent an unexpected reply; check that the HSMs' versions match";
 
 /// An HSM that stops or leaves sends its clients to the others, and if it leads, it lets another one lead first:
 /// changes go on without an election.
@@ -44,9 +45,9 @@ pub(crate) fn hand_over(hsm: &Hsm) {
     let handed_over =
         async { tokio::time::timeout(HAND_OVER_TIMEOUT, member.node.transfer_leadership()).await };
     match hsm.runtime.block_on(handed_over) {
-        Ok(Ok(())) => tracing::info!("another HSM leads"),
-        Ok(Err(e)) => tracing::info!("leadership was not handed over: {e}"),
-        Err(_) => tracing::info!("leadership was not handed over in time"),
+        Ok(Ok(())) => tracing::info!("transferred leadership to another HSM"),
+        Ok(Err(e)) => tracing::info!("cannot transfer leadership: {e}"),
+        Err(_) => tracing::info!("timed out transferring leadership"),
     }
 }
 
@@ -58,8 +59,10 @@ fn call_member(
     operation: PeerOperation,
     timeout: Duration,
 ) -> Result<PeerResult, String> {
-    let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let peer = peer_of(to).ok_or("its address is invalid")?;
+    let transport =
+        hsm.transport.as_ref().ok_or("this is a local HSM, which cannot contact other HSMs")?;
+    let peer = peer_of(to)
+        .ok_or_else(|| format!("{} has an invalid address: {}", to.hsm_id, to.address))?;
     let request = PeerRequest {
         fence: from.node.status().fence,
         from: from.membership.node().0,

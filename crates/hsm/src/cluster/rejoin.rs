@@ -18,8 +18,8 @@ use crate::hsm::{Hsm, Member};
 use crate::service::propose;
 
 /// Why a copy serves nobody.
-pub(crate) const COPY: &str =
-    "it is fenced, because it runs on a copy of the folder of an HSM that still serves. Stop it";
+pub(crate) const COPY: &str = "it is fenced, because it runs on a copy of the data directory of an \
+    HSM that is still running. Stop it";
 
 /// The time for a member to commit the new number.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits for a new number from a member, then restarts with it. Also returns if it is refused.
 pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
-    tracing::error!("this HSM begins again: {why}");
+    tracing::error!("this HSM is rejoining its cluster with an empty store: {why}");
     let old = hsm.member();
     hsm.retire(why);
     if let Some(old) = old {
@@ -47,11 +47,11 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
                 );
                 let begun = hsm.restart_member(None, next, |folder| {
                     let aside = Store::set_aside(folder)?;
-                    tracing::warn!(?aside, "the old store is set aside");
+                    tracing::warn!(?aside, "moved the old store aside");
                     Ok(())
                 });
                 if let Err(e) = begun {
-                    tracing::error!("this HSM cannot begin again, so it stops: {e}");
+                    tracing::error!("stopping this HSM: cannot rejoin the cluster: {e}");
                     hsm.stop.request();
                 }
                 return;
@@ -62,7 +62,7 @@ pub(crate) fn begin(hsm: &Arc<Hsm>, membership: Membership, why: &'static str) {
             }
             Err(RejoinError::Copy) => return hsm.retire(COPY),
             Err(RejoinError::Later(e)) => {
-                tracing::warn!("no member lets this HSM begin again yet: {e}")
+                tracing::warn!("cannot rejoin the cluster yet; will retry: {e}")
             }
         }
         std::thread::sleep(PAUSE);
@@ -107,9 +107,10 @@ enum RejoinError {
 }
 
 fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
-    let transport =
-        hsm.transport.as_ref().ok_or_else(|| RejoinError::Later("it has no peers".to_owned()))?;
-    let mut last = "it knows no other member".to_owned();
+    let transport = hsm.transport.as_ref().ok_or_else(|| {
+        RejoinError::Later("this is a local HSM, which cannot contact other HSMs".to_owned())
+    })?;
+    let mut last = "this HSM knows no other member".to_owned();
     for (node, peer) in membership.peers().filter(|(node, _)| *node != membership.node()) {
         let request = PeerRequest {
             // It belongs to no fence now: the member that answers names the current one.
@@ -127,7 +128,12 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
             Ok(Some(PeerResult::Removed(_))) => return Err(RejoinError::Removed),
             Ok(Some(PeerResult::Fenced(_))) => return Err(RejoinError::GivenUp),
             Ok(Some(PeerResult::Refused(refused))) => last = refused.reason,
-            Ok(_) => last = format!("{} gives no answer that makes sense", peer.hsm_id),
+            Ok(_) => {
+                last = format!(
+                    "{} sent an unexpected reply; check that the HSMs' versions match",
+                    peer.hsm_id
+                )
+            }
             Err(e) => last = format!("{}: {e}", peer.hsm_id),
         }
     }
@@ -149,13 +155,16 @@ pub(crate) fn answer(
         // The state still lists the HSMs that were given up. One that rejoined now would be removed a moment later,
         // and would destroy the secrets of its store.
         if state.fence() < status.fence {
-            return Err("the recovery is not in the log yet".to_owned());
+            return Err("the cluster's recovery is not committed yet; retry shortly".to_owned());
         }
         state.member_by_key(from).cloned().ok_or("no member has this device key")?
     };
     let seated = status.members.iter().find(|other| other.node == record.node);
     if seated.is_some_and(|seated| survey(hsm, &status, seated).is_some()) {
-        tracing::error!("a copy of {} asks for its seat, and is refused", record.hsm_id);
+        tracing::error!(
+            "refused a copy of {} that tried to rejoin: the original is still running",
+            record.hsm_id
+        );
         return Ok(RejoinReply { runs_elsewhere: true, ..RejoinReply::default() });
     }
     let replaces = Some(record.node);
@@ -163,7 +172,7 @@ pub(crate) fn answer(
         Command::AddMember { member: record, endorsement: Endorsement::Provisioner, replaces };
     let node = match propose(&*member.node, command).map_err(|e| e.to_string())? {
         Outcome::MemberAdded(node) => node.0,
-        other => return Err(format!("a bug: adding a member gave {other:?}")),
+        other => return Err(format!("internal error: unexpected result of AddMember: {other:?}")),
     };
     let state = member.node.state().read();
     Ok(RejoinReply {

@@ -145,12 +145,12 @@ impl Membership {
             metadata => metadata.map_err(|e| failed(e.to_string()))?,
         };
         if metadata.len() > BYTES_MAX {
-            return Err(failed("it is too long".to_owned()));
+            return Err(failed("the file is too large".to_owned()));
         }
         let text = std::fs::read(&path).map_err(|e| failed(e.to_string()))?;
         let membership: Self = serde_json::from_slice(&text).map_err(|e| failed(e.to_string()))?;
         if membership.node == 0 {
-            return Err(failed("a member's number is not 0".to_owned()));
+            return Err(failed("invalid node number 0".to_owned()));
         }
         Ok(Some(membership))
     }

@@ -59,7 +59,7 @@ pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
     if metadata.uid() != user {
         return Err(Error::folder(
             &path,
-            format!("belongs to user {}, not {user}", metadata.uid()),
+            format!("it belongs to user {}, but the HSM runs as user {user}", metadata.uid()),
         ));
     }
     let empty = path.read_dir().map_err(|e| Error::folder(&path, e.to_string()))?.next().is_none();
@@ -100,7 +100,7 @@ pub(crate) fn id_or_new(given: Option<&str>, prefix: &str) -> Result<String, Err
     match given {
         Some(id) if is_id(id, prefix) => Ok(id.to_owned()),
         Some(id) => Err(Error::Configuration(format!(
-            "{id} is not a valid id: expected {prefix} and then 11 to 16 of a-z, A-Z, 2-7"
+            "{id} is not a valid id: expected {prefix} followed by 11 to 16 characters of a-z, A-Z, 2-7"
         ))),
         None => new_id(prefix),
     }

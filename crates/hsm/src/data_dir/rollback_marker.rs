@@ -47,7 +47,8 @@ impl RollbackMarker {
             && e.kind() != ErrorKind::NotFound
         {
             tracing::warn!(
-                "{}: {e}: an older copy of the disk would not be noticed",
+                "cannot read the rollback marker {}: {e}; a rollback to an older copy of the disk would \
+                 go undetected",
                 file.display()
             );
         }

@@ -58,7 +58,7 @@ impl Zeroiser {
         self.record(reason);
         match self.secrets.destroy() {
             Ok(()) => tracing::error!("the secrets of this HSM are destroyed"),
-            Err(e) => tracing::error!("the secrets are destroyed in memory alone: {e}"),
+            Err(e) => tracing::error!("destroyed the secrets in memory, but not on disk: {e}"),
         }
     }
 
@@ -78,19 +78,19 @@ impl Zeroiser {
             Ok(strongroom_seal::write_atomically(&path, text.as_bytes())?)
         });
         if let Err(e) = recorded {
-            tracing::error!("the record of it could not be made: {e}");
+            tracing::error!("cannot write the zeroisation record: {e}");
         }
     }
 }
 
 /// A text that says what happened, and the device key's signature over it.
 fn record(secrets: &RootSecrets, reason: &str, now_ms: u64) -> Result<String, Error> {
-    let key = P256Key::from_pkcs8("use of the device key", secrets.device_key.as_bytes())?;
+    let key = P256Key::from_pkcs8("signer for the device key", secrets.device_key.as_bytes())?;
     // One line each, whatever the reason says.
     let reason = reason.replace(char::is_control, " ");
     let text = format!("hsm: {}\ntime-ms: {now_ms}\nreason: {reason}\n", secrets.hsm_id);
     let signature = key.sign([CONTEXT, &text].concat().as_bytes()).map_err(|e| {
-        crate::CertificateError::Making { what: "record of zeroising", problem: e.to_string() }
+        crate::CertificateError::Making { what: "zeroisation record", problem: e.to_string() }
     })?;
     Ok(format!("{CONTEXT}{text}signature: {}\n", hex(&signature)))
 }
@@ -124,7 +124,7 @@ pub(crate) fn refuse_zeroised(folder: &Path) -> Result<(), Error> {
     let reason = record.lines().find_map(|line| line.strip_prefix("reason: "));
     Err(Error::Zeroised {
         folder: folder.to_owned(),
-        reason: reason.unwrap_or("the record does not say why").to_owned(),
+        reason: reason.unwrap_or("no reason was recorded").to_owned(),
     })
 }
 
@@ -166,7 +166,7 @@ impl TamperInput {
                     }
                 }
             })
-            .map_err(Error::io("starting a thread"))?;
+            .map_err(Error::io("cannot start a thread"))?;
         Ok(Self { stop: Some(stop), thread: Some(thread) })
     }
 }

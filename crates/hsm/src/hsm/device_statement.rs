@@ -23,7 +23,7 @@ const STATEMENT_BYTES_MAX: usize = CERTIFICATE_BYTES_MAX + 8 * 1024;
 
 /// Why a statement is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the new HSM's statement {0}")]
+#[error("the new HSM's device statement {0}")]
 pub(crate) struct DeviceVerifyError(&'static str);
 
 /// Signs this HSM's self-description.
@@ -36,7 +36,7 @@ pub(crate) fn sign_statement(
 ) -> Result<SignedDevice, CertificateError> {
     let statement = statement.encode_to_vec();
     let signature = key.sign(&[DEVICE_CONTEXT, &statement].concat()).map_err(|e| {
-        CertificateError::Making { what: "statement of this HSM", problem: e.to_string() }
+        CertificateError::Making { what: "signed device statement", problem: e.to_string() }
     })?;
     Ok(SignedDevice { statement, signature })
 }
@@ -50,10 +50,11 @@ pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, DeviceVerifyErro
         return Err(DeviceVerifyError("is too long"));
     }
     let statement = DeviceStatement::decode(signed.statement.as_slice())
-        .map_err(|_| DeviceVerifyError("does not decode"))?;
+        .map_err(|_| DeviceVerifyError("is malformed"))?;
     let device_key = public_key_of(&statement.device_certificate)
         .map_err(|_| DeviceVerifyError("has no device certificate"))?;
-    let point = p256_point(&device_key).ok_or(DeviceVerifyError("is not of a P-256 key"))?;
+    let point =
+        p256_point(&device_key).ok_or(DeviceVerifyError("has a device key that is not P-256"))?;
     UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, point)
         .verify(&[DEVICE_CONTEXT, &signed.statement].concat(), &signed.signature)
         .map_err(|_| DeviceVerifyError("is not signed by its device key"))?;
@@ -70,7 +71,7 @@ pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, DeviceVerifyErro
         address: address.to_string(),
         address_v6: address_v6.map_err(|_| DeviceVerifyError("has a malformed IPv6 address"))?,
         port_offset: u16::try_from(statement.port_offset)
-            .map_err(|_| DeviceVerifyError("has ports beyond 65535"))?,
+            .map_err(|_| DeviceVerifyError("has a port offset above 65535"))?,
         zone: statement.zone,
         device_key,
         sealing_key: statement.sealing_key,

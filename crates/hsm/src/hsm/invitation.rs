@@ -24,10 +24,12 @@ impl Invitation {
     /// If the request is invalid.
     pub(crate) fn new(join: &Join) -> Result<Self, String> {
         if !is_cluster_id(&join.cluster_id) {
-            return Err("the cluster's id is malformed".to_owned());
+            return Err("invalid Join request: the cluster id is malformed".to_owned());
         }
         if join.welcomers.is_empty() || join.welcomers.len() > MEMBERS_MAX {
-            return Err(format!("1 to {MEMBERS_MAX} members may be named to welcome an HSM"));
+            return Err(format!(
+                "invalid Join request: it must name 1 to {MEMBERS_MAX} members that may admit this HSM"
+            ));
         }
         let welcomers = join.welcomers.iter().map(|key| key.as_slice().try_into());
         let welcomers: Result<_, _> = welcomers.collect();
@@ -39,7 +41,9 @@ impl Invitation {
         };
         Ok(Self {
             cluster_id: join.cluster_id.clone(),
-            welcomers: welcomers.map_err(|_| "a device key's SHA-256 has 32 bytes".to_owned())?,
+            welcomers: welcomers.map_err(|_| {
+                "invalid Join request: a device key's SHA-256 is not 32 bytes long".to_owned()
+            })?,
             trust_anchor,
         })
     }

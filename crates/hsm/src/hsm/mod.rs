@@ -196,7 +196,7 @@ impl Hsm {
             && !node.has_unlogged_loss()
             && let Err(e) = marker.keep(&status.disk)
         {
-            tracing::warn!("the disk's position is not noted: {e}");
+            tracing::warn!("cannot write the rollback marker: {e}");
         }
     }
 
@@ -244,7 +244,7 @@ impl Hsm {
                 Ok(())
             }
             MembershipState::Member(member) => {
-                Err(format!("this HSM is a member of {} already", member.membership.cluster_id))
+                Err(format!("this HSM is already a member of {}", member.membership.cluster_id))
             }
             MembershipState::Retired(why) => Err((*why).to_owned()),
         }
@@ -260,7 +260,9 @@ impl Hsm {
     ) -> Result<Arc<Member>, Error> {
         let mut folder = self.lock_folder();
         let Some(taken) = folder.take() else {
-            return self.member().ok_or_else(|| Error::Start("it takes part already".to_owned()));
+            return self.member().ok_or_else(|| {
+                Error::Start("this HSM is already a member of a cluster".to_owned())
+            });
         };
         let member = Arc::new(self.open_member(taken, membership, None)?);
         *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
@@ -281,7 +283,7 @@ impl Hsm {
     ) -> Result<(), Error> {
         let _one_at_a_time = self.lock_folder();
         if let Some(old) = self.member() {
-            self.retire("it begins anew");
+            self.retire("it is restarting as a cluster member");
             old.node.stop();
         }
         let folder = DataDirectory::open(&self.path)?;
@@ -304,7 +306,8 @@ impl Hsm {
     ) -> Result<(), E> {
         let mut folder = self.lock_folder();
         let taken = folder.take();
-        let taken = taken.ok_or_else(|| Error::Start("it takes part already".to_owned()))?;
+        let taken = taken
+            .ok_or_else(|| Error::Start("this HSM is already a member of a cluster".to_owned()))?;
         let changed = change(taken);
         *folder = Some(DataDirectory::open(&self.path).map_err(Error::from)?);
         changed
@@ -327,7 +330,7 @@ impl Hsm {
 
     /// Stops taking part, and refuses all further requests with this reason.
     pub(crate) fn retire(&self, why: &'static str) {
-        tracing::warn!("retired: {why}");
+        tracing::warn!("this HSM stopped serving: {why}");
         *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
             MembershipState::Retired(why);
     }

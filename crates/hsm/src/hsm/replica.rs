@@ -34,7 +34,7 @@ pub(crate) fn open(
         return Err(Error::Store(strongroom_store::Error::Tampered {
             table: "database",
             id: "store.db".to_owned(),
-            reason: "it is empty, and this HSM has taken part",
+            reason: "the database is empty, although this HSM has run as a member before",
         }));
     }
     let mut disk = StoreDisk::new(store, blobs);

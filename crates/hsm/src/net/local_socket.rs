@@ -50,7 +50,8 @@ impl LocalSocket {
         }
         Err(Error::folder(
             folder,
-            "its path is too long for a socket, and so is the runtime folder's",
+            "its path is too long for a UNIX socket, and so is the runtime directory's; use a shorter \
+             path or XDG_RUNTIME_DIR",
         ))
     }
 
@@ -95,7 +96,10 @@ impl LocalSocket {
         let peer = rustix::net::sockopt::socket_peercred(&stream)?;
         if peer.uid != rustix::process::geteuid() {
             // The socket's mode forbids it already; root passes there, and is refused here.
-            tracing::warn!("refused a process of user {}", peer.uid.as_raw());
+            tracing::warn!(
+                "refused a process of user {}: only the local HSM's own user may connect",
+                peer.uid.as_raw()
+            );
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         let name = format!("process {} of user {}", peer.pid.as_raw_nonzero(), peer.uid.as_raw());
@@ -150,7 +154,10 @@ fn short_folder() -> Result<PathBuf, Error> {
     // In /tmp anybody may have made it first: a link, or a folder of theirs.
     let metadata = path.symlink_metadata().map_err(|e| Error::folder(&path, e.to_string()))?;
     if !metadata.is_dir() || metadata.uid() != user || metadata.mode() & 0o077 != 0 {
-        return Err(Error::folder(&path, format!("it is not a folder of user {user} alone")));
+        return Err(Error::folder(
+            &path,
+            format!("it must be a directory owned by user {user} with mode 0700"),
+        ));
     }
     Ok(path)
 }

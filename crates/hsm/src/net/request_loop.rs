@@ -53,7 +53,7 @@ pub(crate) enum CloseReason {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// A request made us panic: this connection ends, the HSM does not.
-    #[error("a bug: a request panicked")]
+    #[error("internal error: a request handler panicked; please report this bug")]
     Bug,
 }
 
@@ -108,7 +108,7 @@ fn run<S: RequestHandler>(
         drop(reply);
         // A self-test has failed, so no result can be trusted.
         if let Some(name) = strongroom_crypto::broken() {
-            tracing::error!("the {name} failed: this HSM ends");
+            tracing::error!("the {name} failed: this HSM is exiting");
             std::process::exit(1);
         }
         sent?;

@@ -46,7 +46,8 @@ pub fn start_detached(
     log: LogDestination<'_>,
     environment: ChildEnvironment,
 ) -> Result<Child, Error> {
-    let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
+    let program =
+        std::env::current_exe().map_err(Error::io("cannot find the path of this executable"))?;
     // The HSM must not hold the host program's descriptors open. An old kernel can't prevent that, which is not fatal.
     let _ = descriptors::keep_from_children(inherited);
     let log: Stdio = match log {
@@ -72,12 +73,14 @@ pub fn start_detached(
         .map_err(Error::io(program.display().to_string()))?;
     let mut line = String::new();
     if let Some(output) = child.stdout.take() {
-        BufReader::new(output).read_line(&mut line).map_err(Error::io("hearing from the HSM"))?;
+        BufReader::new(output)
+            .read_line(&mut line)
+            .map_err(Error::io("cannot read the HSM's startup status"))?;
     }
     match line.trim_end() {
         READY => Ok(child),
         output => {
-            let status = child.wait().map_err(Error::io("waiting for the HSM"))?;
+            let status = child.wait().map_err(Error::io("cannot wait for the HSM process"))?;
             if let Some(why) = output.strip_prefix(LOST) {
                 return Err(Error::Lost(why.to_owned()));
             }

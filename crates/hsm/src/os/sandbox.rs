@@ -25,7 +25,7 @@ const DESCRIPTORS: u64 = 4096;
 /// Sets the umask and the descriptor limit, forbids core dumps, and keeps panic messages out of the log.
 pub(crate) fn harden() -> Result<(), Error> {
     umask(Mode::from_raw_mode(0o077));
-    memory::harden_process().map_err(Error::io("hardening the process"))?;
+    memory::harden_process().map_err(Error::io("cannot harden the process"))?;
     let limit = getrlimit(Resource::Nofile);
     let wanted = limit.maximum.map_or(DESCRIPTORS, |maximum| maximum.min(DESCRIPTORS));
     if limit.current.is_some_and(|current| current < wanted) {
@@ -35,8 +35,8 @@ pub(crate) fn harden() -> Result<(), Error> {
     }
     // A panic's message may hold request data; its place in the code is enough.
     std::panic::set_hook(Box::new(|panic| match panic.location() {
-        Some(place) => tracing::error!("a bug: panic at {place}"),
-        None => tracing::error!("a bug: panic"),
+        Some(at) => tracing::error!("internal error: panic at {at}; please report this bug"),
+        None => tracing::error!("internal error: panic; please report this bug"),
     }));
     Ok(())
 }
@@ -45,16 +45,20 @@ pub(crate) fn harden() -> Result<(), Error> {
 /// `peer_port`.
 pub(crate) fn confine(folders: &[&Path], watched: Option<&Path>, peer_port: Option<u16>) {
     match restrict(folders, watched, peer_port) {
-        Ok(RulesetStatus::FullyEnforced) => tracing::debug!("confined to the data folder"),
+        Ok(RulesetStatus::FullyEnforced) => {
+            tracing::debug!("Landlock confines the process to its data directory")
+        }
         Ok(RulesetStatus::PartiallyEnforced) => {
-            tracing::debug!("confined to the data folder as far as this kernel can");
+            tracing::debug!(
+                "this kernel's Landlock only partly confines the process to its data directory"
+            );
         }
         Ok(RulesetStatus::NotEnforced) => {
             tracing::info!(
-                "this kernel has no Landlock: the process is not confined to its folder"
+                "this kernel has no Landlock: the process is not confined to its data directory"
             );
         }
-        Err(e) => tracing::warn!("not confined to the data folder: {e}"),
+        Err(e) => tracing::warn!("cannot confine the process to its data directory: {e}"),
     }
 }
 

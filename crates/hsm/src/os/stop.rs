@@ -35,7 +35,7 @@ impl AsFd for StopRequest {
 /// # Errors
 /// If the system fails.
 pub(crate) fn install() -> Result<(StopHandle, StopRequest), Error> {
-    let failed = "setting up signals";
+    let failed = "cannot install signal handlers";
     let (receiver, sender) = UnixStream::pair().map_err(Error::io(failed))?;
     sender.set_nonblocking(true).map_err(Error::io(failed))?;
     for signal in [SIGTERM, SIGINT] {

@@ -42,11 +42,11 @@ impl Housekeeping {
                 if let Some(service) = hsm.member().as_ref().and_then(|m| m.service.as_ref()) {
                     service.engine.housekeeping();
                     if let Err(e) = service.audit.sign() {
-                        tracing::warn!("the audit log is not signed to its end: {e}");
+                        tracing::warn!("cannot sign the last records of the audit log: {e}");
                     }
                 }
             })
-            .map_err(Error::io("starting a thread"))?;
+            .map_err(Error::io("cannot start a thread"))?;
         Ok(Self { stop: Some(stop), thread: Some(thread) })
     }
 }
@@ -57,7 +57,9 @@ fn run_once(hsm: &Hsm, member: &Member) {
         && member.node.contact() == MajorityContact::Connected
         && let Err(e) = member.node.log_loss()
     {
-        tracing::warn!("the accepted loss is not in the log yet: {e}");
+        tracing::warn!(
+            "cannot record the accepted data loss in the cluster's log; will retry: {e}"
+        );
     }
     hsm.save_position(&member.node);
     if hsm.reserve().disk_is_full() {
@@ -67,16 +69,18 @@ fn run_once(hsm: &Hsm, member: &Member) {
         service.engine.housekeeping();
         service.engine.set_log_full(service.audit.is_full());
         if let Err(e) = service.audit.checkpoint_if_due(member.membership.node(), clock::now_ms()) {
-            tracing::warn!("the head of the audit log is not agreed on yet: {e}");
+            tracing::warn!(
+                "cannot commit the audit log's checkpoint to the cluster; will retry: {e}"
+            );
         }
         if let Err(e) = service.rotator.rotate_if_due() {
-            tracing::warn!("new secrets are due and were not agreed on: {e}");
+            tracing::warn!("cannot rotate the cluster's secrets; will retry: {e}");
         }
         if let Err(e) = hsm.secrets.forget_masking_before(service.engine.masked_from()) {
-            tracing::warn!("masking keys that nothing needs are not forgotten yet: {e}");
+            tracing::warn!("cannot delete unused masking keys; will retry: {e}");
         }
         if let Err(e) = recovery::finish(hsm, member) {
-            tracing::warn!("the recovery is not in the log yet: {e}");
+            tracing::warn!("cannot commit the recovery to the cluster's log; will retry: {e}");
         }
     }
     if member.node.contact() != MajorityContact::Connected {
@@ -84,9 +88,11 @@ fn run_once(hsm: &Hsm, member: &Member) {
     }
     for changed in changed(hsm, member).into_iter().chain(witnesses_moved(hsm, member)) {
         match propose(&*member.node, changed) {
-            Ok(_) => tracing::info!("the members know how one of them has changed"),
+            Ok(_) => tracing::info!("committed a member's new address, zone or software level"),
             Err(e) => {
-                tracing::warn!("a member's change is not committed yet: {e}")
+                tracing::warn!(
+                    "cannot commit a member's new address, zone or software level; will retry: {e}"
+                )
             }
         }
     }
@@ -95,7 +101,8 @@ fn run_once(hsm: &Hsm, member: &Member) {
     if is_stuck && hsm.transport.is_none() {
         match propose(&*member.node, Command::RaiseLevel { level: LEVEL }) {
             Ok(_) => tracing::warn!(
-                "the token's time was ahead. At log level {LEVEL} it follows the clock again"
+                "the token's time was ahead of the system clock; raised the log to level {LEVEL}, so it \
+                 follows the clock again"
             ),
             Err(e) => tracing::warn!("the token's time is still ahead of the clock: {e}"),
         }

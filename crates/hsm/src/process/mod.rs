@@ -154,7 +154,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         .thread_name("cluster")
         .enable_all()
         .build()
-        .map_err(Error::io("starting the cluster's threads"))?;
+        .map_err(Error::io("cannot start the cluster's threads"))?;
     let hsm = Hsm::new(Components {
         folder,
         secrets,
@@ -170,10 +170,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     });
     if let (Some(device), None) = (&hsm.device, &membership) {
         let fingerprint = device.identity.key();
-        tracing::info!(
-            fingerprint = hex(fingerprint),
-            "waiting for a cluster that lets this HSM in"
-        );
+        tracing::info!(fingerprint = hex(fingerprint), "waiting to be admitted to a cluster");
     }
     let is_founder = membership.as_ref().is_some_and(Membership::is_founder);
     let member = membership.map(|membership| start_member(&hsm, membership)).transpose()?.flatten();
@@ -208,7 +205,7 @@ fn start_member(hsm: &Arc<Hsm>, membership: Membership) -> Result<Option<Arc<Mem
     match hsm.start_member(membership.clone()) {
         Ok(member) => Ok(Some(member)),
         Err(Error::Store(e @ strongroom_store::Error::Tampered { .. })) if has_peers => {
-            tracing::error!("{e}: this HSM serves nothing from its store");
+            tracing::error!("{e}: this HSM will fetch its data again from the other members");
             start_rejoin(hsm, membership, "a record of its store is damaged")?;
             Ok(None)
         }
@@ -226,7 +223,7 @@ fn start_rejoin(hsm: &Arc<Hsm>, was: Membership, why: &'static str) -> Result<()
     std::thread::Builder::new()
         .name("rejoin".to_owned())
         .spawn(move || rejoin::begin(&hsm, was, why))
-        .map_err(Error::io("starting a thread"))?;
+        .map_err(Error::io("cannot start a thread"))?;
     Ok(())
 }
 
@@ -285,13 +282,18 @@ fn open_secrets(
         && asked != cluster.fips_mode
     {
         let (is, asked) = (mode_name(cluster.fips_mode), mode_name(asked));
-        let problem = format!("the cluster of the HSM there is in mode {is} for ever, not {asked}");
+        let problem =
+            format!("its cluster is in mode {is}, not {asked}; the mode cannot be changed");
         return Err(Error::folder(folder.path(), problem));
     }
     match &config.hsm_id {
-        Some(id) if *id != secrets.hsm_id => {
-            Err(Error::folder(folder.path(), format!("{} lives there, not {id}", secrets.hsm_id)))
-        }
+        Some(id) if *id != secrets.hsm_id => Err(Error::folder(
+            folder.path(),
+            format!(
+                "it belongs to {}, not {id}; check the directory and the HSM id",
+                secrets.hsm_id
+            ),
+        )),
         _ => Ok(secrets),
     }
 }

@@ -25,15 +25,20 @@ pub fn examine_store(
 ) -> Result<Option<SalvagedStore>, Error> {
     sandbox::harden()?;
     refuse_zeroised(path)?;
-    let no_store =
-        || Error::folder(path, "it has no store: give --dir the folder of a region, HSM or token");
+    let no_store = || {
+        Error::folder(
+            path,
+            "it has no store: pass the directory of a region, HSM or token to --dir",
+        )
+    };
     if !SalvagedStore::has_store(path) {
         return Err(no_store());
     }
     let has_peers = || {
         Error::folder(
             path,
-            "this HSM has peers, and fetches all their data if its store is damaged: run `strongroom up`",
+            "salvage is not needed: this HSM has peers, and rebuilds a damaged store from them; run \
+             `strongroom up`",
         )
     };
     if Membership::load(path)?.is_some_and(|membership| membership.peers().next().is_some()) {
@@ -43,7 +48,7 @@ pub fn examine_store(
         Error::Running(_) => Error::folder(
             path,
             "its HSM is running. Stop a region with `strongroom down`; a local token stops by itself \
-             after its last program has ended",
+             after its last client has exited",
         ),
         other => other,
     })?;

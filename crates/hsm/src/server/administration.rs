@@ -53,7 +53,10 @@ impl AdminService {
                 Ok(given(begun.1))
             }),
             AdminOperation::NextBackupPart(_) => {
-                let writer = self.writer.as_mut().ok_or("no backup was begun on this connection");
+                let writer = self
+                    .writer
+                    .as_mut()
+                    .ok_or("no backup is in progress on this connection; send MakeBackup first");
                 let next = writer
                     .map_err(str::to_owned)
                     .and_then(|writer| writer.next().map_err(|e| e.to_string()));
@@ -117,7 +120,8 @@ impl RequestHandler for AdminService {
 
     fn malformed(&self) -> AdminReply {
         AdminReply {
-            error: "the frame holds no message of this port".to_owned(),
+            error: "cannot decode the request; check the port and that both sides' versions match"
+                .to_owned(),
             ..AdminReply::default()
         }
     }
@@ -128,7 +132,7 @@ fn check_level(request: &AdminRequest) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "this HSM speaks message sets {API_LEVEL_MIN} to {API_LEVEL_MAX}, not {}",
+        "unsupported API level {}: this HSM supports {API_LEVEL_MIN} to {API_LEVEL_MAX}; upgrade the older side",
         request.api_level
     ))
 }
@@ -148,19 +152,22 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
             Ok(done)
         }
         Some(AdminOperation::Shutdown(_)) => {
-            tracing::info!("the provisioner asks to stop");
+            tracing::info!("stopping at the provisioner's request");
             // The accept loop lets this reply leave before it closes the connection.
             hsm.stop.request();
             Ok(done)
         }
         Some(AdminOperation::DeviceInfo(_)) => {
-            let device = hsm.device.as_ref().ok_or("a local HSM joins nothing")?;
+            let device = hsm.device.as_ref().ok_or("a local HSM cannot join a cluster")?;
             let device = device.statement().map_err(|e| e.to_string())?;
             Ok(AdminReply { device: Some(device), ..done })
         }
         Some(AdminOperation::Join(join)) => {
             hsm.invite(Invitation::new(&join)?)?;
-            tracing::info!(cluster = join.cluster_id, "waiting for a member's welcome");
+            tracing::info!(
+                cluster = join.cluster_id,
+                "waiting for a cluster member to admit this HSM"
+            );
             Ok(done)
         }
         Some(AdminOperation::AddHsm(request)) => {
@@ -230,14 +237,21 @@ fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
             | AdminOperation::DomainKey(_)
             | AdminOperation::GiveShare(_),
         )
-        | None => Err("the request asks for nothing that this HSM knows".to_owned()),
+        | None => {
+            Err("unknown administration request; check that the HSM and provisioner versions match"
+                .to_owned())
+        }
     }
 }
 
 /// A request that destroys secrets must name this HSM.
 fn check_addressee(hsm: &Hsm, hsm_id: &str) -> Result<(), String> {
     let own = &hsm.secrets.hsm_id;
-    if hsm_id == own { Ok(()) } else { Err(format!("this HSM is {own}, not {hsm_id}")) }
+    if hsm_id == own {
+        Ok(())
+    } else {
+        Err(format!("the request is for {hsm_id}, but this HSM is {own}; check the address"))
+    }
 }
 
 fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
@@ -250,7 +264,11 @@ fn member(hsm: &Hsm) -> Result<Arc<Member>, String> {
 
 /// The member's client service, which the owner's certificates are for.
 fn service(member: &Member) -> Result<&crate::hsm::ClientComponents, Error> {
-    let witness = || Error::Configuration("a witness has no keys".to_owned());
+    let witness = || {
+        Error::Configuration(
+            "this HSM is a witness and has no keys; send the request to another HSM".to_owned(),
+        )
+    };
     member.service.as_ref().ok_or_else(witness)
 }
 
@@ -284,18 +302,23 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
             trust_anchor: owner.trust_anchor,
         },
     )?;
-    tracing::info!(cluster = cluster_id, "initialised: clients may connect");
+    tracing::info!(cluster = cluster_id, "cluster initialised: clients can connect now");
     Ok(())
 }
 
 /// Another member has moved. Call it at its new address at once, so that the cluster can commit the move.
 fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(), String> {
-    let transport = hsm.transport.as_ref().ok_or("a local HSM has no peers")?;
-    let address = moved.address.parse().map_err(|_| "the address is invalid".to_owned())?;
+    let transport =
+        hsm.transport.as_ref().ok_or("this is a local HSM, which cannot contact other HSMs")?;
+    let address =
+        moved.address.parse().map_err(|_| format!("invalid IP address {:?}", moved.address))?;
     let port = u16::try_from(moved.port_offset).ok().and_then(|n| PORT_PEERS.checked_add(n));
-    let port = port.ok_or("the ports are beyond 65535")?;
+    let port = port.ok_or("the port offset is too large: a port would exceed 65535")?;
     if hsm.secrets.hsm_id == moved.hsm_id {
-        return Err("an HSM knows its own address from its start".to_owned());
+        return Err(
+            "cannot change this HSM's own address while it runs; restart it at the new address"
+                .to_owned(),
+        );
     }
     let status = member.node.status();
     let state = member.node.state().read();
@@ -307,7 +330,7 @@ fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(
             let peers = status.members.iter().map(|other| &other.peer);
             peers.filter(|peer| peer.hsm_id == moved.hsm_id).map(|peer| peer.device_key).next()
         })
-        .ok_or_else(|| format!("{} is not a member", moved.hsm_id))?;
+        .ok_or_else(|| format!("{} is not a member of the cluster", moved.hsm_id))?;
     transport.moved(device, std::net::SocketAddr::new(address, port));
     Ok(())
 }
@@ -315,7 +338,7 @@ fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(
 fn transfer_leadership(hsm: &Hsm, member: &Member) -> Result<(), String> {
     let status = member.node.status();
     if status.leader != Some(status.node) {
-        return Err("this HSM does not lead".to_owned());
+        return Err("cannot transfer leadership: this HSM is not the leader".to_owned());
     }
     hsm.runtime.block_on(member.node.transfer_leadership()).map_err(|e| e.to_string())
 }
@@ -331,7 +354,7 @@ fn raise_level(member: &Member) -> Result<(), String> {
     }
     propose(&*member.node, Command::RaiseLevel { level: known }).map_err(|e| e.to_string())?;
     tracing::info!(
-        "the cluster's log is at level {known}: older software can't take part any more"
+        "raised the cluster's log to level {known}: HSMs with older software can no longer take part"
     );
     Ok(())
 }

@@ -69,7 +69,9 @@ impl RequestHandler for ClientService {
         const CKR_ARGUMENTS_BAD: u64 = 0x07;
         Reply {
             status: CKR_ARGUMENTS_BAD,
-            message: "the frame holds no message of this port".to_owned(),
+            message:
+                "cannot decode the request; check the port and that both sides' versions match"
+                    .to_owned(),
             ..Reply::default()
         }
     }

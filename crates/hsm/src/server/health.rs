@@ -53,8 +53,11 @@ fn audit_log(hsm_id: &str, bytes: u64, bytes_max: u64) -> Option<Problem> {
     let percent = bytes.saturating_mul(100) / bytes_max.max(1);
     let (severity, condition) = match percent {
         ..AUDIT_WARNING_PERCENT => return None,
-        100.. => (Severity::Outage, "is full, so it uses no key".to_owned()),
-        _ => (Severity::Warning, format!("is {percent} % full, and at 100 % it uses no key")),
+        100.. => (Severity::Outage, "is full, so the HSM refuses all key operations".to_owned()),
+        _ => (
+            Severity::Warning,
+            format!("is {percent} % full, and at 100 % the HSM refuses all key operations"),
+        ),
     };
     let cure = "run `strongroom audit export --archive DIR --prune`";
     Some(Problem::new(severity, format!("{hsm_id}: its audit log {condition}: {cure}")))
@@ -64,10 +67,11 @@ fn locked_users(state: &State, role: Role) -> Option<Problem> {
     let locked = state.users().filter(|user| user.role == role && user.is_locked());
     let names = listed(locked.map(|user| user.name.clone()))?;
     let (kind, cure) = match role {
-        Role::Admin => ("admin", "`strongroom unlock NAME --sign-with customerCA.key` unlocks one"),
-        _ => {
-            ("crypto user", "an admin sets a new password with `cloudhsm-cli user change-password`")
-        }
+        Role::Admin => ("admin", "run `strongroom unlock NAME --sign-with customerCA.key`"),
+        _ => (
+            "crypto user",
+            "have an admin set a new password with `cloudhsm-cli user change-password`",
+        ),
     };
     let message = format!("failed logins have locked the {kind} {names}: {cure}");
     Some(Problem::new(Severity::Warning, message))

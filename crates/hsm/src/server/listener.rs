@@ -84,13 +84,16 @@ pub(crate) fn accept_until_stopped(
             while listener.accept(&clients, &administrators) {}
         }
         if timeout.is_some() && !keep_running(listeners, &clients, &administrators)? {
-            tracing::info!("idle: ending");
+            tracing::info!("exiting: the idle timeout has passed");
             break;
         }
     }
     ending();
     if !(clients.stop(STOP_TIMEOUT) && administrators.stop(STOP_TIMEOUT)) {
-        tracing::warn!("some requests had not ended after {} s", STOP_TIMEOUT.as_secs());
+        tracing::warn!(
+            "stopping with requests that are still running after {} s",
+            STOP_TIMEOUT.as_secs()
+        );
     }
     Ok(())
 }
@@ -125,7 +128,7 @@ fn wait(
         timeout.and_then(|timeout| Timespec::try_from(timeout + Duration::from_millis(1)).ok());
     match poll(&mut polled, timespec.as_ref()) {
         Ok(_) | Err(rustix::io::Errno::INTR) => {}
-        Err(e) => return Err(Error::io("waiting for connections")(e)),
+        Err(e) => return Err(Error::io("cannot wait for connections")(e)),
     }
     let stopped = polled.first().is_some_and(|fd| !fd.revents().is_empty());
     Ok(if stopped { WakeReason::Stop } else { WakeReason::Connection })
@@ -189,7 +192,10 @@ impl Listener {
         let socket = Arc::new(socket);
         match connections.enter(&socket, max) {
             Some(guard) => self.spawn(socket, peer, guard),
-            None => tracing::warn!(peer, "refused: {max} connections are open"),
+            None => tracing::warn!(
+                peer,
+                "refused a connection: the limit of {max} open connections is reached"
+            ),
         }
         true
     }
@@ -206,12 +212,12 @@ impl Listener {
                 match context.run(socket, &peer) {
                     Ok(CloseReason::Closed) => tracing::debug!(peer, "closed"),
                     Ok(CloseReason::Bug) => tracing::error!(peer, "{}", CloseReason::Bug),
-                    Ok(ending) => tracing::info!(peer, "closed: {ending}"),
-                    Err(e) => tracing::info!(peer, "refused: {e}"),
+                    Ok(ending) => tracing::info!(peer, "closed a connection: {ending}"),
+                    Err(e) => tracing::info!(peer, "refused a connection: {e}"),
                 }
             });
         if let Err(e) = spawned {
-            tracing::warn!("refused a connection: no thread: {e}");
+            tracing::warn!("refused a connection: cannot start its thread: {e}");
         }
     }
 
@@ -237,7 +243,7 @@ fn accept_from(
 ) -> io::Result<(Socket, String)> {
     let (stream, peer) = listener.accept()?;
     if !lets_in(peer.ip()) {
-        tracing::info!(%peer, "refused: the cluster's security group does not let it in");
+        tracing::info!(%peer, "refused a connection: the cluster's security group does not allow its address");
         return Err(io::ErrorKind::PermissionDenied.into());
     }
     Ok((Socket::Tcp(stream), peer.to_string()))
@@ -252,7 +258,7 @@ fn retry_accept(error: &io::Error) -> bool {
         | io::ErrorKind::Interrupted
         | io::ErrorKind::PermissionDenied => true,
         _ => {
-            tracing::warn!("cannot accept: {error}");
+            tracing::warn!("cannot accept a connection: {error}");
             std::thread::sleep(ACCEPT_PAUSE);
             false
         }
@@ -315,13 +321,13 @@ fn client_service(
     let trust = service.trust.as_ref().ok_or_else(not_served)?;
     trust.follow(&member.node.state().read(), SystemTime::now()).map_err(io::Error::other)?;
     let (tls, anchors) = trust.config().ok_or_else(|| {
-        io::Error::other("the cluster is not initialised: no client is served yet")
+        io::Error::other("the cluster is not initialised yet, so it accepts no clients")
     })?;
     Ok((Arc::clone(&service.engine), tls, anchors))
 }
 
 fn not_served() -> io::Error {
-    io::Error::other("this HSM serves no clients")
+    io::Error::other("this HSM does not accept clients now; run `strongroom status` to see why")
 }
 
 fn serve_client(

@@ -39,7 +39,9 @@ impl Responder for PeerRequests {
                     MembershipState::Member(member) => {
                         answer_as_member(hsm, member, from, request).await
                     }
-                    MembershipState::Waiting(_) => refused("this HSM is not a member"),
+                    MembershipState::Waiting(_) => {
+                        refused("this HSM is not a member of a cluster yet")
+                    }
                     MembershipState::Retired(why) => refused(why),
                 },
             }
@@ -81,7 +83,9 @@ async fn answer_as_member(
             return member.node.handle(&from, request).await;
         } else {
             // An HSM ends when it hears that it was removed.
-            return refused("removed from the cluster, but for its vote");
+            return refused(
+                "the caller was removed from the cluster, and may only vote until the removal completes",
+            );
         };
         return PeerReply { fence, result: Some(result), ..PeerReply::default() };
     }
@@ -103,7 +107,7 @@ async fn answer_as_member(
     };
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => PeerReply { fence, result: Some(result), ..PeerReply::default() },
-        Err(_) => refused("a bug"),
+        Err(_) => refused("internal error: the request handler panicked"),
     }
 }
 
@@ -112,7 +116,7 @@ fn answer_leave(hsm: &Arc<Hsm>, member: &Member, leave: &Leave) -> PeerResult {
     let answer = match message.and_then(|message| removal::leave(hsm, member, &message)) {
         Ok(receipt) => LeaveAnswer { receipt, ..LeaveAnswer::default() },
         Err(refusal) => {
-            tracing::warn!("this HSM does not leave: {refusal}");
+            tracing::warn!("refused to leave the cluster: {refusal}");
             LeaveAnswer { refusal, ..LeaveAnswer::default() }
         }
     };
@@ -129,10 +133,10 @@ async fn answer_welcome(hsm: Arc<Hsm>, from: DeviceKeyHash, welcome: Welcome) ->
     let refusal = match accepted {
         Ok(Ok(())) => String::new(),
         Ok(Err(refusal)) => {
-            tracing::warn!("a welcome was refused: {refusal}");
+            tracing::warn!("refused to join the cluster: {refusal}");
             refusal
         }
-        Err(_) => return refused("a bug"),
+        Err(_) => return refused("internal error: the request handler panicked"),
     };
     let reply = WelcomeAnswer { refusal }.encode_to_vec();
     PeerReply { result: Some(PeerResult::Welcome(WelcomeReply { reply })), ..PeerReply::default() }

@@ -36,7 +36,10 @@ pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLog
 
 /// The HSM's load.
 pub(crate) fn load(member: &Member) -> Result<LoadReply, String> {
-    let service = member.service.as_ref().ok_or("a witness serves no clients")?;
+    let service = member
+        .service
+        .as_ref()
+        .ok_or("this HSM is a witness, so it has no client load to report")?;
     let done = metrics::sum();
     Ok(LoadReply {
         cpu_ms: cpu_ms().unwrap_or(0),

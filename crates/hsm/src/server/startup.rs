@@ -59,7 +59,9 @@ impl StartupResources {
                 let (Some(addresses), Some(peers)) =
                     (config.endpoint.listens(), config.endpoint.peers())
                 else {
-                    return Err(Error::Configuration("the ports are beyond 65535".to_owned()));
+                    return Err(Error::Configuration(
+                        "the port offset is too large: a port would exceed 65535".to_owned(),
+                    ));
                 };
                 let pem = strongroom_files::read(provisioner, strict_certificates).map_err(
                     Error::io(format!("provisioner's certificate {}", provisioner.display())),
@@ -129,7 +131,9 @@ impl StartupResources {
                 let polled = vec![Listener::Local { socket, hsm: Arc::clone(hsm), idle }];
                 Ok(Listeners { polled, peers: Vec::new() })
             }
-            _ => Err(Error::Start("a bug: a device without a network, or the reverse".to_owned())),
+            _ => Err(Error::Start(
+                "internal error: the HSM's device identity does not match its endpoint".to_owned(),
+            )),
         }
     }
 }

@@ -50,14 +50,14 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
         MembershipState::Waiting(invitation) => {
             reply.set_state(HsmState::Waiting);
             let what = match invitation {
-                None => "waits for an invitation to a cluster",
-                Some(_) => "waits for a member's welcome",
+                None => "is waiting for the provisioner to assign it a cluster",
+                Some(_) => "is waiting for a cluster member to admit it",
             };
             reply.warnings.push(format!("{} {what}", reply.hsm_id));
         }
         MembershipState::Retired(why) => {
             reply.set_state(HsmState::Retired);
-            reply.warnings.push(format!("{} serves nobody any more: {why}", reply.hsm_id));
+            reply.warnings.push(format!("{} has stopped serving clients: {why}", reply.hsm_id));
         }
         MembershipState::Member(member) => describe(hsm, &member, digest, &mut reply),
     }
@@ -199,15 +199,15 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
 fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
     let mut warnings = Vec::new();
     if node.leader.is_none() {
-        warnings.push("no leader is known: keys work, changes do not".to_owned());
+        warnings.push("the cluster has no leader: existing keys work, but changes fail".to_owned());
     }
     if node.leader == Some(node.node) {
         for member in node.members.iter().filter(|member| member.node != node.node) {
             let id = &member.peer.hsm_id;
             match member.last_contact {
-                None => warnings.push(format!("{id} has not been heard of by this leader")),
+                None => warnings.push(format!("{id} has not responded to the current leader yet")),
                 Some(since) if since > LOST => warnings.push(format!(
-                    "{id} has not been heard of for {} minutes: start it, or remove it",
+                    "{id} has not responded for {} minutes: start it, or remove it",
                     since.as_secs() / 60
                 )),
                 Some(_) => {}

@@ -15,18 +15,22 @@ pub(crate) fn locked_admins(state: &State) -> Vec<LockedAdmin> {
 
 /// Checks the owner's signature, and commits the unlocking.
 pub(crate) fn unlock_admin(member: &Member, request: &UnlockAdmin) -> Result<(), String> {
-    let admin = request.admin.as_ref().ok_or("the request names no admin")?;
+    let admin =
+        request.admin.as_ref().ok_or("invalid request: it does not name the admin to unlock")?;
     member.node.read_barrier().map_err(|e| e.to_string())?;
     let command = {
         let state = member.node.state().read();
-        let user = state.user_by_name(&admin.name).ok_or("the cluster has no user of this name")?;
+        let user = state
+            .user_by_name(&admin.name)
+            .ok_or_else(|| format!("the cluster has no user named {:?}", admin.name))?;
         // Before the log has the command: an older HSM would stop at it.
         state.unlockable_admin(user.id, admin.epoch).map_err(|refusal| refusal.message)?;
         let owner = state.trust_anchor().and_then(|der| Certificate::from_der(der).ok());
         let owner = owner.ok_or("the cluster has no customerCA")?;
         let statement = admin.unlock_statement(state.cluster_id());
-        verify_message(&owner.public_key, statement.as_bytes(), &request.signature)
-            .map_err(|_| "the signature is not that of customerCA's key over this statement")?;
+        verify_message(&owner.public_key, statement.as_bytes(), &request.signature).map_err(
+            |_| "the signature is not that of customerCA's key; sign with customerCA.key",
+        )?;
         Command::UnlockAdmin { user: user.id, epoch: admin.epoch }
     };
     propose(&*member.node, command).map_err(|e| e.to_string())?;

@@ -114,7 +114,11 @@ impl AuditLog {
             } else {
                 let records = self.node.audit_records(step, 0)?;
                 let record = records.first().filter(|record| record.sequence == step);
-                record.ok_or_else(|| Error::Start("an audit record is missing".to_owned()))?.chain()
+                record
+                    .ok_or_else(|| {
+                        Error::Start("cannot prune the audit log: a record is missing".to_owned())
+                    })?
+                    .chain()
             };
             let (time_ms, user_name) = (clock::now_ms(), user_name.to_owned());
             self.node.prune_audit(PruneRequest { up_to: step, time_ms, user_name })?;
@@ -146,7 +150,7 @@ impl AuditLog {
             self.commit(node, &checkpoint, full)?;
         }
         if full && self.node.leads() && self.another_has_room(node) {
-            tracing::info!("the audit log is full: another HSM should lead");
+            tracing::info!("the audit log is full: transferring leadership to another HSM");
             self.node.hand_over()?;
         }
         Ok(())
@@ -222,7 +226,7 @@ impl KeyUseAudit {
         match kept {
             Ok(()) | Err(ReplicationError::Stopping) => {}
             Err(e) => {
-                tracing::error!("records of key use cannot be kept, so this HSM stops: {e}");
+                tracing::error!("stopping this HSM: cannot write key usage to the audit log: {e}");
                 self.stop.request();
             }
         }

@@ -81,7 +81,10 @@ impl ClientTrust {
             renewal: LeafContent::renewal(now),
         };
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Some(next);
-        tracing::info!(generation = state.certified_generation(), "a new leaf certificate");
+        tracing::info!(
+            generation = state.certified_generation(),
+            "issued a new TLS certificate for client connections"
+        );
         Ok(())
     }
 }

@@ -62,9 +62,9 @@ impl LocalCounters for FailedLoginStore {
         match std::fs::read(&self.path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(e) => Err(e.to_string()),
-            Ok(sealed) => self
-                .open(&sealed)
-                .ok_or_else(|| format!("{COUNTERS_FILE} was changed, or is another HSM's")),
+            Ok(sealed) => self.open(&sealed).ok_or_else(|| {
+                format!("cannot decrypt {COUNTERS_FILE}: it was changed, or belongs to another HSM")
+            }),
         }
     }
 

@@ -37,7 +37,7 @@ impl Ownership {
         let state = self.replicator.state().read();
         let no_owner = || {
             Error::Configuration(
-                "a local token has no owner's certificate, so it can't attest keys".into(),
+                "cannot attest keys: a local token has no certificate from an owner".into(),
             )
         };
         let certificate = state.cluster_certificate().ok_or_else(no_owner)?.to_vec();

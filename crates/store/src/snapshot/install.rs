@@ -62,9 +62,9 @@ impl SnapshotInstaller<'_, '_> {
                 match item {
                     SnapshotItem::Header(header) => self.begin(header)?,
                     SnapshotItem::Record { key, value } => {
-                        self.state
-                            .load(key, value)
-                            .map_err(|_| Error::Snapshot("the vault does not know a record"))?;
+                        self.state.load(key, value).map_err(|_| {
+                            Error::Snapshot("it contains a record that this version cannot read")
+                        })?;
                         let index = self.header()?.index;
                         self.writer.insert_record(key, value, index)?;
                     }
@@ -78,22 +78,22 @@ impl SnapshotInstaller<'_, '_> {
         }
         match digest {
             Some(digest) if decoder.has_ended() => Ok(digest),
-            _ => Err(Error::Snapshot("it is not whole")),
+            _ => Err(Error::Snapshot("it is incomplete")),
         }
     }
 
     fn header(&self) -> Result<&SnapshotHeader, Error> {
-        self.header.as_ref().ok_or(Error::Bug("a row before the header"))
+        self.header.as_ref().ok_or(Error::Bug("a snapshot row came before the header"))
     }
 
     fn begin(&mut self, header: SnapshotHeader) -> Result<(), Error> {
         if header.position != self.position {
-            return Err(Error::Snapshot("it has another position"));
+            return Err(Error::Snapshot("its log position differs from the announced one"));
         }
         let head = &self.writer.head;
         let newer = |applied: LogPosition| applied.index > header.position.index;
         if head.applied.is_some_and(newer) || head.index > header.index {
-            return Err(Error::Snapshot("it is older than what is applied"));
+            return Err(Error::Snapshot("it is older than this HSM's current state"));
         }
         self.header = Some(header);
         Ok(())
@@ -101,12 +101,12 @@ impl SnapshotInstaller<'_, '_> {
 
     /// Checks the received rows, and updates the head.
     fn finish(mut self, digest: [u8; 32]) -> Result<(State, Vec<u8>), Error> {
-        let header = self.header.take().ok_or(Error::Bug("an end without a header"))?;
+        let header = self.header.take().ok_or(Error::Bug("the snapshot ended without a header"))?;
         self.state
             .finish_load()
             .map_err(|_| Error::Snapshot("the records contradict one another"))?;
         if self.state.applied() != header.index {
-            return Err(Error::Snapshot("the records belong to another log index"));
+            return Err(Error::Snapshot("the records do not match the recorded log index"));
         }
         let head = &self.writer.head;
         let record =

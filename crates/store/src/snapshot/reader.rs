@@ -137,7 +137,7 @@ fn same(found: &mut MultisetHash, head: MultisetHash, table: &'static str) -> Re
     if std::mem::take(found) == head {
         return Ok(());
     }
-    Err(Error::tampered(table, "all", "a row is missing, foreign or old"))
+    Err(Error::tampered(table, "all", "a row is missing, outdated or from another store"))
 }
 
 impl Iterator for SnapshotReader {

@@ -41,7 +41,9 @@ impl Store {
                 writer.insert(Table::Blobs, &id.0, blob, header.index)
             })?;
             if blobs != state.object_count() {
-                return Err(Error::Snapshot("the numbers of objects and of their records differ"));
+                return Err(Error::Snapshot(
+                    "the number of objects does not match the number of object records",
+                ));
             }
             let InitialContent { state, position, membership } = begin(state)?;
             for (key, value) in state.records() {
@@ -99,11 +101,13 @@ fn read(
         while let Some(item) = decoder.next()? {
             match item {
                 SnapshotItem::Header(found) => header = Some(found),
-                SnapshotItem::Record { key, value } => state
-                    .load(key, value)
-                    .map_err(|_| Error::Snapshot("the vault does not know a record"))?,
+                SnapshotItem::Record { key, value } => state.load(key, value).map_err(|_| {
+                    Error::Snapshot("it contains a record that this version cannot read")
+                })?,
                 SnapshotItem::Blob { id, blob: body } => {
-                    let header = header.as_ref().ok_or(Error::Bug("a row before the header"))?;
+                    let header = header
+                        .as_ref()
+                        .ok_or(Error::Bug("a snapshot row came before the header"))?;
                     blob(header, id, body)?;
                 }
                 SnapshotItem::End { digest: found } => digest = Some(found),
@@ -111,11 +115,11 @@ fn read(
         }
     }
     let (Some(header), Some(digest)) = (header, digest.filter(|_| decoder.has_ended())) else {
-        return Err(Error::Snapshot("it is not whole"));
+        return Err(Error::Snapshot("it is incomplete"));
     };
     state.finish_load().map_err(|_| Error::Snapshot("the records contradict one another"))?;
     if state.applied() != header.index {
-        return Err(Error::Snapshot("the records belong to another log index"));
+        return Err(Error::Snapshot("the records do not match the recorded log index"));
     }
     Ok((header, digest))
 }

@@ -114,7 +114,7 @@ impl SnapshotEncoder {
     fn frame(&mut self, kind: ItemKind, parts: &[&[u8]]) -> Result<(), Error> {
         let length: usize = parts.iter().map(|part| part.len()).sum();
         if length > kind.bytes_max() {
-            return Err(Error::Bug("a row is longer than a snapshot may hold"));
+            return Err(Error::Bug("a row exceeds the size limit for snapshots"));
         }
         self.put(&[kind as u8]);
         self.put(&(length as u32).to_be_bytes());
@@ -176,7 +176,7 @@ impl SnapshotDecoder {
             return Err(Error::Snapshot("a chunk is too long"));
         }
         if self.stage == DecodeStage::Ended && !chunk.is_empty() {
-            return Err(Error::Snapshot("something follows its end"));
+            return Err(Error::Snapshot("there is extra data after its end"));
         }
         let rest = self.buffer.len() - self.used;
         let mut buffer = Zeroizing::new(Vec::with_capacity(rest + chunk.len()));
@@ -192,7 +192,7 @@ impl SnapshotDecoder {
         if self.stage == DecodeStage::Magic {
             let Some(magic) = self.buffer.get(..MAGIC.len()) else { return Ok(None) };
             if magic != MAGIC {
-                return Err(Error::Snapshot("its format is not known"));
+                return Err(Error::Snapshot("its format is unknown"));
             }
             self.take(MAGIC.len());
             self.stage = DecodeStage::Header;
@@ -212,10 +212,10 @@ impl SnapshotDecoder {
             return Ok(None);
         }
         if self.stage == DecodeStage::Ended {
-            return Err(Error::Snapshot("something follows its end"));
+            return Err(Error::Snapshot("there is extra data after its end"));
         }
         if (self.stage == DecodeStage::Header) != (kind == ItemKind::Header) {
-            return Err(Error::Snapshot("its header is not where it belongs"));
+            return Err(Error::Snapshot("its header is missing or repeated"));
         }
         let digest = (kind == ItemKind::Digest).then(|| self.hasher.take()).flatten();
         self.take(FRAME_HEADER_BYTES + length);
@@ -229,10 +229,10 @@ impl SnapshotDecoder {
         digest: Option<Hasher>,
     ) -> Result<SnapshotItem<'_>, Error> {
         let body = &self.buffer[body];
-        let too_many = || Error::Snapshot("it has more rows than it says");
+        let too_many = || Error::Snapshot("it has more rows than its header declares");
         match kind {
             ItemKind::Header => {
-                let header = header(body).ok_or(Error::Snapshot("its header does not decode"))?;
+                let header = header(body).ok_or(Error::Snapshot("its header is malformed"))?;
                 self.stage = DecodeStage::Rows;
                 (self.records, self.blobs) = (header.records, header.blobs);
                 Ok(SnapshotItem::Header(header))
@@ -251,7 +251,7 @@ impl SnapshotDecoder {
             }
             ItemKind::Digest => {
                 if (self.records, self.blobs) != (0, 0) {
-                    return Err(Error::Snapshot("it has fewer rows than it says"));
+                    return Err(Error::Snapshot("it has fewer rows than its header declares"));
                 }
                 self.stage = DecodeStage::Ended;
                 let expected = digest.map(Hasher::finish).unwrap_or_default();
@@ -259,7 +259,7 @@ impl SnapshotDecoder {
                     .try_into()
                     .ok()
                     .filter(|digest: &[u8; DIGEST_BYTES]| digest[..] == expected)
-                    .ok_or(Error::Snapshot("its digest is another"))?;
+                    .ok_or(Error::Snapshot("its digest does not match its content"))?;
                 Ok(SnapshotItem::End { digest })
             }
         }

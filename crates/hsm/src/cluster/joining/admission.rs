@@ -27,13 +27,18 @@ const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Why it may not join.
 pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> Result<AddHsmReply, String> {
-    let signed = asked.device.as_ref().ok_or("the request names no HSM")?;
+    let signed = asked
+        .device
+        .as_ref()
+        .ok_or("invalid request: the new HSM's device statement is missing")?;
     let newcomer = verified(signed).map_err(|e| e.to_string())?;
     check_ports(hsm, &newcomer)?;
     let known = member.node.state().read().member_by_key(&newcomer.fingerprint()).cloned();
     let record = match known {
         Some(known) if known.is_device(&newcomer) => known,
-        Some(_) => return Err("a member has this device key, with other keys beside it".to_owned()),
+        Some(_) => {
+            return Err("a member with other keys or another id has this device key".to_owned());
+        }
         None => match add(member, newcomer, &asked.endorsement)? {
             Ok(record) => record,
             Err(waiting) => return Ok(waiting),
@@ -44,10 +49,12 @@ pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> Result<AddHsm
         |admission: Admission, message| AddHsmReply { admission: admission.into(), node, message };
     match welcome(hsm, member, &record) {
         Ok(WelcomeAnswer { refusal }) if refusal.is_empty() => {
-            tracing::info!(hsm = record.hsm_id, node, "welcomed");
+            tracing::info!(hsm = record.hsm_id, node, "admitted a new member");
             Ok(reply(Admission::Welcomed, String::new()))
         }
-        Ok(WelcomeAnswer { refusal }) => Err(format!("{} refuses: {refusal}", record.hsm_id)),
+        Ok(WelcomeAnswer { refusal }) => {
+            Err(format!("{} refused to join: {refusal}", record.hsm_id))
+        }
         Err(problem) => Ok(reply(Admission::Unreached, problem)),
     }
 }
@@ -59,7 +66,7 @@ fn check_ports(hsm: &Hsm, newcomer: &MemberRecord) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!(
-            "all HSMs of a cluster have one port offset: {ours} here, {} there",
+            "the cluster uses port offset {ours}, but the new HSM uses {}; start it with --port-offset {ours}",
             newcomer.port_offset
         ))
     }
@@ -89,7 +96,7 @@ fn add(
         }
         JoinPolicy::Quorum { approvals: needed } if approvals < needed as usize => {
             propose(node, Command::RequestJoin { member: newcomer }).map_err(|e| e.to_string())?;
-            let message = format!("it has the approval of {approvals} of {needed} admins");
+            let message = format!("the new HSM has the approval of {approvals} of {needed} admins");
             let admission = Admission::Waiting.into();
             return Ok(Err(AddHsmReply { admission, node: 0, message }));
         }
@@ -98,7 +105,7 @@ fn add(
     let command = Command::AddMember { member: newcomer.clone(), endorsement, replaces: None };
     match propose(node, command).map_err(|e| e.to_string())? {
         Outcome::MemberAdded(node) => Ok(Ok(MemberRecord { node, ..newcomer })),
-        other => Err(format!("a bug: adding a member gave {other:?}")),
+        other => Err(format!("internal error: unexpected result of AddMember: {other:?}")),
     }
 }
 
@@ -116,8 +123,13 @@ fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeA
         let secrets = hsm.secrets.cluster().map_err(|e| e.to_string())?.to_bytes();
         let bound = message.bound(&record.fingerprint());
         message.sealed_secrets =
-            seal_to(&record.sealing_key, WELCOME_INFO, &bound, secrets.as_bytes())
-                .map_err(|e| format!("its sealing key: {e}"))?;
+            seal_to(&record.sealing_key, WELCOME_INFO, &bound, secrets.as_bytes()).map_err(
+                |e| {
+                    format!(
+                        "cannot encrypt the cluster's secrets to the new HSM's sealing key: {e}"
+                    )
+                },
+            )?;
     }
     let operation = PeerOperation::Welcome(Welcome { request: message.encode_to_vec() });
     match call_member(hsm, member, record, operation, WELCOME_TIMEOUT)? {

@@ -54,11 +54,13 @@ pub(crate) fn check_endorsement(
     let chain = (1..).zip(chain).map(parse).collect::<Result<Vec<_>, _>>()?;
     verify(ChainProfile::Endorsement, &anchor, &chain.iter().collect::<Vec<_>>(), Some(now))
         .map_err(|ChainError { depth, fault }| match depth {
-            0 => EndorsementError::Certificate(1, format!("is under a customerCA that {fault}")),
+            0 => {
+                EndorsementError::Certificate(1, format!("is issued by a customerCA that {fault}"))
+            }
             _ => EndorsementError::Certificate(depth, fault.to_string()),
         })?;
     if chain.last().is_some_and(|device| device.public_key != device_key) {
-        let problem = "is over another key than the new HSM's device key".to_owned();
+        let problem = "does not certify the new HSM's device key".to_owned();
         return Err(EndorsementError::Certificate(chain.len(), problem));
     }
     Ok(())

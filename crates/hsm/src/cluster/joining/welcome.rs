@@ -28,7 +28,7 @@ pub(crate) fn accept_welcome(
     let invitation = match hsm.membership_state() {
         MembershipState::Waiting(Some(invitation)) => invitation,
         MembershipState::Waiting(None) => {
-            return Err("its provisioner has not invited a welcome".to_owned());
+            return Err("the provisioner has not told this HSM to join a cluster".to_owned());
         }
         MembershipState::Member(member)
             if member.membership.cluster_id == message.cluster_id
@@ -37,16 +37,18 @@ pub(crate) fn accept_welcome(
             return update_members(hsm, &member, from, message);
         }
         MembershipState::Member(_) => {
-            return Err("it is a member already, as another one".to_owned());
+            return Err(
+                "this HSM is already a member, with another cluster id or node number".to_owned()
+            );
         }
         MembershipState::Retired(why) => return Err(why.to_owned()),
     };
-    let device = hsm.device.as_ref().ok_or("a local HSM joins nothing")?;
+    let device = hsm.device.as_ref().ok_or("a local HSM cannot join a cluster")?;
     if !invitation.welcomers.contains(from) {
-        return Err("its invitation does not name this member".to_owned());
+        return Err("the provisioner's Join request does not list the admitting member".to_owned());
     }
     if message.cluster_id != invitation.cluster_id || message.node == 0 {
-        return Err("it was told to join another cluster".to_owned());
+        return Err("this HSM was told to join another cluster".to_owned());
     }
     let membership = Membership::welcomed(
         message.cluster_id.clone(),
@@ -64,7 +66,7 @@ pub(crate) fn accept_welcome(
         hsm.secrets.adopt(secrets).map_err(|e| e.to_string())?;
     }
     hsm.start_member(membership).map_err(|e| e.to_string())?;
-    tracing::info!(cluster = message.cluster_id, node = message.node, "joined");
+    tracing::info!(cluster = message.cluster_id, node = message.node, "joined the cluster");
     Ok(())
 }
 
@@ -80,14 +82,17 @@ fn update_members(
         return Ok(());
     };
     if member.node.state().read().is_revoked(from) {
-        return Err("the welcoming member was removed".to_owned());
+        return Err("the admitting member has been removed from the cluster".to_owned());
     }
     if !member.membership.witness {
         // Only a holder of the cluster's secrets may send this.
         let secrets = open_secrets(hsm, message)?;
         let own = hsm.secrets.cluster().map_err(|e| e.to_string())?;
         if secrets.masking_domain != own.masking_domain || secrets.epoch() < own.epoch() {
-            return Err("the secrets are another cluster's, or older than this HSM's".to_owned());
+            return Err(
+                "the received secrets belong to another cluster, or are older than this HSM's"
+                    .to_owned(),
+            );
         }
         check_owner(&invitation, message, &secrets)?;
     }
@@ -97,13 +102,12 @@ fn update_members(
 }
 
 fn open_secrets(hsm: &Hsm, message: &WelcomeMessage) -> Result<ClusterSecrets, String> {
-    let device = hsm.device.as_ref().ok_or("a local HSM joins nothing")?;
+    let device = hsm.device.as_ref().ok_or("a local HSM cannot join a cluster")?;
     let bound = message.bound(device.identity.key());
-    let opened = hsm
-        .secrets
-        .sealing_key
-        .open(WELCOME_INFO, &bound, &message.sealed_secrets)
-        .map_err(|_| "the secrets are not sealed for this HSM as this member".to_owned())?;
+    let opened =
+        hsm.secrets.sealing_key.open(WELCOME_INFO, &bound, &message.sealed_secrets).map_err(
+            |_| "the cluster's secrets were encrypted for another HSM or node number".to_owned(),
+        )?;
     ClusterSecrets::from_bytes(opened.as_bytes()).map_err(|e| e.to_string())
 }
 
@@ -115,15 +119,16 @@ fn check_owner(
     secrets: &ClusterSecrets,
 ) -> Result<(), String> {
     let Some(anchor) = &invitation.trust_anchor else { return Ok(()) };
-    let certificate = Certificate::from_der(&message.cluster_certificate)
-        .map_err(|_| "the cluster has no owner yet, and this HSM was told of one".to_owned())?;
+    let certificate = Certificate::from_der(&message.cluster_certificate).map_err(|_| {
+        "this HSM was given a customerCA, but the cluster is not initialised yet".to_owned()
+    })?;
     let key = (1..=secrets.generation())
         .rev()
         .filter_map(|generation| secrets.cluster_key(generation))
         .filter_map(|pkcs8| P256Key::from_pkcs8("cluster key", pkcs8).ok())
         .map(|key| key.subject_public_key_info())
         .find(|key| *key == certificate.public_key)
-        .ok_or("the cluster's certificate is over another key than its secrets have")?;
+        .ok_or("the cluster's certificate does not match any key in the received secrets")?;
     check_cluster_certificate(
         &key,
         &message.cluster_id,

@@ -59,7 +59,7 @@ fn send(hsm: &Hsm, recovery: u64, fence: u64, is_recipient: impl Fn(&Peer) -> bo
         Ok(Some(before)) => before,
         // This HSM joined later, or the operator has deleted the file.
         Ok(None) => return,
-        Err(e) => return tracing::warn!("cannot announce the recovery's fence: {e}"),
+        Err(e) => return tracing::warn!("cannot tell the former members about the recovery: {e}"),
     };
     for (node, peer) in before.peers().filter(|(_, peer)| is_recipient(peer)) {
         // Every version compares the fence before it checks the addressee. No member has the number 0, so a recipient

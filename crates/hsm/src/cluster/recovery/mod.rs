@@ -77,7 +77,8 @@ pub(crate) fn prepare(
         return Err("a named survivor is not a member, or is named twice".to_owned());
     }
     if !survivors.iter().any(|survivor| survivor.node == member.membership.node()) {
-        return Err("this HSM is not among the survivors that are named".to_owned());
+        return Err("this HSM is not one of the named survivors; send the request to one of them"
+            .to_owned());
     }
     let nodes = survivors.iter().map(|survivor| survivor.node);
     check_majority_lost(&status, &nodes.collect::<Vec<_>>()).map_err(|e| e.to_string())?;
@@ -86,7 +87,10 @@ pub(crate) fn prepare(
         let reply = if own { Ok(survey(member)) } else { ask(hsm, member, survivor) };
         let reply = reply.map_err(|e| format!("{}: {e}", survivor.hsm_id))?;
         if reply.cut_off_ms == 0 {
-            return Err(format!("{} has a majority: there is nothing to recover", survivor.hsm_id));
+            return Err(format!(
+                "{} can still reach a majority: there is nothing to recover",
+                survivor.hsm_id
+            ));
         }
         Ok(SurvivorReport {
             node: survivor.node.0,
@@ -130,7 +134,7 @@ fn ask(hsm: &Hsm, member: &Member, survivor: &MemberRecord) -> Result<LogPositio
 /// Checks that the survivors have no majority.
 fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), RecoveryError> {
     if status.contact == MajorityContact::Connected {
-        let message = "this HSM has a majority: there is nothing to recover";
+        let message = "this HSM can still reach a majority: there is nothing to recover";
         return Err(RecoveryError::NotNow(message.to_owned()));
     }
     let voters: Vec<NodeId> = status
@@ -156,12 +160,12 @@ fn check_newest(member: &Member, statement: &Statement) -> Result<(), RecoveryEr
     let own = survey(member);
     if newest.node != member.membership.node().0 || member.membership.witness {
         return Err(RecoveryError::NotNow(format!(
-            "{} has come furthest of the survivors: ask it",
+            "{} has the newest log of the survivors: run the recovery on that HSM",
             newest.hsm_id
         )));
     }
     if newest.last != own.last {
-        return Err(RecoveryError::Stale("was made before the log went on"));
+        return Err(RecoveryError::Stale("is out of date: the log has grown since"));
     }
     Ok(())
 }
@@ -193,22 +197,22 @@ pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> R
     hsm.restart_member(Some(statement.fence), membership, |_| Ok(())).map_err(|e| {
         // It can run as neither the old nor the new member.
         hsm.stop.request();
-        format!("this HSM stops, and is recovered when it is started again: {e}")
+        format!("this HSM is stopping; start it again to finish the recovery: {e}")
     })?;
     let deadline = Instant::now() + LEAD_TIMEOUT;
     while Instant::now() < deadline {
         if let Some(member) = hsm.member() {
             if let Err(e) = finish(hsm, &member) {
-                tracing::info!("the recovery is not in the log yet: {e}");
+                tracing::info!("cannot commit the recovery to the cluster's log; will retry: {e}");
             }
             if member.node.state().read().fence() >= statement.fence {
-                tracing::warn!(fence = statement.fence, "recovered");
+                tracing::warn!(fence = statement.fence, "recovered the cluster");
                 return Ok(());
             }
         }
         std::thread::sleep(POLL);
     }
-    Err("it is not the leader yet; check `strongroom status` in a moment".to_owned())
+    Err("the recovered HSM is not the leader yet; check `strongroom status` in a moment".to_owned())
 }
 
 /// Logs a pending recovery, also after a crash.

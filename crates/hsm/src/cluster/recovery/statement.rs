@@ -22,15 +22,15 @@ const CONTEXT: &[u8] = b"strongroom recovery 1\0";
 /// Why a recovery is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecoveryError {
-    #[error("this version can't read the statement")]
+    #[error("cannot read the recovery statement: it is malformed or from another version")]
     NoStatement,
-    #[error("the statement {0}; ask for a new one")]
+    #[error("the recovery statement {0}; request a new one")]
     Stale(&'static str),
     #[error(
-        "the cluster has neither recovery keys nor an owner's customerCA, so nobody can decide this"
+        "nobody can approve a recovery: the cluster has neither recovery keys nor a customerCA"
     )]
     NoAuthority,
-    #[error("{given} of the {needed} required signatures are present and valid")]
+    #[error("only {given} of the {needed} required signatures are present and valid")]
     Signatures { given: usize, needed: usize },
     #[error("{0}")]
     NotNow(String),
@@ -122,7 +122,7 @@ impl Statement {
     /// [`RecoveryError::Stale`].
     pub(crate) fn check_state(&self, state: &State) -> Result<(), RecoveryError> {
         if self.cluster_id != state.cluster_id() {
-            return Err(RecoveryError::Stale("is of another cluster"));
+            return Err(RecoveryError::Stale("is for another cluster"));
         }
         if Some(self.fence) != state.fence().checked_add(1) {
             return Err(RecoveryError::Stale("belongs to another recovery of this cluster"));
@@ -143,7 +143,7 @@ impl Statement {
         if named == members {
             Ok(())
         } else {
-            Err(RecoveryError::Stale("does not speak of all members and no others"))
+            Err(RecoveryError::Stale("does not match the cluster's current members"))
         }
     }
 
@@ -151,7 +151,7 @@ impl Statement {
     pub(crate) fn explanation(&self) -> Vec<String> {
         let Some(newest) = self.survivors.first() else { return Vec::new() };
         let mut lines = vec![format!(
-            "{} goes on as a cluster of its own, {} others join it again; {} are given up for ever: {}",
+            "{} restarts the cluster and {} other HSMs rejoin it; {} HSMs are removed permanently: {}",
             newest.hsm_id,
             self.survivors.len() - 1,
             self.given_up.len(),
@@ -173,15 +173,15 @@ impl Statement {
         let Some(newest) = self.survivors.first() else { return Vec::new() };
         let next = newest.applied.saturating_add(1);
         let mut lines = vec![format!(
-            "changes from {next} on may be missing: those that the lost HSMs agreed on and that none of \
-             these has heard of; contact to the majority was lost {} ms before this was written",
+            "changes from {next} on may be missing, if only the lost HSMs had them; the survivors lost \
+             contact with the majority {} ms before this statement",
             self.survivors.iter().map(|survivor| survivor.cut_off_ms).min().unwrap_or(0)
         )];
         let seen = self.survivors.iter().map(|survivor| survivor.seen).max().unwrap_or(0);
         lines.push(if seen > newest.applied {
             format!(
-                "clients have seen changes up to {seen}: those of {next} to {seen} that do not show \
-                 when {} leads are lost",
+                "clients have seen changes up to {seen}: any of changes {next} to {seen} that are absent \
+                 once {} is the leader are lost",
                 newest.hsm_id
             )
         } else {
@@ -362,7 +362,10 @@ mod tests {
         assert!(text.contains("no client has told"), "{text}");
         statement.survivors[0].seen = 9;
         let text = statement.explanation().join("\n");
-        assert!(text.contains("clients have seen changes up to 9: those of 6 to 9"), "{text}");
+        assert!(
+            text.contains("clients have seen changes up to 9: any of changes 6 to 9"),
+            "{text}"
+        );
     }
 
     fn sign(key: &P256Key, statement: &[u8]) -> RecoverySignature {

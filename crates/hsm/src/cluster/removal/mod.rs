@@ -50,7 +50,8 @@ pub(crate) fn remove(
         let leaver = state.members().find(|other| other.hsm_id == asked.hsm_id).cloned();
         (leaver, state.cluster_id().to_owned())
     };
-    let leaver = leaver.ok_or_else(|| format!("no member is {}", asked.hsm_id))?;
+    let leaver =
+        leaver.ok_or_else(|| format!("{} is not a member of the cluster", asked.hsm_id))?;
     let own = leaver.node == member.membership.node();
     let given = if !asked.receipt.is_empty() {
         Ok(asked.receipt.clone())
@@ -66,13 +67,16 @@ pub(crate) fn remove(
     let receipt = match receipt {
         Ok(receipt) => receipt,
         Err(problem) if asked.force && !own => {
-            tracing::warn!(hsm = leaver.hsm_id, "removed without a receipt: {problem}");
+            tracing::warn!(
+                hsm = leaver.hsm_id,
+                "the HSM is removed without a receipt that it destroyed its secrets: {problem}"
+            );
             Vec::new()
         }
         Err(problem) => {
             return Err(format!(
-                "{} gives no receipt that its secrets are destroyed ({problem}). If it is lost, \
-                 remove it by force: the owner then has to sign a new cluster key",
+                "{} gave no receipt that it destroyed its secrets ({problem}). If it is lost, remove it \
+                 by force: the owner then has to sign a new cluster key",
                 leaver.hsm_id
             ));
         }
@@ -118,7 +122,7 @@ pub(crate) fn leave_by_itself(hsm: &Arc<Hsm>, member: &Member) -> Result<Removal
     if !member.membership.witness {
         // If the cluster does not commit it, the operator still has the receipt.
         if let Err(e) = expel(member, member.membership.node(), true) {
-            tracing::error!("the cluster does not know yet that this HSM has left: {e}");
+            tracing::error!("this HSM has left, but cannot commit its removal to the cluster: {e}");
         }
     }
     let generation = member.node.state().read().generation();
@@ -140,11 +144,11 @@ pub(crate) fn leave(
         return Ok(receipt.clone());
     }
     if message.hsm_id != hsm.secrets.hsm_id || message.cluster_id != member.membership.cluster_id {
-        return Err("another HSM is meant".to_owned());
+        return Err("the request to leave names another HSM or cluster".to_owned());
     }
     if member.node.contact() != MajorityContact::Connected {
         return Err(
-            "it has no contact to the majority, so the cluster could not learn of it".into()
+            "this HSM cannot reach a majority, so the cluster could not record its removal".into(),
         );
     }
     let others = |state: &strongroom_vault::State| {
@@ -152,10 +156,10 @@ pub(crate) fn leave(
         state.members().any(|other| !other.witness && other.node != own)
     };
     if !member.membership.witness && !others(&member.node.state().read()) {
-        return Err("it is the last HSM with the keys".to_owned());
+        return Err("it is the last HSM with the keys; add another HSM first".to_owned());
     }
     hand_over(hsm);
-    let key = P256Key::from_pkcs8("use of the device key", hsm.secrets.device_key.as_bytes());
+    let key = P256Key::from_pkcs8("signer for the device key", hsm.secrets.device_key.as_bytes());
     let statement = ReceiptStatement {
         cluster_id: message.cluster_id.clone(),
         hsm_id: message.hsm_id.clone(),
@@ -200,6 +204,8 @@ fn end_when_removed(hsm: &Arc<Hsm>) {
         hsm.stop.request();
     };
     if let Err(e) = std::thread::Builder::new().name("leaving".to_owned()).spawn(wait) {
-        tracing::error!("no thread waits for the removal: stop this HSM by hand: {e}");
+        tracing::error!(
+            "cannot start a thread to wait for the removal: {e}; stop this HSM manually"
+        );
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn sign_receipt(
 ) -> Result<Vec<u8>, CertificateError> {
     let statement = statement.encode_to_vec();
     let signature = device_key.sign(&signed(&statement)).map_err(|e| CertificateError::Making {
-        what: "receipt of this HSM",
+        what: "removal receipt",
         problem: e.to_string(),
     })?;
     Ok(ZeroisationReceipt { statement, signature }.encode_to_vec())
@@ -39,17 +39,16 @@ pub(crate) fn check_receipt(
     member: &Member,
     cluster_id: &str,
 ) -> Result<ReceiptStatement, ReceiptError> {
-    let receipt =
-        ZeroisationReceipt::parse(receipt).map_err(|_| ReceiptError("does not decode"))?;
+    let receipt = ZeroisationReceipt::parse(receipt).map_err(|_| ReceiptError("is malformed"))?;
     verify_message(&member.device_key, &signed(&receipt.statement), &receipt.signature)
         .map_err(|_| ReceiptError("is not signed by the device key of that HSM"))?;
     let statement = ReceiptStatement::decode(receipt.statement.as_slice())
-        .map_err(|_| ReceiptError("does not decode"))?;
+        .map_err(|_| ReceiptError("is malformed"))?;
     if statement.hsm_id != member.hsm_id || statement.node != member.node.0 {
-        return Err(ReceiptError("is from another HSM, or from another of its memberships"));
+        return Err(ReceiptError("is from another HSM, or from an earlier membership of that HSM"));
     }
     if statement.cluster_id != cluster_id {
-        return Err(ReceiptError("is of another cluster"));
+        return Err(ReceiptError("is for another cluster"));
     }
     Ok(statement)
 }

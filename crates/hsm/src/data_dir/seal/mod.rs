@@ -87,7 +87,7 @@ pub(crate) fn load_secrets(
             if let Some(secrets) = &secrets {
                 secrets.save(folder, Arc::clone(seal))?;
                 tracing::warn!(
-                    "the seal is now `{}`; older copies of the folder keep the old one",
+                    "changed the seal to `{}`; older copies of the data directory still use the old seal",
                     seal.name()
                 );
             }

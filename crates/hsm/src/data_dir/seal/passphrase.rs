@@ -55,22 +55,22 @@ fn first_line(input: &mut impl Read) -> Result<SecretBytes, Error> {
     while length <= PASSPHRASE_BYTES_MAX {
         let read = input
             .read(&mut line.as_mut_bytes()[length..])
-            .map_err(Error::io("reading the passphrase"))?;
+            .map_err(Error::io("cannot read the passphrase"))?;
         let end = line.as_bytes()[length..length + read].iter().position(|b| *b == b'\n');
         length += end.unwrap_or(read);
         if end.is_some() || read == 0 {
             return Ok(SecretBytes::copied(&line.as_bytes()[..length]));
         }
     }
-    Err(Error::Configuration(format!("a passphrase has at most {PASSPHRASE_BYTES_MAX} bytes")))
+    Err(Error::Configuration(format!("the passphrase is longer than {PASSPHRASE_BYTES_MAX} bytes")))
 }
 
 fn prompt(new: bool) -> Result<SecretBytes, Error> {
     let mut terminal =
         OpenOptions::new().read(true).write(true).open("/dev/tty").map_err(|_| {
             Error::Configuration(
-            "seal passphrase: there is no terminal to ask on; give it with --passphrase-fd, or as \
-             systemd credential strongroom-passphrase"
+            "cannot prompt for the seal's passphrase: there is no terminal; pass it with --passphrase-fd, \
+             or as systemd credential strongroom-passphrase"
                 .to_owned(),
         )
         })?;
@@ -92,7 +92,7 @@ fn ask(terminal: &mut File, question: &str) -> Result<SecretBytes, Error> {
     let mut terminal: &File = terminal;
     let answer = terminal
         .write_all(question.as_bytes())
-        .map_err(Error::io("asking for the passphrase"))
+        .map_err(Error::io("cannot prompt for the passphrase"))
         .and_then(|()| first_line(&mut terminal));
     drop(echo);
     // The user's Enter was not echoed.
@@ -108,7 +108,7 @@ struct NoEchoGuard {
 
 impl NoEchoGuard {
     fn off(terminal: &File) -> Result<Self, Error> {
-        let failed = || "setting the terminal";
+        let failed = || "cannot turn off the terminal's echo";
         let terminal = terminal.try_clone().map_err(Error::io(failed()))?;
         let before = tcgetattr(&terminal).map_err(Error::io(failed()))?;
         let mut silent = before.clone();

@@ -20,7 +20,8 @@ use crate::Error;
 /// A machine's HSMs take turns at one token, which may be a slow card.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const ERROR_BYTES_MAX: u64 = 4096;
-pub(crate) const NEEDS_TOKEN: &str = "a token seals it: give --seal with the URI of its key";
+pub(crate) const NEEDS_TOKEN: &str =
+    "it is sealed by a PKCS#11 token: pass the URI of the token's key to --seal";
 
 /// An RSA key in another token.
 #[derive(Clone, Debug)]
@@ -46,9 +47,11 @@ impl SealToken {
             }
             Error::Configuration(match error.kind() {
                 io::ErrorKind::WouldBlock => {
-                    "the seal's token has not answered for two minutes".into()
+                    "the seal's token did not respond within two minutes".into()
                 }
-                io::ErrorKind::UnexpectedEof => "the module of the seal's token has crashed".into(),
+                io::ErrorKind::UnexpectedEof => {
+                    "the PKCS#11 module of the seal's token crashed".into()
+                }
                 _ => format!("the seal's token: {error}"),
             })
         })

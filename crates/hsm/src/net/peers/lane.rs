@@ -135,7 +135,10 @@ impl Destination {
         let mut reader = FrameReader::new(reader);
         let answer = reader.next(PEER_SMALL_FRAME_BYTES_MAX, Greeting::parse).await?;
         if negotiate(answer.api_level_min, answer.api_level_max).is_none() {
-            return Err(std::io::Error::other("no common message set").into());
+            return Err(std::io::Error::other(
+                "the two HSMs have no protocol version in common; upgrade the older one",
+            )
+            .into());
         }
         self.versions.note(self.device, answer.version);
         Ok(PeerConnection { reader, writer })
@@ -177,7 +180,7 @@ impl Destination {
                     };
                     let answer = lock(waiting).pop_front();
                     let Some((_, answer)) = answer else {
-                        return std::io::Error::other("a reply to no request").into();
+                        return std::io::Error::other("the peer sent an unrequested reply").into();
                     };
                     let _ = answer.send(Ok(reply));
                 }

@@ -17,6 +17,10 @@ impl Transport for NoTransport {
         _request: PeerRequest,
         _timeout: Duration,
     ) -> CallFuture {
-        Box::pin(async { Err(TransportError::Unreachable("a local HSM has no peers".to_owned())) })
+        Box::pin(async {
+            Err(TransportError::Unreachable(
+                "this is a local HSM, which cannot contact other HSMs".to_owned(),
+            ))
+        })
     }
 }

@@ -96,7 +96,7 @@ impl PeerServer {
         });
         let _context = runtime.enter();
         let listener = tokio::net::TcpListener::from_std(listener)
-            .map_err(Error::io("listening for other HSMs"))?;
+            .map_err(Error::io("cannot listen for other HSMs"))?;
         Ok(Self(runtime.spawn(accept(listener, shared)).abort_handle()))
     }
 }
@@ -167,7 +167,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((_, peer)) if !shared.responder.lets_in(peer.ip()) => {
-                    tracing::debug!(%peer, "port of HSMs: the security group does not let it in");
+                    tracing::debug!(%peer, "refused a peer: the security group blocks its address");
                 }
                 Ok((stream, peer)) => {
                     number += 1;
@@ -176,13 +176,13 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
                     let mut open = shared.open();
                     let task = connections.spawn(async move {
                         if let Err(e) = connection.run(stream).await {
-                            tracing::debug!(%peer, "port of HSMs: {e}");
+                            tracing::debug!(%peer, "closed a peer connection: {e}");
                         }
                     });
                     open.insert(number, task);
                 }
                 Err(e) => {
-                    tracing::warn!("cannot accept another HSM: {e}");
+                    tracing::warn!("cannot accept a peer connection: {e}");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -196,15 +196,15 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
 enum CloseReason {
     #[error("{0}")]
     Frame(#[from] FrameError),
-    #[error("no request, greeting or handshake in time")]
+    #[error("timed out waiting for the peer's handshake, greeting or request")]
     TooSlow(#[from] tokio::time::error::Elapsed),
-    #[error("the caller is not a member")]
+    #[error("the caller is not a member of the cluster")]
     NotAdmitted,
-    #[error("no common message set")]
+    #[error("the two HSMs have no protocol version in common; upgrade the older one")]
     Version,
-    #[error("dropped for newer connections")]
+    #[error("dropped because too many handshakes are pending")]
     Dropped,
-    #[error("a request was not answered because of a bug")]
+    #[error("internal error: a request was not answered")]
     Bug,
 }
 

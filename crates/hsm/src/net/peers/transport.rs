@@ -71,7 +71,7 @@ impl PeerTransport {
     fn lane(&self, peer: &Peer, lane: Lane) -> Result<mpsc::Sender<PeerCall>, TransportError> {
         let mut lanes = self.lanes();
         let listed: SocketAddr = peer.address.parse().map_err(|_| {
-            TransportError::Unreachable(format!("{} is not an address", peer.address))
+            TransportError::Unreachable(format!("invalid peer address {}", peer.address))
         })?;
         let moved = lanes.moved.get(&peer.device_key).copied();
         if moved == Some(listed) {
@@ -117,9 +117,9 @@ impl PeerTransport {
             .map_err(|e| TransportError::Broken(e.to_string()))?;
         let (answer, answered) = oneshot::channel();
         let job = PeerCall { frame: bytes, deadline: Instant::now() + timeout, answer };
-        self.lane(peer, lane)?
-            .try_send(job)
-            .map_err(|_| TransportError::Broken("too many requests wait".to_owned()))?;
+        self.lane(peer, lane)?.try_send(job).map_err(|_| {
+            TransportError::Broken("too many requests are queued for this peer".to_owned())
+        })?;
         Ok(answered)
     }
 }
@@ -136,7 +136,9 @@ impl Transport for PeerTransport {
         Box::pin(async move {
             match tokio::time::timeout(timeout, sent?).await {
                 Err(_) => Err(TransportError::TimedOut),
-                Ok(Err(_)) => Err(TransportError::Broken("the connection ended".to_owned())),
+                Ok(Err(_)) => Err(TransportError::Broken(
+                    "the connection closed before the reply came".to_owned(),
+                )),
                 Ok(Ok(outcome)) => outcome,
             }
         })
