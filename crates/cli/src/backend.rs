@@ -3,7 +3,7 @@
 //! The program puts a [`Client`] behind it, the tests an HSM in memory.
 
 use strongroom_client::config::ConnectTarget;
-use strongroom_client::{CallOptions, Client};
+use strongroom_client::{Call, CallOptions, Client, UnexpectedReply};
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome, Role};
 
 use crate::error::Error;
@@ -26,11 +26,7 @@ pub(crate) trait Backend {
     fn cluster_id(&self) -> String;
     /// How far its set-up has come.
     fn phase(&mut self) -> Result<ClusterPhase, Error>;
-    /// One request, one answer.
-    fn call(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.call_with(operation, CallOptions::default())
-    }
-    /// The same with approvals or key access.
+    /// Sends an operation, with approvals or key access.
     fn call_with(
         &mut self,
         operation: Operation,
@@ -48,6 +44,14 @@ pub(crate) trait Backend {
     ) -> Result<(), Error>;
     /// Ends the login.
     fn logout(&mut self) -> Result<(), Error>;
+}
+
+impl Call for &mut (dyn Backend + '_) {
+    type Error = Error;
+
+    fn call(self, operation: Operation) -> Result<Option<Outcome>, Error> {
+        self.call_with(operation, CallOptions::default())
+    }
 }
 
 impl Backend for Client {
@@ -88,6 +92,12 @@ impl Backend for Client {
 
     fn logout(&mut self) -> Result<(), Error> {
         Ok(Client::logout(self)?)
+    }
+}
+
+impl From<UnexpectedReply> for Error {
+    fn from(UnexpectedReply(operation): UnexpectedReply) -> Self {
+        Self::UnexpectedReply(operation)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use cryptoki_sys::*;
 use serde_json::{Map, Value, json};
+use strongroom_client::Call as _;
 use strongroom_crypto::{Curve, Scheme};
-use strongroom_wire::message::{GetAttributes, KeyInfoReply, Operation, Outcome};
+use strongroom_wire::message::KeyInfoReply;
 
 use crate::attributes::{self, AttributeSpec, ROWS, ValueFormat};
 use crate::backend::Backend;
@@ -34,18 +35,12 @@ impl KeyAttributes {
         handle: u64,
         kinds: Vec<u64>,
     ) -> Result<Self, Error> {
-        match backend.call(Operation::GetAttributes(GetAttributes { handle, kinds }))? {
-            Some(Outcome::Attributes(reply)) => {
-                let values = reply
-                    .attributes
-                    .iter()
-                    .filter(|attribute| attribute.status == CKR_OK)
-                    .map(|attribute| (attribute.kind, attribute.value.clone()))
-                    .collect();
-                Ok(Self { handle, values })
-            }
-            _ => Err(Error::UnexpectedReply("GetAttributes")),
-        }
+        let values = backend
+            .get_attributes(handle, kinds)?
+            .into_iter()
+            .filter(|attribute| attribute.status == CKR_OK)
+            .map(|attribute| (attribute.kind, attribute.value.clone()));
+        Ok(Self { handle, values: values.collect() })
     }
 
     /// An attribute's value.

@@ -1,17 +1,16 @@
 //! The importer's requests: search, compare, unwrap, and test by a signature.
 
 use cryptoki_sys::*;
-use strongroom_client::Client;
+use strongroom_client::{Call as _, Client, Session};
 use strongroom_crypto::{Hash, Key, Params};
 use strongroom_vault::attributes::Attribute;
-use strongroom_wire::limits::FIND_HANDLES_MAX;
 use strongroom_wire::message::{
-    self, CreateObject, DestroyObject, FindObjects, GenerateKeyPair, GetAttributes, Mechanism,
-    OaepParameter, Operation, Outcome, Parameter, RsaAesParameter, Sign, Template, UnwrapKey,
+    self, CreateObject, DestroyObject, GenerateKeyPair, Mechanism, OaepParameter, Parameter,
+    RsaAesParameter, Sign, Template, UnwrapKey,
 };
 
 use crate::object::Object;
-use crate::{Error, Result, mechanism};
+use crate::{Result, mechanism};
 
 const SESSION: u64 = 1;
 const TRANSPORT_RSA_BITS: u64 = 3072;
@@ -48,9 +47,7 @@ impl TargetCluster<'_> {
             public_template: template(&[Attribute::number(CKA_MODULUS_BITS, TRANSPORT_RSA_BITS)]),
             private_template: template(&only_unwraps),
         };
-        let Some(Outcome::Pair(pair)) = self.call(Operation::GenerateKeyPair(generate))? else {
-            return Err(unexpected());
-        };
+        let pair = self.session().generate_key_pair(generate)?;
         let public = Key::from_spki(&self.attribute(pair.public_handle, CKA_PUBLIC_KEY_INFO)?)?;
         let params = Params::Oaep { hash: Hash::Sha256, mgf: Hash::Sha256, label: &[] };
         let wrapped = strongroom_crypto::wrap(
@@ -92,12 +89,8 @@ impl TargetCluster<'_> {
         unwrapper: &UnwrappingKey,
     ) -> Result<(u64, Option<&'static str>)> {
         let Some(wrapped) = &object.wrapped else {
-            return Ok((
-                self.make(Operation::CreateObject(CreateObject {
-                    template: template(attributes),
-                }))?,
-                None,
-            ));
+            let create = CreateObject { template: template(attributes) };
+            return Ok((self.session().create_object(create)?, None));
         };
         // A session copy takes the test: the key itself may be forbidden to sign, or to be destroyed if it fails.
         let mut copy =
@@ -108,7 +101,7 @@ impl TargetCluster<'_> {
         ]);
         let handle = self.unwrap(unwrapper, wrapped, &copy)?;
         let test = self.test(object, handle);
-        self.call(Operation::DestroyObject(DestroyObject { handle }))?;
+        self.session().destroy_object(DestroyObject { handle })?;
         let test = test?;
         Ok((self.unwrap(unwrapper, wrapped, attributes)?, Some(test)))
     }
@@ -171,46 +164,17 @@ impl TargetCluster<'_> {
     }
 
     pub(crate) fn find(&self, attributes: &[Attribute]) -> Result<Vec<u64>> {
-        let mut handles = Vec::new();
-        loop {
-            let after = handles.last().copied().unwrap_or_default();
-            let find = FindObjects {
-                template: template(attributes),
-                after,
-                max: FIND_HANDLES_MAX as u32,
-                kinds: Vec::new(),
-            };
-            let Some(Outcome::Found(page)) = self.call(Operation::FindObjects(find))? else {
-                return Err(unexpected());
-            };
-            handles.extend(&page.handles);
-            if !page.more || page.handles.is_empty() {
-                return Ok(handles);
-            }
-        }
+        Ok(self.session().find_all(template(attributes).unwrap_or_default())?)
     }
 
     /// Empty if the object lacks it.
     pub(crate) fn attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>> {
-        match self.call(Operation::GetAttributes(GetAttributes { handle, kinds: vec![kind] }))? {
-            Some(Outcome::Attributes(reply)) => {
-                Ok(reply.attributes.first().ok_or_else(unexpected)?.value.clone())
-            }
-            _ => Err(unexpected()),
-        }
+        Ok(self.session().get_attributes(handle, vec![kind])?[0].value.clone())
     }
 
     fn sign(&self, handle: u64, kind: u64) -> Result<Vec<u8>> {
-        let sign = Sign {
-            handle,
-            mechanism: Some(plain(kind)),
-            data: self.challenge.to_vec(),
-            prehashed: false,
-        };
-        match self.call(Operation::Sign(sign))? {
-            Some(Outcome::Signature(signature)) => Ok(signature.data.clone()),
-            _ => Err(unexpected()),
-        }
+        let (mechanism, data) = (Some(plain(kind)), self.challenge.to_vec());
+        Ok(self.session().sign(Sign { handle, mechanism, data, prehashed: false })?)
     }
 
     fn unwrap(&self, by: &UnwrappingKey, wrapped: &[u8], attributes: &[Attribute]) -> Result<u64> {
@@ -220,23 +184,20 @@ impl TargetCluster<'_> {
             wrapped: wrapped.to_vec(),
             template: template(attributes),
         };
-        self.make(Operation::UnwrapKey(unwrap)).map_err(|error| match &error {
-            Error::Cluster(refusal) if by.mechanism.kind == CKM_RSA_AES_KEY_WRAP && matches!(refusal.ckr(), CKR_WRAPPED_KEY_INVALID | CKR_WRAPPED_KEY_LEN_RANGE) => {
-                format!("{refusal}: wrap it for the key of --unwrap-with, with rsa-aes, sha256 and mgf1-sha256").into()
+        self.session().unwrap_key(unwrap).map_err(|error| match error.ckr() {
+            CKR_WRAPPED_KEY_INVALID | CKR_WRAPPED_KEY_LEN_RANGE
+                if by.mechanism.kind == CKM_RSA_AES_KEY_WRAP =>
+            {
+                let fix =
+                    "wrap it for the key of --unwrap-with, with rsa-aes, sha256 and mgf1-sha256";
+                format!("{error}: {fix}").into()
             }
-            _ => error,
+            _ => error.into(),
         })
     }
 
-    fn make(&self, operation: Operation) -> Result<u64> {
-        match self.call(operation)? {
-            Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(unexpected()),
-        }
-    }
-
-    fn call(&self, operation: Operation) -> Result<Option<Outcome>> {
-        Ok(self.client.call(SESSION, operation)?)
+    fn session(&self) -> Session<'_> {
+        self.client.session(SESSION)
     }
 }
 
@@ -250,8 +211,4 @@ fn template(attributes: &[Attribute]) -> Option<Template> {
 
 fn plain(kind: u64) -> Mechanism {
     Mechanism { kind, parameter: None }
-}
-
-fn unexpected() -> Error {
-    strongroom_client::Error::Protocol("it does not fit the request".into()).into()
 }

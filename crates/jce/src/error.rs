@@ -29,11 +29,6 @@ impl NativeError {
         Self::Caller { status: CKR_ARGUMENTS_BAD, message }
     }
 
-    /// An answer of another kind than the request's.
-    pub(crate) fn answer() -> Self {
-        Self::Client(strongroom_client::Error::Protocol("it does not fit the request".into()))
-    }
-
     fn status(&self) -> u64 {
         match self {
             Self::Client(error) => error.ckr(),
@@ -54,6 +49,12 @@ impl NativeError {
 impl From<strongroom_client::Error> for NativeError {
     fn from(error: strongroom_client::Error) -> Self {
         Self::Client(error)
+    }
+}
+
+impl From<strongroom_client::UnexpectedReply> for NativeError {
+    fn from(error: strongroom_client::UnexpectedReply) -> Self {
+        Self::Client(error.into())
     }
 }
 

@@ -9,12 +9,14 @@
 use jni::objects::{JByteArray, JClass, JLongArray, JObjectArray, JString};
 use jni::sys::{jint, jlong};
 use jni::{Env, EnvUnowned, jni_mangle};
-use strongroom_wire::limits::{DATA_BYTES_MAX, FIND_HANDLES_MAX};
+use strongroom_client::{Call, Search};
+use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
-    CloseSession, CreateObject, Decrypt, DeriveKey, DestroyObject, Encrypt, FindObjects,
-    FoundReply, GenerateKey, GenerateKeyPair, GetAttributes, Known, Mechanism, Operation, Outcome,
-    Personality, Random, Role, SetAttributes, Sign, Template, UnwrapKey, Verify, WrapKey,
+    CreateObject, Decrypt, DeriveKey, DestroyObject, Encrypt, GenerateKey, GenerateKeyPair, Known,
+    Mechanism, Operation, Outcome, Personality, Random, Role, SetAttributes, Sign, Template,
+    UnwrapKey, Verify, WrapKey,
 };
+use strongroom_wire::wipe::Wiped;
 use zeroize::Zeroizing;
 
 use crate::error::{NativeError, ThrowHsmException};
@@ -35,29 +37,15 @@ fn enter<'a, T: Default>(
     env.with_env(body).resolve::<ThrowHsmException>()
 }
 
-fn ask(hsm: jlong, operation: Operation) -> Result<Option<Outcome>, NativeError> {
-    Ok(registry::find(hsm)?.call(SESSION, operation)?)
-}
+/// Runs operations in the provider's session with the cluster of this number.
+#[derive(Clone, Copy)]
+struct Hsm(jlong);
 
-/// Asks for a new object, and gives its handle.
-fn object(hsm: jlong, operation: Operation) -> Result<jlong, NativeError> {
-    match ask(hsm, operation)? {
-        Some(Outcome::Object(reply)) => Ok(reply.handle.cast_signed()),
-        _ => Err(NativeError::answer()),
-    }
-}
+impl Call for Hsm {
+    type Error = NativeError;
 
-/// Asks for bytes; they are wiped once Java has its copy.
-fn data<'a>(
-    env: &mut Env<'a>,
-    hsm: jlong,
-    operation: Operation,
-) -> Result<JByteArray<'a>, NativeError> {
-    match ask(hsm, operation)? {
-        Some(Outcome::Data(reply) | Outcome::Signature(reply)) => array(env, &reply.data),
-        // The IV comes in front of the data, by the mechanism.
-        Some(Outcome::Encrypted(reply)) => array(env, &reply.data),
-        _ => Err(NativeError::answer()),
+    fn call(self, operation: Operation) -> Result<Option<Outcome>, NativeError> {
+        Ok(registry::find(self.0)?.call(SESSION, operation)?)
     }
 }
 
@@ -164,7 +152,7 @@ pub fn close<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
     enter(env, |_| {
         if let Some(client) = registry::close(hsm) {
             // If the HSM can't be told, session keys go with their client all the same.
-            let _ = client.call(SESSION, Operation::CloseSession(CloseSession {}));
+            let _ = client.session(SESSION).close_session();
             let _ = client.logout();
         }
         Ok(())
@@ -215,7 +203,7 @@ pub fn generate_key<'a>(
     enter(env, |env| {
         let template = Some(template(env, &kinds, &values)?);
         let mechanism = Some(mechanism::mechanism(kind.cast_unsigned(), JavaParameter::default())?);
-        object(hsm, Operation::GenerateKey(GenerateKey { mechanism, template }))
+        Ok(Hsm(hsm).generate_key(GenerateKey { mechanism, template })?.cast_signed())
     })
 }
 
@@ -236,12 +224,8 @@ pub fn generate_key_pair<'a>(
             public_template: Some(template(env, &public_kinds, &public_values)?),
             private_template: Some(template(env, &private_kinds, &private_values)?),
         };
-        match ask(hsm, Operation::GenerateKeyPair(request))? {
-            Some(Outcome::Pair(pair)) => {
-                long_array(env, &[pair.public_handle, pair.private_handle])
-            }
-            _ => Err(NativeError::answer()),
-        }
+        let pair = Hsm(hsm).generate_key_pair(request)?;
+        long_array(env, &[pair.public_handle, pair.private_handle])
     })
 }
 
@@ -255,7 +239,7 @@ pub fn create<'a>(
 ) -> jlong {
     enter(env, |env| {
         let template = Some(template(env, &kinds, &values)?);
-        object(hsm, Operation::CreateObject(CreateObject { template }))
+        Ok(Hsm(hsm).create_object(CreateObject { template })?.cast_signed())
     })
 }
 
@@ -263,7 +247,7 @@ pub fn create<'a>(
 pub fn destroy<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong, handle: jlong) {
     enter(env, |_| {
         let handle = handle.cast_unsigned();
-        ask(hsm, Operation::DestroyObject(DestroyObject { handle })).map(drop)
+        Hsm(hsm).destroy_object(DestroyObject { handle })
     });
 }
 
@@ -277,15 +261,9 @@ pub fn read<'a>(
     kinds: JLongArray<'a>,
 ) -> ByteArrays<'a> {
     enter(env, |env| {
-        let (handle, kinds) = (handle.cast_unsigned(), numbers(env, &kinds)?);
-        let asked = kinds.len();
-        match ask(hsm, Operation::GetAttributes(GetAttributes { handle, kinds }))? {
-            Some(Outcome::Attributes(reply)) if reply.attributes.len() == asked => {
-                let values = reply.attributes.iter();
-                byte_arrays(env, asked, values.map(|a| (a.status == 0).then_some(&*a.value)))
-            }
-            _ => Err(NativeError::answer()),
-        }
+        let attributes = Hsm(hsm).get_attributes(handle.cast_unsigned(), numbers(env, &kinds)?)?;
+        let values = attributes.iter().map(|a| (a.status == 0).then_some(&*a.value));
+        byte_arrays(env, attributes.len(), values)
     })
 }
 
@@ -314,34 +292,8 @@ pub fn change<'a>(
 ) {
     enter(env, |env| {
         let (handle, template) = (handle.cast_unsigned(), Some(template(env, &kinds, &values)?));
-        ask(hsm, Operation::SetAttributes(SetAttributes { handle, template })).map(drop)
+        Hsm(hsm).set_attributes(SetAttributes { handle, template }).map(drop)
     });
-}
-
-/// Fetches all matches, page by page.
-fn pages(
-    hsm: jlong,
-    template: &Template,
-    kinds: &[u64],
-    mut see: impl FnMut(&FoundReply),
-) -> Result<(), NativeError> {
-    let mut after = 0;
-    loop {
-        let request = FindObjects {
-            template: Some(template.clone()),
-            after,
-            max: FIND_HANDLES_MAX as u32,
-            kinds: kinds.to_vec(),
-        };
-        let Some(Outcome::Found(page)) = ask(hsm, Operation::FindObjects(request))? else {
-            return Err(NativeError::answer());
-        };
-        see(&page);
-        match page.handles.last() {
-            Some(&last) if page.more => after = last,
-            _ => return Ok(()),
-        }
-    }
 }
 
 #[jni_mangle("strongroom.jce.Native")]
@@ -353,10 +305,7 @@ pub fn find<'a>(
     values: ByteArrays<'a>,
 ) -> JLongArray<'a> {
     enter(env, |env| {
-        let mut handles = Vec::new();
-        pages(hsm, &template(env, &kinds, &values)?, &[], |page| {
-            handles.extend_from_slice(&page.handles);
-        })?;
+        let handles = Hsm(hsm).find_all(template(env, &kinds, &values)?)?;
         long_array(env, &handles)
     })
 }
@@ -373,13 +322,15 @@ pub fn values<'a>(
 ) -> ByteArrays<'a> {
     enter(env, |env| {
         let mut found = Vec::new();
-        pages(hsm, &template(env, &kinds, &values)?, &[kind.cast_unsigned()], |page| {
+        let search = Search::new(template(env, &kinds, &values)?);
+        for page in Hsm(hsm).search(search.with_attributes(vec![kind.cast_unsigned()])) {
+            let page = page?;
             let known = page.objects.iter().map(|object| object.at(0));
             found.extend(known.filter_map(|known| match known {
                 Known::Value(value) => Some(value.to_vec()),
                 _ => None,
             }));
-        })?;
+        }
         byte_arrays(env, found.len(), found.iter().map(|value| Some(value.as_slice())))
     })
 }
@@ -400,7 +351,9 @@ pub fn sign<'a>(
         let (handle, mechanism) =
             (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
         let message = bytes(env, &message)?;
-        data(env, hsm, Operation::Sign(Sign { handle, mechanism, data: message, prehashed }))
+        // A MAC may serve as a secret, so the bytes are wiped.
+        let request = Operation::Sign(Sign { handle, mechanism, data: message, prehashed });
+        array(env, &Hsm(hsm).call_as::<Wiped>(request)?)
     })
 }
 
@@ -425,7 +378,7 @@ pub fn verify<'a>(
             prehashed,
             signature: bytes(env, &signature)?,
         };
-        ask(hsm, Operation::Verify(request)).map(drop)
+        Hsm(hsm).verify(request)
     });
 }
 
@@ -444,7 +397,7 @@ pub fn encrypt<'a>(
         let (handle, mechanism) =
             (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
         let plaintext = bytes(env, &plaintext)?;
-        data(env, hsm, Operation::Encrypt(Encrypt { handle, mechanism, data: plaintext }))
+        array(env, &Hsm(hsm).encrypt(Encrypt { handle, mechanism, data: plaintext })?.data)
     })
 }
 
@@ -463,7 +416,7 @@ pub fn decrypt<'a>(
         let (handle, mechanism) =
             (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
         let ciphertext = bytes(env, &ciphertext)?;
-        data(env, hsm, Operation::Decrypt(Decrypt { handle, mechanism, data: ciphertext }))
+        array(env, &Hsm(hsm).decrypt(Decrypt { handle, mechanism, data: ciphertext })?)
     })
 }
 
@@ -491,16 +444,13 @@ pub fn part<'a>(
                 "the CTR counter would overflow: use a new IV or less data",
             ))?;
             let data = piece.to_vec();
-            let operation = if encrypts {
-                Operation::Encrypt(Encrypt { handle, mechanism, data })
-            } else {
-                Operation::Decrypt(Decrypt { handle, mechanism, data })
-            };
             let before = result.len();
-            match ask(hsm, operation)? {
-                Some(Outcome::Data(reply)) => result.extend_from_slice(&reply.data),
-                Some(Outcome::Encrypted(reply)) => result.extend_from_slice(&reply.data),
-                _ => return Err(NativeError::answer()),
+            if encrypts {
+                result.extend_from_slice(
+                    &Hsm(hsm).encrypt(Encrypt { handle, mechanism, data })?.data,
+                );
+            } else {
+                result.extend_from_slice(&Hsm(hsm).decrypt(Decrypt { handle, mechanism, data })?);
             }
             state.follow(piece, &result[before..], encrypts);
         }
@@ -527,7 +477,7 @@ pub fn wrap<'a>(
             mechanism: MechanismArguments(kind, numbers, parts).read(env)?,
             handle: key.cast_unsigned(),
         };
-        data(env, hsm, Operation::WrapKey(request))
+        array(env, &Hsm(hsm).wrap_key(request)?.data)
     })
 }
 
@@ -551,7 +501,7 @@ pub fn unwrap<'a>(
             wrapped: bytes(env, &wrapped)?,
             template: Some(template(env, &kinds, &values)?),
         };
-        object(hsm, Operation::UnwrapKey(request))
+        Ok(Hsm(hsm).unwrap_key(request)?.cast_signed())
     })
 }
 
@@ -573,7 +523,7 @@ pub fn derive<'a>(
             mechanism: MechanismArguments(kind, numbers, parts).read(env)?,
             template: Some(template(env, &kinds, &values)?),
         };
-        object(hsm, Operation::DeriveKey(request))
+        Ok(Hsm(hsm).derive_key(request)?.cast_signed())
     })
 }
 
@@ -583,6 +533,6 @@ pub fn random<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong, length: jint) 
         let bytes = u32::try_from(length).map_err(|_| {
             NativeError::argument("the number of random bytes must not be negative")
         })?;
-        data(env, hsm, Operation::Random(Random { bytes }))
+        array(env, &Hsm(hsm).random(Random { bytes })?)
     })
 }

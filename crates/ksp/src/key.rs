@@ -6,14 +6,14 @@
 use std::sync::{Arc, Mutex};
 
 use strongroom_client::pkcs11::*;
+use strongroom_client::{Call as _, UnexpectedReply};
 use strongroom_wire::message::{
-    Decrypt, DeriveKey, EcdhParameter, Encrypt, GenerateKeyPair, Operation, Outcome, Parameter,
-    Sign, Verify,
+    Decrypt, DeriveKey, EcdhParameter, Encrypt, GenerateKeyPair, Parameter, Sign, Verify,
 };
 use strongroom_wire::wipe::Wiped;
 
 use crate::algorithm::Algorithm;
-use crate::hsm::{Hsm, as_template, boolean, lock, number, unexpected_reply};
+use crate::hsm::{Hsm, as_template, boolean, lock, number};
 use crate::padding::{self, Padding};
 use crate::property::{ALLOW_AGREEMENT, ALLOW_DECRYPT, ALLOW_SIGNING};
 use crate::public_key::PublicKey;
@@ -200,15 +200,7 @@ impl Key {
         let pair = self.made()?;
         let (mechanism, prehashed) = padding::signing(pair.algorithm, padding, hash)?;
         let handle = pair.private()?;
-        let answer = self.hsm.call(|| {
-            Operation::Sign(Sign {
-                handle,
-                mechanism: Some(mechanism.clone()),
-                data: hash.to_vec(),
-                prehashed,
-            })
-        })?;
-        data(answer).map(|signature| signature.to_vec())
+        self.hsm.sign(Sign { handle, mechanism: Some(mechanism), data: hash.to_vec(), prehashed })
     }
 
     /// NCryptVerifySignature.
@@ -219,16 +211,8 @@ impl Key {
         let pair = self.made()?;
         let (mechanism, prehashed) = padding::signing(pair.algorithm, padding, hash)?;
         let handle = pair.public.object(&self.hsm)?;
-        self.hsm.call(|| {
-            Operation::Verify(Verify {
-                handle,
-                mechanism: Some(mechanism.clone()),
-                data: hash.to_vec(),
-                prehashed,
-                signature: signature.to_vec(),
-            })
-        })?;
-        Ok(())
+        let (data, signature) = (hash.to_vec(), signature.to_vec());
+        self.hsm.verify(Verify { handle, mechanism: Some(mechanism), data, prehashed, signature })
     }
 
     /// NCryptEncrypt, with the public key.
@@ -236,14 +220,8 @@ impl Key {
         let pair = self.made()?;
         let mechanism = padding::encryption(pair.algorithm, padding)?;
         let handle = pair.public.object(&self.hsm)?;
-        let answer = self.hsm.call(|| {
-            let mechanism = Some(mechanism.clone());
-            Operation::Encrypt(Encrypt { handle, mechanism, data: plain.to_vec() })
-        })?;
-        match answer {
-            Some(Outcome::Encrypted(reply)) => Ok(reply.data),
-            _ => Err(unexpected_reply()),
-        }
+        let request = Encrypt { handle, mechanism: Some(mechanism), data: plain.to_vec() };
+        Ok(self.hsm.encrypt(request)?.data)
     }
 
     /// NCryptDecrypt.
@@ -251,14 +229,7 @@ impl Key {
         let pair = self.made()?;
         let mechanism = padding::encryption(pair.algorithm, padding)?;
         let handle = pair.private()?;
-        let answer = self.hsm.call(|| {
-            Operation::Decrypt(Decrypt {
-                handle,
-                mechanism: Some(mechanism.clone()),
-                data: encrypted.to_vec(),
-            })
-        })?;
-        data(answer)
+        self.hsm.decrypt(Decrypt { handle, mechanism: Some(mechanism), data: encrypted.to_vec() })
     }
 }
 
@@ -286,26 +257,14 @@ impl Key {
             (CKA_TOKEN, boolean(false)),
             (CKA_EXTRACTABLE, boolean(true)),
         ];
-        let answer = self.hsm.call(|| {
-            Operation::DeriveKey(DeriveKey {
-                handle,
-                mechanism: Some(padding::mechanism(CKM_ECDH1_DERIVE, Some(parameter.clone()))),
-                template: Some(as_template(&template)),
-            })
+        let secret = self.hsm.derive_key(DeriveKey {
+            handle,
+            mechanism: Some(padding::mechanism(CKM_ECDH1_DERIVE, Some(parameter))),
+            template: Some(as_template(&template)),
         })?;
-        let Some(Outcome::Object(secret)) = answer else { return Err(unexpected_reply()) };
-        let value = self.hsm.value(secret.handle);
-        self.hsm.destroy(secret.handle)?;
+        let value = self.hsm.value(secret);
+        self.hsm.destroy(secret)?;
         value
-    }
-}
-
-fn data(answer: Option<Outcome>) -> Result<Wiped> {
-    match answer {
-        Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
-            Ok(std::mem::take(&mut reply.data).into())
-        }
-        _ => Err(unexpected_reply()),
     }
 }
 
@@ -323,7 +282,8 @@ fn make(hsm: &Hsm, draft: &KeySettings) -> Result<KeyPair> {
         return Err(Status::EXISTS);
     }
     let private = generate(hsm, draft)?;
-    let (algorithm, public) = PublicKey::of(hsm, private)?.ok_or_else(unexpected_reply)?;
+    let (algorithm, public) =
+        PublicKey::of(hsm, private)?.ok_or(UnexpectedReply("GetAttributes"))?;
     if let Some(name) = &draft.name {
         // If programs make keys of one name at once, the lowest handle wins: later programs see the earlier keys.
         let first = private_keys(hsm, name)?.into_iter().find(|key| !before.contains(key));
@@ -363,17 +323,12 @@ fn generate(hsm: &Hsm, draft: &KeySettings) -> Result<u64> {
         public.push((CKA_EC_PARAMS, draft.algorithm.curve.to_vec()));
         private.push((CKA_DERIVE, boolean(draft.usage & ALLOW_AGREEMENT != 0)));
     }
-    let answer = hsm.call(|| {
-        Operation::GenerateKeyPair(GenerateKeyPair {
-            mechanism: Some(padding::mechanism(draft.algorithm.generation, None)),
-            public_template: Some(as_template(&public)),
-            private_template: Some(as_template(&private)),
-        })
+    let pair = hsm.generate_key_pair(GenerateKeyPair {
+        mechanism: Some(padding::mechanism(draft.algorithm.generation, None)),
+        public_template: Some(as_template(&public)),
+        private_template: Some(as_template(&private)),
     })?;
-    match answer {
-        Some(Outcome::Pair(reply)) => Ok(reply.private_handle),
-        _ => Err(unexpected_reply()),
-    }
+    Ok(pair.private_handle)
 }
 
 /// Destroys a private key, then the public keys of the same pair, whatever they are called. With the

@@ -3,10 +3,11 @@
 use std::sync::Mutex;
 
 use strongroom_client::pkcs11::*;
-use strongroom_wire::message::{CreateObject, Operation, Outcome};
+use strongroom_client::{Call as _, UnexpectedReply};
+use strongroom_wire::message::CreateObject;
 
 use crate::algorithm::{ALGORITHMS, Algorithm};
-use crate::hsm::{Hsm, as_template, boolean, lock, number, unexpected_reply};
+use crate::hsm::{Hsm, as_template, boolean, lock, number};
 use crate::status::{Result, Status};
 
 /// A key pair's public key.
@@ -42,8 +43,10 @@ impl PublicKey {
         ];
         let [key_type, curve, point, modulus, exponent, derives, signs] =
             hsm.attributes(private, kinds)?;
-        let key_type =
-            key_type.try_into().map(u64::from_le_bytes).map_err(|_| unexpected_reply())?;
+        let key_type = key_type
+            .try_into()
+            .map(u64::from_le_bytes)
+            .map_err(|_| UnexpectedReply("GetAttributes"))?;
         let agrees = !curve.is_empty() && derives == [1] && signs != [1];
         let Some(algorithm) = Algorithm::of(key_type, &curve, agrees) else { return Ok(None) };
         let parts = if algorithm.is_rsa() {
@@ -155,11 +158,7 @@ impl PublicKey {
         if matches!(self.parts, PublicKeyComponents::Rsa { .. }) {
             template.push((CKA_ENCRYPT, boolean(true)));
         }
-        let answer = hsm.call(|| {
-            Operation::CreateObject(CreateObject { template: Some(as_template(&template)) })
-        })?;
-        let Some(Outcome::Object(reply)) = answer else { return Err(unexpected_reply()) };
-        let made = reply.handle;
+        let made = hsm.create_object(CreateObject { template: Some(as_template(&template)) })?;
         let kept = *lock(&self.object).get_or_insert(made);
         if kept != made {
             // Another thread was first.

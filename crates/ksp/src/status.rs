@@ -1,10 +1,10 @@
 //! SECURITY_STATUS values (winerror.h), and which of them an error of the HSM is.
 
-use strongroom_client::Error;
 use strongroom_client::pkcs11::{
     CKR_ACTION_PROHIBITED, CKR_KEY_FUNCTION_NOT_PERMITTED, CKR_KEY_HANDLE_INVALID,
     CKR_OBJECT_HANDLE_INVALID, CKR_SIGNATURE_INVALID, CKR_SIGNATURE_LEN_RANGE,
 };
+use strongroom_client::{Error, UnexpectedReply};
 
 /// The return value of the table's functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +55,13 @@ statuses! {
     NO_MORE_ITEMS = 0x8009_002a;
     /// NTE_INTERNAL_ERROR: usually the HSM failed. The log says more.
     INTERNAL_ERROR = 0x8009_002d;
+}
+
+impl From<UnexpectedReply> for Status {
+    fn from(error: UnexpectedReply) -> Self {
+        tracing::error!("{error}");
+        Self::INTERNAL_ERROR
+    }
 }
 
 /// The log has the message, the caller gets the number.

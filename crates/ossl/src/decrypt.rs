@@ -7,17 +7,17 @@ use std::ffi::CStr;
 use std::sync::Arc;
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::mechanism;
 use strongroom_crypto::{Hash, Params, random};
-use strongroom_wire::message::{Decrypt, Mechanism, OaepParameter, Operation, Parameter};
+use strongroom_wire::message::{Decrypt, Mechanism, OaepParameter, Parameter};
 use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
-use zeroize::Zeroizing;
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::choices::{named, to_param};
 use crate::digest;
 use crate::error::Result;
-use crate::hsm;
+use crate::hsm::Hsm;
 use crate::key::{Key, KeyFamily};
 
 /// How RSA pads.
@@ -153,15 +153,12 @@ impl Cipher {
             })),
             _ => None,
         };
-        let make = || {
-            let mechanism = Some(Mechanism { kind: self.kind(), parameter: parameter.clone() });
-            Operation::Decrypt(Decrypt { handle, mechanism, data: data.to_vec() })
-        };
-        let plaintext = hsm::bytes(hsm::call(make)?)?;
+        let mechanism = Some(Mechanism { kind: self.kind(), parameter });
+        let mut plaintext = Hsm.decrypt(Decrypt { handle, mechanism, data: data.to_vec() })?;
         if self.padding == Padding::Tls {
-            return self.premaster(&Zeroizing::new(plaintext));
+            return self.premaster(&plaintext);
         }
-        Ok(plaintext)
+        Ok(std::mem::take(&mut *plaintext))
     }
 
     /// The premaster secret, or a random one if the message is malformed (RFC 5246, 7.4.7.1). It never branches on

@@ -6,15 +6,16 @@ use std::ffi::CStr;
 use std::sync::Arc;
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{
-    DeriveKey, EcdhParameter, Mechanism, Operation, Parameter, Template,
+    DeriveKey, DestroyObject, EcdhParameter, Mechanism, Parameter, Template,
 };
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::digest;
 use crate::error::{Result, unexpected_reply};
-use crate::hsm::{self, flag, number};
+use crate::hsm::{self, Hsm, flag, number};
 use crate::key::{Key, KeyFamily};
 
 /// An agreement.
@@ -117,13 +118,13 @@ impl KeyAgreement {
             public_data: peer.public().ec_point().ok_or_else(unexpected_reply)?,
         };
         let parameter = Some(Parameter::Ecdh(parameter));
-        let mechanism = Mechanism { kind: CKM_ECDH1_DERIVE, parameter };
-        let length = self.bytes()? as u64;
-        let make = || {
-            let (mechanism, template) = (Some(mechanism.clone()), Some(open_secret(length)));
-            Operation::DeriveKey(DeriveKey { handle, mechanism, template })
-        };
-        hsm::with_object(make, hsm::value)
+        let mechanism = Some(Mechanism { kind: CKM_ECDH1_DERIVE, parameter });
+        let template = Some(open_secret(self.bytes()? as u64));
+        let secret = Hsm.derive_key(DeriveKey { handle, mechanism, template })?;
+        let value = hsm::value(secret);
+        // Otherwise the session key would last as long as the program.
+        Hsm.destroy_object(DestroyObject { handle: secret })?;
+        value
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 
 use cryptoki_sys::*;
-use strongroom_client::Error;
+use strongroom_client::{Error, UnexpectedReply};
 
 /// OpenSSL's reason code. Many programs print only its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +96,12 @@ impl From<Error> for ProviderError {
             _ => ErrorReason::Internal,
         };
         Self::new(reason, error.to_string())
+    }
+}
+
+impl From<UnexpectedReply> for ProviderError {
+    fn from(error: UnexpectedReply) -> Self {
+        Self::new(ErrorReason::Internal, error.to_string())
     }
 }
 

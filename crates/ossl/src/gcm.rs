@@ -6,13 +6,12 @@
 use std::ffi::CStr;
 
 use cryptoki_sys::CKM_AES_GCM;
-use strongroom_wire::message::{
-    Decrypt, Encrypt, GcmParameter, Mechanism, Operation, Outcome, Parameter,
-};
+use strongroom_client::Call as _;
+use strongroom_wire::message::{Decrypt, Encrypt, GcmParameter, Mechanism, Parameter};
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::error::{Result, unexpected_reply};
-use crate::hsm;
+use crate::hsm::{self, Hsm};
 use crate::objects;
 use crate::uri::Uri;
 
@@ -129,17 +128,10 @@ impl Gcm {
 
     fn encrypt(&mut self, data: &[u8]) -> Result<Vec<u8>> {
         let handle = self.key()?;
-        let make = || {
-            let mechanism = self.mechanism(TAG_BYTES);
-            Operation::Encrypt(Encrypt { handle, mechanism, data: data.to_vec() })
-        };
-        let mut sealed = match hsm::call(make)? {
-            Some(Outcome::Encrypted(reply)) => {
-                self.iv = reply.iv;
-                reply.data
-            }
-            other => hsm::bytes(other)?,
-        };
+        let mechanism = self.mechanism(TAG_BYTES);
+        let reply = Hsm.encrypt(Encrypt { handle, mechanism, data: data.to_vec() })?;
+        self.iv = reply.iv;
+        let mut sealed = reply.data;
         let length = sealed.len().checked_sub(TAG_BYTES).ok_or_else(unexpected_reply)?;
         self.tag = sealed.split_off(length);
         Ok(sealed)
@@ -150,12 +142,11 @@ impl Gcm {
         if self.tag.is_empty() {
             return Err("the GCM tag is not set: set it before you pass the ciphertext".into());
         }
-        let make = || {
-            let mechanism = self.mechanism(self.tag.len());
-            let data = [data, &self.tag].concat();
-            Operation::Decrypt(Decrypt { handle, mechanism, data })
-        };
-        hsm::bytes(hsm::call(make)?)
+
+        let mechanism = self.mechanism(self.tag.len());
+        let data = [data, &self.tag].concat();
+        let mut plaintext = Hsm.decrypt(Decrypt { handle, mechanism, data })?;
+        Ok(std::mem::take(&mut *plaintext))
     }
 }
 

@@ -8,18 +8,14 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, RwLock};
 
-use cryptoki_sys::*;
-use strongroom_client::{Client, ClientOptions, Config, Error};
+use strongroom_client::{Call, Client, ClientOptions, Config, Error};
 use strongroom_ffi_support::fork::{PerProcess, watch};
 use strongroom_ffi_support::lock::{lock, read, write};
 use strongroom_ffi_support::shared::SharedTextId;
 use strongroom_ffi_support::{library, log};
-use strongroom_wire::message::{
-    Attribute, AttributeReply, DestroyObject, FindObjects, GetAttributes, Mechanism, Operation,
-    Outcome, Sign, Template,
-};
+use strongroom_wire::message::{Attribute, FindObjects, Operation, Outcome, Template};
 
-use crate::error::{ErrorReason, ProviderError, Result, not_logged_in, unexpected_reply};
+use crate::error::{ErrorReason, ProviderError, Result, not_logged_in};
 use crate::login::SharedLogin;
 
 /// How the provider names itself to the HSM, for its audit log.
@@ -112,22 +108,22 @@ pub(crate) fn prepare() {
     *write(&connection.client) = None;
 }
 
-/// Carries out the operation that `make` makes, logged in.
-pub(crate) fn call(make: impl Fn() -> Operation) -> Result<Option<Outcome>> {
-    let client = connected()?;
-    match client.call(0, make()) {
-        // The login had ended: the password was changed, or an operator ended it.
-        Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. }) if client.logged_in().is_none() => {
-            log_in(|login| login.log_in(&client))?;
-            Ok(client.call(0, make())?)
-        }
-        // An HSM does not reveal a key's existence before a login.
-        Err(Error::Hsm { status: CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID, .. })
-            if client.logged_in().is_none() =>
-        {
-            Err(not_logged_in())
-        }
-        answer => Ok(answer?),
+/// Runs operations on this process's client, logged in.
+#[derive(Clone, Copy)]
+pub(crate) struct Hsm;
+
+impl Call for Hsm {
+    type Error = ProviderError;
+
+    fn call(self, operation: Operation) -> Result<Option<Outcome>> {
+        let client = connected()?;
+        // A login ends if its password is changed, or if an operator ends it.
+        let relogin = || log_in(|login| login.log_in(&client));
+        client.session(0).call_with_relogin(operation, relogin).map_err(|error| {
+            // An HSM does not reveal a key's existence before a login.
+            let is_hidden = error.reason == ErrorReason::NoKey && client.logged_in().is_none();
+            if is_hidden { not_logged_in() } else { error }
+        })
     }
 }
 
@@ -140,8 +136,8 @@ pub(crate) fn log_in_with(pin: &[u8]) -> Result<()> {
 /// This process's client, logged in if there is a PIN.
 fn connected() -> Result<Client> {
     let client = open()?;
-    if client.logged_in().is_none() && has_pin() {
-        log_in(|login| login.log_in(&client))?;
+    if has_pin() {
+        client.ensure_login(|| log_in(|login| login.log_in(&client)))?;
     }
     Ok(client)
 }
@@ -172,30 +168,6 @@ fn open() -> Result<Client> {
     Ok(client)
 }
 
-/// Signs `data`, which is a digest if `prehashed`.
-pub(crate) fn sign(
-    handle: u64,
-    mechanism: &Mechanism,
-    data: &[u8],
-    prehashed: bool,
-) -> Result<Vec<u8>> {
-    let make = || {
-        let (mechanism, data) = (Some(mechanism.clone()), data.to_vec());
-        Operation::Sign(Sign { handle, mechanism, data, prehashed })
-    };
-    bytes(call(make)?)
-}
-
-/// The bytes that an answer consists of.
-pub(crate) fn bytes(answer: Option<Outcome>) -> Result<Vec<u8>> {
-    match answer {
-        Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
-            Ok(std::mem::take(&mut reply.data))
-        }
-        _ => Err(unexpected_reply()),
-    }
-}
-
 /// An attribute that is a number.
 pub(crate) fn number(kind: u64, value: u64) -> Attribute {
     Attribute { kind, value: value.to_le_bytes().to_vec() }
@@ -206,44 +178,14 @@ pub(crate) fn flag(kind: u64, on: bool) -> Attribute {
     Attribute { kind, value: vec![on.into()] }
 }
 
-/// Makes an object of the session that `make` asks for, lets `body` use it, and destroys it: it would go with
-/// the program, which may run for long.
-pub(crate) fn with_object<T>(
-    make: impl Fn() -> Operation,
-    body: impl FnOnce(u64) -> Result<T>,
-) -> Result<T> {
-    let Some(Outcome::Object(made)) = call(make)? else { return Err(unexpected_reply()) };
-    let handle = made.handle;
-    let result = body(handle);
-    call(|| Operation::DestroyObject(DestroyObject { handle }))?;
-    result
-}
-
 /// The value of an extractable key.
 pub(crate) fn value(handle: u64) -> Result<Vec<u8>> {
     let mut value = connected()?.key_value(0, handle)?;
     Ok(std::mem::take(&mut *value))
 }
 
-/// Attributes of an object, in the order of `kinds`.
-pub(crate) fn attributes(handle: u64, kinds: &[u64]) -> Result<Vec<AttributeReply>> {
-    let make = || Operation::GetAttributes(GetAttributes { handle, kinds: kinds.to_vec() });
-    match call(make)? {
-        Some(Outcome::Attributes(reply)) if reply.attributes.len() == kinds.len() => {
-            Ok(reply.attributes)
-        }
-        _ => Err(unexpected_reply()),
-    }
-}
-
 /// The first `max` objects that have all of `attributes`.
 pub(crate) fn find(attributes: &[Attribute], max: u32) -> Result<Vec<u64>> {
-    let make = || {
-        let template = Some(Template { attributes: attributes.to_vec() });
-        Operation::FindObjects(FindObjects { template, after: 0, max, kinds: Vec::new() })
-    };
-    match call(make)? {
-        Some(Outcome::Found(reply)) => Ok(reply.handles),
-        _ => Err(unexpected_reply()),
-    }
+    let template = Some(Template { attributes: attributes.to_vec() });
+    Ok(Hsm.find_objects(FindObjects { template, after: 0, max, kinds: Vec::new() })?.handles)
 }

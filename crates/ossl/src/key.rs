@@ -4,12 +4,13 @@ use std::ffi::CStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::{Curve, Key as PublicKey, KeyKind, Scheme};
 use strongroom_pki::KeyReference;
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::error::{ErrorReason, ProviderError, Result, unexpected_reply};
-use crate::hsm;
+use crate::hsm::Hsm;
 
 /// The algorithms of the keys that the provider has, as OpenSSL groups them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +128,7 @@ impl Key {
         let handle =
             self.handle.ok_or("the operation needs a private key, but got a public key")?;
         if !self.confirmed.load(Ordering::Relaxed) {
-            let [info] = &hsm::attributes(handle, &[CKA_PUBLIC_KEY_INFO])?[..] else {
+            let [info] = &Hsm.get_attributes(handle, vec![CKA_PUBLIC_KEY_INFO])?[..] else {
                 return Err(unexpected_reply());
             };
             let same = PublicKey::from_spki(&info.value).ok().and_then(|key| key.to_spki());

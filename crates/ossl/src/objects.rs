@@ -1,10 +1,11 @@
 //! The objects that a URI names, as OpenSSL takes them: keys and certificates.
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_wire::message::AttributeReply;
 
 use crate::error::{ErrorReason, ProviderError, Result, unexpected_reply};
-use crate::hsm::{self, number};
+use crate::hsm::{self, Hsm, number};
 use crate::key::Key;
 use crate::uri::Uri;
 
@@ -27,7 +28,8 @@ pub(crate) fn named(uri: &Uri) -> Result<Vec<Object>> {
     }
     let mut found = Vec::new();
     for handle in hsm::find(&uri.attributes, OBJECTS_MAX)? {
-        let attributes = hsm::attributes(handle, &[CKA_CLASS, CKA_PUBLIC_KEY_INFO, CKA_VALUE])?;
+        let attributes =
+            Hsm.get_attributes(handle, vec![CKA_CLASS, CKA_PUBLIC_KEY_INFO, CKA_VALUE])?;
         let [class, public_key, value] = &attributes[..] else { return Err(unexpected_reply()) };
         let class = <[u8; 8]>::try_from(&class.value[..]).map_or(u64::MAX, u64::from_le_bytes);
         let key = |handle| present(public_key).and_then(|info| Key::new(info, handle));

@@ -7,6 +7,7 @@ use std::ffi::CStr;
 use std::sync::Arc;
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::mechanism::{self, Mechanism};
 use strongroom_crypto::{Hash, Hasher, MechanismKind, Params};
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
@@ -18,7 +19,7 @@ use crate::algorithm::SignatureScheme;
 use crate::choices::{named, number, to_param};
 use crate::digest;
 use crate::error::Result;
-use crate::hsm;
+use crate::hsm::Hsm;
 use crate::key::{Key, KeyFamily};
 
 /// How RSA pads.
@@ -256,8 +257,12 @@ impl SignatureOperation {
             })),
             _ => None,
         };
-        let mechanism = message::Mechanism { kind: row.number, parameter };
-        let signature = hsm::sign(key.private()?, &mechanism, data, row.hash.is_some())?;
+        let signature = Hsm.sign(message::Sign {
+            handle: key.private()?,
+            mechanism: Some(message::Mechanism { kind: row.number, parameter }),
+            data: data.to_vec(),
+            prehashed: row.hash.is_some(),
+        })?;
         if key.family() == KeyFamily::Ec {
             return ecdsa_to_der(&signature).map_err(|error| error.to_string().into());
         }

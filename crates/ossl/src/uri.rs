@@ -3,11 +3,12 @@
 use std::fs;
 
 use cryptoki_sys::*;
-use strongroom_wire::message::{Attribute, Operation, Outcome, TokenInfo};
+use strongroom_client::Call as _;
+use strongroom_wire::message::Attribute;
 use zeroize::Zeroizing;
 
-use crate::error::{Result, unexpected_reply};
-use crate::hsm;
+use crate::error::Result;
+use crate::hsm::Hsm;
 
 /// The longest PIN that is read from a file, in bytes; the HSM has its own limit.
 const PIN_BYTES_MAX: usize = 1024;
@@ -78,9 +79,7 @@ impl Uri {
         if self.label.is_none() && self.serial.is_none() {
             return Ok(true);
         }
-        let Some(Outcome::Token(token)) = hsm::call(|| Operation::TokenInfo(TokenInfo {}))? else {
-            return Err(unexpected_reply());
-        };
+        let token = Hsm.token_info()?;
         let is = |wanted: &Option<Vec<u8>>, has: &[u8]| {
             wanted.as_ref().is_none_or(|wanted| wanted.trim_ascii_end() == has.trim_ascii_end())
         };

@@ -4,7 +4,8 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use strongroom_audit::{Record, RecordKind, text};
-use strongroom_wire::message::{AuditStatus, Operation, Outcome, ReadAudit};
+use strongroom_client::Call as _;
+use strongroom_wire::message::{AuditStatus, ReadAudit};
 
 use super::CloudHsmMgmtUtil;
 use super::table::COMMANDS;
@@ -33,16 +34,12 @@ pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
 fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64, Error> {
     let hsm_id = hsm_id.to_owned();
     let status = AuditStatus { hsm_id: hsm_id.clone(), ..AuditStatus::default() };
-    let Some(Outcome::AuditStatus(status)) = session.call(Operation::AuditStatus(status))? else {
-        return Err(Error::UnexpectedReply("AuditStatus"));
-    };
+    let status = session.audit_status(status)?;
     let mut file = BufWriter::new(key_file::create(path, 0o600).map_err(Error::file(path))?);
     let (mut next, mut events) = (status.first, 0);
     while next <= status.last {
-        let read = Operation::ReadAudit(ReadAudit { hsm_id: hsm_id.clone(), from: next });
-        let Some(Outcome::AuditPage(page)) = session.call(read)? else {
-            return Err(Error::UnexpectedReply("ReadAudit"));
-        };
+        let read = ReadAudit { hsm_id: hsm_id.clone(), from: next };
+        let page = session.read_audit(read)?;
         let Some(last) = page.records.last() else { break };
         next = last.sequence + 1;
         for record in page.records {

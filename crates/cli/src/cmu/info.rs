@@ -1,6 +1,6 @@
 //! Commands that describe the servers and HSMs.
 
-use strongroom_wire::message::{HsmInfo, Operation, Outcome};
+use strongroom_client::Call as _;
 
 use super::{CloudHsmMgmtUtil, Login};
 use crate::error::Error;
@@ -52,9 +52,7 @@ pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Res
 }
 
 pub(super) fn hsm_info(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
-    let Some(Outcome::HsmInfo(hsm)) = cmu.session.call(Operation::HsmInfo(HsmInfo {}))? else {
-        return Err(Error::UnexpectedReply("HsmInfo"));
-    };
+    let hsm = cmu.session.hsm_info()?;
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Getting HSM Info on server {number}({}) ...", node.address)?;
         write!(cmu.out, "{}", crate::legacy::hsm::text(&hsm, &node.hsm_id))?;

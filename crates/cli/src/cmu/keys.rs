@@ -1,7 +1,8 @@
 //! Keys, as an officer sees them: handles, owners, attributes.
 
+use strongroom_client::Call as _;
 use strongroom_crypto::Hash;
-use strongroom_wire::message::{Operation, SetAttributes, Template};
+use strongroom_wire::message::{SetAttributes, Template};
 
 use super::CloudHsmMgmtUtil;
 use super::table::COMMANDS;
@@ -97,8 +98,8 @@ pub(super) fn set_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> R
         return Ok(());
     }
     let template = Some(Template { attributes });
-    let change = Operation::SetAttributes(SetAttributes { handle, template });
-    cmu.change("setAttribute", |session| session.call(change).map(drop))
+    let change = SetAttributes { handle, template };
+    cmu.change("setAttribute", |session| session.set_attributes(change).map(drop))
 }
 
 pub(super) fn list_attributes(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {

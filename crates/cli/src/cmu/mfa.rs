@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
+use strongroom_client::Call as _;
 use strongroom_crypto::Hash;
-use strongroom_wire::message::{GenerateQuorumToken, Operation, Outcome, QuorumService, SignerKey};
+use strongroom_wire::message::{GenerateQuorumToken, QuorumService, SignerKey};
 
 use super::CloudHsmMgmtUtil;
 use crate::commands::files;
@@ -65,10 +66,8 @@ impl CloudHsmMgmtUtil {
     /// A user's new second factor.
     pub(super) fn new_factor(&mut self, path: &Path) -> Result<SignerKey, Error> {
         let service = QuorumService::Registration.into();
-        let generate = Operation::GenerateQuorumToken(GenerateQuorumToken { service, handle: 0 });
-        let Some(Outcome::QuorumToken(token)) = self.session.call(generate)? else {
-            return Err(Error::UnexpectedReply("GenerateQuorumToken"));
-        };
+        let generate = GenerateQuorumToken { service, handle: 0 };
+        let token = self.session.generate_quorum_token(generate)?;
         let hsm_id = self.nodes.first().map_or("", |node| &node.hsm_id);
         let (signature, file) =
             sign(&mut *self.input, &mut *self.out, (path, hsm_id), &token.approval_data)?;

@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
+use strongroom_client::Call as _;
 use strongroom_wire::limits::APPROVAL_SIGNATURES_MAX;
 use strongroom_wire::message::{
-    Approval, ApprovalSignature, DeleteQuorumTokens, GenerateQuorumToken, ListQuorumTokens,
-    Operation, Outcome, QuorumService, QuorumTokenInfo, QuorumValues, RegisterQuorumKey,
-    SetQuorumValue, ShareKey, SignerKey,
+    Approval, ApprovalSignature, DeleteQuorumTokens, GenerateQuorumToken, QuorumService,
+    QuorumTokenInfo, RegisterQuorumKey, SetQuorumValue, ShareKey, SignerKey,
 };
 
 use super::table::COMMANDS;
@@ -56,17 +56,13 @@ pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
         return Ok(());
     }
     let request = ShareKey { handle: key, user: user.user.clone(), role: user.role, share };
-    cmu.change("shareKey", |session| session.call(Operation::ShareKey(request)).map(drop))
+    cmu.change("shareKey", |session| session.share_key(request))
 }
 
 pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [number] = *arguments else { return Err(usage_error("getMValue")) };
     let (name, service) = service(number)?;
-    let Some(Outcome::QuorumValues(values)) =
-        cmu.session.call(Operation::QuorumValues(QuorumValues {}))?
-    else {
-        return Err(Error::UnexpectedReply("QuorumValues"));
-    };
+    let values = cmu.session.quorum_values()?;
     let value = match service {
         QuorumService::User => values.user,
         QuorumService::Quorum => values.quorum,
@@ -88,7 +84,7 @@ pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
     let nodes = cmu.servers().len();
     writeln!(cmu.out, "Setting M Value({value}) for {number} on {nodes} nodes")?;
     let set = SetQuorumValue { service: service.into(), value };
-    cmu.change("setMValue", |session| session.call(Operation::SetQuorumValue(set)).map(drop))
+    cmu.change("setMValue", |session| session.set_quorum_value(set))
 }
 
 pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
@@ -100,16 +96,12 @@ pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
         )));
     }
     let generate = GenerateQuorumToken { service: service.into(), handle: 0 };
-    let Some(Outcome::QuorumToken(token)) =
-        cmu.session.call(Operation::GenerateQuorumToken(generate))?
-    else {
-        return Err(Error::UnexpectedReply("GenerateQuorumToken"));
-    };
+    let token = cmu.session.generate_quorum_token(generate)?;
     std::fs::write(file, &token.approval_data).map_err(Error::file(Path::new(file)))?;
     let mine = |token: &&QuorumTokenInfo| {
         token.user.eq_ignore_ascii_case(user) && token.service() == service
     };
-    let tokens = tokens(cmu)?;
+    let tokens = cmu.session.list_quorum_tokens()?.tokens;
     let shown = tokens.iter().filter(mine).max_by_key(|token| token.id).map(describe);
     for (server, node) in cmu.servers() {
         writeln!(cmu.out, "getToken success on server {server}({})", node.address)?;
@@ -118,13 +110,6 @@ pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
         }
     }
     Ok(())
-}
-
-fn tokens(cmu: &mut CloudHsmMgmtUtil) -> Result<Vec<QuorumTokenInfo>, Error> {
-    match cmu.session.call(Operation::ListQuorumTokens(ListQuorumTokens {}))? {
-        Some(Outcome::QuorumTokens(reply)) => Ok(reply.tokens),
-        _ => Err(Error::UnexpectedReply("ListQuorumTokens")),
-    }
 }
 
 fn describe(token: &QuorumTokenInfo) -> String {
@@ -138,7 +123,7 @@ fn describe(token: &QuorumTokenInfo) -> String {
 }
 
 pub(super) fn list_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
-    let tokens = tokens(cmu)?;
+    let tokens = cmu.session.list_quorum_tokens()?.tokens;
     for (server, node) in cmu.servers() {
         let line = "=".repeat(21);
         writeln!(cmu.out, "\n{line}\n    Server {server}({})\n{line}", node.address)?;
@@ -157,8 +142,8 @@ pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()
     if !cmu.confirm()? {
         return Ok(());
     }
-    let delete = Operation::DeleteQuorumTokens(DeleteQuorumTokens { all: false });
-    cmu.change("deleteToken", |session| session.call(delete).map(drop))
+    let delete = DeleteQuorumTokens { all: false };
+    cmu.change("deleteToken", |session| session.delete_quorum_tokens(delete))
 }
 
 pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
@@ -225,8 +210,8 @@ pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
     if !cmu.confirm()? {
         return Ok(());
     }
-    let register = Operation::RegisterQuorumKey(RegisterQuorumKey { key: Some(key) });
-    cmu.change("registerQuorumPubKey", |session| session.call(register).map(drop))
+    let register = RegisterQuorumKey { key: Some(key) };
+    cmu.change("registerQuorumPubKey", |session| session.register_quorum_key(register))
 }
 
 #[cfg(test)]

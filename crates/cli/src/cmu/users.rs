@@ -1,8 +1,9 @@
 //! Users and logins.
 
+use strongroom_client::Call as _;
 use strongroom_wire::message::{
-    ActivateCluster, ChangeMfa, ChangePassword, ClusterPhase, CreateUser, DeleteUser, Operation,
-    Role, UserReply,
+    ActivateCluster, ChangeMfa, ChangePassword, ClusterPhase, CreateUser, DeleteUser, Role,
+    UserReply,
 };
 
 use super::table::COMMANDS;
@@ -131,7 +132,7 @@ pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
     cmu.change("createUser", |session| {
         let (user, role, password) =
             (user.name, user.role.into(), user.password.as_bytes().to_vec());
-        session.call(Operation::CreateUser(CreateUser { user, role, password, key })).map(drop)
+        session.create_user(CreateUser { user, role, password, key })
     })
 }
 
@@ -148,26 +149,23 @@ pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) ->
         if cmu.login != Login::Unactivated || user.name != FIRST_OFFICER.0 {
             return Err(Error::usage("Log in first: loginHSM PRECO admin password"));
         }
-        let activate = Operation::ActivateCluster(ActivateCluster { password });
-        return cmu.change("changePswd", |session| session.call(activate).map(drop));
+        let activate = ActivateCluster { password };
+        return cmu.change("changePswd", |session| session.activate_cluster(activate));
     }
     if let Some(path) = path {
         let key = Some(cmu.new_factor(path)?);
         let change = ChangeMfa { user: user.name, role: user.role.into(), key, password };
-        return cmu
-            .change("changePswd", |session| session.call(Operation::ChangeMfa(change)).map(drop));
+        return cmu.change("changePswd", |session| session.change_mfa(change));
     }
     cmu.change("changePswd", |session| {
-        session
-            .call(Operation::ChangePassword(ChangePassword {
-                user: user.name,
-                role: user.role.into(),
-                password,
-                old_password: None,
-                deregister_mfa: false,
-                deregister_quorum: false,
-            }))
-            .map(drop)
+        session.change_password(ChangePassword {
+            user: user.name,
+            role: user.role.into(),
+            password,
+            old_password: None,
+            deregister_mfa: false,
+            deregister_quorum: false,
+        })
     })
 }
 
@@ -182,7 +180,7 @@ pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
     writeln!(cmu.out, "Deleting user {name}({}) on {nodes} nodes", kind.to_uppercase())?;
     cmu.change("deleteUser", |session| {
         let delete = DeleteUser { user: name, role: role.into() };
-        session.call(Operation::DeleteUser(delete)).map(drop)
+        session.delete_user(delete)
     })
 }
 

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 use strongroom_attestation::{NOTICE, PEM_LABEL};
+use strongroom_client::Call as _;
 use strongroom_files::pem;
-use strongroom_wire::message::{AttestKey, Operation, Outcome};
+use strongroom_wire::message::AttestKey;
 
 use super::Session;
 use crate::error::Error;
@@ -12,11 +13,9 @@ use crate::key::KeyAttributes;
 
 pub(super) fn run(session: &mut Session, args: &AttestArgs) -> Result<Value, Error> {
     let handle = session.find_one(&args.filter)?;
-    let request = Operation::AttestKey(AttestKey { handle, nonce: args.nonce.0.clone() });
-    let Some(Outcome::Data(evidence)) = session.call(request)? else {
-        return Err(Error::UnexpectedReply("AttestKey"));
-    };
-    let evidence = pem::encode(PEM_LABEL, &evidence.data);
+    let request = AttestKey { handle, nonce: args.nonce.0.clone() };
+    let evidence = session.attest_key(request)?;
+    let evidence = pem::encode(PEM_LABEL, &evidence);
     let mut data =
         json!({ "key-reference": KeyAttributes::reference_of(handle), "notice": NOTICE });
     match &args.path {

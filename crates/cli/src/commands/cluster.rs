@@ -1,12 +1,12 @@
 //! `cluster …`
 
 use serde_json::{Value, json};
+use strongroom_client::Call as _;
 use strongroom_crypto::Hash;
 use strongroom_files::hex;
 use strongroom_wire::message::{
-    ActivateCluster, ApproveJoin, AuditUses, ClusterCsr, ClusterInfo, ClusterInfoReply, HsmInfo,
-    InstallClusterCertificate, JoinPolicy as WirePolicy, Operation, Outcome, SetAuditPolicy,
-    SetCutOffPolicy, SetJoinPolicy, SetRecoveryKeys, SetSecurityGroup,
+    ActivateCluster, ApproveJoin, AuditUses, InstallClusterCertificate, JoinPolicy as WirePolicy,
+    SetAuditPolicy, SetCutOffPolicy, SetJoinPolicy, SetRecoveryKeys, SetSecurityGroup,
 };
 
 use super::{PasswordPrompt, Session, confirmed, files};
@@ -27,42 +27,40 @@ pub(super) fn run(
                 Some(given) => given.clone(),
                 None => confirmed(prompt)?,
             };
-            session.call(Operation::ActivateCluster(ActivateCluster {
-                password: password.as_bytes().to_vec(),
-            }))?;
+            session.activate_cluster(ActivateCluster { password: password.as_bytes().to_vec() })?;
             Ok(json!("Cluster activation successful"))
         }
         ClusterCommand::HsmInfo => hsm_info(session),
         ClusterCommand::JoinPolicy(JoinPolicyCommand::Show) => {
-            Ok(policy(&info(session)?.join_policy.unwrap_or_default()))
+            Ok(policy(&session.cluster_info()?.join_policy.unwrap_or_default()))
         }
         ClusterCommand::JoinPolicy(JoinPolicyCommand::Set(args)) => set_policy(session, args),
         ClusterCommand::Join(JoinCommand::List) => waiting(session),
         ClusterCommand::Join(JoinCommand::Approve { fingerprint }) => {
             let fingerprint = fingerprint.to_vec();
-            session.call(Operation::ApproveJoin(ApproveJoin { fingerprint }))?;
+            session.approve_join(ApproveJoin { fingerprint })?;
             Ok(message("HSM approved"))
         }
         ClusterCommand::AuditPolicy(AuditPolicyCommand::Set { uses, .. }) => {
             let policy = if uses == "counted" { AuditUses::Counted } else { AuditUses::Each };
-            session.call(Operation::SetAuditPolicy(SetAuditPolicy { uses: policy.into() }))?;
+            session.set_audit_policy(SetAuditPolicy { uses: policy.into() })?;
             Ok(json!({ "uses": uses }))
         }
         ClusterCommand::CutOffPolicy(CutOffPolicyCommand::Show) => {
-            Ok(cut_off(info(session)?.cut_off_policy.unwrap_or_default().seconds))
+            Ok(cut_off(session.cluster_info()?.cut_off_policy.unwrap_or_default().seconds))
         }
         ClusterCommand::CutOffPolicy(CutOffPolicyCommand::Set { seconds, .. }) => {
             let set = SetCutOffPolicy { seconds: *seconds };
-            session.call(Operation::SetCutOffPolicy(set))?;
+            session.set_cut_off_policy(set)?;
             Ok(cut_off(*seconds))
         }
         ClusterCommand::SecurityGroup(SecurityGroupCommand::Show) => {
-            Ok(security_group(info(session)?.security_group.unwrap_or_default()))
+            Ok(security_group(session.cluster_info()?.security_group.unwrap_or_default()))
         }
         ClusterCommand::SecurityGroup(SecurityGroupCommand::Set { networks, .. }) => {
             let networks = super::rules::unless_any(networks);
-            session.call(Operation::SetSecurityGroup(SetSecurityGroup { networks }))?;
-            Ok(security_group(info(session)?.security_group.unwrap_or_default()))
+            session.set_security_group(SetSecurityGroup { networks })?;
+            Ok(security_group(session.cluster_info()?.security_group.unwrap_or_default()))
         }
         ClusterCommand::RecoveryKeys(command) => recovery_keys(session, command),
         ClusterCommand::SecurityDomain(command) => super::security_domain::run(session, command),
@@ -71,20 +69,11 @@ pub(super) fn run(
     }
 }
 
-fn info(session: &mut Session) -> Result<ClusterInfoReply, Error> {
-    match session.call(Operation::ClusterInfo(ClusterInfo {}))? {
-        Some(Outcome::ClusterInfo(info)) => Ok(info),
-        _ => Err(Error::UnexpectedReply("ClusterInfo")),
-    }
-}
-
 /// CloudHSM's list of HSMs. All run one program, so one HSM's answer describes all. Witnesses hold no keys and are left
 /// out.
 fn hsm_info(session: &mut Session) -> Result<Value, Error> {
-    let Some(Outcome::HsmInfo(hsm)) = session.call(Operation::HsmInfo(HsmInfo {}))? else {
-        return Err(Error::UnexpectedReply("HsmInfo"));
-    };
-    let members = info(session)?.members.into_iter().filter(|member| !member.witness);
+    let hsm = session.hsm_info()?;
+    let members = session.cluster_info()?.members.into_iter().filter(|member| !member.witness);
     let mut ids: Vec<String> = members.map(|member| member.hsm_id).collect();
     if ids.is_empty() {
         // A local HSM has no member list.
@@ -130,7 +119,7 @@ fn set_policy(session: &mut Session, args: &JoinPolicyArgs) -> Result<Value, Err
         _ => 0,
     };
     let set = SetJoinPolicy { policy: wire.into(), approvals };
-    session.call(Operation::SetJoinPolicy(set))?;
+    session.set_join_policy(set)?;
     Ok(policy(&set))
 }
 
@@ -147,7 +136,7 @@ fn policy(set: &SetJoinPolicy) -> Value {
 }
 
 fn waiting(session: &mut Session) -> Result<Value, Error> {
-    let info = info(session)?;
+    let info = session.cluster_info()?;
     let waiting: Vec<Value> = info
         .waiting
         .iter()
@@ -173,13 +162,13 @@ fn cut_off(seconds: u64) -> Value {
 
 fn recovery_keys(session: &mut Session, command: &RecoveryKeysCommand) -> Result<Value, Error> {
     let set = match command {
-        RecoveryKeysCommand::Show => info(session)?.recovery_keys.unwrap_or_default(),
+        RecoveryKeysCommand::Show => session.cluster_info()?.recovery_keys.unwrap_or_default(),
         RecoveryKeysCommand::Set { public_key, threshold, .. } => {
             let keys = public_key.iter().map(|path| files::public_key(path));
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
             let all = u32::try_from(keys.len()).unwrap_or(u32::MAX);
             let set = SetRecoveryKeys { keys, threshold: threshold.unwrap_or(all) };
-            session.call(Operation::SetRecoveryKeys(set.clone()))?;
+            session.set_recovery_keys(set.clone())?;
             set
         }
     };
@@ -194,17 +183,14 @@ fn recovery_keys(session: &mut Session, command: &RecoveryKeysCommand) -> Result
 fn certificate(session: &mut Session, command: &CertificateCommand) -> Result<Value, Error> {
     match command {
         CertificateCommand::Csr { path } => {
-            let reply = match session.call(Operation::ClusterCsr(ClusterCsr {}))? {
-                Some(Outcome::ClusterCsr(reply)) => reply,
-                _ => return Err(Error::UnexpectedReply("ClusterCsr")),
-            };
+            let reply = session.cluster_csr()?;
             std::fs::write(path, reply.csr).map_err(Error::file(path))?;
             Ok(json!({ "path": path, "generation": reply.generation }))
         }
         CertificateCommand::Install { path } => {
             let install =
                 InstallClusterCertificate { signed_certificate: files::certificates(path)? };
-            session.call(Operation::InstallClusterCertificate(install))?;
+            session.install_cluster_certificate(install)?;
             Ok(message("Cluster certificate installed"))
         }
     }

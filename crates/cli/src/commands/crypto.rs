@@ -10,12 +10,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use cryptoki_sys::*;
 use serde_json::{Value, json};
+use strongroom_client::Call as _;
 use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
 use strongroom_crypto::{Hash, Hasher, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
-use strongroom_wire::message::{
-    EddsaParameter, Mechanism, Operation, Outcome, Parameter, PssParameter, Sign, Verify,
-};
+use strongroom_wire::message::{EddsaParameter, Mechanism, Parameter, PssParameter, Sign, Verify};
 
 use super::{Session, files};
 use crate::error::Error;
@@ -108,7 +107,7 @@ fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>, Error> {
 fn sign(session: &mut Session, request: SignatureRequest<'_>) -> Result<Value, Error> {
     let SignatureRequest { filter, mechanism, data, prehashed } = request;
     let handle = session.find_one(filter)?;
-    let signature = session.sign(handle, mechanism, data, prehashed)?;
+    let signature = session.sign(Sign { handle, mechanism: Some(mechanism), data, prehashed })?;
     Ok(json!({
         "key-reference": KeyAttributes::reference_of(handle),
         "signature": BASE64_STANDARD.encode(signature)
@@ -126,29 +125,12 @@ fn verify(
     let handle = session.find_one(filter)?;
     let mechanism = Some(mechanism);
     let verify = Verify { handle, mechanism, data, prehashed, signature };
-    match session.call(Operation::Verify(verify)) {
-        Ok(_) => Ok(json!({ "message": "Signature verified successfully" })),
+    match session.verify(verify) {
+        Ok(()) => Ok(json!({ "message": "Signature verified successfully" })),
         Err(Error::Hsm { ckr: CKR_SIGNATURE_INVALID | CKR_SIGNATURE_LEN_RANGE, .. }) => {
             Err(Error::usage("Signature verification failed"))
         }
         Err(other) => Err(other),
-    }
-}
-
-impl Session {
-    /// C_Sign.
-    pub(crate) fn sign(
-        &mut self,
-        handle: u64,
-        mechanism: Mechanism,
-        data: Vec<u8>,
-        prehashed: bool,
-    ) -> Result<Vec<u8>, Error> {
-        let sign = Sign { handle, mechanism: Some(mechanism), data, prehashed };
-        match self.call(Operation::Sign(sign))? {
-            Some(Outcome::Signature(mut signature)) => Ok(std::mem::take(&mut signature.data)),
-            _ => Err(Error::UnexpectedReply("Sign")),
-        }
     }
 }
 

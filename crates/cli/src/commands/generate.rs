@@ -2,9 +2,8 @@
 
 use cryptoki_sys::*;
 use serde_json::{Value, json};
-use strongroom_wire::message::{
-    GenerateKey, GenerateKeyPair, Mechanism, Operation, Outcome, Template,
-};
+use strongroom_client::Call as _;
+use strongroom_wire::message::{GenerateKey, GenerateKeyPair, Mechanism, Template};
 
 use super::Session;
 use crate::attributes::{KeyKind, attribute, template, ulong};
@@ -20,14 +19,12 @@ pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Re
     };
     let mut attributes = template(kind, &args.label, args.session, &args.attributes);
     attributes.push(attribute(CKA_VALUE_LEN, ulong(args.key_length_bytes)));
-    let operation = Operation::GenerateKey(GenerateKey {
+    let request = GenerateKey {
         mechanism: Some(Mechanism { kind: mechanism, parameter: None }),
         template: Some(Template { attributes }),
-    });
-    match session.call(operation)? {
-        Some(Outcome::Object(made)) => Ok(json!({ "key": session.show(made.handle)? })),
-        _ => Err(Error::UnexpectedReply("GenerateKey")),
-    }
+    };
+    let handle = session.generate_key(request)?;
+    Ok(json!({ "key": session.show(handle)? }))
 }
 
 pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value, Error> {
@@ -55,16 +52,14 @@ pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value
     public.extend(specific);
     let private =
         template(KeyKind::Private, &args.private_label, args.session, &args.private_attributes);
-    let operation = Operation::GenerateKeyPair(GenerateKeyPair {
+    let request = GenerateKeyPair {
         mechanism: Some(Mechanism { kind: mechanism, parameter: None }),
         public_template: Some(Template { attributes: public }),
         private_template: Some(Template { attributes: private }),
-    });
-    match session.call(operation)? {
-        Some(Outcome::Pair(made)) => Ok(json!({
-            "public_key": session.show(made.public_handle)?,
-            "private_key": session.show(made.private_handle)?
-        })),
-        _ => Err(Error::UnexpectedReply("GenerateKeyPair")),
-    }
+    };
+    let pair = session.generate_key_pair(request)?;
+    Ok(json!({
+        "public_key": session.show(pair.public_handle)?,
+        "private_key": session.show(pair.private_handle)?
+    }))
 }

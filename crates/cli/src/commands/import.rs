@@ -4,8 +4,9 @@ use std::path::Path;
 
 use cryptoki_sys::*;
 use serde_json::{Value, json};
+use strongroom_client::Call as _;
 use strongroom_crypto::{Key, Scheme};
-use strongroom_wire::message::{Attribute, CreateObject, Operation, Outcome, Template};
+use strongroom_wire::message::{Attribute, CreateObject, Template};
 
 use super::{Session, files};
 use crate::attributes::{KeyKind, attribute, template, ulong};
@@ -65,10 +66,6 @@ pub(crate) fn public_attributes(key: &Key) -> Option<(PublicKeyTypeClass, Vec<At
 impl Session {
     /// C_CreateObject.
     pub(crate) fn create(&mut self, attributes: Vec<Attribute>) -> Result<u64, Error> {
-        let template = Some(Template { attributes });
-        match self.call(Operation::CreateObject(CreateObject { template }))? {
-            Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(Error::UnexpectedReply("CreateObject")),
-        }
+        self.create_object(CreateObject { template: Some(Template { attributes }) })
     }
 }

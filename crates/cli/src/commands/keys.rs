@@ -5,12 +5,10 @@ use std::path::Path;
 
 use cryptoki_sys::*;
 use serde_json::{Value, json};
-use strongroom_client::named_keys;
+use strongroom_client::{Call as _, Search, named_keys};
 use strongroom_files::pem;
-use strongroom_wire::limits::FIND_HANDLES_MAX;
 use strongroom_wire::message::{
-    DestroyObject, FindObjects, KeyInfo, KeyInfoReply, Operation, Outcome, SetAttributes, ShareKey,
-    Template,
+    DestroyObject, FindObjects, KeyInfo, SetAttributes, ShareKey, Template,
 };
 
 use super::{Session, attest, rules};
@@ -28,7 +26,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
         }
         KeyCommand::Delete { filter } => {
             let handle = session.find_one(filter)?;
-            session.call(Operation::DestroyObject(DestroyObject { handle }))?;
+            session.destroy_object(DestroyObject { handle })?;
             Ok(json!({ "message": "Key deleted successfully" }))
         }
         KeyCommand::GenerateFile {
@@ -82,7 +80,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
 fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<(), Error> {
     let handle = session.find_one(&args.filter)?;
     let (user, role) = (args.user.username.clone(), args.user.role.wire().into());
-    session.call(Operation::ShareKey(ShareKey { handle, user, role, share }))?;
+    session.share_key(ShareKey { handle, user, role, share })?;
     Ok(())
 }
 
@@ -95,7 +93,7 @@ fn set_attribute(
     let attribute = attributes::change(name, value)?;
     let handle = session.find_one(criteria)?;
     let template = Some(Template { attributes: vec![attribute] });
-    session.call(Operation::SetAttributes(SetAttributes { handle, template }))?;
+    session.set_attributes(SetAttributes { handle, template })?;
     Ok(json!({ "message": "Attribute set successfully" }))
 }
 
@@ -171,15 +169,7 @@ impl Session {
     /// A key in its long form.
     pub(super) fn show(&mut self, handle: u64) -> Result<Value, Error> {
         let key = KeyAttributes::read(&mut *self.backend, handle)?;
-        Ok(key.full(&self.key_info(handle)?))
-    }
-
-    /// A key's owner, sharers and rules.
-    pub(crate) fn key_info(&mut self, handle: u64) -> Result<KeyInfoReply, Error> {
-        match self.call(Operation::KeyInfo(KeyInfo { handle }))? {
-            Some(Outcome::KeyInfo(info)) => Ok(info),
-            _ => Err(Error::UnexpectedReply("KeyInfo")),
-        }
+        Ok(key.full(&self.key_info(KeyInfo { handle })?))
     }
 
     /// The one key that the filter names.
@@ -218,10 +208,10 @@ impl Session {
         let mut handles = Vec::new();
         // A search without a class would find certificates and data objects too.
         match filter.search.iter().any(|attribute| attribute.kind == CKA_CLASS) {
-            true => self.search(&filter, None, &mut handles)?,
+            true => self.collect_matches(&filter, None, &mut handles)?,
             false => {
                 for (_, class) in attributes::CLASSES {
-                    self.search(&filter, Some(*class), &mut handles)?;
+                    self.collect_matches(&filter, Some(*class), &mut handles)?;
                 }
             }
         }
@@ -241,37 +231,27 @@ impl Session {
         Ok(admitted)
     }
 
-    fn search(
+    fn collect_matches(
         &mut self,
         filter: &KeyFilter,
         class: Option<u64>,
         handles: &mut Vec<u64>,
     ) -> Result<(), Error> {
-        // With a reference, the search begins just below it and needs one answer.
-        let (mut after, max) = match filter.reference {
-            Some(reference) => (reference.saturating_sub(1), 1),
-            None => (0, FIND_HANDLES_MAX as u32),
-        };
-        loop {
-            let mut wanted = filter.search.clone();
-            wanted.extend(
-                class.map(|class| attributes::attribute(CKA_CLASS, attributes::ulong(class))),
-            );
-            let operation = Operation::FindObjects(FindObjects {
-                template: Some(Template { attributes: wanted }),
-                after,
-                max,
-                ..FindObjects::default()
-            });
-            let Some(Outcome::Found(found)) = self.call(operation)? else {
-                return Err(Error::UnexpectedReply("FindObjects"));
-            };
-            handles.extend_from_slice(&found.handles);
-            match found.handles.last() {
-                Some(last) if found.more && filter.reference.is_none() => after = *last,
-                _ => return Ok(()),
-            }
+        let mut attributes = filter.search.clone();
+        attributes.extend(class.map(|class| attributes::attribute(CKA_CLASS, ulong(class))));
+        let template = Template { attributes };
+        if let Some(reference) = filter.reference {
+            // Start just below the reference: one result is enough.
+            let (template, after) = (Some(template), reference.saturating_sub(1));
+            let request = FindObjects { template, after, max: 1, kinds: Vec::new() };
+            handles.extend(self.find_objects(request)?.handles);
+            return Ok(());
         }
+        let mut search = Search::new(template);
+        while let Some(page) = search.next_page(&mut *self)? {
+            handles.extend(page.handles);
+        }
+        Ok(())
     }
 
     /// The public half of a key of a pair. A private EC key of PKCS#11 does not carry its point:
@@ -295,7 +275,7 @@ impl Session {
             .map(|(cka, value)| attributes::attribute(cka, value.to_vec()));
         let filter = KeyFilter { search: search.into(), ..KeyFilter::default() };
         let mut handles = Vec::new();
-        self.search(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
+        self.collect_matches(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
         let mut found: Option<PublicKeyParts> = None;
         for handle in handles {
             let public = KeyAttributes::read(&mut *self.backend, handle)?.public_part();

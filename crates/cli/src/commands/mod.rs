@@ -20,7 +20,7 @@ pub(crate) mod wrapping;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use strongroom_client::CallOptions;
+use strongroom_client::{Call, CallOptions};
 use strongroom_wire::message as wire;
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome};
 
@@ -139,11 +139,6 @@ impl Session {
         self.login(user, role_of(role)?, password)
     }
 
-    /// One request, one answer.
-    pub(crate) fn call(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.backend.call_with(operation, self.options.clone())
-    }
-
     /// Sends this approval with the next changes, until [`Session::approved`].
     pub(crate) fn approve_next(&mut self, approval: wire::Approval) {
         self.options.approvals = vec![approval];
@@ -260,6 +255,15 @@ impl Session {
         if self.role.take().is_some() {
             let _ = self.backend.logout();
         }
+    }
+}
+
+/// Sends the running command's approvals and key access with each operation.
+impl Call for &mut Session {
+    type Error = Error;
+
+    fn call(self, operation: Operation) -> Result<Option<Outcome>, Error> {
+        self.backend.call_with(operation, self.options.clone())
     }
 }
 

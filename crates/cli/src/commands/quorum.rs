@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use strongroom_client::Call as _;
 use strongroom_wire::message::{
-    ChangeMfa, DeleteQuorumTokens, GenerateQuorumToken, ListQuorumTokens, ListUsers, Operation,
-    Outcome, QuorumService, QuorumValues, QuorumValuesReply, RegisterQuorumKey, SetQuorumValue,
-    SetTokenTimeouts, SignerKey,
+    ChangeMfa, DeleteQuorumTokens, GenerateQuorumToken, QuorumService, QuorumValuesReply,
+    RegisterQuorumKey, SetQuorumValue, SetTokenTimeouts, SignerKey,
 };
 
 use super::{PasswordPrompt, Session, files, tokens, users};
@@ -44,44 +44,34 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
         TokenCommand::List => list(session),
         TokenCommand::Delete { scope } => {
             let all = *scope == TokenScope::All;
-            session.call(Operation::DeleteQuorumTokens(DeleteQuorumTokens { all }))?;
+            session.delete_quorum_tokens(DeleteQuorumTokens { all })?;
             Ok(json!("Deletion of quorum token(s) successful"))
         }
         TokenCommand::ListQuorumValues => {
-            let QuorumValuesReply { user, quorum, cluster, .. } = values(session)?;
+            let QuorumValuesReply { user, quorum, cluster, .. } = session.quorum_values()?;
             Ok(json!({ "user": user, "quorum": quorum, "cluster": cluster }))
         }
         TokenCommand::SetQuorumValue { service, value, .. } => {
             let set = SetQuorumValue { service: service.wire().into(), value: *value };
-            session.call(Operation::SetQuorumValue(set))?;
+            session.set_quorum_value(set)?;
             Ok(json!("Set Quorum Value successful"))
         }
         TokenCommand::ListTimeouts => {
             let timeouts =
-                values(session)?.timeouts.ok_or(Error::UnexpectedReply("QuorumValues"))?;
+                session.quorum_values()?.timeouts.ok_or(Error::UnexpectedReply("QuorumValues"))?;
             Ok(json!({ "generated": timeouts.generated, "approved": timeouts.approved }))
         }
         TokenCommand::SetTimeout { timeout: TimeoutArgs { generated, approved }, .. } => {
             let [generated, approved] = [generated, approved].map(|given| given.unwrap_or(0));
-            session.call(Operation::SetTokenTimeouts(SetTokenTimeouts { generated, approved }))?;
+            session.set_token_timeouts(SetTokenTimeouts { generated, approved })?;
             Ok(json!("Set token timeout successful"))
         }
     }
 }
 
-fn values(session: &mut Session) -> Result<QuorumValuesReply, Error> {
-    match session.call(Operation::QuorumValues(QuorumValues {}))? {
-        Some(Outcome::QuorumValues(values)) => Ok(values),
-        _ => Err(Error::UnexpectedReply("QuorumValues")),
-    }
-}
-
 /// Lists admin tokens one by one, and counts key tokens.
 fn list(session: &mut Session) -> Result<Value, Error> {
-    let reply = match session.call(Operation::ListQuorumTokens(ListQuorumTokens {}))? {
-        Some(Outcome::QuorumTokens(reply)) => reply,
-        _ => return Err(Error::UnexpectedReply("ListQuorumTokens")),
-    };
+    let reply = session.list_quorum_tokens()?;
     let mut shown = Vec::new();
     let mut of_keys: BTreeMap<(String, &str, u64), u64> = BTreeMap::new();
     for token in reply.tokens {
@@ -115,7 +105,7 @@ fn list(session: &mut Session) -> Result<Value, Error> {
 pub(super) fn register(session: &mut Session, command: &RegisterCommand) -> Result<Value, Error> {
     let RegisterCommand::Register { public_key, signed_token } = command;
     let key = tokens::read_registration(signed_token, files::public_key(public_key)?)?;
-    session.call(Operation::RegisterQuorumKey(RegisterQuorumKey { key: Some(key) }))?;
+    session.register_quorum_key(RegisterQuorumKey { key: Some(key) })?;
     let (name, role) = session.user().ok_or_else(|| Error::usage("Not logged in"))?;
     Ok(json!({ "username": name, "role": users::role_name(role.wire()) }))
 }
@@ -128,7 +118,7 @@ pub(super) fn change_mfa(
 ) -> Result<Value, Error> {
     // MFA registers its key for quorum in any case.
     let ChangeMfaArgs { user, token, change_password, change_quorum: _, .. } = args;
-    check_there(session, &user.username)?;
+    check_user_exists(session, &user.username)?;
     let key = match token {
         None => None,
         Some(token) => {
@@ -146,22 +136,19 @@ pub(super) fn change_mfa(
         }
     };
     let password = change_password.as_ref().map(|password| password.as_bytes().to_vec());
-    session.call(Operation::ChangeMfa(ChangeMfa {
+    session.change_mfa(ChangeMfa {
         user: user.username.clone(),
         role: user.role.wire().into(),
         key,
         password: password.unwrap_or_default(),
-    }))?;
+    })?;
     Ok(users::shown(user))
 }
 
 /// Checks that the user exists before anyone signs.
-fn check_there(session: &mut Session, name: &str) -> Result<(), Error> {
-    let there = match session.call(Operation::ListUsers(ListUsers {}))? {
-        Some(Outcome::Users(users)) => users.users.iter().any(|user| user.user == name),
-        _ => return Err(Error::UnexpectedReply("ListUsers")),
-    };
-    if there { Ok(()) } else { Err(Error::usage(format!("There is no user {name}"))) }
+fn check_user_exists(session: &mut Session, name: &str) -> Result<(), Error> {
+    let exists = session.list_users()?.users.iter().any(|user| user.user == name);
+    if exists { Ok(()) } else { Err(Error::usage(format!("There is no user {name}"))) }
 }
 
 /// Asks for a path. An empty answer means `default`.
@@ -180,9 +167,6 @@ impl Session {
     fn token(&mut self, service: QuorumService, key: Option<u64>) -> Result<Vec<u8>, Error> {
         let generate =
             GenerateQuorumToken { service: service.into(), handle: key.unwrap_or_default() };
-        match self.call(Operation::GenerateQuorumToken(generate))? {
-            Some(Outcome::QuorumToken(token)) => Ok(token.approval_data),
-            _ => Err(Error::UnexpectedReply("GenerateQuorumToken")),
-        }
+        Ok(self.generate_quorum_token(generate)?.approval_data)
     }
 }

@@ -1,9 +1,8 @@
 //! `key replicate` and `user replicate`: from one cluster to a clone of it. The data is masked: only HSMs open it.
 
 use serde_json::{Value, json};
-use strongroom_wire::message::{
-    ExtractMasked, InsertMasked, MaskingKeys, MaskingKeysReply, Operation, Outcome,
-};
+use strongroom_client::Call as _;
+use strongroom_wire::message::{ExtractMasked, InsertMasked, MaskingKeysReply};
 
 use super::{Session, users};
 use crate::error::Error;
@@ -41,24 +40,17 @@ pub(crate) fn run(
         }
     };
     let name = what.user.clone();
-    let Some(Outcome::MaskingKeys(keys)) =
-        destination.call(Operation::MaskingKeys(MaskingKeys {}))?
-    else {
-        return Err(Error::UnexpectedReply("MaskingKeys"));
-    };
+    let keys = destination.masking_keys()?;
     let MaskingKeysReply { fingerprints, cluster_id } = keys;
     let extract = ExtractMasked { cluster_id, fingerprints, ..what };
-    let Some(Outcome::Masked(masked)) = source.call(Operation::ExtractMasked(extract))? else {
-        return Err(Error::UnexpectedReply("ExtractMasked"));
-    };
+    let masked = source.extract_masked(extract)?;
     let insert = InsertMasked { masked: masked.masked };
-    match destination.call(Operation::InsertMasked(insert))? {
-        Some(Outcome::Object(made)) => Ok(json!({
-            "key": destination.show(made.handle)?, "message": "Successfully replicated key"
+    match destination.insert_masked(insert)? {
+        Some(handle) => Ok(json!({
+            "key": destination.show(handle)?, "message": "Successfully replicated key"
         })),
         None => Ok(json!({
             "user": users::find(destination, &name)?, "message": "Successfully replicated user"
         })),
-        _ => Err(Error::UnexpectedReply("InsertMasked")),
     }
 }

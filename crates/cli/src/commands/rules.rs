@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
+use strongroom_client::{Call as _, NewKey};
 use strongroom_crypto::mechanism;
 use strongroom_wire::message::{
-    KeyRules, MechanismList, NetworkList, Operation, Outcome, RotateKey, SetKeyRules, UseRate,
+    KeyRules, MechanismList, NetworkList, RotateKey, SetKeyRules, UseRate,
 };
 
 use super::Session;
@@ -60,16 +61,13 @@ pub(super) fn set_rotation(session: &mut Session, args: &RotationArgs) -> Result
 pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value, Error> {
     let handle = session.find_one(&args.filter)?;
     let message = "Successfully rotated key";
-    match session.call(Operation::RotateKey(RotateKey { handle }))? {
-        Some(Outcome::Object(made)) => {
-            Ok(json!({ "key": session.show(made.handle)?, "message": message }))
-        }
-        Some(Outcome::Pair(made)) => Ok(json!({
-            "public_key": session.show(made.public_handle)?,
-            "private_key": session.show(made.private_handle)?,
+    match session.rotate_key(RotateKey { handle })? {
+        NewKey::Single(handle) => Ok(json!({ "key": session.show(handle)?, "message": message })),
+        NewKey::Pair(pair) => Ok(json!({
+            "public_key": session.show(pair.public_handle)?,
+            "private_key": session.show(pair.private_handle)?,
             "message": message
         })),
-        _ => Err(Error::UnexpectedReply("RotateKey")),
     }
 }
 
@@ -79,7 +77,7 @@ fn set(
     change: SetKeyRules,
 ) -> Result<(), Error> {
     let handle = session.find_one(filter)?;
-    session.call(Operation::SetKeyRules(SetKeyRules { handle, ..change }))?;
+    session.set_key_rules(SetKeyRules { handle, ..change })?;
     Ok(())
 }
 

@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
+use strongroom_client::Call as _;
 use strongroom_crypto::Hash;
 use strongroom_files::hex;
-use strongroom_wire::message::{
-    Operation, Outcome, SecurityDomain, SecurityDomainReply, SetSecurityDomain,
-};
+use strongroom_wire::message::{SecurityDomainReply, SetSecurityDomain};
 
 use super::{Session, files};
 use crate::error::Error;
@@ -19,11 +18,11 @@ pub(super) fn run(session: &mut Session, command: &SecurityDomainCommand) -> Res
             let holders = key_holder.iter().map(|path| files::public_key(path));
             let holders = holders.collect::<Result<Vec<_>, _>>()?;
             let set = SetSecurityDomain { holders, threshold: *threshold };
-            session.call(Operation::SetSecurityDomain(set))?;
-            Ok(shown(&domain(session)?))
+            session.set_security_domain(set)?;
+            Ok(shown(&session.security_domain()?))
         }
         SecurityDomainCommand::Show { shares } => {
-            let domain = domain(session)?;
+            let domain = session.security_domain()?;
             if let Some(folder) = shares {
                 write(&domain, folder)?;
             }
@@ -31,16 +30,9 @@ pub(super) fn run(session: &mut Session, command: &SecurityDomainCommand) -> Res
         }
         SecurityDomainCommand::Delete { .. } => {
             let set = SetSecurityDomain { holders: Vec::new(), threshold: 0 };
-            session.call(Operation::SetSecurityDomain(set))?;
+            session.set_security_domain(set)?;
             Ok(json!({ "message": "The cluster has no security domain any more" }))
         }
-    }
-}
-
-fn domain(session: &mut Session) -> Result<SecurityDomainReply, Error> {
-    match session.call(Operation::SecurityDomain(SecurityDomain {}))? {
-        Some(Outcome::SecurityDomain(domain)) => Ok(domain),
-        _ => Err(Error::UnexpectedReply("SecurityDomain")),
     }
 }
 

@@ -1,9 +1,8 @@
 //! `user …`
 
 use serde_json::{Map, Value, json};
-use strongroom_wire::message::{
-    ChangePassword, CreateUser, DeleteUser, ListUsers, Operation, Outcome, Role,
-};
+use strongroom_client::Call as _;
+use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role};
 
 use super::Session;
 use crate::error::Error;
@@ -37,9 +36,7 @@ pub(super) fn find(session: &mut Session, name: &str) -> Result<Value, Error> {
 
 /// All users. The list shows `quorum` for those who approve.
 fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>, Error> {
-    let Some(Outcome::Users(reply)) = session.call(Operation::ListUsers(ListUsers {}))? else {
-        return Err(Error::UnexpectedReply("ListUsers"));
-    };
+    let reply = session.list_users()?;
     let users = reply.users.iter().map(|user| {
         let enabled = || json!([{ "strategy": "token-sign", "status": "enabled" }]);
         let mut shown = Map::new();
@@ -62,12 +59,12 @@ pub(super) fn create(
     Credentials { user, .. }: &Credentials,
     password: &Password,
 ) -> Result<Value, Error> {
-    session.call(Operation::CreateUser(CreateUser {
+    session.create_user(CreateUser {
         user: user.username.clone(),
         role: user.role.wire().into(),
         password: password.as_bytes().to_vec(),
         key: None,
-    }))?;
+    })?;
     Ok(shown(user))
 }
 
@@ -77,21 +74,19 @@ pub(super) fn change_password(
     password: &Password,
     (deregister_mfa, deregister_quorum): (bool, bool),
 ) -> Result<Value, Error> {
-    session.call(Operation::ChangePassword(ChangePassword {
+    session.change_password(ChangePassword {
         user: user.username.clone(),
         role: user.role.wire().into(),
         password: password.as_bytes().to_vec(),
         old_password: None,
         deregister_mfa,
         deregister_quorum,
-    }))?;
+    })?;
     Ok(shown(user))
 }
 
 pub(super) fn delete(session: &mut Session, user: &UserArg) -> Result<Value, Error> {
-    session.call(Operation::DeleteUser(DeleteUser {
-        user: user.username.clone(),
-        role: user.role.wire().into(),
-    }))?;
+    session
+        .delete_user(DeleteUser { user: user.username.clone(), role: user.role.wire().into() })?;
     Ok(shown(user))
 }

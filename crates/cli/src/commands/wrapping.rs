@@ -6,10 +6,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use cryptoki_sys::*;
 use serde_json::{Value, json};
+use strongroom_client::{Call as _, WrappedKey};
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{
-    Attribute, EncryptedReply, GcmParameter, Mechanism, OaepParameter, Operation, Outcome,
-    Parameter, RsaAesParameter, Template, UnwrapKey, WrapKey,
+    Attribute, GcmParameter, Mechanism, OaepParameter, Parameter, RsaAesParameter, Template,
+    UnwrapKey, WrapKey,
 };
 use strongroom_wire::vendor::{
     CKM_CLOUDHSM_AES_GCM, CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD, CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD,
@@ -104,16 +105,8 @@ impl Session {
         wrapping_handle: u64,
         mechanism: Mechanism,
         handle: u64,
-    ) -> Result<EncryptedReply, Error> {
-        let mechanism = Some(mechanism);
-        let operation = Operation::WrapKey(WrapKey { wrapping_handle, mechanism, handle });
-        match self.call(operation)? {
-            Some(Outcome::Encrypted(wrapped)) => Ok(wrapped),
-            Some(Outcome::Data(mut wrapped)) => {
-                Ok(EncryptedReply { data: std::mem::take(&mut wrapped.data), iv: Vec::new() })
-            }
-            _ => Err(Error::UnexpectedReply("WrapKey")),
-        }
+    ) -> Result<WrappedKey, Error> {
+        self.wrap_key(WrapKey { wrapping_handle, mechanism: Some(mechanism), handle })
     }
 
     /// C_UnwrapKey; gives the new key.
@@ -124,16 +117,8 @@ impl Session {
         wrapped: Vec<u8>,
         attributes: Vec<Attribute>,
     ) -> Result<u64, Error> {
-        let operation = Operation::UnwrapKey(UnwrapKey {
-            wrapping_handle,
-            mechanism: Some(mechanism),
-            wrapped,
-            template: Some(Template { attributes }),
-        });
-        match self.call(operation)? {
-            Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(Error::UnexpectedReply("UnwrapKey")),
-        }
+        let (mechanism, template) = (Some(mechanism), Some(Template { attributes }));
+        self.unwrap_key(UnwrapKey { wrapping_handle, mechanism, wrapped, template })
     }
 }
 

@@ -1,10 +1,9 @@
 //! `genSymKey`, `genRSAKeyPair`, `genECCKeyPair`.
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::Curve;
-use strongroom_wire::message::{
-    Attribute, GenerateKey, GenerateKeyPair, KeyAccess, Operation, Outcome, Template,
-};
+use strongroom_wire::message::{Attribute, GenerateKey, GenerateKeyPair, KeyAccess, Template};
 
 use super::options::Options;
 use super::{KeyMgmtUtil, options};
@@ -100,15 +99,13 @@ impl KeyMgmtUtil {
             half.retain(|attribute| !drop.contains(&attribute.kind));
         }
         public.extend(specific);
-        let generate = Operation::GenerateKeyPair(GenerateKeyPair {
+        let generate = GenerateKeyPair {
             mechanism: Some(plain(mechanism)),
             public_template: Some(Template { attributes: public }),
             private_template: Some(Template { attributes: private }),
-        });
-        let made = self.step("Cfm3GenerateKeyPair", |session| match session.call(generate)? {
-            Some(Outcome::Pair(made)) => Ok(made),
-            _ => Err(Error::UnexpectedReply("GenerateKeyPair")),
-        })?;
+        };
+        let made =
+            self.step("Cfm3GenerateKeyPair", |session| session.generate_key_pair(generate))?;
         writeln!(
             self.out,
             "\n\tCfm3GenerateKeyPair:    public key handle: {}    private key handle: {}",
@@ -135,15 +132,9 @@ pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Erro
     kmu.share(&options)?;
     let mut attributes = new_key(kind, &options)?;
     attributes.push(attribute(CKA_VALUE_LEN, ulong(size)));
-    let generate = Operation::GenerateKey(GenerateKey {
-        mechanism: Some(plain(mechanism)),
-        template: Some(Template { attributes }),
-    });
-    let handle =
-        kmu.step("Cfm3GenerateSymmetricKey", |session| match session.call(generate)? {
-            Some(Outcome::Object(made)) => Ok(made.handle),
-            _ => Err(Error::UnexpectedReply("GenerateKey")),
-        })?;
+    let generate =
+        GenerateKey { mechanism: Some(plain(mechanism)), template: Some(Template { attributes }) };
+    let handle = kmu.step("Cfm3GenerateSymmetricKey", |session| session.generate_key(generate))?;
     writeln!(kmu.out, "\n\tSymmetric Key Created.  Key Handle: {handle}")?;
     kmu.cluster_status()
 }

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_pki::KeyReference;
-use strongroom_wire::message::{DestroyObject, Operation, Outcome, SetAttributes, Template};
+use strongroom_wire::message::{DestroyObject, SetAttributes, Template};
 
 use super::{KeyMgmtUtil, files, options};
 use crate::attributes::{self, attribute, ulong};
@@ -129,10 +130,10 @@ pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
         return Err(Error::usage("setAttribute supports only -a 1 (OBJ_ATTR_TOKEN)"));
     }
     let template = Some(Template { attributes: vec![attribute(CKA_TOKEN, vec![1])] });
-    let change = Operation::SetAttributes(SetAttributes { handle, template });
-    let made = kmu.step("Cfm3SetAttribute", |session| session.call(change))?;
-    if let Some(Outcome::Object(made)) = made {
-        writeln!(kmu.out, "\n\tPersistent Key.  Key Handle: {}", made.handle)?;
+    let change = SetAttributes { handle, template };
+    let made = kmu.step("Cfm3SetAttribute", |session| session.set_attributes(change))?;
+    if let Some(handle) = made {
+        writeln!(kmu.out, "\n\tPersistent Key.  Key Handle: {handle}")?;
     }
     kmu.cluster_status()
 }
@@ -144,7 +145,7 @@ pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), E
 
 pub(super) fn delete(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let handle = options("deleteKey", args)?.handle("-k")?;
-    let destroy = Operation::DestroyObject(DestroyObject { handle });
-    kmu.step("Cfm3DeleteKey", |session| session.call(destroy))?;
+    let destroy = DestroyObject { handle };
+    kmu.step("Cfm3DeleteKey", |session| session.destroy_object(destroy))?;
     kmu.cluster_status()
 }

@@ -5,8 +5,9 @@ use std::io::Read as _;
 use std::path::Path;
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::{Hash, Hasher, MechanismKind, mechanism};
-use strongroom_wire::message::{Mechanism, Operation, Parameter, PssParameter, Verify};
+use strongroom_wire::message::{Mechanism, Parameter, PssParameter, Sign, Verify};
 
 use super::{KeyMgmtUtil, files, options};
 use crate::commands::files::binary;
@@ -57,7 +58,8 @@ pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let (mechanism, hash) = of(options.required("-m")?)?;
     let (key, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let digest = digest(Path::new(options.required("-f")?), hash)?;
-    let signature = kmu.step("Cfm3Sign", |session| session.sign(key, mechanism, digest, true))?;
+    let request = Sign { handle: key, mechanism: Some(mechanism), data: digest, prehashed: true };
+    let signature = kmu.step("Cfm3Sign", |session| session.sign(request))?;
     files::write(path, &signature, 0o644)?;
     writeln!(kmu.out, "\n\tsignature is written to file {}", path.display())?;
     kmu.cluster_status()
@@ -70,9 +72,9 @@ pub(super) fn verify(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> 
     let data = digest(Path::new(options.required("-f")?), hash)?;
     let signature = binary(Path::new(options.required("-s")?))?;
     let mechanism = Some(mechanism);
-    let verify = Operation::Verify(Verify { handle, mechanism, data, prehashed: true, signature });
-    match kmu.session.call(verify) {
-        Ok(_) => writeln!(kmu.out, "\n\tSignature verification successful")?,
+    let verify = Verify { handle, mechanism, data, prehashed: true, signature };
+    match kmu.session.verify(verify) {
+        Ok(()) => writeln!(kmu.out, "\n\tSignature verification successful")?,
         Err(error) => {
             writeln!(kmu.out, "\n\tSignature verification failed")?;
             return kmu.step("Cfm3Verify", |_| Err(error));

@@ -8,11 +8,10 @@
 use std::path::Path;
 
 use cryptoki_sys::*;
+use strongroom_client::Call as _;
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, generate_rsa, mechanism};
 use strongroom_files::{key, pem};
-use strongroom_wire::message::{
-    Attribute, DestroyObject, GenerateKeyPair, Operation, Outcome, Template,
-};
+use strongroom_wire::message::{Attribute, DestroyObject, GenerateKeyPair, Template};
 use strongroom_wire::vendor::CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD;
 use zeroize::Zeroizing;
 
@@ -42,7 +41,7 @@ fn rsa_aes_wrap() -> Result<&'static mechanism::Mechanism, Error> {
 
 impl Session {
     fn destroy(&mut self, handle: u64) -> Result<(), Error> {
-        self.call(Operation::DestroyObject(DestroyObject { handle })).map(drop)
+        self.destroy_object(DestroyObject { handle })
     }
 
     /// A key's bytes, wrapped by the HSM under a public key of this process.
@@ -73,14 +72,12 @@ impl Session {
             attribute(CKA_UNWRAP, vec![1]),
             attribute(CKA_EXTRACTABLE, vec![0]),
         ];
-        let generate = Operation::GenerateKeyPair(GenerateKeyPair {
+        let generate = GenerateKeyPair {
             mechanism: Some(plain(CKM_RSA_X9_31_KEY_PAIR_GEN)),
             public_template: Some(Template { attributes: public }),
             private_template: Some(Template { attributes: private }),
-        });
-        let Some(Outcome::Pair(pair)) = self.call(generate)? else {
-            return Err(Error::UnexpectedReply("GenerateKeyPair"));
         };
+        let pair = self.generate_key_pair(generate)?;
         let key = self.read(pair.public_handle, vec![CKA_PUBLIC_KEY_INFO])?;
         let spki = key.value(CKA_PUBLIC_KEY_INFO).ok_or(Error::UnexpectedReply("GetAttributes"))?;
         let public = Key::from_spki(spki)

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_wire::message::{HsmInfo, Operation, Outcome};
+use strongroom_client::Call as _;
 
 use super::{KeyMgmtUtil, files, options};
 use crate::error::Error;
@@ -56,9 +56,7 @@ pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
 }
 
 pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
-    let Some(Outcome::HsmInfo(info)) = kmu.session.call(Operation::HsmInfo(HsmInfo {}))? else {
-        return Err(Error::UnexpectedReply("HsmInfo"));
-    };
+    let info = kmu.session.hsm_info()?;
     for node in kmu.nodes.iter().filter(|node| node.connected) {
         write!(kmu.out, "\n{}", hsm::text(&info, &node.hsm_id))?;
     }

@@ -1,7 +1,8 @@
 //! Keys as the older tools show them: decimal handles, and owners by user number.
 
 use cryptoki_sys::*;
-use strongroom_wire::message::UserReply;
+use strongroom_client::Call as _;
+use strongroom_wire::message::{KeyInfo, UserReply};
 
 use super::constants::{self, AttributeConstant, CONSTANTS};
 use crate::commands::Session;
@@ -96,7 +97,8 @@ impl Session {
         }
         let mut shared = Vec::new();
         for handle in handles {
-            let sharers = self.key_info(handle)?.access.unwrap_or_default().shared_users;
+            let sharers =
+                self.key_info(KeyInfo { handle })?.access.unwrap_or_default().shared_users;
             if names.iter().all(|name| sharers.contains(name)) {
                 shared.push(handle);
             }
@@ -117,7 +119,7 @@ impl Session {
         users: &[UserReply],
     ) -> Result<KeyOwnership, Error> {
         let key = self.read(handle, vec![CKA_TOKEN])?;
-        let info = self.key_info(handle)?;
+        let info = self.key_info(KeyInfo { handle })?;
         let access = info.access.unwrap_or_default();
         let id = |name: &String| users.iter().find(|user| user.user == *name).map(|user| user.id);
         Ok(KeyOwnership {

@@ -1,7 +1,7 @@
 //! The HSMs as numbered servers.
 
+use strongroom_client::Call as _;
 use strongroom_client::config::{ClusterConfig, Config, ConnectTarget, ServerAddress};
-use strongroom_wire::message::{ClusterInfo, Operation, Outcome};
 
 use crate::commands::Session;
 use crate::error::Error;
@@ -24,10 +24,7 @@ pub(crate) fn of(
     session: &mut Session,
     probe: &dyn Fn(&HsmNode) -> bool,
 ) -> Result<Vec<HsmNode>, Error> {
-    let Some(Outcome::ClusterInfo(info)) = session.call(Operation::ClusterInfo(ClusterInfo {}))?
-    else {
-        return Err(Error::UnexpectedReply("ClusterInfo"));
-    };
+    let info = session.cluster_info()?;
     let mut nodes: Vec<HsmNode> = info
         .members
         .into_iter()

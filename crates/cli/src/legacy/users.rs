@@ -1,6 +1,7 @@
 //! Users under the names that the older tools have for roles.
 
-use strongroom_wire::message::{ListUsers, Operation, Outcome, Role, UserReply};
+use strongroom_client::Call as _;
+use strongroom_wire::message::{Role, UserReply};
 
 use crate::commands::Session;
 use crate::error::Error;
@@ -38,9 +39,6 @@ pub(crate) fn role(name: &str) -> Result<Role, Error> {
 impl Session {
     /// All users.
     pub(crate) fn users(&mut self) -> Result<Vec<UserReply>, Error> {
-        match self.call(Operation::ListUsers(ListUsers {}))? {
-            Some(Outcome::Users(reply)) => Ok(reply.users),
-            _ => Err(Error::UnexpectedReply("ListUsers")),
-        }
+        Ok(self.list_users()?.users)
     }
 }

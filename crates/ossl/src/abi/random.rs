@@ -5,15 +5,15 @@
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 
+use strongroom_client::Call as _;
 use strongroom_wire::limits::RANDOM_BYTES_MAX;
-use strongroom_wire::message::{Operation, Random};
-use zeroize::Zeroizing;
+use strongroom_wire::message::Random;
 
 use super::param::{Param, ParamValue, answer};
 use super::provider::core;
 use super::{DispatchEntry, DispatchSlot, OutputBuffer, guarded, report_errors};
 use crate::error::unexpected_reply;
-use crate::hsm;
+use crate::hsm::Hsm;
 
 type NewContextFn =
     unsafe extern "C" fn(*mut c_void, *mut c_void, *const DispatchEntry) -> *mut c_void;
@@ -84,12 +84,12 @@ unsafe extern "C" fn generate(
     report_errors(core, || {
         output.fill(length, || {
             let bytes = u32::try_from(length).map_err(|_| unexpected_reply())?;
-            let random = hsm::bytes(hsm::call(|| Operation::Random(Random { bytes }))?)?;
+            let mut random = Hsm.random(Random { bytes })?;
             if random.len() == length {
-                return Ok(random);
+                Ok(std::mem::take(&mut *random))
+            } else {
+                Err(unexpected_reply())
             }
-            drop(Zeroizing::new(random));
-            Err(unexpected_reply())
         })
     })
 }
