@@ -2,6 +2,8 @@
 
 use std::sync::Mutex;
 
+use der::asn1::OctetStringRef;
+use der::{Decode as _, Encode as _};
 use strongroom_client::pkcs11::*;
 use strongroom_client::{Call as _, UnexpectedReply};
 use strongroom_wire::message::CreateObject;
@@ -9,6 +11,9 @@ use strongroom_wire::message::CreateObject;
 use crate::algorithm::{ALGORITHMS, Algorithm};
 use crate::hsm::{Hsm, as_template, boolean, lock, number};
 use crate::status::{Result, Status};
+
+/// The first byte of an uncompressed point (SEC 1, 2.3.3).
+const UNCOMPRESSED: u8 = 4;
 
 /// A key pair's public key.
 pub(crate) struct PublicKey {
@@ -84,9 +89,12 @@ impl PublicKey {
             let size = algorithm.lengths.max.div_ceil(8) as usize;
             let coordinates = blob.get(8..).filter(|rest| rest.len() == 2 * size);
             let coordinates = coordinates.ok_or(Status::BAD_DATA)?;
-            let length = 1 + coordinates.len() as u8;
-            let head = if length < 0x80 { vec![4, length, 4] } else { vec![4, 0x81, length, 4] };
-            PublicKeyComponents::Ec { curve: algorithm.curve, point: [&head, coordinates].concat() }
+            let point = [&[UNCOMPRESSED], coordinates].concat();
+            let point = OctetStringRef::new(&point).and_then(|point| point.to_der());
+            PublicKeyComponents::Ec {
+                curve: algorithm.curve,
+                point: point.map_err(|_| Status::BAD_DATA)?,
+            }
         };
         Ok((algorithm, Self { parts, object: Mutex::new(None) }))
     }
@@ -182,9 +190,8 @@ fn without_zeros(number: Vec<u8>) -> Vec<u8> {
 
 /// X and Y out of an OCTET STRING with an uncompressed point: 4, X, Y.
 fn coordinates(point: &[u8]) -> &[u8] {
-    // P-521's length takes two bytes: 0x81, then the number.
-    let head = if point.get(1) == Some(&0x81) { 3 } else { 2 };
-    point.get(head + 1..).unwrap_or_default()
+    let point = <&OctetStringRef>::from_der(point).ok();
+    point.and_then(|point| point.as_bytes().get(1..)).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fs;
 
 use cryptoki_sys::*;
+use percent_encoding::percent_decode_str;
 use strongroom_client::Call as _;
 use strongroom_wire::message::Attribute;
 use zeroize::Zeroizing;
@@ -98,21 +99,13 @@ fn pairs(text: &str, separator: char) -> impl Iterator<Item = (&str, Result<&str
     })
 }
 
-/// Without the percent signs (RFC 3986, 2.1).
+/// Decodes percent-encoding (RFC 3986, 2.1).
 fn decoded(text: &str) -> Result<Vec<u8>> {
-    let mut bytes = text.bytes();
+    // The library leaves a malformed escape as it is. Each valid one is two bytes shorter when decoded.
     let mut decoded = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(bytes.next()?).to_digit(16);
-                let (high, low) = (digit(), digit());
-                high.zip(low)
-                    .and_then(|(high, low)| u8::try_from(16 * high + low).ok())
-                    .ok_or("invalid pkcs11: URI: expected two hexadecimal digits after %")?
-            }
-            other => other,
-        });
+    decoded.extend(percent_decode_str(text));
+    if decoded.len() + 2 * text.matches('%').count() != text.len() {
+        return Err("invalid pkcs11: URI: expected two hexadecimal digits after %".into());
     }
     Ok(decoded)
 }
@@ -156,8 +149,14 @@ mod tests {
 
     #[test]
     fn malformed_uris_are_refused() {
-        for wrong in ["file:/x", "pkcs11:object", "pkcs11:id=%0", "pkcs11:id=%zz", "pkcs11:type=x"]
-        {
+        for wrong in [
+            "file:/x",
+            "pkcs11:object",
+            "pkcs11:id=%0",
+            "pkcs11:id=%zz",
+            "pkcs11:id=%%41",
+            "pkcs11:type=x",
+        ] {
             assert!(Uri::parse(wrong).is_err(), "{wrong}");
         }
     }
