@@ -1,10 +1,15 @@
 //! Moves keys and certificates from elsewhere into a cluster.
 //!
-//! A reader ([`softhsm2`], [`key_files`], [`cloudhsm`]) turns a source into an [`Inventory`]. A [`ImportPlan`] compares that
-//! with the cluster, gives a [`ReportLine`] for each object, and imports on request.
+//! A reader ([`softhsm2`], [`key_files`], [`cloudhsm`]) turns a source into an [`Inventory`]. An [`ImportPlan`]
+//! compares that with the cluster, gives a [`ReportLine`] for each object, and imports on request.
 //!
 //! It never writes to the source, and never changes an object that the cluster already has. A reader wraps each key as
 //! soon as it has parsed it, so an inventory holds no plaintext key.
+//!
+//! - `softhsm2`, `key_files`, `cloudhsm`: the readers. `passwords` unlocks their sources.
+//! - `inventory`, `object`: what a reader found.
+//! - `naming`, `template`: the labels, ids and attributes that the objects get.
+//! - `plan`: what happens to each object. `cluster`: its requests to the HSM.
 
 #![forbid(unsafe_code)]
 

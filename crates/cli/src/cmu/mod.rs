@@ -3,6 +3,8 @@
 //! In: lines, typed or from a pipe. Out: the guide's output for each, server by server. A command is sent to the
 //! cluster once: all HSMs have it, or none. The confirmation prompt says so, and there is nothing to synchronise, to
 //! retry or to roll back.
+//!
+//! `table` lists the commands. `users`, `mfa`, `quorum`, `keys`, `info`, `certificates` and `audit` implement them.
 
 mod audit;
 mod certificates;

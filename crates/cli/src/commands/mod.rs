@@ -1,5 +1,10 @@
 //! The commands. Each asks the HSM through a [`Backend`] and answers with the `data` of the output. Passwords come from
 //! a [`PasswordPrompt`].
+//!
+//! - `cluster`, `mtls`, `security_domain`: `cluster …`.
+//! - `users`, `quorum`, `tokens`: `user …`, `quorum …`, and their token files.
+//! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`: `key …`.
+//! - `crypto`: `crypto …`. `files`: the input files of all commands.
 
 mod attest;
 mod cluster;

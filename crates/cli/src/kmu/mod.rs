@@ -3,6 +3,9 @@
 //! In: lines at a prompt, or one command after `singlecmd`. Out: the guide's output:
 //! `Cfm3… returned: 0x00 : HSM Return: SUCCESS`, and the state of each node. Keys that are exported come out of the HSM
 //! under a key that this process makes for it, and go into a file of mode 0600; nothing else holds them in the clear.
+//!
+//! `table` lists the commands, and `options` parses their arguments. `users`, `generate`, `keys`, `sign`, `wrap` and
+//! `transfer` implement them, with `files` for their input and output.
 
 mod files;
 mod generate;

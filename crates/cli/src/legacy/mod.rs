@@ -3,6 +3,9 @@
 //!
 //! AWS's tools send each command to each HSM. Ours send it to the cluster once, which applies it on all HSMs or none.
 //! They print that one answer for each server.
+//!
+//! - `table`: dispatch and help. `nodes`: the numbered servers.
+//! - `users`, `keys`, `constants`, `errors`, `hsm`, `certificates`: how both tools name and print these.
 
 pub(crate) mod certificates;
 pub(crate) mod constants;
