@@ -29,7 +29,7 @@ pub enum Error {
     Config(String),
     /// The peer is not an HSM of the configured cluster. Names the check that failed. Nothing was sent but a TLS
     /// handshake.
-    #[error("not trusted: {0}")]
+    #[error("the HSM is not trusted: {0}")]
     Trust(String),
     /// No HSM answered within the client's retry timeout.
     #[error("no connection to the HSM: {0}")]
@@ -38,7 +38,7 @@ pub enum Error {
     #[error("protocol error: {0}")]
     Protocol(String),
     /// The local HSM could not be started.
-    #[error("the local HSM does not start: {0}")]
+    #[error("cannot start the local HSM: {0}")]
     Start(String),
 }
 

@@ -24,13 +24,13 @@ pub(crate) fn check_possible(personality: Personality, password: &[u8]) -> Resul
         return Ok(());
     }
     let what = if text.is_ok() {
-        "has a control character: the end of a line, perhaps, of a file from Windows"
+        "contains a control character, such as a line ending from a Windows file"
     } else {
         "is not UTF-8 text"
     };
     Err(Error::caller(
         CKR_PIN_INCORRECT,
-        format!("the password {what}. No password can have that, so it was not tried"),
+        format!("invalid password, not sent to the HSM: it {what}"),
     ))
 }
 

@@ -50,7 +50,7 @@ pub fn start(library: &'static str) {
             let place = panic.location().map(ToString::to_string);
             tracing::error!(
                 "internal error at {}: please report it",
-                place.as_deref().unwrap_or("an unknown place")
+                place.as_deref().unwrap_or("an unknown location")
             );
         }));
     }

@@ -83,7 +83,7 @@ pub(crate) fn update_beside(
         // CloudHSM: C_EncryptUpdate and C_DecryptUpdate with GCM are CKR_MECHANISM_INVALID.
         if target.module.is_cloudhsm() && cipher.is_gcm() {
             tracing::error!(
-                "like CloudHSM, this HSM has no AES-GCM in parts: use C_Encrypt or C_Decrypt"
+                "multi-part AES-GCM is not supported, as in CloudHSM: use C_Encrypt or C_Decrypt"
             );
             return Err(Ckr(CKR_MECHANISM_INVALID));
         }

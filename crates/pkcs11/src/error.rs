@@ -25,10 +25,12 @@ impl From<Error> for Ckr {
         match error {
             // The HSM's trouble, which the code does not tell: its audit log is full, it is cut off, …
             Error::Hsm { .. } if is_the_hsms(ckr) => {
-                tracing::error!("the HSM refused with CKR {ckr:#x}: {error}");
+                tracing::error!("the HSM failed the request with CKR {ckr:#x}: {error}");
             }
             // The caller's fault or choice; the caller gets the code.
-            Error::Hsm { .. } => tracing::debug!("refused with CKR {ckr:#x}: {error}"),
+            Error::Hsm { .. } => {
+                tracing::debug!("the HSM refused the request with CKR {ckr:#x}: {error}")
+            }
             _ => tracing::error!("{error}"),
         }
         Self(ckr)

@@ -74,7 +74,7 @@ pub(crate) fn finalize() -> Result<()> {
         if module.hsm.role().is_some()
             && let Err(error) = module.hsm.logout()
         {
-            tracing::warn!("the HSM was not told of the logout: {error:?}");
+            tracing::warn!("cannot log out at the HSM: {error:?}");
         }
     }
     Ok(())

@@ -38,7 +38,7 @@ pub(crate) fn credentials(
         });
     }
     let incorrect = || {
-        tracing::error!("the PIN of this token has the form user:password");
+        tracing::error!("invalid PIN: expected the form user:password");
         Ckr(CKR_PIN_INCORRECT)
     };
     let (user, password) = user_and_password(pin).ok_or_else(incorrect)?;

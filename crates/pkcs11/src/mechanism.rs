@@ -287,7 +287,7 @@ fn tell_of_empty_context() {
     static TOLD: AtomicBool = AtomicBool::new(false);
     if !TOLD.swap(true, Ordering::Relaxed) {
         tracing::error!(
-            "CK_EDDSA_PARAMS has no context, so this is plain Ed25519: give a context for Ed25519ctx, or no parameter"
+            "CK_EDDSA_PARAMS has no context, so plain Ed25519 is used: pass a context for Ed25519ctx, or omit the parameter"
         );
     }
 }

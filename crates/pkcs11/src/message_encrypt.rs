@@ -240,7 +240,7 @@ impl MessageCipherOperation {
             }
             _ if self.hsm_makes(module) => {
                 tracing::error!(
-                    "this HSM makes the whole IV: use CKG_GENERATE, 12 bytes and no fixed bits"
+                    "invalid IV parameters: this HSM generates the whole IV, so use CKG_GENERATE, 12 bytes and no fixed bits"
                 );
                 return Err(INVALID);
             }

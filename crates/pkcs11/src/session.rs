@@ -114,7 +114,9 @@ pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<u64> {
     }
     let mut table = write(&sessions.table);
     if table.len() >= SESSIONS_MAX {
-        tracing::error!("the application has {SESSIONS_MAX} sessions open: close some");
+        tracing::error!(
+            "cannot open a session: the limit of {SESSIONS_MAX} is reached; close some first"
+        );
         return Err(Ckr(CKR_SESSION_COUNT));
     }
     let handle = NEXT_HANDLE.fetch_add(1, Ordering::Relaxed);
@@ -157,7 +159,7 @@ fn end(module: &Module, session: &Session) {
         // The session is closed to the application whether or not the HSM could be told; it drops
         // session objects with their client too.
         if let Err(error) = module.on(session.handle).close_session() {
-            tracing::warn!("the HSM was not told of a closed session: {error:?}");
+            tracing::warn!("cannot close the session at the HSM: {error:?}");
         }
         module.forget_objects();
     }
@@ -170,7 +172,7 @@ fn public_when_last(module: &Module) {
     if read(&module.sessions.table).is_empty() && module.hsm.role().is_some() {
         module.forget_objects();
         if let Err(error) = module.hsm.logout() {
-            tracing::warn!("the HSM was not told of the logout: {error:?}");
+            tracing::warn!("cannot log out at the HSM: {error:?}");
         }
     }
 }

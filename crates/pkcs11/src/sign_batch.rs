@@ -84,7 +84,9 @@ impl<'a> BatchSigner<'a> {
         let mut pipelines = lock(&self.session.pipelines);
         let pipeline = opened(&mut pipelines.submitted, self.module, self.session)?;
         if pipeline.open() >= OPEN_MAX {
-            tracing::debug!("the session has {OPEN_MAX} open signatures: call SR_SignPoll first");
+            tracing::debug!(
+                "the session already has {OPEN_MAX} pending signatures: call SR_SignPoll first"
+            );
             return Err(Ckr(CKR_OPERATION_ACTIVE));
         }
         self.push(pipeline, tag, data)?;

@@ -181,7 +181,7 @@ impl ClientState {
             let balancer = self.balancer();
             (balancer.address(key), balancer.load(key))
         };
-        let load = load.ok_or_else(|| unsent("the cluster has this HSM no more"))?;
+        let load = load.ok_or_else(|| unsent("the HSM is no longer in the cluster"))?;
         let target = self.targets.find(key, || load);
         let (mut connection, hello) =
             self.endpoint.connect(target, address.as_ref(), timeout, &self.program)?;
@@ -211,8 +211,12 @@ impl ClientState {
     pub(crate) fn log_event(&self, event: Option<HealthEvent>) {
         match event {
             None => {}
-            Some(HealthEvent::Died(hsm)) => tracing::warn!(%hsm, "the HSM does not answer"),
-            Some(HealthEvent::Returned(hsm)) => tracing::warn!(%hsm, "the HSM is back"),
+            Some(HealthEvent::Died(hsm)) => {
+                tracing::warn!(%hsm, "the HSM does not answer; marking it as down")
+            }
+            Some(HealthEvent::Returned(hsm)) => {
+                tracing::warn!(%hsm, "the HSM is back and responding")
+            }
         }
     }
 
@@ -229,7 +233,7 @@ impl ClientState {
             return Ok(());
         }
         self.pool.retain(|other| !other.is_long_idle());
-        Err(as_unsent(broken("an idle connection does not answer")))
+        Err(as_unsent(broken("no response to a ping on an idle connection")))
     }
 
     /// Makes sure that a connection works, and has the current login.
@@ -257,7 +261,7 @@ impl ClientState {
         let reply = self.ask(connection, 0, Operation::Attach(attach), answers)?;
         check_retry(&reply)?;
         if reply.status == CKR_USER_NOT_LOGGED_IN && login.is_some() {
-            tracing::warn!("the HSM has ended the login");
+            tracing::warn!("the login is no longer valid at the HSM: log in again");
             self.logins.end(generation);
             self.objects.clear();
         }
@@ -389,7 +393,7 @@ impl ClientState {
         drop(balancer);
         if !learned.added.is_empty() || !learned.removed.is_empty() {
             let (added, removed) = (learned.added.join(", "), learned.removed.join(", "));
-            tracing::info!(%added, %removed, "the cluster's HSMs");
+            tracing::info!(%added, %removed, "the cluster's list of HSMs changed");
         }
         Ok(())
     }
@@ -427,7 +431,7 @@ impl ClientState {
             check_retry(&reply)?;
             if reply.status != 0 {
                 // The request itself shows what that means.
-                tracing::warn!(why = %reply.message, "the HSM refuses the session objects");
+                tracing::warn!(why = %reply.message, "the HSM refused to restore this client's session objects");
             }
         }
         self.objects.delivered(&connection.target.objects, &sent);

@@ -55,5 +55,5 @@ impl Client {
 }
 
 fn failed(_: Unspecified) -> Error {
-    Error::Protocol("the wrapped key can't be opened".into())
+    Error::Protocol("cannot unwrap the key value that the HSM returned".into())
 }

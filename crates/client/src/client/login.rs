@@ -30,7 +30,7 @@ impl Client {
         let role = Role::CryptoUser;
         let (user, password) = match self.info().personality {
             Personality::CloudHsm => pin::user_and_password(pin).ok_or_else(|| {
-                Error::caller(CKR_PIN_INCORRECT, "the PIN of this token has the form user:password")
+                Error::caller(CKR_PIN_INCORRECT, "invalid PIN: expected the form user:password")
             })?,
             _ => (pin::token_user(role), pin),
         };
@@ -124,7 +124,10 @@ impl Client {
             return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"));
         }
         let login = Login::from_bytes(login).ok_or_else(|| {
-            Error::caller(CKR_USER_NOT_LOGGED_IN, "the shared login is malformed")
+            Error::caller(
+                CKR_USER_NOT_LOGGED_IN,
+                "cannot resume the parent process's login: its data is malformed",
+            )
         })?;
         inner.adopt_login(login)
     }

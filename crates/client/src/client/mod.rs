@@ -153,8 +153,11 @@ impl Client {
     /// configured retry timeout, if that is less).
     pub fn open_with(config: Config, options: ClientOptions) -> Result<Self, Error> {
         let mut client_id = [0; 16];
-        aws_lc_rs::rand::fill(&mut client_id)
-            .map_err(|_| Error::Connection("no random numbers for a client id".into()))?;
+        aws_lc_rs::rand::fill(&mut client_id).map_err(|_| {
+            Error::Connection(
+                "cannot generate a client id: the system's random generator failed".into(),
+            )
+        })?;
         if tracing::event_enabled!(tracing::Level::WARN) {
             config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
@@ -283,21 +286,26 @@ impl ClientState {
             && !WARNED.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
-                "the cluster has one HSM: keys are lost with it (add HSMs, or set \
-                 disable_key_availability_check)"
+                "the cluster has only one HSM, so losing it loses your keys: add HSMs, or set \
+                 disable_key_availability_check to silence this warning"
             );
         }
     }
 
     /// Checks that a new connection leads to the same place as the earlier ones.
     pub(crate) fn check_identity(&self, hello: &HelloReply) -> Result<(), Error> {
-        let unknown = |what: &str| Error::Protocol(format!("the HSM is in an unknown {what}"));
+        let unknown = |what: &str, value: i32| {
+            Error::Protocol(format!(
+                "the HSM reports an unknown {what} ({value}): upgrade this client"
+            ))
+        };
         let info = HsmIdentity {
             hsm_id: hello.hsm_id.clone(),
             cluster_id: hello.cluster_id.clone(),
-            phase: ClusterPhase::try_from(hello.phase).map_err(|_| unknown("phase"))?,
+            phase: ClusterPhase::try_from(hello.phase)
+                .map_err(|_| unknown("cluster phase", hello.phase))?,
             personality: Personality::try_from(hello.personality)
-                .map_err(|_| unknown("personality"))?,
+                .map_err(|_| unknown("personality", hello.personality))?,
             fips_mode: hello.fips_mode,
             hsms: hello.hsms,
         };
@@ -305,7 +313,7 @@ impl ClientState {
             && expected != info.personality
         {
             return Err(Error::Config(format!(
-                "the configuration (or STRONGROOM_PERSONALITY) asks for personality {}, the HSM has {}",
+                "the configuration (or STRONGROOM_PERSONALITY) asks for personality {}, but the HSM has {}",
                 personality_name(expected),
                 personality_name(info.personality)
             )));
@@ -315,7 +323,7 @@ impl ClientState {
             && known.cluster_id != info.cluster_id
         {
             return Err(Error::Trust(format!(
-                "cluster id: this program began with {}, and now {} answers: restart the program",
+                "cluster id: this program first connected to {}, but the HSM now belongs to {}: restart the program",
                 known.cluster_id, info.cluster_id
             )));
         }

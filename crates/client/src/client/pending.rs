@@ -37,13 +37,19 @@ impl PendingRequest {
         let now = client.now();
         let waited = now.saturating_sub(self.sent_at);
         if waited >= client.config.answer_timeout {
-            return Err(broken(format!("no answer for {} ms", waited.as_millis())));
+            return Err(broken(format!(
+                "no response for {} ms (see answer_timeout_ms)",
+                waited.as_millis()
+            )));
         }
         let action = self.detector.look(&mut client.balancer(), target.key, now);
         match action {
             StallAction::Wait(timeout) => Ok(timeout.min(client.config.answer_timeout - waited)),
             StallAction::Leave => {
-                let reason = format!("the HSM is silent for {} ms", waited.as_millis());
+                let reason = format!(
+                    "the HSM has not responded to requests or pings for {} ms",
+                    waited.as_millis()
+                );
                 Err(RequestFailure::Lost { kind: AttemptError::Silent, sent: true, reason })
             }
             StallAction::Ping => {

@@ -129,7 +129,10 @@ impl Pipeline {
     /// [`Error::Caller`] for any other operation.
     pub fn push(&mut self, tag: u64, operation: Operation) -> Result<(), Error> {
         if operation.batchable_mechanism().is_none() {
-            return Err(Error::caller(CKR_ARGUMENTS_BAD, "a pipeline takes only uses of keys"));
+            return Err(Error::caller(
+                CKR_ARGUMENTS_BAD,
+                "cannot queue this operation: a pipeline accepts only key operations such as Sign",
+            ));
         }
         if self.open == 0 {
             self.set_timer(TICK)?;
@@ -402,5 +405,5 @@ fn watch(epoll: &OwnedFd, source: impl AsFd, number: u64) -> Result<(), Errno> {
 }
 
 fn unusable(error: Errno) -> Error {
-    Error::Connection(format!("this process can't wait for answers: {error}"))
+    Error::Connection(format!("cannot wait for replies: an epoll or timer call failed: {error}"))
 }

@@ -93,9 +93,8 @@ impl Config {
         let local_by_default = config.source.is_none() && environment.dir.is_none();
         if local_by_default && config.personality == Some(Personality::CloudHsm) {
             return Err(Error::Config(
-                "there is no configuration, and a local HSM of personality cloudhsm starts only if \
-                 STRONGROOM_DIR is set: set STRONGROOM_CONFIG to the cluster's client.json, or \
-                 STRONGROOM_DIR to a folder"
+                "no client.json found for personality cloudhsm: set STRONGROOM_CONFIG to the cluster's \
+                 client.json, or set STRONGROOM_DIR to a directory to use a local HSM"
                     .into(),
             ));
         }
@@ -189,7 +188,7 @@ fn locate(environment: &Environment) -> Result<ConfigLocation, Error> {
             ["region.json", "control/clusters"].iter().any(|name| dir.join(name).exists());
         if is_region && !super::has_local_hsm(dir) {
             return Err(Error::Config(format!(
-                "STRONGROOM_DIR names a region, and {} is missing: `strongroom up` or `configure-cli` writes it",
+                "STRONGROOM_DIR names a region, but {} is missing: run `strongroom up` or `configure-cli` to create it",
                 region.display()
             )));
         }
@@ -204,7 +203,7 @@ fn locate(environment: &Environment) -> Result<ConfigLocation, Error> {
     match &environment.data_home {
         Some(home) => Ok(ConfigLocation::Directory(home.join("strongroom"))),
         None => Err(Error::Config(
-            "there is no configuration, and no folder for a local HSM: set STRONGROOM_CONFIG, \
+            "no client.json found, and no directory for a local HSM: set STRONGROOM_CONFIG, \
              STRONGROOM_DIR or HOME"
                 .into(),
         )),
@@ -238,7 +237,7 @@ fn read_checked(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other("is not a file"));
     }
     if let Some(remedy) = system::open_to_all(&metadata) {
-        let why = format!("anyone may write to this file, so it is not used: {remedy}");
+        let why = format!("refusing this file because anyone may write to it: {remedy}");
         return Err(io::Error::other(why));
     }
     let mut content = Vec::new();

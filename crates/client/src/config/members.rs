@@ -73,7 +73,7 @@ fn walk(value: &Value, name: &str, path: &str, warnings: &mut Vec<String>) -> Re
             walk(member, name, &path, warnings)?;
         } else if json::resembled(name, &["cluster_key"]).is_some() {
             return Err(format!(
-                "{path}: pins nothing here: put \"cluster_key\" beside \"servers\""
+                "{path}: has no effect here: move \"cluster_key\" next to \"servers\""
             ));
         }
     }

@@ -101,13 +101,13 @@ pub(super) fn personality(name: &str) -> Option<Personality> {
 
 fn target(root: &JsonNode, wanted: Option<&str>) -> Result<(ConnectTarget, HsmOptions), Error> {
     match (root.get("clusters"), root.get("local")) {
-        (Some(_), Some(local)) => Err(local.error("cannot stand beside \"clusters\"")),
+        (Some(_), Some(local)) => Err(local.error("cannot be combined with \"clusters\"")),
         (Some(clusters), None) => {
             let list = clusters.array()?;
             let cluster = match list.as_slice() {
                 [] => {
                     return Err(clusters.error(
-                        "is empty: name a cluster with `configure-pkcs11 -a <HSM address>`",
+                        "is empty: add a cluster with `configure-pkcs11 -a <HSM address>`",
                     ));
                 }
                 [only] => only.required("cluster")?,
@@ -122,7 +122,7 @@ fn target(root: &JsonNode, wanted: Option<&str>) -> Result<(ConnectTarget, HsmOp
         )),
         (None, None) => Err(Error::Config(format!(
             "{}: has neither \"clusters\" nor \"local\": run `configure-pkcs11 -a <HSM address>`, \
-             or name a local HSM's folder",
+             or set \"local\" to use a local HSM",
             root.file.display()
         ))),
     }
@@ -144,7 +144,7 @@ fn one_of_several<'a>(
         ids.push(id);
     }
     Err(clusters.error(&format!(
-        "names {} clusters ({}): say which one is meant, with --cluster-id or STRONGROOM_CLUSTER",
+        "lists {} clusters ({}): select one with --cluster-id or STRONGROOM_CLUSTER",
         ids.len(),
         ids.join(", ")
     )))
@@ -161,7 +161,7 @@ fn one_cluster(root: &JsonNode, cluster: &JsonNode) -> Result<ClusterConfig, Err
         let hostname = node.required("hostname")?;
         let name = hostname.string()?;
         if name.is_empty() || name.contains(char::is_whitespace) {
-            return Err(hostname.error("must be an IP address or a name"));
+            return Err(hostname.error("must be an IP address or a host name"));
         }
         let port = match node.get("port") {
             None => PORT_CLIENTS,
@@ -203,7 +203,7 @@ fn client_certificate(cluster: &JsonNode) -> Result<Option<ClientCertificate>, E
             key_file: key.path()?,
         })),
         (Some(node), None) | (None, Some(node)) => {
-            Err(node.error("needs both a certificate and its key"))
+            Err(node.error(&format!("mTLS needs both {CERTIFICATE} and {KEY}")))
         }
     }
 }
@@ -318,7 +318,7 @@ impl<'a> JsonNode<'a> {
     }
 
     fn string(&self) -> Result<&'a str, Error> {
-        self.value.as_str().ok_or_else(|| self.error("must be a text"))
+        self.value.as_str().ok_or_else(|| self.error("must be a string"))
     }
 
     fn boolean(&self) -> Result<bool, Error> {

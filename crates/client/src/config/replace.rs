@@ -20,8 +20,8 @@ impl ConfigDocument {
             before.clusters().into_iter().filter(|id| !now.contains(id)).collect();
         if let Some(own) = region_cluster(path).filter(|own| lost.contains(own)) {
             return Err(Error::Config(format!(
-                "{} belongs to the region of `strongroom up`, whose programs need {own} in it. Nothing was changed. \
-                 Use a file of your own: `export STRONGROOM_CONFIG=$PWD/cluster.json`, or give --config",
+                "cannot remove {own} from {}: it belongs to the region of `strongroom up`. Nothing was changed. \
+                 Use your own file: `export STRONGROOM_CONFIG=$PWD/cluster.json`, or pass --config",
                 path.display()
             )));
         }

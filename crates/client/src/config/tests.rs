@@ -158,7 +158,7 @@ fn a_fault_names_the_file_and_the_key() {
         (r#"{"local": {"dir": ""}}"#, "local.dir: must not be empty"),
         (r#"{"local": {"dir": "/d", "slot": 2}}"#, "local.slot: is not known"),
         (r#"{"local": {"dir": "/d", "slots": 0}}"#, "local.slots: must be a number from 1 to 16"),
-        (r#"{"local": {"dir": "/d"}, "clusters": []}"#, "local: cannot stand beside"),
+        (r#"{"local": {"dir": "/d"}, "clusters": []}"#, "local: cannot be combined with"),
         (r#"{"local": {"dir": "/d"}, "personality": "hsm"}"#, "personality: must be"),
         (r#"{"local": {"dir": "/d"}, "patience_ms": -1}"#, "patience_ms: must be a number"),
         (
@@ -346,7 +346,7 @@ fn no_member_is_ignored_in_silence() {
             "clusterKey: is not known: did you mean \"cluster_key\"",
         ),
         (r#""cluster-key": "00""#, "servers", "clusters[0].cluster.cluster-key: is not known"),
-        (r#""cluster_key": "00""#, "type", "clusters[0].cluster_key: pins nothing"),
+        (r#""cluster_key": "00""#, "type", "clusters[0].cluster_key: has no effect here"),
         (r#""enabled": false"#, "hostname", "servers[0].enabled: is not known"),
     ] {
         let error = with(member, before).unwrap_err().to_string();

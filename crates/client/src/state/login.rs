@@ -27,9 +27,11 @@ pub(crate) struct ProofKey(Ed25519KeyPair);
 impl ProofKey {
     pub(crate) fn generate() -> Result<Self, Error> {
         // Only the machine's random generator can fail here.
-        Ed25519KeyPair::generate()
-            .map(Self)
-            .map_err(|_| Error::Connection("no random numbers for a login key".into()))
+        Ed25519KeyPair::generate().map(Self).map_err(|_| {
+            Error::Connection(
+                "cannot generate a login key: the system's random generator failed".into(),
+            )
+        })
     }
 
     pub(crate) fn public_key(&self) -> Vec<u8> {

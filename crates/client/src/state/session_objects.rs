@@ -281,7 +281,9 @@ impl CacheState {
             // An old version would be worse than none.
             self.remove(handle);
             if !std::mem::replace(&mut self.full, true) {
-                tracing::warn!("too many session objects: some would be lost with their HSM");
+                tracing::warn!(
+                    "too many session objects to keep copies of: some will be lost if their HSM fails"
+                );
             }
             return false;
         }

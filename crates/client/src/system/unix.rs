@@ -29,7 +29,7 @@ pub(crate) fn is_setuid() -> bool {
 
 /// The remedy, if anyone may write to a file.
 pub(crate) fn open_to_all(metadata: &fs::Metadata) -> Option<&'static str> {
-    (metadata.mode() & OTHERS_WRITE != 0).then_some("chmod o-w it")
+    (metadata.mode() & OTHERS_WRITE != 0).then_some("run `chmod o-w` on it")
 }
 
 /// Options for a new file that everybody may read.

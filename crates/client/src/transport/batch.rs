@@ -246,10 +246,9 @@ struct WakeGuard<'a> {
 
 impl Drop for WakeGuard<'_> {
     fn drop(&mut self) {
-        let carried = self
-            .carried
-            .take()
-            .unwrap_or_else(|| Err(broken("the thread that sent the request has ended")));
+        let carried = self.carried.take().unwrap_or_else(|| {
+            Err(broken("the thread that was sending this batch of requests exited"))
+        });
         self.group.waking.fetch_add(self.threads, Relaxed);
         *lock(&self.to.carried) = Some(carried);
         self.to.ready.notify_all();

@@ -27,8 +27,8 @@ use super::{
     target::HsmTarget,
 };
 use crate::{
-    Error, config::ServerAddress, load_balancer::AttemptError, pkcs11::CKR_DATA_LEN_RANGE,
-    state::login::LoginGeneration,
+    Error, UnexpectedReply, config::ServerAddress, load_balancer::AttemptError,
+    pkcs11::CKR_DATA_LEN_RANGE, state::login::LoginGeneration,
 };
 
 /// A blocked read or write calls [`WaitPolicy`] after this time. It equals the overdue time, so a prompt answer costs
@@ -110,7 +110,7 @@ impl WaitPolicy for Deadline {
         let left = self.0.saturating_duration_since(Instant::now());
         match Socket::wait_for(&[(socket, direction)], left) {
             Ok(Some(_)) => Ok(()),
-            Ok(None) => Err(unsent("no answer in time")),
+            Ok(None) => Err(unsent("timed out waiting for a response")),
             Err(e) => Err(unsent(e)),
         }
     }
@@ -162,7 +162,7 @@ impl Connection {
         let hello = connection.hello(program, deadlines.1)?;
         if hello.cluster_id != identity.cluster_id || hello.hsm_id != identity.hsm_id {
             return Err(RequestFailure::Untrusted(Error::Trust(format!(
-                "{server}: name: the HSM calls itself {} of {}, its certificate says {} of {}",
+                "{server}: name: the HSM identifies as {} of {}, but its certificate says {} of {}",
                 hello.hsm_id, hello.cluster_id, identity.hsm_id, identity.cluster_id
             ))));
         }
@@ -179,7 +179,10 @@ impl Connection {
         let mut connection = Self::new(target, Stream::unix(socket), [0; 32]);
         let hello = connection.hello(program, deadline)?;
         connection.binding = hello.server_nonce.as_slice().try_into().map_err(|_| {
-            Error::Protocol("a local HSM must give 32 random bytes to prove a ticket with".into())
+            Error::Protocol(format!(
+                "expected a 32-byte nonce from the local HSM but got {} bytes",
+                hello.server_nonce.len()
+            ))
         })?;
         Ok((connection, hello))
     }
@@ -236,11 +239,11 @@ impl Connection {
         self.socket().set_timeout(SLICE).map_err(unsent)?;
         check_status(&reply)?;
         let Some(Outcome::Hello(hello)) = reply.outcome else {
-            return Err(Error::Protocol("no answer to the first request".into()).into());
+            return Err(Error::from(UnexpectedReply("Hello")).into());
         };
         if !(API_LEVEL_MIN..=API_LEVEL_MAX).contains(&hello.api_level) {
             return Err(Error::Protocol(format!(
-                "the HSM chose message set {}, this client speaks {API_LEVEL_MIN} to {API_LEVEL_MAX}",
+                "the HSM chose protocol version {}, but this client supports {API_LEVEL_MIN} to {API_LEVEL_MAX}: upgrade the older one",
                 hello.api_level
             ))
             .into());
@@ -323,7 +326,7 @@ impl Connection {
     pub(crate) fn read(&mut self) -> Result<bool, RequestFailure> {
         match self.stream.read(&mut self.incoming) {
             Ok(true) => Ok(true),
-            Ok(false) => Err(broken("closed by the HSM")),
+            Ok(false) => Err(broken("the HSM closed the connection")),
             Err(e) if e.kind() == ErrorKind::TimedOut => Ok(false),
             Err(e) => Err(broken(e)),
         }
@@ -333,7 +336,7 @@ impl Connection {
     pub(crate) fn received(&mut self, sequence: u64) -> Result<Option<Reply>, Error> {
         match self.incoming.message::<Reply>(FRAME_BYTES_MAX) {
             Ok(Some(reply)) if reply.sequence != sequence => Err(Error::Protocol(format!(
-                "the HSM answered request {} where {sequence} was sent (status {:#x}, {:?})",
+                "expected a reply to request {sequence} but got one to request {} (status {:#x}, {:?})",
                 reply.sequence, reply.status, reply.message
             ))),
             reply => reply.map_err(|e| Error::Protocol(e.to_string())),

@@ -107,7 +107,7 @@ impl Endpoint {
                     }
                 })
             }
-            (Self::Cluster(_), None) => Err(unsent("the cluster has this HSM no more")),
+            (Self::Cluster(_), None) => Err(unsent("the HSM is no longer in the cluster")),
         }
     }
 }

@@ -34,7 +34,7 @@ pub fn greet(
     )?;
     let balancer = LoadBalancer::new(std::slice::from_ref(server), "");
     let target = balancer.keys().find_map(|key| Some(HsmTarget::new(key, balancer.load(key)?)));
-    let target = target.ok_or_else(|| Error::Config("it names no HSM".to_owned()))?;
+    let target = target.ok_or_else(|| Error::Config("no HSM address is configured".to_owned()))?;
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     match Connection::tls(Arc::new(target), server, &tls, program, (deadline, deadline)) {
         Ok((connection, hello)) => {

@@ -90,7 +90,7 @@ impl LocalHsm {
             (Some(socket), _) => Ok(socket),
             (None, Some(why)) => Err(Error::Start(format!("{}: {why}", self.dir.display())).into()),
             // It ended just now because it was idle; the caller tries again.
-            (None, None) => Err(unsent("the local HSM ended again at once")),
+            (None, None) => Err(unsent("the local HSM exited right after it started")),
         }
     }
 
@@ -164,7 +164,7 @@ fn wait(child: &mut Child) -> Result<Option<ExitStatus>, Error> {
             Ok(None) => {
                 let _ = child.kill();
                 let _ = child.wait();
-                return Err(Error::Start(format!("it took longer than {START_TIMEOUT:?}")));
+                return Err(Error::Start(format!("timed out after {START_TIMEOUT:?}")));
             }
             Err(_) => return Ok(None),
         }
@@ -193,7 +193,10 @@ fn find_binary(library_dir: Option<&Path>) -> Result<PathBuf, Error> {
         return if is_program(&named) {
             Ok(named)
         } else {
-            Err(Error::Start(format!("STRONGROOM_BIN: {} is not a program", named.display())))
+            Err(Error::Start(format!(
+                "STRONGROOM_BIN: {} is not an executable file",
+                named.display()
+            )))
         };
     }
     let beside_program = env::current_exe().ok().and_then(|exe| exe.parent().map(Path::to_owned));
@@ -210,7 +213,7 @@ fn find_binary(library_dir: Option<&Path>) -> Result<PathBuf, Error> {
         .find(|program| is_program(program))
         .ok_or_else(|| {
             Error::Start(
-                "the program `strongroom` is not found: install it, or set STRONGROOM_BIN, or set \
+                "cannot find the `strongroom` executable: install it, or set STRONGROOM_BIN, or set \
                  STRONGROOM_CONFIG to use a cluster"
                     .into(),
             )

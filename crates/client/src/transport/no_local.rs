@@ -17,8 +17,8 @@ impl LocalHsm {
         _: Option<PathBuf>,
     ) -> Result<Self, Error> {
         Err(Error::Config(format!(
-            "a local HSM ({}) runs on Linux only: name a cluster's client.json in \
-             STRONGROOM_CONFIG, or install it as the system's configuration",
+            "a local HSM ({}) runs on Linux only: set STRONGROOM_CONFIG to a cluster's \
+             client.json, or install it as the system's configuration",
             dir.display()
         )))
     }

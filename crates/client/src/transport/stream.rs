@@ -147,14 +147,14 @@ impl TlsStream {
                 let socket = stream.socket.get_ref();
                 if Socket::wait_for(&[(socket, IoDirection::Read)], left).map_err(unsent)?.is_none()
                 {
-                    return Err(unsent("the TLS handshake takes too long"));
+                    return Err(unsent("the TLS handshake timed out"));
                 }
             }
             match stream.tls.read_tls(&mut stream.socket) {
                 Ok(0) => {
                     return Err(unsent(
-                        "closed during the TLS handshake (the cluster's security group does not let \
-                         this address in, or the cluster is not initialised yet)",
+                        "connection closed during the TLS handshake: check that the cluster's security group \
+                         allows this address, and that the cluster is initialised",
                     ));
                 }
                 Ok(_) => {}
@@ -219,10 +219,10 @@ fn handshake_failure(error: rustls::Error) -> RequestFailure {
             "TLS: the peer does not speak TLS: check address and port".into()
         }
         TlsError::PeerIncompatible(_) => {
-            format!("TLS: the HSM must speak TLS 1.3, and the peer does not: {error}")
+            format!("TLS: the peer does not support TLS 1.3, which is required: {error}")
         }
         TlsError::AlertReceived(rustls::AlertDescription::ProtocolVersion) => {
-            "TLS: the HSM must speak TLS 1.3, and the peer does not".into()
+            "TLS: the peer does not support TLS 1.3, which is required".into()
         }
         TlsError::AlertReceived(_) => return unsent(error),
         _ => format!("TLS: {error}"),

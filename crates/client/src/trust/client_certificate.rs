@@ -40,9 +40,8 @@ pub(crate) fn load(
     let file = read_secret(key_file).map_err(|e| of_key(&e.to_string()))?;
     let key = key::private(&file).map_err(|e| of_key(&e.to_string()))?;
     let key = PrivateKeyDer::Pkcs8(key.to_vec().into());
-    let key = provider
-        .key_provider
-        .load_private_key(key)
-        .map_err(|_| of_key("has a type of key that TLS can't use"))?;
+    let key = provider.key_provider.load_private_key(key).map_err(|_| {
+        of_key("TLS does not support this key type: use an RSA, ECDSA or Ed25519 key")
+    })?;
     Ok(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))))
 }

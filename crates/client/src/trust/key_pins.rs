@@ -72,7 +72,7 @@ impl KeyPins {
         let config = match Config::read_for(file, self.cluster_id.as_deref()) {
             Ok(config) => config,
             Err(error) => {
-                tracing::warn!(%error, "the pins stay as they are");
+                tracing::warn!(%error, "cannot reload the configuration; keeping the current cluster_key pins");
                 state.unusable_since = Some(Instant::now());
                 return;
             }
@@ -103,14 +103,14 @@ impl KeyPins {
             None if !state.keys.is_empty() => {
                 let pins: Vec<String> = state.keys.iter().map(|pin| hex(pin)).collect();
                 Err(format!(
-                    "the cluster's key is {}, the configuration pins {}: if the cluster has a new \
+                    "the cluster's key is {}, but the configuration pins {}: if the cluster has a new \
                      key and you trust it, run `configure-pkcs11 -a` again",
                     hex(shown),
                     pins.join(", ")
                 ))
             }
             Some(_) if state.generation(shown) < state.newest_generation() => Err(format!(
-                "the HSM shows the cluster's key {}, and other HSMs have shown a newer one",
+                "the HSM presents the outdated cluster key {}; other HSMs already use a newer one",
                 hex(shown)
             )),
             _ => Ok(()),

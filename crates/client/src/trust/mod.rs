@@ -113,7 +113,7 @@ impl TrustAnchor {
             return None;
         };
         Some(format!(
-            "customerCA ({}) expired at {at}. It still works; `strongroom renew` renews it",
+            "customerCA ({}) expired at {at}. Connections still work; run `strongroom renew` to renew it",
             self.file
         ))
     }
@@ -147,8 +147,7 @@ impl TrustAnchor {
     ) -> Result<PeerIdentity, CertificateError> {
         let [cluster] = rest else {
             return refuse(format!(
-                "chain length: the HSM presents {} certificates, it must present two, its own and \
-                 its cluster's",
+                "chain length: expected 2 certificates from the HSM (its own and its cluster's) but got {}",
                 rest.len() + 1
             ));
         };
@@ -196,18 +195,18 @@ impl TrustAnchor {
                 format!("signature: {what} is not signed by the CA in {file}: {why}: {check_file}")
             }
             (_, Fault::Issuer) => format!(
-                "issuer: {what} was not issued by the cluster whose certificate it presents"
+                "issuer: {what} was not issued by the cluster certificate that the HSM sent with it"
             ),
             (_, Fault::Signature(why)) => {
                 format!("signature: {what} is not signed by its cluster: {why}")
             }
             (_, Fault::NotCa | Fault::CannotIssue | Fault::PathLength) => format!(
-                "CA: {what} says that it may not issue certificates: sign the cluster's CSR again, as `openssl x509 \
-                 -req` does without extensions"
+                "CA: {what} is not allowed to issue certificates: sign the cluster's CSR again with `openssl x509 \
+                 -req`, without extensions"
             ),
             (_, Fault::Name(id)) => format!(
-                "cluster id: the HSM says that it belongs to {id}, and the cluster's certificate is not that \
-                 cluster's: sign the CSR of {id}"
+                "cluster id: the HSM says that it belongs to {id}, but the cluster certificate was issued \
+                 for another cluster: sign the CSR of {id}"
             ),
             (_, Fault::NoCluster(_)) => format!("cluster id: {what} {fault}"),
             (_, Fault::NotYetValid(_)) => {
@@ -238,7 +237,7 @@ impl TrustAnchor {
             && *expected != cluster_id
         {
             return refuse(format!(
-                "cluster id: the HSM belongs to {cluster_id}, the configuration names {expected}: \
+                "cluster id: the HSM belongs to {cluster_id}, but the configuration names {expected}: \
                  check the server addresses"
             ));
         }
@@ -256,7 +255,10 @@ fn hsm_name(leaf: &Certificate) -> Result<HsmName, CertificateError> {
         return refuse("name: the HSM's certificate carries more than one URI".into());
     }
     leaf.uris.first().and_then(|uri| HsmName::from_uri(uri)).ok_or_else(|| {
-        CertificateError("name: the HSM's certificate does not name it: it needs one URI strongroom://<cluster>/<HSM>".into())
+        CertificateError(
+            "name: the HSM's certificate lacks a URI of the form strongroom://<cluster>/<HSM>"
+                .into(),
+        )
     })
 }
 

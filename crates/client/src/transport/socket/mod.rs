@@ -42,11 +42,12 @@ pub(crate) struct Socket(Handle);
 impl Socket {
     /// Connects over TCP, to the first address that answers before the deadline.
     pub(crate) fn tcp(server: &ServerAddress, deadline: Instant) -> io::Result<Self> {
-        let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+        let mut last =
+            io::Error::new(ErrorKind::NotFound, "the host name does not resolve to any address");
         for address in file_cache::addresses(server, look_up)? {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(io::Error::new(ErrorKind::TimedOut, "no connection in time"));
+                return Err(io::Error::new(ErrorKind::TimedOut, "connection timed out"));
             }
             match TcpStream::connect_timeout(&address, left) {
                 Ok(stream) => return Self::tuned(stream),
