@@ -9,8 +9,6 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use rcgen::SigningKey as _;
@@ -21,6 +19,7 @@ use strongroom_store::RootSecrets;
 use crate::Error;
 use crate::certificates::P256Key;
 use crate::os::clock;
+use crate::os::stop::PeriodicThread;
 
 /// The exit status of a process that has destroyed its secrets, and of one that is started in its folder afterwards.
 pub const EXIT_ZEROISED: u8 = 3;
@@ -128,56 +127,32 @@ pub(crate) fn refuse_zeroised(folder: &Path) -> Result<(), Error> {
     })
 }
 
-/// Watches a tamper input (a file, a GPIO's value) until it is dropped.
-pub(crate) struct TamperInput {
-    stop: Option<Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl TamperInput {
-    /// Begins to watch; `tripped` is called once, from another thread, when the input reads `1`.
-    ///
-    /// # Errors
-    /// If the input cannot be read now, or no thread can be started.
-    pub(crate) fn watch(
-        path: PathBuf,
-        tripped: impl FnOnce(&str) + Send + 'static,
-    ) -> Result<Self, Error> {
-        read_input(&path).map_err(Error::io(format!("tamper input {}", path.display())))?;
-        let (stop, stopped) = channel();
-        let thread = Builder::new()
-            .name("tamper".to_owned())
-            .spawn(move || {
-                let mut readable = true;
-                loop {
-                    match read_input(&path) {
-                        Ok(true) => {
-                            return tripped(&format!("tamper input {} reads 1", path.display()));
-                        }
-                        Ok(false) => readable = true,
-                        Err(e) if readable => {
-                            readable = false;
-                            tracing::error!("tamper input {}: {e}", path.display());
-                        }
-                        Err(_) => {}
-                    }
-                    if stopped.recv_timeout(PERIOD) != Err(RecvTimeoutError::Timeout) {
-                        return;
-                    }
+/// Watches a tamper input (a file, a GPIO's value). The thread calls `tripped` once, when the input reads `1`.
+///
+/// # Errors
+/// If the input cannot be read now, or no thread can be started.
+pub(crate) fn watch_tamper_input(
+    path: PathBuf,
+    tripped: impl FnOnce(&str) + Send + 'static,
+) -> Result<PeriodicThread, Error> {
+    read_input(&path).map_err(Error::io(format!("tamper input {}", path.display())))?;
+    PeriodicThread::spawn("tamper", PERIOD, move |tick| {
+        let mut readable = true;
+        loop {
+            match read_input(&path) {
+                Ok(true) => return tripped(&format!("tamper input {} reads 1", path.display())),
+                Ok(false) => readable = true,
+                Err(e) if readable => {
+                    readable = false;
+                    tracing::error!("tamper input {}: {e}", path.display());
                 }
-            })
-            .map_err(Error::io("cannot start a thread"))?;
-        Ok(Self { stop: Some(stop), thread: Some(thread) })
-    }
-}
-
-impl Drop for TamperInput {
-    fn drop(&mut self) {
-        self.stop = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+                Err(_) => {}
+            }
+            if !tick() {
+                return;
+            }
         }
-    }
+    })
 }
 
 /// Whether the input reads `1`. It is opened each time: a GPIO's file gives its value at an open, and
@@ -190,6 +165,8 @@ fn read_input(path: &Path) -> std::io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc::channel;
+
     use strongroom_seal::{FileSeal, Seal};
     use strongroom_store::DataDirectory;
 
@@ -249,7 +226,7 @@ mod tests {
         let (tripped, trip) = channel();
         let watch = |path: &Path| {
             let tripped = tripped.clone();
-            TamperInput::watch(path.to_owned(), move |reason| {
+            watch_tamper_input(path.to_owned(), move |reason| {
                 let _ = tripped.send(reason.to_owned());
             })
         };

@@ -1,7 +1,8 @@
 //! What an HSM needs from the operating system. Nothing here knows about keys or clusters.
 //!
-//! [`sandbox`] hardens and confines the process, [`stop`] turns signals into a stop request, [`detach`] starts an HSM
-//! in the background with the variables from [`environment`], and [`clock`] gives the time.
+//! [`sandbox`] hardens and confines the process, [`stop`] turns signals into a stop request and stops periodic
+//! threads, [`detach`] starts an HSM in the background with the variables from [`environment`], and [`clock`] gives
+//! the time.
 
 pub(crate) mod clock;
 pub(crate) mod detach;

@@ -5,6 +5,9 @@ use std::io::Write;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 
@@ -43,4 +46,30 @@ pub(crate) fn install() -> Result<(StopHandle, StopRequest), Error> {
         signal_hook::low_level::pipe::register(signal, sender).map_err(Error::io(failed))?;
     }
     Ok((StopHandle(Arc::new(sender)), StopRequest(receiver)))
+}
+
+/// A thread for periodic work. Dropping this stops the thread and waits for it.
+pub(crate) struct PeriodicThread(Option<(Sender<()>, JoinHandle<()>)>);
+
+impl PeriodicThread {
+    /// Runs `work`. Its argument sleeps for `period`, and returns `false` when the thread must stop.
+    pub(crate) fn spawn(
+        name: &str,
+        period: Duration,
+        work: impl FnOnce(&dyn Fn() -> bool) + Send + 'static,
+    ) -> Result<Self, Error> {
+        let (stop, stopped) = channel();
+        let run = move || work(&|| stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout));
+        let thread = Builder::new().name(name.to_owned()).spawn(run);
+        Ok(Self(Some((stop, thread.map_err(Error::io("cannot start a thread"))?))))
+    }
+}
+
+impl Drop for PeriodicThread {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
 }

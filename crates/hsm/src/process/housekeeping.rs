@@ -1,8 +1,6 @@
 //! An HSM's periodic work, once a second.
 
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use strongroom_vault::{Command, LEVEL, MajorityContact, Replicator};
@@ -12,43 +10,28 @@ use crate::Error;
 use crate::cluster::recovery;
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
+use crate::os::stop::PeriodicThread;
 use crate::service::propose;
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The housekeeping thread. Dropping it stops the thread.
-pub(crate) struct Housekeeping {
-    stop: Option<Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Housekeeping {
-    /// Begins.
-    ///
-    /// # Errors
-    /// If no thread can be started.
-    pub(crate) fn start(hsm: Arc<Hsm>) -> Result<Self, Error> {
-        let (stop, stopped) = channel();
-        let thread = Builder::new()
-            .name("housekeeping".to_owned())
-            .spawn(move || {
-                while stopped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
-                    recovery::fence::announce(&hsm);
-                    if let Some(member) = hsm.member() {
-                        run_once(&hsm, &member);
-                    }
-                }
-                // Flush the last requests' records.
-                if let Some(service) = hsm.member().as_ref().and_then(|m| m.service.as_ref()) {
-                    service.engine.housekeeping();
-                    if let Err(e) = service.audit.sign() {
-                        tracing::warn!("cannot sign the last records of the audit log: {e}");
-                    }
-                }
-            })
-            .map_err(Error::io("cannot start a thread"))?;
-        Ok(Self { stop: Some(stop), thread: Some(thread) })
-    }
+/// Starts the housekeeping thread.
+pub(crate) fn start(hsm: Arc<Hsm>) -> Result<PeriodicThread, Error> {
+    PeriodicThread::spawn("housekeeping", PERIOD, move |tick| {
+        while tick() {
+            recovery::fence::announce(&hsm);
+            if let Some(member) = hsm.member() {
+                run_once(&hsm, &member);
+            }
+        }
+        // Flush the last requests' records.
+        if let Some(service) = hsm.member().as_ref().and_then(|m| m.service.as_ref()) {
+            service.engine.housekeeping();
+            if let Err(e) = service.audit.sign() {
+                tracing::warn!("cannot sign the last records of the audit log: {e}");
+            }
+        }
+    })
 }
 
 fn run_once(hsm: &Hsm, member: &Member) {
@@ -146,13 +129,4 @@ fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
         zone: location.zone.clone(),
         level: LEVEL,
     })
-}
-
-impl Drop for Housekeeping {
-    fn drop(&mut self) {
-        self.stop = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
 }

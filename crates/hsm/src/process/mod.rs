@@ -31,13 +31,14 @@ use crate::cluster::{hand_over, rejoin};
 use crate::config::mode_name;
 use crate::data_dir::membership::Membership;
 use crate::data_dir::seal::{load_secrets, open_seal};
-use crate::data_dir::zeroise::{TamperInput, refuse_zeroised};
+use crate::data_dir::zeroise::{refuse_zeroised, watch_tamper_input};
 use crate::hsm::device::{Device, DeviceLocation};
 use crate::hsm::{Components, Hsm, Member};
 use crate::os::detach::ParentLink;
 use crate::os::sandbox;
-use crate::os::stop::{self, StopRequest};
-use crate::process::housekeeping::Housekeeping;
+use crate::os::stop::{
+    self, {PeriodicThread, StopRequest},
+};
 use crate::process::local::take_or_join;
 use crate::server::health;
 use crate::server::listener::accept_until_stopped;
@@ -73,8 +74,8 @@ pub fn run(config: &Config) -> Result<(), Error> {
 struct RunningHsm {
     listeners: Listeners,
     stop_request: StopRequest,
-    housekeeping: Housekeeping,
-    tamper_input: Option<TamperInput>,
+    housekeeping: PeriodicThread,
+    tamper_input: Option<PeriodicThread>,
     hsm: Arc<Hsm>,
     runtime: Runtime,
 }
@@ -182,12 +183,12 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         create_cluster(config, &hsm, &member)?;
     }
     let listeners = resources.open(&hsm, &Arc::new(backup_keys))?;
-    let housekeeping = Housekeeping::start(Arc::clone(&hsm))?;
+    let housekeeping = housekeeping::start(Arc::clone(&hsm))?;
     let zeroiser = hsm.zeroiser();
     let tamper_input = config
         .tamper_input
         .clone()
-        .map(|input| TamperInput::watch(input, move |reason| zeroiser.zeroise(reason)));
+        .map(|input| watch_tamper_input(input, move |reason| zeroiser.zeroise(reason)));
     let tamper_input = tamper_input.transpose()?;
     tracing::info!(
         hsm = hsm.secrets.hsm_id,

@@ -76,9 +76,8 @@ pub(crate) fn accept_until_stopped(
     let administrators = ConnectionRegistry::new();
     loop {
         let timeout = idle_timeout(listeners, &clients);
-        match wait(listeners, stop, timeout)? {
-            WakeReason::Stop => break,
-            WakeReason::Connection => {}
+        if wait(listeners, stop, timeout)? {
+            break;
         }
         for listener in &*listeners {
             while listener.accept(&clients, &administrators) {}
@@ -98,11 +97,6 @@ pub(crate) fn accept_until_stopped(
     Ok(())
 }
 
-enum WakeReason {
-    Stop,
-    Connection,
-}
-
 /// How long to wait at most; `None` if nothing ends by itself.
 fn idle_timeout(listeners: &[Listener], clients: &ConnectionRegistry) -> Option<Duration> {
     listeners.iter().find_map(|listener| match listener {
@@ -114,11 +108,12 @@ fn idle_timeout(listeners: &[Listener], clients: &ConnectionRegistry) -> Option<
     })
 }
 
+/// Waits for a connection, the timeout or a stop request. Returns whether the process must stop.
 fn wait(
     listeners: &[Listener],
     stop: &StopRequest,
     timeout: Option<Duration>,
-) -> Result<WakeReason, Error> {
+) -> Result<bool, Error> {
     let mut polled: Vec<PollFd<'_>> = std::iter::once(stop.as_fd())
         .chain(listeners.iter().map(Listener::descriptor))
         .map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN))
@@ -130,8 +125,7 @@ fn wait(
         Ok(_) | Err(rustix::io::Errno::INTR) => {}
         Err(e) => return Err(Error::io("cannot wait for connections")(e)),
     }
-    let stopped = polled.first().is_some_and(|fd| !fd.revents().is_empty());
-    Ok(if stopped { WakeReason::Stop } else { WakeReason::Connection })
+    Ok(polled.first().is_some_and(|fd| !fd.revents().is_empty()))
 }
 
 /// Whether a local HSM goes on. At the end of idle time it first takes its socket away; a client
