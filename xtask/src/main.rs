@@ -39,7 +39,7 @@ cargo xtask COMMAND
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider
   reproduce          build and pack the last commit in two new folders, and compare the bytes
   verify             format, lints, dependencies, docs, tidiness; writes nothing outside target/
-  fix                what of that can be mended by a machine
+  fix                fix the findings of verify that a tool can fix
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
   bench console      the console's answer times with 28 HSMs and 1,000 backups
   bench lambda       the layer's first signature after a start and after a pause; needs root

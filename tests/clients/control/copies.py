@@ -37,10 +37,10 @@ def changed(data, other):
     """Tampered copies that an attacker could make from two backups of one cluster, with their errors."""
     parts, others = pieces(data), pieces(other)
     middle = len(data) - len(parts[-1]) // 2
-    yield "a bit is not as it was", data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1:], "not as it was made"
+    yield "a bit is not as it was", data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1:], "a part fails its integrity check"
     yield "it is cut short", data[:-1], "its end is missing"
     yield "a part is left out", b"".join(parts[:-1]), "its end is missing"
-    yield "a part is another's", b"".join([*parts[:-1], others[-1]]), "not as it was made"
+    yield "a part is another's", b"".join([*parts[:-1], others[-1]]), "a part fails its integrity check"
     yield "it is of a newer version", says(data, b"\x08\x02"), "a newer version made this backup"
     yield "it is of another mode", says(data, b"\x08\x01\x20\x01"), "in mode FIPS"
 

@@ -96,7 +96,8 @@ try:
         HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=arrived["BackupId"])["Cluster"]["ClusterId"]
     until_state(west, new, "ACTIVE")
     west.create_hsm(ClusterId=new, AvailabilityZone="sr-west-1a")
-    until("its word", lambda: "it takes 2 of 3 key holders" in describe(west, new)["Hsms"][0].get("StateMessage", ""))
+    needed = "it needs the shares of 2 of its security domain's 3 key holders"
+    until("its word", lambda: needed in describe(west, new)["Hsms"][0].get("StateMessage", ""))
 
     # The shares stand in the backup, sealed to their holders. Each decrypts theirs, and seals it to the new HSM.
     cluster = os.path.join(DIR, "west/control/clusters", new)

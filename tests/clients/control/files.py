@@ -256,7 +256,7 @@ def control_plane():
                 initialise(form, other)
                 raise AssertionError(form)
             except ClientError as error:
-                assert "not over this cluster's key" in str(error), (form, error)
+                assert "not for this cluster's key" in str(error), (form, error)
         initialise("text around", owner["SignedCert"])
         shown = region.until_state(api, cluster, "INITIALIZED")["Certificates"]["ClusterCertificate"]
         assert shown == owner["SignedCert"]

@@ -57,5 +57,5 @@ fn a_wrong_answer_ends_the_hsm_at_the_first_use_of_its_algorithm_with_a_message(
     assert!(!log().contains(failed), "nothing has used it yet");
     let refused = module.sign_by(session, plain(CKM_AES_CMAC), key, b"data");
     assert_eq!(code(&refused), CKR_DEVICE_ERROR);
-    assert!(log().contains(&format!("{failed}: this HSM ends")), "{}", log());
+    assert!(log().contains(&format!("{failed}: this HSM is exiting")), "{}", log());
 }
