@@ -1,6 +1,6 @@
 //! A client program: the logic of `strongroom-client` over the virtual network.
 //!
-//! The shipped [`strongroom_client::fleet`] routes and retries requests. This module replaces only the sockets. A
+//! The shipped [`strongroom_client::load_balancer`] routes and retries requests. This module replaces only the sockets. A
 //! client runs on a thread of the bridge.
 
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use strongroom_client::config::{RetryMode, ServerAddress};
-use strongroom_client::fleet::{
+use strongroom_client::load_balancer::{
     AttemptError, HsmKey, LoadBalancer, PONG, RetryDecision, RetryState, StallAction, StallDetector,
 };
-use strongroom_client::seen::{IndexWatermarks, RequestIndices};
+use strongroom_client::{IndexWatermarks, RequestIndices};
 use strongroom_wire::message::{
     Attach, Hello, Login, Operation, Outcome, Reply, Request, Retry, Role, Topology,
 };
@@ -204,7 +204,7 @@ impl Client {
             };
             let (now, random) = (self.now(), self.rng.draw());
             self.world.trace.note(format_args!("c{} {:?}", self.machine, setback.0));
-            retry_state.setback(&mut self.fleet, key, now, random, setback);
+            retry_state.record_failure(&mut self.fleet, key, now, random, setback);
             if self.current == Some(key) {
                 self.current = None;
             }
@@ -342,7 +342,7 @@ impl Client {
         let mut waiting = line.send(&self.world, request);
         loop {
             let now = self.now();
-            let time = match watch.look(&mut self.fleet, key, now) {
+            let time = match watch.check(&mut self.fleet, key, now) {
                 StallAction::Wait(time) => time,
                 StallAction::Ping => {
                     let (world, from) = (Arc::clone(&self.world), self.machine);

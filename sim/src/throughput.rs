@@ -2,7 +2,7 @@
 //!
 //! In: how long one HSM takes for one signature, as it was measured, and how many threads sign. Out: the total and
 //! per-HSM rates for each cluster size. Each HSM is a queue with one server, and the network adds a delay. The shipped
-//! [`strongroom_client::fleet`] assigns threads to HSMs. So the model shows the routing's cost, not the effects of real
+//! [`strongroom_client::load_balancer`] assigns threads to HSMs. So the model shows the routing's cost, not the effects of real
 //! machines. It must never be shown as measured.
 
 use std::cmp::Reverse;
@@ -11,7 +11,7 @@ use std::fmt;
 use std::time::Duration;
 
 use strongroom_client::config::{RetryMode, ServerAddress};
-use strongroom_client::fleet::{
+use strongroom_client::load_balancer::{
     CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, LoadBalancer, RetryDecision, RetryState,
 };
 

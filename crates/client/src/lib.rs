@@ -46,6 +46,3 @@ pub use error::{Error, UnexpectedReply};
 pub use operations::{Call, FromOutcome, NewKey, Search, WrappedKey};
 pub use state::watermarks::{IndexWatermarks, RequestIndices};
 pub use transport::{greet::greet, stream::identify};
-
-// The simulation still uses these two paths.
-pub use {load_balancer as fleet, state::watermarks as seen};

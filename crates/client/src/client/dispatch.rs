@@ -105,8 +105,13 @@ impl ClientState {
                 Err(failure) => failure,
             };
             let (kind, sent) = errors.note(key, failure)?;
-            let event =
-                retry_state.setback(&mut self.balancer(), key, self.now(), random(), (kind, sent));
+            let event = retry_state.record_failure(
+                &mut self.balancer(),
+                key,
+                self.now(),
+                random(),
+                (kind, sent),
+            );
             self.log_event(event);
             if !matches!(kind, AttemptError::Elsewhere | AttemptError::Again) {
                 self.pool.close_dead(key);

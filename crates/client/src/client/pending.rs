@@ -42,7 +42,7 @@ impl PendingRequest {
                 waited.as_millis()
             )));
         }
-        let action = self.detector.look(&mut client.balancer(), target.key, now);
+        let action = self.detector.check(&mut client.balancer(), target.key, now);
         match action {
             StallAction::Wait(timeout) => Ok(timeout.min(client.config.answer_timeout - waited)),
             StallAction::Leave => {

@@ -149,7 +149,7 @@ impl RetryState {
 
     /// An attempt failed on `key`; `sent` says whether the HSM may have got the request. Tells the
     /// load balancer too.
-    pub fn setback(
+    pub fn record_failure(
         &mut self,
         balancer: &mut LoadBalancer,
         key: HsmKey,

@@ -46,7 +46,7 @@ impl StallDetector {
     }
 
     /// Decides the next step.
-    pub fn look(
+    pub fn check(
         &mut self,
         balancer: &mut LoadBalancer,
         key: HsmKey,

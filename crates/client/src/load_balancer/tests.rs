@@ -216,18 +216,18 @@ fn a_silent_hsm_is_found_dead_in_less_than_100_ms_and_a_slow_one_is_not() {
     let (mut balancer, [first, ..]) = three();
     let load = balancer.load(first).unwrap();
     let mut watch = StallDetector::new(ms(1000), load.answers());
-    assert_eq!(watch.look(&mut balancer, first, ms(1000)), StallAction::Wait(OVERDUE));
-    assert_eq!(watch.look(&mut balancer, first, ms(1050)), StallAction::Ping);
+    assert_eq!(watch.check(&mut balancer, first, ms(1000)), StallAction::Wait(OVERDUE));
+    assert_eq!(watch.check(&mut balancer, first, ms(1050)), StallAction::Ping);
     // Answered: it is slow.
     assert_eq!(balancer.answered(first, ms(1051)), None);
-    assert_eq!(watch.look(&mut balancer, first, ms(1051)), StallAction::Wait(OVERDUE));
-    assert_eq!(watch.look(&mut balancer, first, ms(1101)), StallAction::Ping);
+    assert_eq!(watch.check(&mut balancer, first, ms(1051)), StallAction::Wait(OVERDUE));
+    assert_eq!(watch.check(&mut balancer, first, ms(1101)), StallAction::Ping);
     // Not answered: it is dead, for all threads that wait for it.
     let died = balancer.failed(first, ms(1101) + PONG, 0, AttemptError::Silent);
     assert!(matches!(died, Some(HealthEvent::Died(_))), "{died:?}");
-    assert_eq!(watch.look(&mut balancer, first, ms(1142)), StallAction::Leave);
+    assert_eq!(watch.check(&mut balancer, first, ms(1142)), StallAction::Leave);
     let mut other = StallDetector::new(ms(1090), load.answers());
-    assert_eq!(other.look(&mut balancer, first, ms(1142)), StallAction::Leave);
+    assert_eq!(other.check(&mut balancer, first, ms(1142)), StallAction::Leave);
     assert!(OVERDUE + PONG < ms(100));
     // Once is enough for the log.
     assert_eq!(balancer.failed(first, ms(1143), 0, AttemptError::Silent), None);
@@ -242,8 +242,8 @@ fn answers_to_other_threads_are_signs_of_life() {
     let mut watch = StallDetector::new(ms(0), load.answers());
     load.begin();
     load.answered();
-    assert_eq!(watch.look(&mut balancer, first, ms(50)), StallAction::Wait(OVERDUE));
-    assert_eq!(watch.look(&mut balancer, first, ms(100)), StallAction::Ping);
+    assert_eq!(watch.check(&mut balancer, first, ms(50)), StallAction::Wait(OVERDUE));
+    assert_eq!(watch.check(&mut balancer, first, ms(100)), StallAction::Ping);
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn a_request_that_takes_long_is_looked_after_less_often() {
     let mut watch = StallDetector::new(ms(0), balancer.load(first).unwrap().answers());
     let (mut now, mut pings) = (ms(50), Vec::new());
     while now < ms(10_000) {
-        match watch.look(&mut balancer, first, now) {
+        match watch.check(&mut balancer, first, now) {
             StallAction::Wait(timeout) => now += timeout,
             StallAction::Ping => {
                 pings.push(now);
@@ -272,7 +272,7 @@ fn one_thread_pings_and_the_others_wait_for_what_it_finds() {
     let (mut balancer, [first, ..]) = three();
     let load = balancer.load(first).unwrap();
     let mut watches = [StallDetector::new(ms(0), load.answers()); 3];
-    let looks = watches.each_mut().map(|watch| watch.look(&mut balancer, first, ms(50)));
+    let looks = watches.each_mut().map(|watch| watch.check(&mut balancer, first, ms(50)));
     assert_eq!(looks[0], StallAction::Ping);
     assert!(looks[1..].iter().all(|look| matches!(look, StallAction::Wait(_))), "{looks:?}");
 }
@@ -283,7 +283,7 @@ fn nobody_leaves_where_there_is_nowhere_else_to_go() {
     let key = balancer.keys().next().unwrap();
     let mut watch = StallDetector::new(ms(0), balancer.load(key).unwrap().answers());
     for now in [50, 100, 60_000] {
-        assert!(matches!(watch.look(&mut balancer, key, ms(now)), StallAction::Wait(_)));
+        assert!(matches!(watch.check(&mut balancer, key, ms(now)), StallAction::Wait(_)));
     }
 }
 
@@ -298,9 +298,9 @@ fn a_lost_request_goes_elsewhere_at_once() {
         let (mut balancer, _) = three();
         let mut retry_state = retry_state();
         let first = go(retry_state.next(&mut balancer, ms(0), 1, None));
-        retry_state.setback(&mut balancer, first, ms(0), 1, (error, true));
+        retry_state.record_failure(&mut balancer, first, ms(0), 1, (error, true));
         let second = go(retry_state.next(&mut balancer, ms(0), 1, None));
-        retry_state.setback(&mut balancer, second, ms(0), 1, (error, true));
+        retry_state.record_failure(&mut balancer, second, ms(0), 1, (error, true));
         let third = go(retry_state.next(&mut balancer, ms(0), 1, None));
         assert!(first != second && second != third && third != first);
     }
@@ -311,7 +311,7 @@ fn a_connection_that_had_died_unnoticed_is_replaced_at_once_also_where_there_is_
     let mut balancer = LoadBalancer::local();
     let mut retry_state = retry_state();
     let key = go(retry_state.next(&mut balancer, ms(0), 1, None));
-    retry_state.setback(&mut balancer, key, ms(0), 1, (AttemptError::Broken, true));
+    retry_state.record_failure(&mut balancer, key, ms(0), 1, (AttemptError::Broken, true));
     assert_eq!(retry_state.next(&mut balancer, ms(0), 1, None), RetryDecision::Pause(ms(0)));
     assert_eq!(go(retry_state.next(&mut balancer, ms(0), 1, None)), key);
 }
@@ -345,7 +345,7 @@ fn all_dead_then_back_is_an_answer_and_no_failure() {
     let mut attempts = 0;
     while now < ms(9_000) {
         let key = go_in_time(&mut retry_state, &mut balancer, &mut now).unwrap();
-        retry_state.setback(&mut balancer, key, now, 7, (AttemptError::NotConnected, false));
+        retry_state.record_failure(&mut balancer, key, now, 7, (AttemptError::NotConnected, false));
         attempts += 1;
     }
     // Patient, not frantic.
@@ -363,7 +363,7 @@ fn patience_ends() {
     let reason = loop {
         match go_in_time(&mut retry_state, &mut balancer, &mut now) {
             Ok(key) => {
-                retry_state.setback(
+                retry_state.record_failure(
                     &mut balancer,
                     key,
                     now,
@@ -388,7 +388,7 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
         let reason = loop {
             match go_in_time(&mut retry_state, &mut balancer, &mut now) {
                 Ok(key) if one_is_dead && key == first => {
-                    retry_state.setback(
+                    retry_state.record_failure(
                         &mut balancer,
                         key,
                         now,
@@ -398,7 +398,7 @@ fn without_a_majority_the_hsms_words_come_after_an_elections_time() {
                 }
                 Ok(key) => {
                     tried.insert(key);
-                    retry_state.setback(&mut balancer, key, now, 7, (error, true));
+                    retry_state.record_failure(&mut balancer, key, now, 7, (error, true));
                 }
                 Err(reason) => break reason,
             }
@@ -415,10 +415,10 @@ fn an_hsm_that_said_it_stops_and_then_is_gone_is_waited_for_as_long_as_any() {
     let mut retry_state = retry_state();
     let mut now = ms(0);
     let key = go_in_time(&mut retry_state, &mut balancer, &mut now).unwrap();
-    retry_state.setback(&mut balancer, key, now, 7, (AttemptError::Elsewhere, true));
+    retry_state.record_failure(&mut balancer, key, now, 7, (AttemptError::Elsewhere, true));
     while now < ms(6_000) {
         let key = go_in_time(&mut retry_state, &mut balancer, &mut now).unwrap();
-        retry_state.setback(&mut balancer, key, now, 7, (AttemptError::NotConnected, false));
+        retry_state.record_failure(&mut balancer, key, now, 7, (AttemptError::NotConnected, false));
     }
 }
 
@@ -429,7 +429,7 @@ fn where_nobody_is_to_be_trusted_that_is_said_at_once() {
     let mut now = ms(0);
     for error in [AttemptError::NotConnected, AttemptError::Untrusted, AttemptError::Untrusted] {
         let key = go_in_time(&mut retry_state, &mut balancer, &mut now).unwrap();
-        retry_state.setback(&mut balancer, key, now, 7, (error, false));
+        retry_state.record_failure(&mut balancer, key, now, 7, (error, false));
     }
     assert_eq!(
         retry_state.next(&mut balancer, now, 7, None),
@@ -443,9 +443,9 @@ fn with_retry_mode_off_nothing_is_sent_twice() {
     let (mut balancer, _) = three();
     let mut retry_state = RetryState::new(RETRY_TIMEOUT, RetryMode::Off);
     let first = go(retry_state.next(&mut balancer, ms(0), 1, None));
-    retry_state.setback(&mut balancer, first, ms(0), 1, (AttemptError::NotConnected, false));
+    retry_state.record_failure(&mut balancer, first, ms(0), 1, (AttemptError::NotConnected, false));
     let second = go(retry_state.next(&mut balancer, ms(0), 1, None));
-    retry_state.setback(&mut balancer, second, ms(0), 1, (AttemptError::Broken, true));
+    retry_state.record_failure(&mut balancer, second, ms(0), 1, (AttemptError::Broken, true));
     assert_eq!(
         retry_state.next(&mut balancer, ms(0), 1, None),
         RetryDecision::GiveUp(GiveUpReason::NotAgain)
@@ -460,7 +460,13 @@ fn retries_beyond_the_budget_wait_and_the_first_after_a_death_never_does() {
     loop {
         let mut retry_state = retry_state();
         for key in [first, second] {
-            retry_state.setback(&mut balancer, key, ms(0), 1, (AttemptError::Elsewhere, true));
+            retry_state.record_failure(
+                &mut balancer,
+                key,
+                ms(0),
+                1,
+                (AttemptError::Elsewhere, true),
+            );
         }
         match retry_state.next(&mut balancer, ms(0), 1, None) {
             RetryDecision::Go(_) => paid += 1,
@@ -473,7 +479,7 @@ fn retries_beyond_the_budget_wait_and_the_first_after_a_death_never_does() {
     }
     // A good HSM dies: its request goes elsewhere at once.
     let mut retry_state = retry_state();
-    retry_state.setback(&mut balancer, third, ms(0), 1, (AttemptError::Broken, true));
+    retry_state.record_failure(&mut balancer, third, ms(0), 1, (AttemptError::Broken, true));
     go(retry_state.next(&mut balancer, ms(0), 1, None));
 }
 
@@ -529,7 +535,7 @@ proptest! {
                     match retry_state.next(&mut balancer, now, random, Some(chosen)) {
                         RetryDecision::Go(key) => {
                             prop_assert!(!tried.contains(&key), "twice in a round");
-                            retry_state.setback(&mut balancer, key, now, random, (error, true));
+                            retry_state.record_failure(&mut balancer, key, now, random, (error, true));
                         }
                         RetryDecision::Pause(pause) => {
                             prop_assert!(pause <= ms(500));
