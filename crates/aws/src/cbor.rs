@@ -27,7 +27,11 @@ pub fn decode(bytes: &[u8]) -> Result<Document, String> {
     }
     let mut reader = CborReader { bytes };
     let document = reader.document(0)?;
-    if reader.bytes.is_empty() { Ok(document) } else { Err("bytes follow the value".to_owned()) }
+    if reader.bytes.is_empty() {
+        Ok(document)
+    } else {
+        Err("unexpected bytes after the CBOR value".to_owned())
+    }
 }
 
 struct CborReader<'a> {
@@ -43,7 +47,8 @@ struct ItemHeader {
 
 impl<'a> CborReader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], String> {
-        let (taken, rest) = self.bytes.split_at_checked(count).ok_or("it ends too early")?;
+        let (taken, rest) =
+            self.bytes.split_at_checked(count).ok_or("the CBOR data is truncated")?;
         self.bytes = rest;
         Ok(taken)
     }
@@ -58,7 +63,7 @@ impl<'a> CborReader<'a> {
                 Some(bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)))
             }
             31 if matches!(major, TEXT | LIST | MAP) => None,
-            _ => return Err("an item's length is not well-formed".to_owned()),
+            _ => return Err("invalid length of a CBOR item".to_owned()),
         };
         Ok(ItemHeader { major, info, argument })
     }
@@ -73,7 +78,7 @@ impl<'a> CborReader<'a> {
 
     fn document(&mut self, depth: usize) -> Result<Document, String> {
         if depth > DEPTH_MAX {
-            return Err(format!("it nests more than {DEPTH_MAX} levels"));
+            return Err(format!("more than {DEPTH_MAX} levels of nesting"));
         }
         let head = self.head()?;
         match (head.major, head.argument) {
@@ -85,7 +90,7 @@ impl<'a> CborReader<'a> {
             (TAG, Some(TAG_TIME)) => match self.document(depth + 1)? {
                 Document::Integer(seconds) => Ok(Document::Time(milliseconds(seconds as f64))),
                 Document::Float(seconds) => Ok(Document::Time(milliseconds(seconds))),
-                _ => Err("a time is not a number".to_owned()),
+                _ => Err("a CBOR timestamp is not a number".to_owned()),
             },
             (SIMPLE, Some(bits)) => match head.info {
                 20 => Ok(Document::Bool(false)),
@@ -93,9 +98,9 @@ impl<'a> CborReader<'a> {
                 22 | 23 => Ok(Document::Null),
                 26 => Ok(Document::Float(f32::from_bits(bits as u32).into())),
                 27 => Ok(Document::Float(f64::from_bits(bits))),
-                _ => Err("a simple value is not known".to_owned()),
+                _ => Err("unsupported CBOR simple value".to_owned()),
             },
-            _ => Err("an item's type is not one of the model".to_owned()),
+            _ => Err(format!("unsupported CBOR item of major type {}", head.major)),
         }
     }
 
@@ -106,7 +111,7 @@ impl<'a> CborReader<'a> {
                 text.push_str(part);
                 Ok(())
             }
-            Err(_) => Err("a text is not UTF-8".to_owned()),
+            Err(_) => Err("a CBOR string is not valid UTF-8".to_owned()),
         };
         match length {
             Some(length) => add(self.take(size(length)?)?)?,
@@ -116,7 +121,7 @@ impl<'a> CborReader<'a> {
                         ItemHeader { major: TEXT, argument: Some(length), .. } => {
                             add(self.take(size(length)?)?)?;
                         }
-                        _ => return Err("a text's part is not text".to_owned()),
+                        _ => return Err("a chunk of a CBOR string is not a string".to_owned()),
                     }
                 }
             }
@@ -136,10 +141,10 @@ impl<'a> CborReader<'a> {
         let (mut members, mut names) = (Vec::new(), BTreeSet::new());
         while self.has_more(length, members.len()) {
             let Document::Text(name) = self.document(depth + 1)? else {
-                return Err("a member's name is not text".to_owned());
+                return Err("a CBOR map key is not a string".to_owned());
             };
             if !names.insert(name.clone()) {
-                return Err("a member appears twice".to_owned());
+                return Err("duplicate key in a CBOR map".to_owned());
             }
             members.push((name, self.document(depth + 1)?));
         }
@@ -160,11 +165,11 @@ fn milliseconds(seconds: f64) -> u64 {
 }
 
 fn size(length: u64) -> Result<usize, String> {
-    usize::try_from(length).map_err(|_| "a length is too large".to_owned())
+    usize::try_from(length).map_err(|_| format!("the CBOR length {length} is too large"))
 }
 
 fn integer(number: u64) -> Result<i64, String> {
-    i64::try_from(number).map_err(|_| "a number is too large".to_owned())
+    i64::try_from(number).map_err(|_| format!("the CBOR integer {number} is too large"))
 }
 
 /// A reply's body.

@@ -38,7 +38,7 @@ pub fn form_value(text: &str) -> Result<String, String> {
     }
     let text = text.replace('+', " ");
     let decoded = percent_decode_str(&text).decode_utf8();
-    decoded.map(Cow::into_owned).map_err(|_| "a value is not UTF-8".to_owned())
+    decoded.map(Cow::into_owned).map_err(|_| "a form value is not valid UTF-8".to_owned())
 }
 
 /// A UUID of version 4.

@@ -127,7 +127,7 @@ async fn connection<F, B>(
         }
     };
     if let Err(e) = ended {
-        return tracing::debug!("a connection ends: {e}");
+        return tracing::debug!("a connection failed: {e}");
     }
     // Closing with unread data resets the connection: a caller who sends too much would never see the refusal.
     let mut stream = stream.take(LINGER_BYTES_MAX);
@@ -158,10 +158,11 @@ pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, ApiE
     match timeout(READ_TIMEOUT, Limited::new(body, bytes_max).collect()).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes().to_vec()),
         Ok(Err(e)) if e.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(_)) => Err(ApiError::new(
-            ErrorCode::MalformedHttpRequest,
-            "The request's body ends too early.",
-        )),
-        Err(_) => Err(ApiError::new(ErrorCode::RequestTimeout, "The request's body timed out.")),
+        Ok(Err(_)) => {
+            Err(ApiError::new(ErrorCode::MalformedHttpRequest, "The request body is truncated."))
+        }
+        Err(_) => {
+            Err(ApiError::new(ErrorCode::RequestTimeout, "Timed out reading the request body."))
+        }
     }
 }

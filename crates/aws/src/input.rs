@@ -211,13 +211,15 @@ impl<'a> Input<'a> {
             Some(_) => return Err(wrong_type("Filters", "a map")),
         };
         if fields.len() > FILTERS_MAX {
-            return Err(ApiError::invalid(format!("There are more than {FILTERS_MAX} filters.")));
+            return Err(ApiError::invalid(format!(
+                "Too many filters: the limit is {FILTERS_MAX}."
+            )));
         }
         let mut filters = Vec::new();
         for (field, values) in fields {
             if !known.contains(&field.as_str()) {
                 return Err(ApiError::invalid(format!(
-                    "Invalid filter '{}'; the filters are {}.",
+                    "Invalid filter '{}'; valid filters are {}.",
                     shown(field),
                     known.join(", ")
                 )));

@@ -20,7 +20,7 @@ pub fn decode(bytes: &[u8]) -> Result<Document, String> {
 
 fn document(value: Value, depth: usize) -> Result<Document, String> {
     if depth > DEPTH_MAX {
-        return Err(format!("it nests more than {DEPTH_MAX} levels"));
+        return Err(format!("more than {DEPTH_MAX} levels of nesting"));
     }
     Ok(match value {
         Value::Null => Document::Null,

@@ -73,14 +73,13 @@ pub fn verify<'a>(
     });
     if query_signed {
         return Err(incomplete(
-            "A request for this service is signed in its Authorization header, not \
-                               in its query string.",
+            "Signatures in the query string are not supported. Use the Authorization header.",
         ));
     }
     if !request.query.is_empty() {
         return Err(ApiError::new(
             ErrorCode::MalformedHttpRequest,
-            "The request has a query string.",
+            "Query strings are not supported. Send the parameters in the body.",
         ));
     }
     let header = request.header("authorization").ok_or_else(|| {
@@ -153,7 +152,7 @@ impl<'a> AuthorizationHeader<'a> {
                 incomplete("Authorization header has a part that is not key=value.")
             })?;
             if parts.insert(name, value).is_some() {
-                return Err(incomplete("Authorization header has a part twice."));
+                return Err(incomplete("Authorization header has a duplicate parameter."));
             }
         }
         let part = |name: &str| {
@@ -205,7 +204,9 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
     let sorted = signed.is_sorted_by(|a, b| a < b);
     let lower = signed.iter().all(|name| name.bytes().all(|byte| !byte.is_ascii_uppercase()));
     if !sorted || !lower || signed.len() > SIGNED_HEADERS_MAX {
-        return Err(invalid("SignedHeaders must be lower-case names in order, each once."));
+        return Err(invalid(
+            "SignedHeaders must be in lower case, sorted, and without duplicates.",
+        ));
     }
     if !signed.contains(&"host") && !signed.contains(&":authority") {
         return Err(invalid(

@@ -27,7 +27,8 @@ pub fn server_tls(certificate: &Path, private_key: &Path) -> Result<Arc<ServerCo
         .map(Arc::new)
         .map_err(|e| {
             format!(
-                "{key_file} does not fit the first certificate of {chain_file}, or that is not X.509 v3: {e}"
+                "the key {key_file} does not fit the first certificate in {chain_file}, or the certificate is \
+                 not X.509 v3: {e}"
             )
         })
 }

@@ -68,7 +68,7 @@ pub(crate) fn run(context: &RequestContext<'_>, form: &Form) -> Result<AcceptedC
             call(json!({ "ClusterId": cluster }))?;
             (Some("Deletion started."), Some("/clusters".to_owned()))
         }
-        _ => return Err(PageError::invalid("The console has no such form. Reload the page.")),
+        _ => return Err(PageError::invalid("Unknown form. Reload the page.")),
     };
     Ok(AcceptedChange { notice, next })
 }

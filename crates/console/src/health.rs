@@ -112,7 +112,7 @@ impl ClusterView {
             (count(NodeView::is_voter), count(NodeView::votes), count(NodeView::serves));
         let needed = voters / 2 + 1;
         let vote_count = format!(
-            "A change to keys or users needs {needed} of {voters} votes, and can get {votes}."
+            "A change to keys or users needs {needed} of {voters} votes; {votes} available."
         );
         let summary = |tone, headline: &str, detail: &str| HealthSummary {
             tone,
@@ -129,8 +129,8 @@ impl ClusterView {
         if serving == 0 {
             return summary(
                 StatusLevel::Bad,
-                "No HSM serves",
-                "The control plane reaches no HSM that can use keys.",
+                "No HSM is available",
+                "The control plane cannot reach any HSM that can use keys.",
             );
         }
         if votes < needed {
@@ -142,8 +142,8 @@ impl ClusterView {
         if !self.nodes.iter().any(NodeView::leads) {
             return summary(
                 StatusLevel::Warning,
-                "Changes wait for a leader",
-                "The HSMs hold an election. Existing keys still work.",
+                "Changes are waiting for a leader",
+                "The HSMs are electing a leader. Existing keys still work.",
             );
         }
         match (votes - needed).min(serving - 1) {
@@ -221,13 +221,13 @@ impl NodeView {
             _ if self.hsm.state == "DELETE_IN_PROGRESS" => (StatusLevel::Neutral, "Leaving"),
             Err(_) if self.is_joining() => (StatusLevel::Neutral, "Starting"),
             Err(_) if self.is_reached_by_leader() => {
-                (StatusLevel::Warning, "Only its peers reach it")
+                (StatusLevel::Warning, "Reachable only by its peers")
             }
             Err(SampleError::Stopped) => (StatusLevel::Bad, "Down"),
             Err(SampleError::NoAnswer) => (StatusLevel::Bad, "No answer"),
             Ok(sample) if sample.status.disk_full => (StatusLevel::Bad, "Disk full"),
             Ok(sample) if sample.problems.iter().any(Problem::is_outage) => {
-                (StatusLevel::Bad, "Uses no key")
+                (StatusLevel::Bad, "Cannot use keys")
             }
             Ok(sample) if sample.trouble.is_some() => (StatusLevel::Bad, "Needs repair"),
             Ok(sample) => match sample.status.state() {
@@ -317,7 +317,7 @@ mod tests {
         for (severity, headline) in [
             (Severity::Notice, "Healthy: 1 HSM can fail, and nothing stops"),
             (Severity::Warning, "Check the warnings"),
-            (Severity::Outage, "No HSM serves"),
+            (Severity::Outage, "No HSM is available"),
         ] {
             let mut health = ClusterView { nodes: "Lvv".chars().map(node).collect(), best: None };
             for node in &mut health.nodes {
@@ -349,9 +349,9 @@ mod tests {
             ("Lvv Lvw Lvvl", "Healthy: 1 HSM can fail, and nothing stops"),
             ("Lvvvvll", "Healthy: 2 HSMs can fail, and nothing stops"),
             ("Lvvvx Lvh", "Check 1 HSM"),
-            ("xvv", "Changes wait for a leader"),
+            ("xvv", "Changes are waiting for a leader"),
             ("Lx Lxx vxxl f", "Changes have stopped"),
-            ("x xxw", "No HSM serves"),
+            ("x xxw", "No HSM is available"),
         ] {
             for letters in clusters.split(' ') {
                 let health = ClusterView { nodes: letters.chars().map(node).collect(), best: None };

@@ -107,7 +107,7 @@ impl HsmMonitor {
         if let Err(e) =
             std::thread::Builder::new().spawn(move || shared.keep_sampling(&owned, probe))
         {
-            return tracing::warn!("the console can't watch {}: {e}", key.1);
+            return tracing::warn!("the console cannot monitor {}: {e}", key.1);
         }
         watched.insert(
             key.clone(),

@@ -63,10 +63,10 @@ impl PageError {
 
     /// Logs the cause, which is not for the viewer.
     pub(crate) fn internal(cause: impl std::fmt::Display) -> Self {
-        tracing::error!("the console: {cause}");
+        tracing::error!("a console request failed: {cause}");
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            "The console has failed. The control plane's log says why.",
+            "Internal error in the console. See the control plane's log.",
         )
     }
 }

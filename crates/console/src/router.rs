@@ -70,7 +70,7 @@ impl Console {
         if !session.form_token.is(request.form.text("token")) {
             return Err(PageError::new(
                 StatusCode::FORBIDDEN,
-                "This form is not from your session. Reload its page and try again.",
+                "This form is not from your session. Reload the page and try again.",
             ));
         }
         if path == "/sign-out" {
@@ -95,7 +95,7 @@ impl Console {
         let url = &self.sessions.url;
         if !request.header(HOST).eq_ignore_ascii_case(&url.host) {
             let message = format!(
-                "This console answers only at {url}. To use another name, set console.url in the region file."
+                "This console is available only at {url}. To use another name, set console.url in the region file."
             );
             return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message));
         }
@@ -108,7 +108,7 @@ impl Console {
             )),
             _ => Err(PageError::new(
                 StatusCode::NOT_IMPLEMENTED,
-                "The console takes only GET and POST.",
+                "The console supports only GET and POST.",
             )),
         }
     }

@@ -53,7 +53,9 @@ impl ConsoleListener {
     pub async fn open(settings: &Settings, api: SocketAddr) -> std::result::Result<Self, String> {
         let listen = settings.listen(api);
         let taken = |e| {
-            format!("listening on {listen}: {e}. Set another `console.listen` in the region file")
+            format!(
+                "cannot listen on {listen}: {e}. Set another `console.listen` in the region file"
+            )
         };
         let listener = TcpListener::bind(listen).await.map_err(taken)?;
         let url = settings.url(listener.local_addr().map_err(taken)?);

@@ -56,7 +56,7 @@ impl SessionStore {
     /// A link that signs the viewer in, once and within a minute.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     pub fn invite(&self, viewer: SignedInUser, now: u64) -> Result<String, ApiError> {
         let (code, cookie, form_token) =
             (SessionToken::new()?, SessionToken::new()?, SessionToken::new()?);
@@ -112,7 +112,10 @@ impl SessionToken {
     fn new() -> Result<Self, ApiError> {
         let mut bytes = Zeroizing::new([0; 16]);
         aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| {
-            ApiError::new(ErrorCode::InternalFailure, "The system gives no random bytes.")
+            ApiError::new(
+                ErrorCode::InternalFailure,
+                "The system's random number generator failed.",
+            )
         })?;
         Ok(Self(strongroom_files::hex(&*bytes).into()))
     }

@@ -94,7 +94,7 @@ impl TryFrom<String> for OriginUrl {
                 Ok(Self::new(scheme == "https", host))
             }
             _ => Err(format!(
-                "`{text}` is not a URL without a path, such as https://hsm.example:8554"
+                "invalid URL `{text}`: expected one without a path, such as https://hsm.example:8554"
             )),
         }
     }

@@ -32,13 +32,19 @@ pub(crate) fn document(error: &ApiError, protocol: Protocol) -> Document {
 
 impl From<DatabaseError> for ApiError {
     fn from(error: DatabaseError) -> Self {
-        tracing::error!("the region's state: {error}");
-        Self::new(ErrorCode::InternalFailure, "The region's state cannot be read or written now.")
+        tracing::error!("state database error: {error}");
+        Self::new(
+            ErrorCode::InternalFailure,
+            "The region's state database is unavailable. See the control plane's log.",
+        )
     }
 }
 
 /// Logs why the history failed, and tells the caller only that it did.
 pub(crate) fn of_history(error: rusqlite::Error) -> ApiError {
-    tracing::error!("the region's history: {error}");
-    ApiError::new(ErrorCode::InternalFailure, "The region's history cannot be read or written now.")
+    tracing::error!("history database error: {error}");
+    ApiError::new(
+        ErrorCode::InternalFailure,
+        "The region's history database is unavailable. See the control plane's log.",
+    )
 }

@@ -88,7 +88,7 @@ impl ControlPlane {
             here_max: file.here_max(),
             host_lost: Duration::from_secs(file.host_lost_seconds),
         });
-        let listening = |e| Error::io(format!("listening on {}", config.listen))(e);
+        let listening = |e| Error::io(format!("cannot listen on {}", config.listen))(e);
         let listener = TcpListener::bind(config.listen).map_err(listening)?;
         listener.set_nonblocking(true).map_err(listening)?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -96,7 +96,7 @@ impl ControlPlane {
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .enable_all()
             .build()
-            .map_err(Error::io("starting the runtime"))?;
+            .map_err(Error::io("cannot start the async runtime"))?;
         let backup_store = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
             let opened = BackupStore::open(&folder);
@@ -116,7 +116,7 @@ impl ControlPlane {
         let wake = WorkSignal::default();
         // The API must start even if another program has the console's port.
         let port = runtime.block_on(ConsoleListener::open(&file.console, config.listen));
-        let port = port.inspect_err(|why| tracing::error!("the console does not start: {why}"));
+        let port = port.inspect_err(|why| tracing::error!("cannot start the console: {why}"));
         let console = port.as_ref().map(ConsoleListener::sessions).map_err(Clone::clone);
         let inspector = Arc::clone(&provisioner);
         let api = Api {
@@ -132,7 +132,10 @@ impl ControlPlane {
         let retention = Arc::new(RetentionClock::open(&config.folder, last_backup_ms));
         let worker = Arc::new(WorkerState::new(&api, now_ms, Arc::clone(&retention)));
         if let Err(e) = worker.mark_parked() {
-            tracing::warn!("`status` may report a deleted HSM as failed: {}", e.words());
+            tracing::warn!(
+                "cannot mark the clusters without HSMs, so `strongroom status` may report a deleted HSM as failed: {}",
+                e.words()
+            );
         }
         // Watch once now, so that the first answer knows the clusters of `up`.
         worker.watch();
@@ -146,7 +149,7 @@ impl ControlPlane {
         let delivery = Arc::new(TrailDelivery::new(
             Arc::clone(&history),
             &file.region,
-            (config.folder.join(TRAIL), bucket.map_err(Error::io("the trail's bucket"))?),
+            (config.folder.join(TRAIL), bucket.map_err(Error::io("invalid `trail_bucket`"))?),
             config.folder.join(IDENTITY).join(TRAIL_KEY),
         ));
         let latest = Arc::new(LatestReadings::default());
@@ -211,7 +214,8 @@ fn lock(path: &Path) -> Result<File, Error> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
-            let problem = "another control plane has this folder".to_owned();
+            let problem =
+                format!("another control plane is running: it holds the lock {}", path.display());
             Err(Error::OtherState(problem))
         }
         Err(TryLockError::Error(e)) => Err(Error::io(path.display().to_string())(e)),

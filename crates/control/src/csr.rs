@@ -34,7 +34,7 @@ impl P256PublicKey {
     /// # Errors
     /// If it is another kind of key.
     pub fn from_info(info: &[u8]) -> Result<Self, String> {
-        p256_point(info).map(Self).ok_or_else(|| "its key is not one of P-256".to_owned())
+        p256_point(info).map(Self).ok_or_else(|| "the public key is not a P-256 key".to_owned())
     }
 }
 
@@ -60,7 +60,8 @@ fn distinguished(parts: Vec<NamePart>) -> Result<DistinguishedName, String> {
     let mut name = DistinguishedName::new();
     for NamePart { kind, tag, text } in parts {
         let utf8 = || String::from_utf8(text.clone()).map_err(|e| e.to_string());
-        let bad = |e: rcgen::Error| format!("the name's {kind}: {e}");
+        let bad =
+            |e: rcgen::Error| format!("invalid attribute {kind} in the distinguished name: {e}");
         let value = match tag {
             Tag::Utf8String => DnValue::Utf8String(utf8()?),
             Tag::PrintableString => {
@@ -74,7 +75,11 @@ fn distinguished(parts: Vec<NamePart>) -> Result<DistinguishedName, String> {
             other if other.number().value() == UNIVERSAL_STRING => {
                 DnValue::UniversalString(UniversalString::from_utf32be(text).map_err(bad)?)
             }
-            other => return Err(format!("the name's {kind} is a {other}, which is not text")),
+            other => {
+                return Err(format!(
+                    "attribute {kind} of the distinguished name has type {other}, but must be a string"
+                ));
+            }
         };
         name.push(DnType::CustomDnType(kind.arcs().map(u64::from).collect()), value);
     }

@@ -18,22 +18,22 @@ pub enum Error {
         problem: String,
     },
     /// The state's database.
-    #[error("the region's state: {0}")]
+    #[error("state database error: {0}")]
     State(#[from] DatabaseError),
     /// The history's database.
-    #[error("the region's history: {0}")]
+    #[error("history database error: {0}")]
     History(#[from] rusqlite::Error),
     /// The state belongs to a newer version or another region.
-    #[error("the region's state: {0}")]
+    #[error("{0}")]
     OtherState(String),
     /// A certificate of the region's identity cannot be made.
-    #[error("the region's hardware certificates: {0}")]
+    #[error("cannot use the region's keys and certificates: {0}")]
     Identity(String),
     /// A file cannot be written.
     #[error(transparent)]
     Write(#[from] strongroom_seal::Error),
     /// The system gives no random bytes.
-    #[error("the system gives no random bytes")]
+    #[error("the system's random number generator failed")]
     Random,
     /// A file or the network.
     #[error("{what}: {source}")]
@@ -58,7 +58,7 @@ impl From<Error> for crate::api_error::ApiError {
         tracing::error!("{error}");
         Self::new(
             crate::api_error::ErrorCode::InternalFailure,
-            "The region's control plane has failed; its log says why.",
+            "Internal error in the control plane. See its log.",
         )
     }
 }

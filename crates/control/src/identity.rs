@@ -86,7 +86,8 @@ pub(crate) fn check_not_lost(key: &Path, public: &Path) -> Result<(), Error> {
     }
     let (key, public) = (key.display(), public.display());
     Err(Error::Identity(format!(
-        "{key} is missing: put it back. To make a new key, remove {public} and what the old key signed beside it"
+        "{key} is missing: put it back. To create a new key instead, remove {public} and the files beside it \
+         that the old key signed"
     )))
 }
 

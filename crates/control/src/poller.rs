@@ -115,7 +115,7 @@ impl HsmPoller {
     fn maintain(&self, now_s: u64, is_last_run: bool) {
         for account in &self.file.accounts {
             if let Err(e) = self.maintain_account(&account.id, now_s, is_last_run) {
-                tracing::error!(account = account.id, "events are not delivered: {e}");
+                tracing::error!(account = account.id, "cannot deliver trail events: {e}");
             }
         }
         let before_ms = self.retention.cutoff_ms(DAYS * DAY_MS, now_s * 1000);
@@ -125,7 +125,7 @@ impl HsmPoller {
             LogRecord::forget(db, before_ms, LOG_RECORDS_MAX)
         });
         if let Err(e) = forgotten {
-            tracing::error!("the region's history: {e}");
+            tracing::error!("cannot delete old logs and metrics: {e}");
         }
     }
 
@@ -151,7 +151,7 @@ impl HsmPoller {
             with_hsms.collect::<state::Result<Vec<_>>>()
         });
         let clusters = clusters.unwrap_or_else(|e| {
-            tracing::error!("the region's state: {e}");
+            tracing::error!("cannot list the HSMs to poll: {e}");
             Vec::new()
         });
         for (hsms, cluster) in clusters {
@@ -165,7 +165,7 @@ impl HsmPoller {
                 thread::spawn(move || {
                     let _guard = PollGuard { poller: &poller, hsm_id: &hsm.id };
                     if let Err(e) = poller.poll(&account, &hsm.cluster_id, &hsm.id) {
-                        tracing::debug!(hsm = hsm.id, "is not heard: {e}");
+                        tracing::debug!(hsm = hsm.id, "cannot poll the HSM: {e}");
                     }
                 });
             }

@@ -30,10 +30,10 @@ pub(crate) fn action(body: &[u8]) -> Option<&str> {
 /// # Errors
 /// The reason why it is malformed.
 pub(crate) fn decode(body: &[u8]) -> Result<Document, String> {
-    let text = std::str::from_utf8(body).map_err(|_| "it is not text".to_owned())?;
+    let text = std::str::from_utf8(body).map_err(|_| "the form is not valid UTF-8".to_owned())?;
     let mut document = Document::Map(Vec::new());
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').ok_or("a part is not name=value")?;
+        let (name, value) = pair.split_once('=').ok_or("a form field is not name=value")?;
         let (name, value) = (form_value(name)?, form_value(value)?);
         if name != "Action" && name != "Version" {
             put(&mut document, &name, value, 0)?;
@@ -45,7 +45,7 @@ pub(crate) fn decode(body: &[u8]) -> Result<Document, String> {
 /// Puts a value where its name says.
 fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(), String> {
     if depth > DEPTH_MAX {
-        return Err(format!("it nests more than {DEPTH_MAX} levels"));
+        return Err(format!("more than {DEPTH_MAX} levels of nesting"));
     }
     let (first, rest) = name.split_once('.').map_or((name, None), |(a, b)| (a, Some(b)));
     // A list's items are `member.1`, `member.2` and so on, in order.
@@ -54,13 +54,15 @@ fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(
         if matches!(into, Document::Map(members) if members.is_empty()) {
             *into = Document::List(Vec::new());
         }
-        let Document::List(items) = into else { return Err("a list has other members".to_owned()) };
-        let number: usize = number.parse().map_err(|_| "a list's item has no number")?;
+        let Document::List(items) = into else {
+            return Err("a parameter is used both as a list and as another type".to_owned());
+        };
+        let number: usize = number.parse().map_err(|_| "expected a list index after `member.`")?;
         if number == items.len() + 1 && number <= LIST_MAX {
             items.push(Document::Map(Vec::new()));
         }
         let item = number.checked_sub(1).and_then(|at| items.get_mut(at));
-        let item = item.ok_or("a list's items are not in order")?;
+        let item = item.ok_or("list indexes must count up from 1")?;
         return match rest {
             Some(rest) => put(item, rest, value, depth + 1),
             None => {
@@ -69,7 +71,9 @@ fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(
             }
         };
     }
-    let Document::Map(members) = into else { return Err("a value has members".to_owned()) };
+    let Document::Map(members) = into else {
+        return Err("a parameter is used both as a structure and as another type".to_owned());
+    };
     let at = members.iter().position(|(known, _)| known == first).unwrap_or_else(|| {
         members.push((first.to_owned(), Document::Map(Vec::new())));
         members.len() - 1
@@ -86,7 +90,9 @@ fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(
 fn typed(name: &str, value: String) -> Result<Document, String> {
     let wrong = |what: &str| format!("{name} is not {what}");
     Ok(if TIMES.contains(&name) {
-        Document::Time(parse_iso8601_ms(&value).ok_or_else(|| wrong("a time"))?)
+        Document::Time(
+            parse_iso8601_ms(&value).ok_or_else(|| wrong("a valid ISO 8601 time in UTC"))?,
+        )
     } else if NUMBERS.contains(&name) {
         Document::Integer(value.parse().map_err(|_| wrong("a number"))?)
     } else if TRUTHS.contains(&name) {

@@ -151,10 +151,9 @@ impl TryFrom<String> for Ipv6Prefix {
 
     fn try_from(text: String) -> Result<Self, String> {
         let address: Option<Ipv6Addr> = text.strip_suffix("/64").and_then(|it| it.parse().ok());
-        address
-            .filter(|address| address.to_bits() << 64 == 0)
-            .map(Self)
-            .ok_or_else(|| format!("`{text}` is not a range such as fd00:0:0:1::/64, of 64 bits"))
+        address.filter(|address| address.to_bits() << 64 == 0).map(Self).ok_or_else(|| {
+            format!("invalid IPv6 range `{text}`: expected a /64 such as fd00:0:0:1::/64")
+        })
     }
 }
 
@@ -184,7 +183,8 @@ impl FromStr for Ipv4Range {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a range such as 10.0.1.0/24, of 16 to 28 bits");
+        let bad =
+            || format!("invalid IPv4 range `{text}`: expected a /16 to /28 such as 10.0.1.0/24");
         let (address, prefix) = text.split_once('/').ok_or_else(bad)?;
         let address: Ipv4Addr = address.parse().map_err(|_| bad())?;
         let prefix: u32 = prefix.parse().map_err(|_| bad())?;
@@ -293,7 +293,8 @@ impl RegionFile {
         let failed = |problem: String| Error::RegionFile { path: path.to_owned(), problem };
         let metadata = path.metadata().map_err(|e| failed(e.to_string()))?;
         if metadata.mode() & 0o077 != 0 {
-            let problem = "others have access to it, and it holds secrets; close it with chmod 600";
+            let problem =
+                "the file holds secrets, but other users have access to it; run chmod 600 on it";
             return Err(failed(problem.to_owned()));
         }
         let mut bytes = std::fs::read(path).map_err(|e| failed(e.to_string()))?;
@@ -332,19 +333,34 @@ impl RegionFile {
             for key in &account.access_keys {
                 let sound = (16..=128).contains(&key.id.len())
                     && key.id.bytes().all(|byte| byte.is_ascii_alphanumeric());
-                must(sound, format!("`{}` is not an access key id", key.id))?;
+                must(
+                    sound,
+                    format!(
+                        "`{}` is not an access key id: expected 16 to 128 letters and digits",
+                        key.id
+                    ),
+                )?;
                 let long = key.secret.bytes().len() >= SECRET_CHARS_MIN;
-                must(long, format!("the secret of {} is too short", key.id))?;
+                must(
+                    long,
+                    format!(
+                        "the secret of {} is too short: expected at least {SECRET_CHARS_MIN} characters",
+                        key.id
+                    ),
+                )?;
                 once(&key.id)?;
             }
             for vpc in &account.vpcs {
                 let hex = |id: &str, kind| ids::is_hex_id(id, kind);
-                must(hex(&vpc.id, "vpc-"), format!("`{}` is not a VPC id", vpc.id))?;
+                must(
+                    hex(&vpc.id, "vpc-"),
+                    format!("`{}` is not a VPC id such as vpc-0123abcd", vpc.id),
+                )?;
                 once(&vpc.id)?;
                 for subnet in &vpc.subnets {
                     must(
                         hex(&subnet.id, "subnet-"),
-                        format!("`{}` is not a subnet id", subnet.id),
+                        format!("`{}` is not a subnet id such as subnet-0123abcd", subnet.id),
                     )?;
                     once(&subnet.id)?;
                     let is_ours = ids::is_zone(&subnet.zone)
@@ -356,9 +372,12 @@ impl RegionFile {
         for hsm_type in &self.hsm_types {
             must(
                 ids::is_hsm_type(&hsm_type.name),
-                format!("`{}` is not an HSM type", hsm_type.name),
+                format!("`{}` is not an HSM type such as hsm2m.medium", hsm_type.name),
             )?;
-            must(!hsm_type.modes.is_empty(), format!("{} has no mode", hsm_type.name))?;
+            must(
+                !hsm_type.modes.is_empty(),
+                format!("the HSM type {} has no mode: list at least one in `modes`", hsm_type.name),
+            )?;
             once(&hsm_type.name)?;
         }
         must(
@@ -371,7 +390,7 @@ impl RegionFile {
         self.backups.as_ref().map_or(Ok(()), |backups| backups.check(&self.region))?;
         must(
             self.rate.per_second > 0 && self.rate.burst > 0,
-            "`rate` must be at least 1".to_owned(),
+            "`per_second` and `burst` in `rate` must be at least 1".to_owned(),
         )
     }
 

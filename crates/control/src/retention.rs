@@ -123,8 +123,8 @@ pub fn held_backups(folder: &Path) -> Option<Problem> {
         [first, rest @ ..] => format!("{first} and {} more backups", rest.len()),
     };
     let message = format!(
-        "the expiry or deletion of {names} is held: the clock says that it is due, but the clock has jumped or the \
-         control plane was down. If the clock is right, `strongroom confirm-clock` releases it now"
+        "the expiry or deletion of {names} is held back, because the clock has jumped or the control plane was \
+         down. If the clock is right, run `strongroom confirm-clock`"
     );
     Some(Problem::new(Severity::Warning, message))
 }

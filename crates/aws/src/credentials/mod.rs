@@ -138,8 +138,8 @@ impl CredentialProvider {
         let role = self.role.as_ref().ok_or_else(|| io::Error::other("no AWS access key found"))?;
         let (credentials, expiry) = role.fetch().map_err(|e| {
             io::Error::other(format!(
-                "no credentials for the bucket: {e}; name an access key in the region file, or give the \
-                 machine a role"
+                "no credentials for the bucket: {e}; set an access key in the region file or the environment, \
+                 or give the machine an IAM role"
             ))
         })?;
         Ok(Arc::clone(&cached.insert((Arc::new(credentials), expiry)).0))

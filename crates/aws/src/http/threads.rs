@@ -60,7 +60,7 @@ impl BlockingPool {
         };
         self.runtime.spawn_blocking(move || {
             if let Err(e) = on_this_thread(stream, serve, stop) {
-                tracing::warn!("a connection can't be served: {e}");
+                tracing::warn!("cannot serve a connection: {e}");
             }
             drop(thread);
         });

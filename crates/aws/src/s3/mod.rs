@@ -59,9 +59,7 @@ impl BucketSettings {
             (None, None, None) => Ok(None),
             _ => Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!(
-                    "{self:?}: give both `access_key_id` and `secret_access_key`, or no key at all"
-                ),
+                format!("{self:?}: give both `access_key_id` and `secret_access_key`, or neither"),
             )),
         }
     }
@@ -86,9 +84,9 @@ impl Bucket {
     /// # Errors
     /// The address or a variable is invalid.
     pub fn at(url: &str) -> io::Result<Self> {
-        let path = url
-            .strip_prefix("s3://")
-            .ok_or_else(|| io::Error::other("give a bucket as s3://NAME/PREFIX"))?;
+        let path = url.strip_prefix("s3://").ok_or_else(|| {
+            io::Error::other(format!("invalid bucket URL `{url}`: expected s3://NAME/PREFIX"))
+        })?;
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
         let settings = BucketSettings {
             name: name.into(),
@@ -122,7 +120,8 @@ impl Bucket {
         );
         let prefix = settings.prefix.trim_matches('/').to_owned();
         if prefix.split('/').any(|part| [".", ".."].contains(&part)) || prefix.contains("//") {
-            let problem = format!("the prefix `{prefix}` has an empty part, `.` or `..`");
+            let problem =
+                format!("invalid bucket prefix `{prefix}`: no segment may be empty, `.` or `..`");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
         let client = S3Client::new(&endpoint, &settings.name, region, provider)?;
@@ -146,8 +145,9 @@ impl Bucket {
             return self.write(name, next_part(&mut file)?);
         }
         let created = self.client.send(&S3Request::post(&key, &[("uploads", "")], b""))?;
-        let upload = xml::element(&created.text(), "UploadId")
-            .ok_or_else(|| io::Error::other("the bucket returned no UploadId"))?;
+        let upload = xml::element(&created.text(), "UploadId").ok_or_else(|| {
+            io::Error::other("cannot start a multipart upload: S3 returned no UploadId")
+        })?;
         let sent = self.put_parts(&key, &upload, &mut file);
         if sent.is_err() {
             // An unfinished upload costs its owner money.
@@ -205,7 +205,9 @@ impl Bucket {
         let key = self.key(name);
         let mut file = File::create(to)?;
         let size = self.client.send(&S3Request::head(&key))?.content_length;
-        let size = size.ok_or_else(|| io::Error::other(format!("{name} has no length")))?;
+        let size = size.ok_or_else(|| {
+            io::Error::other(format!("cannot download {name}: S3 returned no Content-Length"))
+        })?;
         let mut begin = 0;
         while begin < size {
             let end = size.min(begin + PART_BYTES);
@@ -213,7 +215,7 @@ impl Bucket {
             let part = self.client.send(&S3Request::get(&key, &[]).with_headers(&range))?.body;
             if part.len() as u64 != end - begin {
                 return Err(io::Error::other(format!(
-                    "{name}: the bucket returned the wrong range"
+                    "cannot download {name}: S3 returned the wrong byte range"
                 )));
             }
             file.write_all(&part)?;
@@ -230,8 +232,8 @@ impl Bucket {
         let key = self.key(name);
         match self.client.send(&S3Request::delete(&key, &[])) {
             Ok(response) if response.is_delete_marker => tracing::warn!(
-                "the bucket keeps {key} as a noncurrent version, with the keys in it: expire such versions with a \
-                 lifecycle rule"
+                "deleted {key}, but the bucket keeps it as a noncurrent version that still holds the keys; add \
+                 a lifecycle rule that expires such versions"
             ),
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
             _ => {}

@@ -18,9 +18,9 @@ pub(super) fn find(environment: &Environment) -> Result<PathBuf, Error> {
     let user = environment.config_home.as_ref().map(|home| home.join("strongroom/client.json"));
     match user {
         Some(user) if user.exists() || !environment.system.exists() => Ok(user),
-        None if environment.system.as_os_str().is_empty() => {
-            Err(Error::usage("No place for the configuration: give --config, or set HOME"))
-        }
+        None if environment.system.as_os_str().is_empty() => Err(Error::usage(
+            "Cannot determine where to write the configuration: pass --config, or set HOME",
+        )),
         _ => Ok(environment.system.clone()),
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn find_cluster(
     let endpoint = endpoint.map(str::to_owned).or_else(|| env_var("AWS_ENDPOINT_URL_CLOUDHSM_V2"));
     let endpoint = endpoint.ok_or_else(|| {
         Error::usage(
-            "No control plane is known. Give --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2",
+            "No control plane endpoint is set. Pass --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2",
         )
     })?;
     let provider = CredentialProvider::new(None, Fallback::SharedFile, &env_var);

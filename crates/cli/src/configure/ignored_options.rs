@@ -10,11 +10,11 @@ const IGNORED: [([&str; 2], &str); 3] = [
     ),
     (
         ["enable-ecdh-without-kdf", "disable-ecdh-without-kdf"],
-        "programs can always have ECDH's secret itself",
+        "ECDH without a KDF is always allowed",
     ),
     (
         ["enable-ecdsa-with-weak-hash-function", "disable-ecdsa-with-weak-hash-function"],
-        "ECDSA always takes every hash function",
+        "ECDSA always accepts every hash function",
     ),
 ];
 

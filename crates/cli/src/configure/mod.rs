@@ -73,7 +73,7 @@ fn probe(
 ) -> Result<PeerIdentity, strongroom_client::Error> {
     match document.config()?.target {
         ConnectTarget::Cluster(cluster) => strongroom_client::identify(&cluster, server),
-        _ => Err(strongroom_client::Error::Config("no cluster is named".into())),
+        _ => Err(strongroom_client::Error::Config("the configuration lists no cluster".into())),
     }
 }
 
@@ -90,7 +90,7 @@ fn run(options: &Options, environment: &Environment, probe: HsmProbe<'_>) -> Res
         None => {
             if document.clusters().len() > 1 {
                 let id = options.cluster.cluster_id.as_deref().ok_or_else(|| {
-                    Error::usage("Several clusters are configured: say which, with --cluster-id")
+                    Error::usage("Several clusters are configured: choose one with --cluster-id")
                 })?;
                 document.add_cluster(id)?;
             }
@@ -240,7 +240,8 @@ fn bootstrap(
             // During a key change, several pinned keys are valid.
             Some(first) if !pinned && first.cluster_key != identity.cluster_key => {
                 return Err(Error::usage(format!(
-                    "{server} belongs to {}, the HSMs before it to {}",
+                    "The HSMs have different cluster keys: {server} belongs to {}, but the previous addresses \
+                     belong to {}",
                     identity.cluster_id, first.cluster_id
                 )));
             }

@@ -8,7 +8,7 @@ use strongroom_client::config::{self, ServerAddress};
 use super::ignored_options::IgnoredOptions;
 use crate::attributes;
 
-/// Write the configuration that the clients of a cluster read.
+/// Write the client configuration for a cluster.
 #[derive(Parser)]
 #[command(
     version,
@@ -21,30 +21,30 @@ pub(super) struct Options {
     pub(super) command: Option<ClusterCommand>,
     #[command(flatten)]
     pub(super) cluster: ClusterOptions,
-    /// Keys may be used before they are on two HSMs. (Strongroom stores every new key on a majority first.)
+    /// Allow using a key before it is on two HSMs. (Strongroom stores every new key on a majority first.)
     #[arg(long, conflicts_with = "enable_key_availability_check")]
     pub(super) disable_key_availability_check: bool,
-    /// Keys may be used only when they are on two HSMs.
+    /// Allow using a key only once it is on two HSMs.
     #[arg(long)]
     pub(super) enable_key_availability_check: bool,
-    /// A key is not checked when an operation begins, only when it is used.
+    /// Validate a key only when it is used, not when an operation is initialized.
     #[arg(long, conflicts_with = "enable_validate_key_at_init")]
     pub(super) disable_validate_key_at_init: bool,
-    /// A key is checked when an operation begins.
+    /// Validate a key when an operation is initialized.
     #[arg(long)]
     pub(super) enable_validate_key_at_init: bool,
     #[command(flatten)]
     pub(super) ignored: IgnoredOptions,
-    /// Java's getEncoded gives the value of an extractable key.
+    /// Let Java's getEncoded return the value of an extractable key.
     #[arg(long, conflicts_with = "disable_clear_key_extraction_in_software")]
     pub(super) enable_clear_key_extraction_in_software: bool,
-    /// Java's getEncoded gives no private or secret key.
+    /// Don't let Java's getEncoded return private or secret keys.
     #[arg(long)]
     pub(super) disable_clear_key_extraction_in_software: bool,
-    /// The handling of a request whose connection fails.
+    /// Whether to retry a request when its connection fails.
     #[arg(long, value_name = "RETRY MODE")]
     pub(super) default_retry_mode: Option<RetryMode>,
-    /// Where messages go.
+    /// Where to write the log.
     #[arg(long, value_name = "LOG TYPE")]
     pub(super) log_type: Option<LogType>,
     /// The log file.
@@ -56,7 +56,7 @@ pub(super) struct Options {
     /// How often to start a new log file.
     #[arg(long, value_name = "LOG ROTATION")]
     pub(super) log_rotation: Option<LogRotation>,
-    /// The file to write, instead of the one that clients find by themselves.
+    /// The file to write, instead of the clients' default configuration file.
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) config: Option<PathBuf>,
 }
@@ -64,7 +64,7 @@ pub(super) struct Options {
 /// `add-cluster` and `remove-cluster`
 #[derive(Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Add a cluster to those that the configuration names.
+    /// Add a cluster to the configuration.
     AddCluster(Box<ClusterOptions>),
     /// Remove a cluster.
     RemoveCluster {
@@ -78,10 +78,10 @@ pub(super) enum ClusterCommand {
 #[derive(Args)]
 pub(super) struct ClusterOptions {
     /// Addresses of the cluster's HSMs, with or without a port (10.0.1.10, 10.0.1.10:2223). The tool pins the cluster
-    /// key that they show.
+    /// key that they present.
     #[arg(short, value_name = "HSM IP", num_args = 1.., value_parser = server)]
     pub(super) address: Vec<ServerAddress>,
-    /// The customer's CA certificate, which signed the cluster's.
+    /// The customer's CA certificate, which signed the cluster's certificate.
     #[arg(long, value_name = "FILE")]
     pub(super) hsm_ca_cert: Option<PathBuf>,
     /// This client's certificate with its chain, PEM, for clusters that ask for one (mTLS).
@@ -98,16 +98,16 @@ pub(super) struct ClusterOptions {
     #[arg(long, value_name = "FILE", requires = "server_client_cert_file")]
     pub(super) server_client_key_file: Option<PathBuf>,
     /// The cluster key that the HSMs must have: the SHA-256 of its public key, in hexadecimal. Give several while the
-    /// cluster gets a new one, the newest last.
+    /// key is being rotated, the newest last.
     #[arg(long, value_name = "HEX", num_args = 1..=8, value_parser = pin)]
     pub(super) cluster_key: Vec<[u8; 32]>,
     /// Ask the control plane for this cluster's HSMs (DescribeClusters).
     #[arg(long, value_name = "CLUSTER ID")]
     pub(super) cluster_id: Option<String>,
-    /// The region that the request is signed for, instead of the one that AWS's tools would take.
+    /// The control plane's region. Defaults to the region that the AWS CLI would use.
     #[arg(long, value_name = "REGION", requires = "cluster_id")]
     pub(super) region: Option<String>,
-    /// The control plane, instead of AWS_ENDPOINT_URL_CLOUDHSM_V2: an http:// or https:// URL.
+    /// The control plane's http:// or https:// URL. Defaults to AWS_ENDPOINT_URL_CLOUDHSM_V2.
     #[arg(long, value_name = "URL", requires = "cluster_id")]
     pub(super) endpoint: Option<String>,
 }
@@ -115,9 +115,9 @@ pub(super) struct ClusterOptions {
 /// `--default-retry-mode`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum RetryMode {
-    /// It fails.
+    /// Fail the request.
     Off,
-    /// It is sent again, and done once.
+    /// Retry the request. It takes effect only once.
     Standard,
 }
 
@@ -189,18 +189,24 @@ pub(super) fn server(text: &str) -> Result<ServerAddress, String> {
         return Ok(ServerAddress::new(text, default));
     }
     let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse().map_err(|_| format!("'{port}' is not a port"))?),
+        Some((host, port)) => {
+            (host, port.parse().map_err(|_| format!("'{port}' is not a valid port number"))?)
+        }
         None => (text, default),
     };
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-    if host.is_empty() { Err("no address".into()) } else { Ok(ServerAddress::new(host, port)) }
+    if host.is_empty() {
+        Err("the host is missing: expected HOST or HOST:PORT".into())
+    } else {
+        Ok(ServerAddress::new(host, port))
+    }
 }
 
 fn pin(text: &str) -> Result<[u8; 32], String> {
     // With or without colons between bytes, as OpenSSL prints fingerprints.
     attributes::from_hex(&format!("0x{}", text.replace(':', "")))
         .and_then(|bytes| bytes.try_into().ok())
-        .ok_or_else(|| "not 64 hexadecimal digits".to_owned())
+        .ok_or_else(|| "expected 64 hexadecimal digits".to_owned())
 }
 
 #[cfg(test)]

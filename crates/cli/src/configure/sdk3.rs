@@ -25,16 +25,16 @@ pub(super) struct Sdk3Options {
     /// Address of an HSM of the cluster, for all clients.
     #[arg(short, value_name = "HSM IP", value_parser = options::server)]
     address: Option<ServerAddress>,
-    /// Write cloudhsm_mgmt_util.cfg out of the client configuration.
+    /// Write cloudhsm_mgmt_util.cfg from the client configuration.
     #[arg(short = 'm')]
     management: bool,
     /// Write cloudhsm_mgmt_util.cfg with this HSM first.
     #[arg(long, value_name = "HSM IP", value_parser = options::server)]
     cmu: Option<ServerAddress>,
-    /// The customer's CA certificate, which signed the cluster's.
+    /// The customer's CA certificate, which signed the cluster's certificate.
     #[arg(long, value_name = "FILE")]
     hsm_ca_cert: Option<PathBuf>,
-    /// The client configuration, instead of the one that clients find by themselves.
+    /// The client configuration file, instead of the default one.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -78,7 +78,9 @@ fn write_cmu(
         servers.insert(0, first.clone());
     }
     if servers.is_empty() {
-        return Err(Error::usage("The client configuration names no HSM: give -a first"));
+        return Err(Error::usage(
+            "The client configuration lists no HSM: run `configure -a <HSM IP>` first",
+        ));
     }
     let entry = |server: &ServerAddress| {
         json!({

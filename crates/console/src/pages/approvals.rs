@@ -15,7 +15,7 @@ pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
     let cards: Vec<_> =
         context.clusters()?.iter().flat_map(|cluster| waiting_hsms(context, cluster)).collect();
     let body = html! {
-        (heading("Approvals", "You approve in a terminal, because the console has no HSM user's login."))
+        (heading("Approvals", "Approve requests in a terminal: the console cannot log in as an HSM user."))
         @if cards.is_empty() {
             (banner(StatusLevel::Good, "No HSM waits to join", "A new HSM appears here if it needs the owner's or the admins' approval."))
         }
@@ -42,7 +42,13 @@ fn waiting_hsms(context: &RequestContext<'_>, cluster: &Cluster) -> Vec<Markup> 
         JoinPolicy::Owner => {
             let how = by_owner(context, cluster);
             let card = |it: &HsmSample| {
-                card(cluster, &it.status.hsm_id, &it.fingerprint, "Needs the owner", &how)
+                card(
+                    cluster,
+                    &it.status.hsm_id,
+                    &it.fingerprint,
+                    "Needs the owner's approval",
+                    &how,
+                )
             };
             health.newcomers().map(card).collect()
         }
@@ -79,7 +85,8 @@ fn by_admins(
 fn by_owner(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     html! {
         p {
-            "Then run this in the folder with " code { "customerCA.key" } ". It enrols the control plane's machine for a year. \
+            "Then run this in the directory with " code { "customerCA.key" } ". It enrols the control plane's \
+                machine for a year. \
             That machine can then add any HSM, so its operator could read the keys."
         }
         (commands(&[
@@ -90,7 +97,7 @@ fn by_owner(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
             "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -keyout host.key -subj /CN=host |",
             "    openssl x509 -req -CA join.crt -CAkey join.key -days 365 -extfile ca.ext | cat join.crt - > host.crt",
         ]))
-        p { "Bring the two files to that machine, and install them as the control plane's user:" }
+        p { "Copy the two files to that machine, and install them as the control plane's user:" }
         (commands(&[&format!("install -m 600 host.key host.crt {}", context.folder(cluster).dir)]))
     }
 }
@@ -99,7 +106,8 @@ fn quorum_tokens() -> Markup {
     html! {
         section #quorum .card.stack {
             h2 { "Quorum tokens" }
-            p { "Under a quorum, several users sign a token before one of them acts. Only a user can list the open tokens:" }
+            p { "With quorum authentication, several users sign a token before one of them acts. Log in as an \
+                HSM user to list the open tokens:" }
             (commands(&["cloudhsm-cli quorum token-sign list"]))
             p { "To approve a token file, sign it with your registered key:" }
             (commands(&[

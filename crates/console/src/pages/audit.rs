@@ -31,7 +31,7 @@ pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
         return Ok(Page::still(
             NavigationItem::Audit,
             "Audit",
-            html! { (title) p.card.empty { "There is no HSM to show a log of." } },
+            html! { (title) p.card.empty { "There are no HSMs yet, so there is no audit log." } },
         ));
     };
     let filter = html! {
@@ -50,7 +50,8 @@ pub(super) fn page(context: &RequestContext<'_>) -> Result<Page> {
         (exports)
         div {
             h2 { "Management records" }
-            p.hint { "The control plane's unsigned copy: logins, and changes to users, keys and members." }
+            p.hint { "The control plane's unsigned copy of the audit log: logins, and changes to users, keys \
+                and members." }
         }
         (event_list::list(context, "/audit.csv", &filter, |token| fetch(context, cluster, hsm_id, token))?)
     };
@@ -120,7 +121,7 @@ fn exports(context: &RequestContext<'_>, cluster: &Cluster) -> (Markup, bool) {
     let link = |name: &str| html! { a download href={ (cluster.path()) "/audit/" (percent_encode(name)) } { (name) } };
     let card = html! {
         section #exports .card.stack {
-            h2 { "Signed logs of " (cluster.name()) }
+            h2 { "Signed audit logs of " (cluster.name()) }
             @for (export, verification) in folder.exports.iter().zip(&verifications) {
                 div.spread {
                     span { (link(&export.name)) " " small { (text::bytes(export.bytes)) } }

@@ -22,7 +22,8 @@ pub(super) fn list(context: &RequestContext<'_>) -> Result<Page> {
         @if context.catalogue().makes_backups {
             div.columns { @for cluster in clusters.iter().filter(|cluster| !cluster.needs_setup()) { (summary(context, cluster)?) } }
         } @else {
-            (banner(StatusLevel::Bad, "This region makes no backups", "Ask the operator to add “backups” to the region file."))
+            (banner(StatusLevel::Bad, "Backups are disabled in this region", "Ask the operator to add “backups” \
+                to the region file."))
         }
         div.card.rows {
             div.row.titles aria-hidden="true" { @for column in ["Time (UTC)", "Backup", "Age", "Cluster", "State"] { span { (column) } } }
@@ -39,11 +40,11 @@ pub(super) fn page(context: &RequestContext<'_>, id: &str) -> Result<Page> {
     let backup = found.ok_or_else(|| PageError::not_found("backup"))?;
     let body = html! {
         (heading(id, html! {
-            "Made " (text::ago(backup.create_timestamp as u64, context.now)) " from " (backup.cluster_id)
+            "Created " (text::ago(backup.create_timestamp as u64, context.now)) " from " (backup.cluster_id)
             @if let Some(region) = &backup.source_region { " in " (region) }
         }))
         @if let Some(end) = backup.delete_timestamp {
-            (banner(StatusLevel::Warning, "This backup will be deleted", html! { "You can keep it until " (text::time(end as u64)) " UTC." }))
+            (banner(StatusLevel::Warning, "This backup will be deleted", html! { "You can cancel the deletion until " (text::time(end as u64)) " UTC." }))
             (forms::change(context, "RestoreBackup", &[("backup", id)], html! { button.primary { "Keep this backup" } }))
         } @else if backup.state == "READY" {
             div.columns {
@@ -80,7 +81,8 @@ fn summary(context: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
                 (fact("Last drill", drill(folder.drill.as_ref(), context.now)))
             }
             p.hint {
-                "A drill proves that the newest backup restores. Run one every " (DRILL_DAYS) " days, on the control plane's machine:"
+                "A restore drill checks that the newest backup can be restored. \
+                 Run one every " (DRILL_DAYS) " days, on the control plane's machine:"
             }
             (commands(&[&format!("strongroom backup drill --dir {}", folder.dir)]))
         }

@@ -34,7 +34,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Page {
             (banner(summary.tone, &summary.headline, &summary.detail))
         }
         @if health.awaits_approval() {
-            p #approval { (badge(StatusLevel::Warning, html! { "An HSM waits to join. " a href="/approvals" { "Approve it" } })) }
+            p #approval { (badge(StatusLevel::Warning, html! { "An HSM is waiting to join. " a href="/approvals" { "Approve it" } })) }
         }
         (zones(context, cluster, &health, &folder))
         div.columns {

@@ -56,7 +56,7 @@ pub(super) fn list(
             div.row.titles aria-hidden="true" { @for column in COLUMNS { span { (column) } } }
             @for record in &records { (row(record)) }
             @if records.is_empty() {
-                p.empty { @if older.is_some() { "None of these " (SEARCHED_MAX) " records fits. Older ones may." } @else { "No record fits." } }
+                p.empty { @if older.is_some() { "None of these " (SEARCHED_MAX) " records matches. Try older records." } @else { "No record matches." } }
             }
         }
         @if let Some(token) = older { p { a.button href=(query.link_with("older", &token)) { "Older records" } } }
@@ -77,7 +77,7 @@ pub(super) fn export(
     if older.is_some() {
         file += &csv::line([
             "",
-            "Older records are left out. AWS's CLI can fetch them all.",
+            "Older records are omitted. Use the AWS CLI to fetch them all.",
             "",
             "",
             "",

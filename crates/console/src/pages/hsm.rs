@@ -72,9 +72,9 @@ fn explanation(node: &NodeView) -> &str {
     let trouble = node.sample().and_then(|sample| sample.trouble.as_deref());
     trouble.or(node.hsm.state_message.as_deref()).unwrap_or(match &node.member {
         _ if node.sample().is_none() => {
-            "The control plane gets no answer from this HSM. Its log may say why."
+            "This HSM does not respond to the control plane. Check its log."
         }
-        _ if node.leads() => "This HSM leads: it puts the cluster's changes in order.",
+        _ if node.leads() => "This HSM is the leader: it orders the cluster's changes.",
         Some(member) if member.witness => "This witness votes on changes, but holds no keys.",
         Some(_) => "This HSM holds the cluster's keys, and follows the leader.",
         None => "This HSM is not a member of the cluster.",
@@ -115,7 +115,7 @@ fn findings(checkup: &Diagnostics, when: &str) -> Markup {
 fn log(report: &HostReport) -> Markup {
     html! {
         @if report.log_tail.is_empty() {
-            p { "This HSM has no log file. Under a service, it logs to the journal." }
+            p { "This HSM has no log file. When it runs as a systemd service, it logs to the journal." }
         } @else {
             pre.log tabindex="0" { @for line in report.log_tail.lines().rev() { (line) "\n" } }
             p.hint { (report.log_file) }

@@ -11,7 +11,7 @@ use crate::view::widgets::commands;
 pub(crate) fn sign_in(code: Option<&str>) -> Markup {
     let content = html! {
         @if let Some(code) = code {
-            p { "This link opens the console with the rights of the access key that made it." }
+            p { "This link opens the console with the permissions of the access key that created it." }
             form method="post" action="/sign-in" {
                 input type="hidden" name="code" value=(code);
                 button.primary autofocus { "Sign in" }

@@ -110,7 +110,7 @@ fn steps(current: SetupStep, content: &Markup) -> Markup {
             }
         }
         p.hint {
-            strong { "This page proves nothing against its operator. " }
+            strong { "This page is only as trustworthy as its operator. " }
             "Anyone who runs the control plane can change what it shows. If you don't trust them, compare the fingerprints \
              yourself, as the manual shows, and read each command before you run it."
         }
@@ -124,7 +124,7 @@ fn progress(what: &str, message: Option<&str>) -> Markup {
 fn start_hsm(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     let zones = cluster.subnet_mapping.keys().map(|zone| (zone.as_str(), zone.as_str()));
     let fields = html! {
-        p { "The first HSM makes the cluster's key, and a request for you to sign it." }
+        p { "The first HSM generates the cluster's key, and a certificate signing request (CSR) for you to sign." }
         (forms::select("Zone", "zone", "", zones))
         button.primary { "Start the HSM" }
     };
@@ -138,7 +138,8 @@ fn compare(context: &RequestContext<'_>, cluster: &Cluster, hsm: &Hsm, key: &[u8
         div.stack {
             @match context.checkup(cluster, hsm).map(|(checkup, _)| (checkup.host, checkup.report)) {
                 Some((host, Ok(report))) => {
-                    p { "The HSM has printed its own. Run this on " (host.as_deref().unwrap_or("the control plane's machine")) ":" }
+                    p { "The HSM has logged its fingerprint. To see it, \
+                        run this on " (host.as_deref().unwrap_or("the control plane's machine")) ":" }
                     (commands(&[&format!("grep -o 'cluster key fingerprint.*' {} | tail -1", report.log_file)]))
                 }
                 Some((_, Err(why))) => p { "Search the HSM's log for “cluster key fingerprint”. The console can't find the log: " (why) },
@@ -159,9 +160,10 @@ fn certify(context: &RequestContext<'_>, cluster: &Cluster) -> Markup {
     html! {
         p { (badge(StatusLevel::Good, "The fingerprints match.")) }
         @if let Some(message) = &cluster.state_message { p { (message) } }
-        p { "Your signature makes you the cluster's owner. Save the request in an empty folder:" }
+        p { "Your signature makes you the cluster's owner. Save the request in an empty directory:" }
         a.button download href={ (cluster.path()) "/cluster.csr" } { "Download cluster.csr" }
-        p { "Run this in that folder. It makes your certificate authority (CA), unless you put one there, and signs." }
+        p { "Run this in that directory. It creates your certificate authority (CA), unless one is there \
+            already, and signs the request." }
         (commands(&[
             "test -e customerCA.key || openssl req -new -x509 -days 3652 -newkey rsa:3072 \\",
             "    -noenc -keyout customerCA.key -out customerCA.crt -subj /CN=customerCA",
@@ -188,14 +190,15 @@ fn upload(name: &str, file: &str) -> Markup {
 
 fn activate(health: &ClusterView) -> Markup {
     let Some(member) = health.status().and_then(|status| status.members.first()) else {
-        return waiting("Waiting for the HSM to answer…");
+        return waiting("Waiting for the HSM to respond…");
     };
     let Ok(address) = member.address.parse::<std::net::IpAddr>() else {
         return html! { p { "The HSM reports no valid address." } };
     };
     let port = u32::from(PORT_CLIENTS).saturating_add(member.port_offset);
     html! {
-        p { "Run this in the same folder, and choose the admin's password. It goes straight to the HSM: no page asks for it." }
+        p { "Run this in the same directory, and choose the admin's password. It goes straight to the HSM: no \
+            page asks for it." }
         (commands(&[
             "export STRONGROOM_CONFIG=\"$PWD/client.json\"",
             &format!("configure-cli -a {address}:{port} --hsm-ca-cert customerCA.crt"),

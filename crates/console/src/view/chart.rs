@@ -18,19 +18,19 @@ pub(crate) struct Chart {
 }
 
 pub(crate) const OPERATIONS: Chart = Chart {
-    title: "Operations a second",
+    title: "Operations per second",
     value: |rates| Some(rates.requests),
     text: whole,
     top_min: 10.0,
 };
 pub(crate) const ERRORS: Chart = Chart {
-    title: "Errors a second",
+    title: "Errors per second",
     value: |rates| Some(rates.errors),
     text: whole,
     top_min: 10.0,
 };
 pub(crate) const PROCESSOR: Chart = Chart {
-    title: "Processor, of one core",
+    title: "CPU (% of one core)",
     value: |rates| Some(rates.cpu_ms / 10.0),
     text: |percent| format!("{percent:.0} %"),
     top_min: 100.0,

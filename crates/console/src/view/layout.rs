@@ -67,7 +67,8 @@ pub(crate) fn frame(
         }
         main {
             p #offline .notice.warning role="alert" hidden {
-                (badge(StatusLevel::Warning, "The control plane does not answer, so this page is out of date. Clusters run without it."))
+                (badge(StatusLevel::Warning, "The control plane does not respond, so this page is out of date. \
+                    Clusters keep running without it."))
             }
             @if !viewer.may_change { p.notice.neutral { "Your access key is read-only. You can look, but not change anything." } }
             @if let Some((tone, text)) = notice { p.notice.(tone) role="alert" { (badge(tone, text)) } }

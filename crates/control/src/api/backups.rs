@@ -56,7 +56,9 @@ fn ready(backup: &Backup) -> Result<()> {
         return Ok(());
     }
     let (id, state) = (&backup.id, backup.state.name());
-    Err(ApiError::invalid(format!("The backup {id} is {state}; it must be READY for this.")))
+    Err(ApiError::invalid(format!(
+        "The backup {id} is {state}; this operation needs a READY backup."
+    )))
 }
 
 fn arn(api: &Api, backup: &Backup) -> String {
@@ -112,7 +114,7 @@ pub(super) fn describe(
         if let Some(value) = values.iter().find(|value| !sound(value)) {
             let value = shown(value);
             return Err(ApiError::invalid(format!(
-                "Invalid value '{value}' of the filter {field}."
+                "Invalid value '{value}' for the filter {field}."
             )));
         }
     }
@@ -197,7 +199,7 @@ pub(super) fn create(
     let cluster = clusters::named(state, call, input)?;
     if api.backup_store.is_none() {
         return Err(ApiError::invalid(
-            "This region makes no backups: its region file has no member `backups`.",
+            "Backups are disabled in this region. To enable them, add `backups` to the region file.",
         ));
     }
     if cluster.state != ClusterState::Active || Hsm::of_cluster(state, &cluster.id)?.is_empty() {
@@ -308,8 +310,9 @@ pub(super) fn undelete(
     let mut backup = named(state, call, input)?;
     if backup.state != BackupState::PendingDeletion {
         let (id, state) = (&backup.id, backup.state.name());
-        let message =
-            format!("The backup {id} is {state}; only one in PENDING_DELETION can be restored.");
+        let message = format!(
+            "The backup {id} is {state}; only a backup in PENDING_DELETION can be restored."
+        );
         return Err(ApiError::invalid(message));
     }
     // Its file may be gone already.

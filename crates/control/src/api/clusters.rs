@@ -67,7 +67,7 @@ pub(super) fn create(
         // "The mode must match" that of the cluster that was backed up.
         (Some(backup), Some(asked)) if asked != backup.mode => {
             return Err(ApiError::invalid(format!(
-                "The backup {} is of a cluster in mode {}, not {asked}.",
+                "The backup {} has mode {}, so it cannot be restored in mode {asked}.",
                 backup.id, backup.mode
             )));
         }
@@ -88,7 +88,7 @@ pub(super) fn create(
     let clusters = Cluster::all(state, Some(account))?.len();
     if clusters >= api.file.quotas.clusters {
         return Err(ApiError::invalid(format!(
-            "The account has {clusters} clusters in this region, its quota."
+            "The account has reached its quota of clusters in this region: it has {clusters}."
         )));
     }
 
@@ -219,9 +219,7 @@ pub(super) fn modify(
     let hsm_type = input.matching("HsmType", TYPE_PATTERN, ids::is_hsm_type)?;
     let retention_days = retention(input)?;
     if hsm_type.is_none() && retention_days.is_none() {
-        return Err(ApiError::invalid(
-            "The request changes neither HsmType nor BackupRetentionPolicy.",
-        ));
+        return Err(ApiError::invalid("Specify HsmType or BackupRetentionPolicy."));
     }
     check_not_being_deleted(&cluster)?;
     if let Some(next) = hsm_type.filter(|next| *next != cluster.hsm_type) {
@@ -244,8 +242,8 @@ fn change_type(
 ) -> Result<()> {
     if !cluster.is_managed || cluster.state != ClusterState::Active {
         return Err(ApiError::invalid(format!(
-            "You can change the HSM type only of an ACTIVE cluster that is not managed by `strongroom up`; {} \
-             is {}.",
+            "Cannot change the HSM type of {}, which is {}: the cluster must be ACTIVE and not managed by \
+             `strongroom up`.",
             cluster.id,
             cluster.state.name()
         )));
@@ -283,7 +281,7 @@ pub(super) fn delete(
     check_not_being_deleted(&cluster)?;
     if !cluster.is_managed {
         return Err(ApiError::invalid(
-            "`strongroom up` manages this cluster. To delete it, run `strongroom down` and remove its folder.",
+            "`strongroom up` manages this cluster. To delete it, run `strongroom down` and remove its directory.",
         ));
     }
     if !Hsm::of_cluster(state, &cluster.id)?.is_empty() {
@@ -395,8 +393,8 @@ pub(super) fn add_tags(
         tags::set(state, id, key, value)?;
     }
     if tags::of(state, id)?.len() > max {
-        let message = format!("A resource can have {max} tags.");
+        let message = format!("A resource can have at most {max} tags.");
         return Err(ApiError::new(ErrorCode::ResourceLimitExceeded, message));
     }
-    if tags.is_empty() { Err(tag_error("The request has no tag.")) } else { Ok(()) }
+    if tags.is_empty() { Err(tag_error("Specify at least one tag.")) } else { Ok(()) }
 }

@@ -20,7 +20,7 @@ pub(super) fn create_link(
     let sessions = api
         .console
         .as_ref()
-        .map_err(|why| ApiError::invalid(format!("The console does not run: {why}.")))?;
+        .map_err(|why| ApiError::invalid(format!("The console is not running: {why}.")))?;
     let viewer = SignedInUser {
         access_key: call.caller.access_key.clone(),
         user: call.caller.user.clone(),

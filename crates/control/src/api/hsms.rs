@@ -82,10 +82,10 @@ fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
             Ok(())
         }
         ClusterState::Uninitialized => Err(ApiError::invalid(
-            "Another HSM needs the owner's approval. Initialize the cluster first.",
+            "An uninitialized cluster can have only one HSM. Initialize the cluster first.",
         )),
         state => Err(ApiError::invalid(format!(
-            "The cluster {} is {}; an HSM can be created in one that is UNINITIALIZED, INITIALIZED or \
+            "The cluster {} is {}; to create an HSM, it must be UNINITIALIZED, INITIALIZED or \
              ACTIVE.",
             cluster.id,
             state.name()
@@ -101,13 +101,13 @@ fn check_quotas(
 ) -> Result<()> {
     let quotas = api.file.quotas;
     if hsms.len() >= quotas.hsms_per_cluster {
-        let message = format!("The cluster has {} HSMs, as many as it can have.", hsms.len());
+        let message = format!("The cluster has reached its quota of HSMs: it has {}.", hsms.len());
         return Err(ApiError::invalid(message));
     }
     let of_account = Hsm::count_of(state, &call.caller.account)?;
     if of_account >= quotas.hsms {
         return Err(ApiError::invalid(format!(
-            "The account has {of_account} HSMs in this region, its quota."
+            "The account has reached its quota of HSMs in this region: it has {of_account}."
         )));
     }
     Ok(())
@@ -128,7 +128,7 @@ fn address(
     let asked = asked.and_then(|asked| asked.parse::<Ipv4Addr>().ok());
     if let Some(address) = asked.filter(|address| !subnet.addresses.contains(*address)) {
         return Err(ApiError::invalid(format!(
-            "The IP address {address} is not one of the subnet {subnet_id}."
+            "The IP address {address} is not in the subnet {subnet_id}."
         )));
     }
     let addresses = match asked {
@@ -145,7 +145,7 @@ fn address(
             ApiError::invalid(format!("The subnet {subnet_id} has no free address."))
         }
         PlacementError::Elsewhere(host) => ApiError::invalid(format!(
-            "The cluster's keys are kept on the host {host}. Create the HSM in its zone."
+            "The cluster's keys are stored on the host {host}. Create the HSM in that host's Availability Zone."
         )),
     })?;
     Ok((address, request.cluster.address_v6(subnet, address)))

@@ -124,7 +124,7 @@ impl Api {
         let Some((name, operation)) = known else {
             return Err(ApiError::new(
                 ErrorCode::UnknownOperation,
-                format!("There is no operation {}.", shown(call.operation)),
+                format!("Unknown operation {}.", shown(call.operation)),
             ));
         };
         let input = Input::of(call.input);

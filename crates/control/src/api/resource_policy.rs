@@ -20,7 +20,7 @@ pub(super) fn check(policy: &str) -> Result<(), &'static str> {
     let policy = strongroom_files::json::value(policy.as_bytes()).map_err(|_| "it is not JSON")?;
     let policy = policy.as_object().ok_or("it is not a JSON object")?;
     if policy.keys().any(|key| !["Version", "Id", "Statement"].contains(&key.as_str())) {
-        return Err("it has other members than Version, Id and Statement");
+        return Err("only the members Version, Id and Statement are supported");
     }
     let statements = one_or_more(policy.get("Statement").ok_or("it has no Statement")?);
     if statements.is_empty() {
@@ -33,20 +33,20 @@ fn check_statement(statement: &Value) -> Result<(), &'static str> {
     let statement = statement.as_object().ok_or("a Statement is not an object")?;
     if statement.keys().any(|key| !MEMBERS.contains(&key.as_str())) {
         return Err(
-            "a Statement has other members than Sid, Effect, Principal, Action and Resource",
+            "a Statement may have only the members Sid, Effect, Principal, Action and Resource",
         );
     }
     if !matches!(statement.get("Effect").and_then(Value::as_str), Some("Allow" | "Deny")) {
-        return Err("an Effect is neither Allow nor Deny");
+        return Err("Effect must be Allow or Deny");
     }
     let actions = one_or_more(statement.get("Action").ok_or("a Statement has no Action")?);
     let known = |action: &&Value| action.as_str().is_some_and(|action| action_of(action).is_some());
     if actions.is_empty() || !actions.iter().all(known) {
-        return Err("an Action is neither cloudhsm:CreateCluster nor cloudhsm:DescribeBackups");
+        return Err("Action must be cloudhsm:CreateCluster or cloudhsm:DescribeBackups");
     }
     let principals = principals(statement.get("Principal").ok_or("a Statement has no Principal")?);
     if principals.is_empty() || !principals.iter().all(|principal| is_principal(principal)) {
-        return Err("a Principal names no AWS account, and no user of one");
+        return Err("Principal must be an AWS account or a user in one");
     }
     Ok(())
 }

@@ -64,10 +64,16 @@ impl BackupSettings {
         }
         for other in &self.regions {
             if !ids::is_region(&other.name) || other.name == region {
-                return Err(format!("`{}` is not the name of another region", other.name));
+                return Err(format!(
+                    "invalid region `{}` in `backups.regions`: expected the name of another region",
+                    other.name
+                ));
             }
             if other.folder.is_some() == other.bucket.is_some() {
-                return Err(format!("{} needs either a `folder` or a `bucket`", other.name));
+                return Err(format!(
+                    "the backup destination {} needs either a `folder` or a `bucket`",
+                    other.name
+                ));
             }
         }
         Ok(())

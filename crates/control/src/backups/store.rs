@@ -158,7 +158,7 @@ impl BackupStore {
                 bucket.put(&format!("{ARRIVALS}/{name}"), &backup)?;
                 return bucket.write(&format!("{ARRIVALS}/{name}.{METADATA}"), metadata);
             }
-            None => return Err(io::Error::other("backups can't be copied to this region")),
+            None => return Err(io::Error::other(format!("{region} is not in `backups.regions`"))),
         };
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let (file, partial) = (folder.join(&name), folder.join(format!("{name}.{PARTIAL}")));
@@ -182,12 +182,18 @@ impl BackupStore {
                 continue;
             };
             if path.metadata()?.len() > METADATA_BYTES_MAX {
-                tracing::warn!("{}: too long for a copied backup's metadata", path.display());
+                tracing::warn!(
+                    "ignoring a copied backup: its metadata file {} is too large",
+                    path.display()
+                );
                 continue;
             }
             match serde_json::from_slice(&fs::read(&path)?) {
                 Ok(arrival) => found.push((name, arrival)),
-                Err(e) => tracing::warn!("{}: {e}", path.display()),
+                Err(e) => tracing::warn!(
+                    "ignoring a copied backup: invalid metadata in {}: {e}",
+                    path.display()
+                ),
             }
         }
         if let Some(bucket) = self.bucket.as_ref().filter(|_| self.is_poll_due()) {
@@ -196,7 +202,9 @@ impl BackupStore {
                 let Some(name) = name.filter(|_| bytes <= METADATA_BYTES_MAX) else { continue };
                 match serde_json::from_slice(&bucket.read(&format!("{ARRIVALS}/{object}"))?) {
                     Ok(arrival) => found.push((name.to_owned(), arrival)),
-                    Err(e) => tracing::warn!("{object}: {e}"),
+                    Err(e) => tracing::warn!(
+                        "ignoring a copied backup: invalid metadata in {object}: {e}"
+                    ),
                 }
             }
         }

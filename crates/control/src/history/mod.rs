@@ -120,8 +120,8 @@ fn prepare(mut connection: Connection) -> Result<Connection, Error> {
         VERSION => {}
         _ => {
             let newer = format!(
-                "the history has version {version}; this program knows {VERSION}. Remove history.db \
-                 to start a new history"
+                "the history database has version {version}, but this program supports {VERSION}. Upgrade, or \
+                 remove history.db to start a new history"
             );
             return Err(Error::OtherState(newer));
         }
@@ -133,7 +133,7 @@ fn prepare(mut connection: Connection) -> Result<Connection, Error> {
 /// A value of a column that only this program writes.
 fn known<T>(parsed: Option<T>, text: &str) -> rusqlite::Result<T> {
     parsed.ok_or_else(|| {
-        let problem = format!("`{text}` is not known here");
+        let problem = format!("unexpected value `{text}` in the history database");
         rusqlite::Error::FromSqlConversionFailure(0, rusqlite::types::Type::Text, problem.into())
     })
 }

@@ -34,17 +34,17 @@ pub(super) const FAMILIES: [MetricFamily; 13] = [
     ("session_objects", "gauge", "Session objects.", |now| now.session_objects as f64),
     ("token_objects", "gauge", "Token objects of the cluster.", |now| now.token_objects as f64),
     ("users", "gauge", "Users of the cluster.", |now| now.users as f64),
-    ("users_max", "gauge", "Users that the cluster can have.", |now| now.users_max as f64),
+    ("users_max", "gauge", "Maximum number of users in the cluster.", |now| now.users_max as f64),
     ("memory_bytes", "gauge", "Memory of the HSM's process in RAM.", |now| now.memory_bytes as f64),
     ("audit_log_bytes", "gauge", "Bytes of the audit log.", |now| now.audit_bytes as f64),
-    ("audit_log_bytes_max", "gauge", "Bytes at which the audit log is full.", |now| {
+    ("audit_log_bytes_max", "gauge", "Capacity of the audit log in bytes.", |now| {
         now.audit_bytes_max as f64
     }),
     ("cpu_seconds_total", "counter", "Processor time.", |now| now.cpu_ms as f64 / 1e3),
-    ("requests_total", "counter", "Requests that were answered.", |now| now.requests as f64),
+    ("requests_total", "counter", "Requests handled.", |now| now.requests as f64),
     ("request_errors_total", "counter", "Requests that failed.", |now| now.refused as f64),
-    ("key_uses_total", "counter", "Uses of keys.", |now| now.key_uses as f64),
-    ("certificate_seconds_left", "gauge", "Until the first certificate expires.", |now| {
+    ("key_uses_total", "counter", "Operations that used a key.", |now| now.key_uses as f64),
+    ("certificate_seconds_left", "gauge", "Seconds until the first certificate expires.", |now| {
         now.certificate_seconds_left.map_or(f64::NAN, |left| left as f64)
     }),
 ];
@@ -107,7 +107,7 @@ fn text(all: &BTreeMap<HsmKey, PollResult>) -> String {
             }
         };
     let up = |poll: &PollResult| Some(f64::from(u8::from(poll.answers)));
-    family("up", "gauge", "1 while the HSM answers.", &up);
+    family("up", "gauge", "1 if the HSM responds, else 0.", &up);
     for (name, kind, help, value) in FAMILIES {
         family(name, kind, help, &|poll| poll.readings.as_ref().map(value));
     }

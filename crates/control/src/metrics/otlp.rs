@@ -131,7 +131,7 @@ fn resource((cluster_id, hsm_id): &HsmKey, poll: &PollResult) -> Value {
     let number = |value: f64| json!([{ "timeUnixNano": time, "asDouble": value }]);
     let mut metrics = vec![json!({
         "name": "strongroom.hsm.up",
-        "description": "1 while the HSM answers.",
+        "description": "1 if the HSM responds, else 0.",
         "gauge": { "dataPoints": number(f64::from(u8::from(poll.answers))) },
     })];
     if let Some(readings) = &poll.readings {

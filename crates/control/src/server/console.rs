@@ -31,7 +31,8 @@ impl console::Api for ApiServer {
             console::Service::CloudTrail => AwsService::CloudTrail,
             console::Service::Logs => AwsService::Logs,
         };
-        let gone = || ApiError::new(ErrorCode::UnrecognizedClient, "The access key is gone.");
+        let gone =
+            || ApiError::new(ErrorCode::UnrecognizedClient, "The access key no longer exists.");
         let caller = &self.caller(&viewer.access_key).ok_or_else(gone)?;
         let (body, now_ms) = (&input.to_string().into_bytes(), (self.clock)());
         let input = &Protocol::Json.decode(body)?;

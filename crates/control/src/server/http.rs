@@ -63,7 +63,7 @@ async fn handle(
     let bug = |_| {
         let failure = ApiError::new(
             ErrorCode::InternalFailure,
-            "The control plane has a bug; its log has more.",
+            "Internal error in the control plane. See its log.",
         );
         HttpResponse::refusal(protocol, failure)
     };

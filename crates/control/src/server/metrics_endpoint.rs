@@ -34,13 +34,16 @@ impl MetricsEndpoint {
                 let bytes = Zeroizing::new(ids::random::<32>()?);
                 let token = Zeroizing::new(hex(&*bytes));
                 write_atomically(file, token.as_bytes())?;
-                tracing::warn!("made a new token for metrics in {}", file.display());
+                tracing::warn!("created a new token for /metrics in {}", file.display());
                 token
             }
             Err(e) => return Err(Error::io(file.display().to_string())(e)),
         };
         if token.len() < 32 {
-            let problem = format!("{}: the token is too short; remove the file", file.display());
+            let problem = format!(
+                "the metrics token in {} is too short; remove the file to get a new one",
+                file.display()
+            );
             return Err(Error::OtherState(problem));
         }
         Ok(Self { token, latest })
@@ -61,8 +64,8 @@ impl MetricsEndpoint {
         if bool::from(given.ct_eq(self.token.as_bytes())) {
             Some((200, self.latest.text(now_ms)))
         } else {
-            let message =
-                "Scrapes are authorized by the token in the control plane's file metrics-token.\n";
+            let message = "Unauthorized: send the content of the control plane's file metrics-token as a \
+                Bearer token.\n";
             Some((401, message.to_owned()))
         }
     }

@@ -256,7 +256,7 @@ impl ApiServer {
             }
         };
         let caller = self.caller(&key_id).ok_or_else(|| {
-            ApiError::new(ErrorCode::UnrecognizedClient, "The access key is gone.")
+            ApiError::new(ErrorCode::UnrecognizedClient, "The access key no longer exists.")
         })?;
         let admitted = {
             let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);

@@ -43,7 +43,7 @@ impl Protocol {
         };
         match decoded {
             Ok(document @ Document::Map(_)) => Ok(document),
-            Ok(_) => Err(serialization("The request's body is not a structure.")),
+            Ok(_) => Err(serialization("The request body must be a JSON object or a CBOR map.")),
             Err(problem) => {
                 Err(serialization(&format!("The request's body is malformed: {problem}.")))
             }
@@ -96,8 +96,12 @@ impl<'a> RequestHead<'a> {
     /// # Errors
     /// If it names none.
     pub(crate) fn operation(self) -> Result<(AwsService, &'a str), ApiError> {
-        let unknown =
-            || ApiError::new(ErrorCode::UnknownOperation, "The request names no operation.");
+        let unknown = || {
+            ApiError::new(
+                ErrorCode::UnknownOperation,
+                "The request does not specify a known operation. Check its method, path and X-Amz-Target header.",
+            )
+        };
         if self.method != "POST" {
             return Err(unknown());
         }
@@ -125,7 +129,7 @@ impl<'a> RequestHead<'a> {
         if type_fits {
             Ok((service, name))
         } else {
-            Err(serialization("The request's Content-Type is not the protocol's."))
+            Err(serialization("The request's Content-Type does not match the service's protocol."))
         }
     }
 

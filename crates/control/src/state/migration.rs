@@ -28,8 +28,8 @@ pub(super) fn check_is_here(file: &Path) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::OtherState(format!(
-        "it is in PostgreSQL, and the region file names none (`database`); remove {} to start \
-         with an empty region",
+        "cannot open the region's state: it is in PostgreSQL, but the region file has no `database`; add it, or \
+         remove {} to start with an empty region",
         moved.display()
     )))
 }
@@ -62,7 +62,7 @@ pub(super) fn move_in(to: &mut Database, file: &Path) -> Result<(), Error> {
         change.commit()?;
     } else if change.first(REGION, values![], key)? != old.first(REGION, values![], key)? {
         return Err(Error::OtherState(format!(
-            "both PostgreSQL and {} have one; move away the file, or empty the database",
+            "both PostgreSQL and {} hold a region's state; move the file away, or empty the database",
             file.display()
         )));
     }

@@ -81,11 +81,16 @@ impl StateDatabase {
             }
         };
         if name != region {
-            return Err(Error::OtherState(format!("it belongs to region {name}, not {region}")));
+            return Err(Error::OtherState(format!(
+                "the state database belongs to region {name}, not {region}"
+            )));
         }
         let token_key = token_key.try_into();
-        let token_key =
-            token_key.map_err(|_| Error::OtherState("its token key is truncated".to_owned()))?;
+        let token_key = token_key.map_err(|_| {
+            Error::OtherState(
+                "the state database is damaged: its token key is truncated".to_owned(),
+            )
+        })?;
         change.commit()?;
         Ok(Self { database: Mutex::new(database), token_key })
     }
@@ -138,7 +143,10 @@ fn in_file(path: &Path) -> Result<Database> {
 fn upgrade_schema(change: &Transaction<'_>) -> Result<(), Error> {
     let version = change.version()?;
     let Some(steps) = STEPS.get(version as usize..) else {
-        let newer = format!("it has version {version}; this program knows {}", STEPS.len());
+        let newer = format!(
+            "the state database has version {version}, but this program supports only up to {}; upgrade Strongroom",
+            STEPS.len()
+        );
         return Err(Error::OtherState(newer));
     };
     for (step, version) in steps.iter().zip(version + 1..) {

@@ -288,7 +288,7 @@ fn sha256(bytes: &[u8]) -> String {
 fn packed(bytes: &[u8]) -> Result<Vec<u8>, Error> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
-    written.map_err(Error::io("packing events"))
+    written.map_err(Error::io("cannot compress trail events"))
 }
 
 /// Removes folders below `folder` whose names, as `YYYY/MM/DD`, are before `oldest`.

@@ -82,7 +82,7 @@ pub(crate) fn of_change(origin: &RecordOrigin<'_>, change: &ChangeRecord) -> Opt
         record,
     };
     if change.result != 0 {
-        failed(&mut event, &format!("CKR {:#x}", change.result), "The HSM has refused it.");
+        failed(&mut event, &format!("CKR {:#x}", change.result), "The HSM refused the operation.");
     }
     Some(event)
 }

@@ -27,7 +27,7 @@ impl TrailKey {
     /// If the file does not read, or cannot be written.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let unusable = |e: &dyn std::fmt::Display| {
-            Error::Identity(format!("the trail's key, {}: {e}", path.display()))
+            Error::Identity(format!("invalid trail signing key {}: {e}", path.display()))
         };
         let public = path.with_extension("pub");
         crate::identity::check_not_lost(path, &public)?;
@@ -65,7 +65,7 @@ impl TrailKey {
         let mut signature = vec![0; self.pair.public_modulus_len()];
         self.pair
             .sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature)
-            .map_err(|e| Error::Identity(format!("signing a digest: {e}")))?;
+            .map_err(|e| Error::Identity(format!("cannot sign a trail digest: {e}")))?;
         Ok(hex(&signature))
     }
 }

@@ -96,7 +96,10 @@ impl Trail {
         record::ended(&mut event, &answer);
         if let Err(e) = self.history.change(|db| event.write(db, false)) {
             // The change is done, but its event shows no result.
-            tracing::error!("the end of {} is not recorded: {e}", call_record.operation);
+            tracing::error!(
+                "cannot record the result of {} in the trail: {e}",
+                call_record.operation
+            );
         }
         answer
     }
@@ -111,7 +114,10 @@ impl Trail {
         let mut event = record::begun(call_record, id, &self.region, read_only);
         record::ended(&mut event, &Err(error.clone()));
         if let Err(e) = self.history.change(|db| event.write(db, false)) {
-            tracing::error!("a refused {} is not recorded: {e}", call_record.operation);
+            tracing::error!(
+                "cannot record a refused {} call in the trail: {e}",
+                call_record.operation
+            );
         }
     }
 
@@ -122,7 +128,7 @@ impl Trail {
                 record::failed(
                     &mut event,
                     "InternalFailure",
-                    "The control plane ended during this call. It may have been accepted.",
+                    "The control plane ended during this call. The call may have been accepted.",
                 );
                 event.write(db, false)?;
             }
@@ -132,7 +138,7 @@ impl Trail {
 }
 
 fn not_recorded(error: rusqlite::Error) -> ApiError {
-    tracing::error!("the region's history: {error}");
+    tracing::error!("cannot record a call in the trail: {error}");
     if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull) {
         let message =
             "The call cannot be recorded: disk full. Free some space on the control plane's disk.";
@@ -140,7 +146,7 @@ fn not_recorded(error: rusqlite::Error) -> ApiError {
     }
     ApiError::new(
         ErrorCode::InternalFailure,
-        "The call cannot be recorded now, so it is not answered; the control plane's log says why.",
+        "The call failed because it cannot be recorded in the event history. See the control plane's log.",
     )
 }
 

@@ -56,12 +56,12 @@ impl WorkerState {
                 .put(state)
             }),
             Err(ProvisionError::Later(message)) if task.attempts + 1 < ATTEMPTS_MAX => {
-                tracing::warn!(cluster = cluster.id, "back-up: {message}");
+                tracing::warn!(cluster = cluster.id, "backup failed, will retry: {message}");
                 let due_ms = (self.clock)() + BACKOFF_MS * u64::from(task.attempts + 1);
                 Ok(self.state.change(|state| task.postpone(state, due_ms))?)
             }
             Err(failure) => {
-                tracing::error!(cluster = cluster.id, "no backup: {}", failure.words());
+                tracing::error!(cluster = cluster.id, "backup failed: {}", failure.words());
                 self.pause(&cluster.id);
                 backup_store
                     .remove(&backup.id)
@@ -100,15 +100,15 @@ impl WorkerState {
     pub(crate) fn maintain_backups(&self) {
         let (Some(backup_store), Some(_)) = (&self.backup_store, &self.file.backups) else {
             if let Err(e) = self.retention.save(Vec::new(), (self.clock)()) {
-                tracing::error!("the retention clock: {e}");
+                tracing::error!("cannot save the retention clock: {e}");
             }
             return;
         };
         let tried = [
-            ("a backup that is due", self.schedule_due()),
-            ("an old backup", self.delete_expired(backup_store)),
-            ("a copy to another region", self.send(backup_store)),
-            ("a copy from another region", self.receive(backup_store)),
+            ("cannot schedule a backup", self.schedule_due()),
+            ("cannot delete an expired backup", self.delete_expired(backup_store)),
+            ("cannot copy a backup to another region", self.send(backup_store)),
+            ("cannot receive a backup from another region", self.receive(backup_store)),
         ];
         for (what, result) in tried {
             if let Err(e) = result {
@@ -160,7 +160,7 @@ impl WorkerState {
             }
             backup_store.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
             self.state.change(|state| backup.delete(state))?;
-            tracing::info!(cluster = backup.cluster_id, "{} is deleted", backup.id);
+            tracing::info!(cluster = backup.cluster_id, "deleted {}", backup.id);
         }
         self.state.change(|state| {
             for backup in Backup::to_expire(state, now_ms)? {
@@ -205,7 +205,9 @@ impl WorkerState {
     }
 
     fn receive(&self, backup_store: &BackupStore) -> Result<(), Error> {
-        for (name, arrival) in backup_store.arrivals().map_err(Error::io("backups that arrive"))? {
+        for (name, arrival) in
+            backup_store.arrivals().map_err(Error::io("cannot list incoming backups"))?
+        {
             let known = self.state.read(|state| Backup::arrived(state, &name))?;
             let backup = match known {
                 Some(backup) => backup,
@@ -217,13 +219,15 @@ impl WorkerState {
             stop_point("arrival:noted");
             if backup.state == BackupState::CreateInProgress {
                 let taken = backup_store.take(&name, &backup.id);
-                taken.map_err(Error::io(format!("{name}, which arrives")))?;
+                taken.map_err(Error::io(format!("cannot store the incoming backup {name}")))?;
                 stop_point("arrival:taken");
                 let ready = Backup { state: BackupState::Ready, ..backup };
                 self.state.change(|state| ready.put(state))?;
-                tracing::info!("{} has come from {}", ready.id, arrival.source_region);
+                tracing::info!("received {} from {}", ready.id, arrival.source_region);
             }
-            backup_store.forget(&name).map_err(Error::io(format!("{name}, which has arrived")))?;
+            backup_store
+                .forget(&name)
+                .map_err(Error::io(format!("cannot clean up the incoming backup {name}")))?;
         }
         Ok(())
     }
@@ -240,11 +244,10 @@ impl WorkerState {
         let metadata = match metadata {
             Ok(metadata) if self.file.account(&arrival.account).is_some() => metadata,
             other => {
-                let message =
-                    other.err().unwrap_or_else(|| "this region has no such account".into());
-                tracing::warn!(
-                    "{name}, which another region has copied here, is left out: {message}"
-                );
+                let message = other
+                    .err()
+                    .unwrap_or_else(|| "its account does not exist in this region".into());
+                tracing::warn!("discarding the backup {name} from another region: {message}");
                 backup_store.forget(name).map_err(Error::io(name.to_owned()))?;
                 return Ok(None);
             }

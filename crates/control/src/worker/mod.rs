@@ -139,7 +139,7 @@ impl WorkerState {
                 tasks.into_iter().filter(|(_, due)| is_due(*due)).map(|(task, _)| task).collect()
             }
             Err(e) => {
-                tracing::error!("the journal: {e}");
+                tracing::error!("cannot read the task journal: {e}");
                 Vec::new()
             }
         }

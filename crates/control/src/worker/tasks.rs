@@ -38,7 +38,7 @@ impl WorkerState {
                 let message = failure.words();
                 tracing::warn!(cluster = task.cluster_id, hsm = task.hsm_id, "{kind}: {message}");
                 if let Err(e) = self.postpone(task, &failure) {
-                    tracing::error!("{kind}: {}", e.words());
+                    tracing::error!("cannot reschedule the task {kind}: {}", e.words());
                 }
             }
         }
@@ -180,7 +180,11 @@ impl WorkerState {
         let (Some(request), Some(signed_certificate), Some(trust_anchor)) =
             (&cluster.csr, &cluster.cluster_certificate, &cluster.trust_anchor)
         else {
-            return Err(ProvisionError::Later("the owner's certificates are gone".to_owned()));
+            return Err(ProvisionError::Later(
+                "cannot initialize the cluster: its CSR or certificates are \
+                missing from the state database"
+                    .to_owned(),
+            ));
         };
         let owner = OwnerCertificates { request, signed_certificate, trust_anchor };
         let refused = match self.provisioner.initialise(&cluster.id, &owner) {

@@ -20,19 +20,22 @@ impl WorkerState {
     pub(crate) fn watch(&self) {
         for found in self.provisioner.found() {
             if let Err(e) = self.adopt(&found) {
-                tracing::error!(cluster = found.cluster_id, "a cluster of `up`: {e}");
+                tracing::error!(
+                    cluster = found.cluster_id,
+                    "cannot register a cluster created by `strongroom up`: {e}"
+                );
             }
         }
         let clusters = match self.state.read(|state| Cluster::all(state, None)) {
             Ok(clusters) => clusters,
             Err(e) => {
-                tracing::error!("the region's state: {e}");
+                tracing::error!("cannot list the clusters: {e}");
                 return;
             }
         };
         for cluster in clusters {
             if let Err(e) = self.forget_type_before(&cluster) {
-                tracing::error!(cluster = cluster.id, "the region's state: {e}");
+                tracing::error!(cluster = cluster.id, "cannot clear the previous HSM type: {e}");
             }
             let is_busy =
                 self.busy.lock().unwrap_or_else(PoisonError::into_inner).contains(&cluster.id);
@@ -48,7 +51,7 @@ impl WorkerState {
                 && !is_busy
                 && let Err(e) = self.check_health(&cluster)
             {
-                tracing::error!(cluster = cluster.id, "the watch: {e}");
+                tracing::error!(cluster = cluster.id, "the health check failed: {e}");
             }
         }
     }
@@ -85,7 +88,7 @@ impl WorkerState {
         }
         let cluster_health = self.provisioner.look(&cluster.id);
         if cluster_health.active && cluster.state == ClusterState::Initialized {
-            tracing::info!(cluster = cluster.id, "active");
+            tracing::info!(cluster = cluster.id, "the cluster is active");
             self.state.change(|state| match Cluster::find(state, &cluster.id)? {
                 Some(now) if now.state == ClusterState::Initialized => {
                     Cluster { state: ClusterState::Active, message: None, ..now }.update(state)
@@ -165,7 +168,7 @@ impl WorkerState {
                 ..hsm.clone()
             };
             if failed != hsm {
-                tracing::warn!(cluster = cluster.id, hsm = hsm_id, "has failed: {message}");
+                tracing::warn!(cluster = cluster.id, hsm = hsm_id, "the HSM has failed: {message}");
                 failed.update(state)?;
             }
             if !cluster.is_managed {

@@ -40,7 +40,7 @@ pub(super) fn look_up(
         if category != "insight" {
             return Err(other(
                 "InvalidEventCategoryException",
-                "The only event category is insight.",
+                "Invalid EventCategory: the only valid value is insight.",
             ));
         }
         // Nobody looks for unusual activity here, so there are no such events.

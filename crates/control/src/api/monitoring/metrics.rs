@@ -195,7 +195,7 @@ pub(super) fn data(
         })?;
         let Some(stat) = query.structure("MetricStat")? else {
             return Err(ApiError::invalid(format!(
-                "The query {id} has no MetricStat; expressions are not evaluated here."
+                "The query {id} has no MetricStat; metric math expressions are not supported."
             )));
         };
         let metric = stat.structure("Metric")?.ok_or_else(|| missing("Metric"))?;

@@ -83,7 +83,7 @@ impl MonitoringApi {
     /// Answers a call.
     pub(crate) fn call(&self, service: AwsService, call: &ApiCall<'_>) -> Result<Document> {
         let Some((_, _, answer, _)) = find_operation(service, call.operation) else {
-            let message = format!("There is no operation {} here.", shown(call.operation));
+            let message = format!("Unknown or unsupported operation {}.", shown(call.operation));
             return Err(ApiError::new(ErrorCode::UnknownOperation, message));
         };
         answer(self, call, Input::of(call.input))

@@ -23,9 +23,7 @@ impl FilterPattern {
         match text.chars().next() {
             Some('{') if text.ends_with('}') => return Ok(Self { is_json: true, ..pattern }),
             Some('{' | '[' | '%') => {
-                return Err(
-                    "only terms, ?terms, -terms and \"phrases\" are understood here".to_owned()
-                );
+                return Err("only terms, ?terms, -terms and \"phrases\" are supported".to_owned());
             }
             _ => {}
         }
@@ -66,8 +64,10 @@ fn term(text: &str) -> Result<(String, &str), String> {
         let (term, behind) = text.split_at(end);
         let plain = |c: char| c.is_alphanumeric() || c == '_';
         if term.is_empty() || !term.chars().all(plain) {
-            return Err("a term with characters other than letters, digits and _ must be in \"\""
-                .to_owned());
+            return Err(
+                "a term with characters other than letters, digits and _ must be in double quotes"
+                    .to_owned(),
+            );
         }
         return Ok((term.to_owned(), behind));
     };
@@ -80,7 +80,7 @@ fn term(text: &str) -> Result<(String, &str), String> {
             c => term.push(c),
         }
     }
-    Err("a \" has no end".to_owned())
+    Err("a closing double quote is missing".to_owned())
 }
 
 #[cfg(test)]

@@ -25,14 +25,14 @@ pub enum DatabaseError {
     Postgres(#[from] tokio_postgres::Error),
     /// Another session holds the lock.
     #[error(
-        "another control plane uses this database; if it is gone, the server frees its lock within 30 s"
+        "another control plane uses this database; if it has exited, PostgreSQL releases its lock within 30 s"
     )]
     Taken,
     /// Anything else, as a message.
     #[error("{0}")]
     Other(String),
     /// A value that this program has not written.
-    #[error("column {column} of a row has {found}, which is not known here")]
+    #[error("unexpected value {found} in database column {column}")]
     Unknown {
         /// Counted from 0.
         column: usize,
