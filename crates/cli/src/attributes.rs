@@ -198,7 +198,7 @@ impl AttributeSpec {
             }
             ValueFormat::Hex => from_hex(text).ok_or_else(|| wrong("hexadecimal (0x…)")),
             ValueFormat::Point => from_hex(text)
-                .map(|point| crate::der::octet_string(&point))
+                .map(|point| crate::ec_point::encode(&point))
                 .ok_or_else(|| wrong("hexadecimal (0x…)")),
             ValueFormat::Class => named(CLASSES),
             ValueFormat::KeyType => named(KEY_TYPES),

@@ -117,7 +117,7 @@ impl KeyFilter {
                     number.as_u64().map(attributes::ulong).as_ref() == Some(wanted)
                 }
                 (ValueFormat::Point, Value::String(text)) => attributes::from_hex(text)
-                    .is_some_and(|point| crate::der::octet_string(&point) == *wanted),
+                    .is_some_and(|point| crate::ec_point::encode(&point) == *wanted),
                 _ => false,
             })
         })

@@ -9,7 +9,7 @@ use strongroom_wire::message::KeyInfoReply;
 use crate::attributes::{self, AttributeSpec, ROWS, ValueFormat};
 use crate::backend::Backend;
 use crate::commands::rules;
-use crate::der;
+use crate::ec_point;
 use crate::error::Error;
 use crate::key_file::PublicKeyParts;
 
@@ -87,7 +87,7 @@ impl KeyAttributes {
             }),
             CKK_EC => Some(PublicKeyParts::Ec {
                 curve: self.curve()?,
-                point: der::unwrap_point(self.value(CKA_EC_POINT)?)?.to_vec(),
+                point: ec_point::decode(self.value(CKA_EC_POINT)?)?.to_vec(),
             }),
             _ => None,
         }
@@ -171,7 +171,7 @@ impl KeyAttributes {
             ValueFormat::Hex => {
                 value.filter(|v| !v.is_empty()).map(|v| json!(attributes::to_hex(v)))
             }
-            ValueFormat::Point => match value.and_then(der::unwrap_point) {
+            ValueFormat::Point => match value.and_then(ec_point::decode) {
                 Some(point) => Some(json!(attributes::to_hex(point))),
                 // A private key of PKCS#11 has no CKA_EC_POINT; CloudHSM shows it all the same.
                 None => match self.public_part()? {

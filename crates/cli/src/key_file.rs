@@ -8,16 +8,19 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, OctetStringRef, UintRef};
+use der::{Decode as _, Encode as _, Sequence};
+use pkcs8::{AlgorithmIdentifierRef, PrivateKeyInfoRef, SubjectPublicKeyInfoRef};
 use strongroom_crypto::{Curve, Key};
 use strongroom_pki::KeyReference;
 
-use crate::der;
 use crate::error::Error;
 
-/// 1.2.840.113549.1.1.1
-const OID_RSA: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
-/// 1.2.840.10045.2.1
-const OID_EC: &[u8] = &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
+const RSA: AlgorithmIdentifierRef<'_> = AlgorithmIdentifierRef {
+    oid: ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1"),
+    parameters: Some(AnyRef::NULL),
+};
+const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 
 /// The public half of a key pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,71 +47,66 @@ impl PublicKeyParts {
     }
 
     /// SubjectPublicKeyInfo (RFC 5280, section 4.1) in DER.
-    pub(crate) fn spki(&self) -> Vec<u8> {
-        match self {
-            Self::Rsa { modulus, exponent } => {
-                let key = der::sequence(&[&der::integer(modulus), &der::integer(exponent)]);
-                der::sequence(&[&rsa_algorithm(), &der::bit_string(&key)])
-            }
-            Self::Ec { curve, point } => {
-                der::sequence(&[&ec_algorithm(*curve), &der::bit_string(point)])
-            }
-            Self::Other(spki) => spki.clone(),
-        }
+    pub(crate) fn spki(&self) -> Option<Vec<u8>> {
+        let (algorithm, key) = match self {
+            Self::Rsa { modulus, exponent } => (RSA, integers(&[modulus, exponent])?),
+            Self::Ec { curve, point } => (ec_algorithm(*curve)?, point.clone()),
+            Self::Other(spki) => return Some(spki.clone()),
+        };
+        let subject_public_key = BitStringRef::from_bytes(&key).ok()?;
+        SubjectPublicKeyInfoRef { algorithm, subject_public_key }.to_der().ok()
     }
 
     /// PKCS#8 that names the private key `handle` instead of holding one; `None` if there is no such form.
     pub(crate) fn reference(&self, handle: u64) -> Option<Vec<u8>> {
-        KeyReference { handle, public_key: self.spki() }.to_der()
+        KeyReference { handle, public_key: self.spki()? }.to_der()
     }
 
     /// How long the PKCS#8 form of the private key would be, in bytes: what CloudHSM shows as
     /// `key-length-bytes`. Exact for EC. An RSA key's own length varies by two bytes with its
     /// numbers' leading bits, which nobody outside the HSM knows: this is the middle.
     pub(crate) fn private_key_bytes(&self) -> Option<usize> {
-        let info = match self {
+        let (algorithm, key) = match self {
             Self::Rsa { modulus, exponent } => {
                 let (whole, half) = (modulus.len(), modulus.len().div_ceil(2));
-                let [low, high, d] = [vec![0x7f; half], vec![0xff; half], vec![0x7f; whole]];
-                let key = rsa_private_key(modulus, exponent, &d, [&high, &high, &low, &low, &high]);
-                private_key_info(&rsa_algorithm(), &key)
+                let [low, high, d] = &[vec![0x7f; half], vec![0xff; half], vec![0x7f; whole]];
+                // RSAPrivateKey (RFC 8017, A.1.2).
+                (RSA, integers(&[&[0], modulus, exponent, d, high, high, low, low, high])?)
             }
             Self::Ec { curve, point } => {
-                let key = ec_private_key(&vec![1; curve.field_bytes()], point);
-                private_key_info(&ec_algorithm(*curve), &key)
+                let scalar = vec![1; curve.field_bytes()];
+                let key = EcPrivateKey {
+                    version: 1,
+                    scalar: OctetStringRef::new(&scalar).ok()?,
+                    point: BitStringRef::from_bytes(point).ok()?,
+                };
+                (ec_algorithm(*curve)?, key.to_der().ok()?)
             }
             Self::Other(_) => return None,
         };
-        Some(info.len())
+        let info = PrivateKeyInfoRef::new(algorithm, OctetStringRef::new(&key).ok()?);
+        Some(info.to_der().ok()?.len())
     }
 }
 
-fn rsa_algorithm() -> Vec<u8> {
-    der::sequence(&[OID_RSA, der::NULL])
-}
-
-fn ec_algorithm(curve: Curve) -> Vec<u8> {
-    der::sequence(&[OID_EC, curve.params()])
-}
-
-fn private_key_info(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
-    der::sequence(&[&der::integer(&[]), algorithm, &der::octet_string(key)])
-}
-
-/// RSAPrivateKey (RFC 8017, A.1.2). `rest`: prime1, prime2, exponent1, exponent2, coefficient.
-fn rsa_private_key(modulus: &[u8], exponent: &[u8], d: &[u8], rest: [&[u8]; 5]) -> Vec<u8> {
-    let [p, q, dp, dq, qinv] = rest.map(der::integer);
-    let [n, e, d] = [modulus, exponent, d].map(der::integer);
-    der::sequence(&[&der::integer(&[]), &n, &e, &d, &p, &q, &dp, &dq, &qinv])
-}
-
 /// ECPrivateKey (RFC 5915, section 3) without the parameters, which are in the PKCS#8 algorithm.
-fn ec_private_key(scalar: &[u8], point: &[u8]) -> Vec<u8> {
-    der::sequence(&[
-        &der::integer(&[1]),
-        &der::octet_string(scalar),
-        &der::tagged(1, &der::bit_string(point)),
-    ])
+#[derive(Sequence)]
+struct EcPrivateKey<'a> {
+    version: u8,
+    scalar: &'a OctetStringRef,
+    #[asn1(context_specific = "1", tag_mode = "EXPLICIT")]
+    point: BitStringRef<'a>,
+}
+
+fn ec_algorithm(curve: Curve) -> Option<AlgorithmIdentifierRef<'static>> {
+    let parameters = Some(AnyRef::from_der(curve.params()).ok()?);
+    Some(AlgorithmIdentifierRef { oid: EC, parameters })
+}
+
+/// A SEQUENCE of big-endian unsigned numbers.
+fn integers(numbers: &[&[u8]]) -> Option<Vec<u8>> {
+    let numbers = numbers.iter().map(|number| UintRef::new(number));
+    numbers.collect::<der::Result<Vec<_>>>().ok()?.to_der().ok()
 }
 
 /// Writes a key file. `mode` holds if the file is new.

@@ -12,7 +12,7 @@
 //! - `program`, `interactive`, `terminal`, `editor`, `completion`, `tokenizer`: the two modes, and where input
 //!   comes from.
 //! - `times`: times and periods as people write them.
-//! - `key_file`, `der`: the files of `key generate-file`.
+//! - `key_file`: the files of `key generate-file`. `ec_point`: the encoding of CKA_EC_POINT.
 //! - `cmu`, `kmu`: `cloudhsm_mgmt_util` and `key_mgmt_util`, the tools before it; `legacy`: what they share.
 //! - `configure`: `configure-cli`, `configure-pkcs11`, …
 
@@ -25,7 +25,7 @@ mod cmu;
 mod commands;
 mod completion;
 mod configure;
-mod der;
+mod ec_point;
 mod editor;
 mod error;
 mod filter;

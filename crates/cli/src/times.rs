@@ -1,8 +1,8 @@
 //! Times and periods as people write them: `2027-01-31T12:00:00Z`, `90d`.
 
-use strongroom_pki::calendar;
-
-const DAY_SECONDS: u64 = 86_400;
+use strongroom_pki::calendar::{self, DAY_SECONDS};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// Parses a UTC date or time into milliseconds since 1970; `none` is 0.
 pub fn time(text: &str) -> Result<u64, String> {
@@ -16,30 +16,10 @@ pub fn time(text: &str) -> Result<u64, String> {
 }
 
 fn parse(text: &str) -> Option<u64> {
-    let (date, of_day) = match text.split_once('T') {
-        Some((date, time)) => (date, time.strip_suffix('Z')?),
-        None => (text, "00:00:00"),
-    };
-    let numbers = |text: &str, separator, lengths: [usize; 3]| -> Option<[u64; 3]> {
-        let mut parts = text.split(separator);
-        let numbers = lengths.map(|length| {
-            let part = parts.next().filter(|part| part.len() == length)?;
-            part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse().ok()).flatten()
-        });
-        let [Some(first), Some(second), Some(third)] = numbers else { return None };
-        parts.next().is_none().then_some([first, second, third])
-    };
-    let wanted = numbers(date, '-', [4, 2, 2])?;
-    let [hour, minute, second] = numbers(of_day, ':', [2, 2, 2])?;
-    let [year, month, day] = wanted;
-    if year < 1970 || hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    // No month has more than 31 days: the day is at most so far behind its guess.
-    let guess = (year - 1970) * 365 + (month.max(1) - 1) * 28;
-    let (from, to) = (guess, guess + (year - 1970) / 4 + 40 + day);
-    let days = (from..=to).find(|days| calendar::date(*days) == (year, month, day))?;
-    Some(days * DAY_SECONDS + hour * 3600 + minute * 60 + second)
+    let text = if text.contains('T') { text.to_owned() } else { format!("{text}T00:00:00Z") };
+    let seconds = OffsetDateTime::parse(&text, &Rfc3339).ok()?.unix_timestamp().try_into().ok()?;
+    // RFC 3339 also has offsets, fractions and leap seconds. Accept only the form that is shown.
+    (calendar::extended_time(seconds) == text).then_some(seconds)
 }
 
 /// Formats a [`time`].
@@ -104,6 +84,9 @@ mod tests {
             "2027-01-31T12:00Z",
             "+027-01-31",
             "2027-01-31-01",
+            "2027-01-31T12:00:00+01:00",
+            "2027-01-31T12:00:00.5Z",
+            "2016-12-31T23:59:60Z",
         ] {
             assert!(time(text).is_err(), "{text}");
         }

@@ -10,7 +10,7 @@ use strongroom_wire::message::{Attribute, CreateObject, Template};
 
 use super::{Session, files};
 use crate::attributes::{KeyKind, attribute, template, ulong};
-use crate::der;
+use crate::ec_point;
 use crate::error::Error;
 use crate::grammar::{ImportCommand, PublicKeyTypeClass};
 
@@ -45,7 +45,7 @@ pub(crate) fn public_attributes(key: &Key) -> Option<(PublicKeyTypeClass, Vec<At
     let on_curve = |params: &[u8], point: &[u8]| {
         let mut attributes = head(CKK_EC);
         attributes.push(attribute(CKA_EC_PARAMS, params.to_vec()));
-        attributes.push(attribute(CKA_EC_POINT, der::octet_string(point)));
+        attributes.push(attribute(CKA_EC_POINT, ec_point::encode(point)));
         (PublicKeyTypeClass::EcPublic, attributes)
     };
     match key {

@@ -183,7 +183,8 @@ impl Session {
     /// The file of a key's public half.
     fn public_pem(&mut self, handle: u64) -> Result<String, Error> {
         let key = KeyAttributes::read(&mut *self.backend, handle)?;
-        Ok(pem::encode("PUBLIC KEY", &self.public_part(&key)?.spki()))
+        let spki = self.public_part(&key)?.spki().ok_or(Error::UnexpectedReply("GetAttributes"))?;
+        Ok(pem::encode("PUBLIC KEY", &spki))
     }
 
     /// A private key's file that names it instead of holding it.

@@ -18,7 +18,7 @@ use crate::backend::{Backend, ChallengeSigner};
 use crate::commands::{PasswordPrompt, Session};
 use crate::error::Error;
 use crate::grammar::{InteractiveLine, LineCommand, Password};
-use crate::{der, output};
+use crate::{ec_point, output};
 
 /// A [`Fake`]'s state, shared with the test.
 pub(super) struct State {
@@ -143,7 +143,7 @@ impl State {
                 let mut point = vec![0x42; 1 + 2 * curve.field_bytes()];
                 point[0] = 4;
                 shared.push((CKA_EC_PARAMS, params));
-                shared.push((CKA_EC_POINT, der::octet_string(&point)));
+                shared.push((CKA_EC_POINT, ec_point::encode(&point)));
                 CKK_EC
             }
             None => {

@@ -10,7 +10,7 @@ use strongroom_crypto::Curve;
 
 use super::fake::{Fake, run_typing};
 use crate::attributes::ulong;
-use crate::der;
+use crate::ec_point;
 
 /// A folder with one key pair that OpenSSL made, and an HSM that pretends to hold it.
 struct Pair {
@@ -61,7 +61,7 @@ impl Pair {
         pair.insert(&[
             (CKA_KEY_TYPE, ulong(CKK_EC)),
             (CKA_EC_PARAMS, curve.params().to_vec()),
-            (CKA_EC_POINT, der::octet_string(point)),
+            (CKA_EC_POINT, ec_point::encode(point)),
         ]);
         // As PKCS#11 has it, a private EC key does not carry its point.
         pair.fake.0.borrow_mut().objects.get_mut(&PRIVATE).unwrap().remove(&CKA_EC_POINT);
@@ -160,7 +160,7 @@ fn two_different_public_keys_with_one_check_value_are_not_mistaken_for_each_othe
             (CKA_CLASS, ulong(CKO_PUBLIC_KEY)),
             (CKA_KEY_TYPE, ulong(CKK_EC)),
             (CKA_EC_PARAMS, Curve::P256.params().to_vec()),
-            (CKA_EC_POINT, der::octet_string(&other)),
+            (CKA_EC_POINT, ec_point::encode(&other)),
             (CKA_CHECK_VALUE, vec![1, 2, 3]),
         ],
     );
