@@ -12,7 +12,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | [`pkcs11`], `error` | PKCS#11's constants as 64-bit values, and the errors. |
-//! | `system` | Platform code for files and processes. |
+//! | `system`, `lock` | Platform code for files and processes, and locks that ignore poisoning. |
 //! | [`pin`] | A user name and a password in one secret. |
 //! | `operations` | The typed interface, [`Call`]: one method for each operation, and searches. |
 //! | [`config`] | Where the HSMs are: finding, reading and editing `client.json`. |
@@ -28,6 +28,7 @@ mod client;
 pub mod config;
 mod error;
 pub mod load_balancer;
+mod lock;
 mod operations;
 pub mod pin;
 pub mod pkcs11;

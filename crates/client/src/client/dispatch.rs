@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::{Arc, TryLockError},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
@@ -20,6 +20,7 @@ use crate::{
         AttemptError, GiveUpReason, HealthEvent, HsmKey, HsmLoad, Liveness, RetryDecision,
         RetryState,
     },
+    lock::try_lock,
     pkcs11::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID, CKR_USER_NOT_LOGGED_IN},
     state::{
         login::{self, Login, LoginGeneration},
@@ -384,11 +385,7 @@ impl ClientState {
         if version <= self.topology() {
             return Ok(());
         }
-        let _one_at_a_time = match self.topology_lock.try_lock() {
-            Ok(guard) => guard,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return Ok(()),
-        };
+        let Some(_one_at_a_time) = try_lock(&self.topology_lock) else { return Ok(()) };
         let reply = self.ask(connection, 0, Operation::Topology(Topology {}), answers)?;
         self.set_topology(version);
         let Some(Outcome::Topology(topology)) = &reply.outcome else { return Ok(()) };

@@ -1,13 +1,15 @@
 //! Logging in and out, sharing a login with a child process, and logging in again after the HSM has ended a login.
 
-use std::sync::{MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use strongroom_wire::message::{self, LoginReply, Logout, Operation, Personality, Role};
 use zeroize::Zeroizing;
 
 use super::{Client, ClientState};
 use crate::{
-    Call, Error, pin,
+    Call, Error,
+    lock::lock,
+    pin,
     pkcs11::*,
     state::login::{Login, ProofKey},
 };
@@ -69,7 +71,7 @@ impl Client {
     ) -> Result<(), E> {
         pin::check_possible(self.info().personality, password)?;
         let inner = &*self.0;
-        let _guard = inner.login_lock();
+        let _guard = lock(&inner.login_lock);
         match inner.logins.role() {
             // PKCS#11 2.40, section 5.6: "CKR_USER_ALREADY_LOGGED_IN", "CKR_USER_ANOTHER_ALREADY_
             // LOGGED_IN" for another role.
@@ -119,7 +121,7 @@ impl Client {
     /// CKR_USER_NOT_LOGGED_IN if the login has ended, else as [`Client::login`].
     pub fn resume(&self, login: &[u8]) -> Result<(), Error> {
         let inner = &*self.0;
-        let _guard = inner.login_lock();
+        let _guard = lock(&inner.login_lock);
         if inner.logins.role().is_some() {
             return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"));
         }
@@ -139,7 +141,7 @@ impl Client {
     /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
     pub fn take_own_ticket(&self) -> Result<(), Error> {
         let inner = &*self.0;
-        let _guard = inner.login_lock();
+        let _guard = lock(&inner.login_lock);
         let (_, Some(parent)) = inner.logins.current() else {
             return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
         };
@@ -161,7 +163,7 @@ impl Client {
     /// CKR_USER_NOT_LOGGED_IN, or as [`Client::call`].
     pub fn logout(&self) -> Result<(), Error> {
         let inner = &*self.0;
-        let _guard = inner.login_lock();
+        let _guard = lock(&inner.login_lock);
         let (generation, Some(_)) = inner.logins.current() else {
             return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
         };
@@ -199,7 +201,7 @@ impl Client {
         if self.logged_in().is_some() {
             return Ok(());
         }
-        let _guard = self.0.relogin_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.0.relogin_lock);
         if self.logged_in().is_some() { Ok(()) } else { login() }
     }
 }
@@ -211,10 +213,6 @@ impl ClientState {
         let generation = self.logins.generation();
         self.with_retries(self.config.patience, true, |_, _| Ok(()))
             .inspect_err(|_| self.logins.end(generation))
-    }
-
-    fn login_lock(&self) -> MutexGuard<'_, ()> {
-        self.login_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

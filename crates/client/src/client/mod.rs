@@ -22,7 +22,7 @@ mod session;
 use std::{
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -39,6 +39,7 @@ use crate::{
     Config, Error,
     config::personality_name,
     load_balancer::{LoadBalancer, Timestamp},
+    lock::lock,
     state::{
         login::LoginState, sequences::SequenceAllocator, session_objects::SessionObjectCache,
         watermarks::IndexWatermarks,
@@ -197,7 +198,7 @@ impl Client {
     /// The HSM's greeting on the newest connection.
     #[must_use]
     pub fn info(&self) -> HsmIdentity {
-        let info = self.0.info();
+        let info = lock(&self.0.info);
         // A client exists only after its first connection; see `open_with`.
         info.clone().expect("a client has connected once")
     }
@@ -259,7 +260,7 @@ impl Client {
 
 impl ClientState {
     pub(crate) fn balancer(&self) -> MutexGuard<'_, LoadBalancer> {
-        self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.balancer)
     }
 
     /// The time on the load balancer's clock.
@@ -279,7 +280,7 @@ impl ClientState {
     /// a warning, once per process.
     fn warn_of_one_hsm(&self) {
         static WARNED: AtomicBool = AtomicBool::new(false);
-        let one = self.info().as_ref().is_some_and(|info| info.hsms == 1);
+        let one = lock(&self.info).as_ref().is_some_and(|info| info.hsms == 1);
         if one
             && self.endpoint.is_cluster()
             && !self.config.options.disable_key_availability_check
@@ -318,7 +319,7 @@ impl ClientState {
                 personality_name(info.personality)
             )));
         }
-        let mut known = self.info();
+        let mut known = lock(&self.info);
         if let Some(known) = &*known
             && known.cluster_id != info.cluster_id
         {
@@ -329,10 +330,6 @@ impl ClientState {
         }
         *known = Some(info);
         Ok(())
-    }
-
-    fn info(&self) -> MutexGuard<'_, Option<HsmIdentity>> {
-        self.info.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,13 +11,14 @@ use std::{
     io::{self, ErrorKind},
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError, TryLockError},
+    sync::{Mutex, MutexGuard},
     thread,
 };
 
 use zeroize::Zeroizing;
 
 use super::ServerAddress;
+use crate::lock::try_lock;
 use crate::system::ProcessIdentity;
 
 /// How often a thread tries the lock. A child never gets it if its parent held it at the fork.
@@ -51,12 +52,9 @@ impl<K: Ord, V: Clone> FileCache<K, V> {
 
     fn lock(&self) -> Option<MutexGuard<'_, BTreeMap<K, (ProcessIdentity, V)>>> {
         for _ in 0..LOCK_ATTEMPTS_MAX {
-            match self.0.try_lock() {
-                Ok(cache) => return Some(cache),
-                Err(TryLockError::Poisoned(poisoned)) => {
-                    return Some(PoisonError::into_inner(poisoned));
-                }
-                Err(TryLockError::WouldBlock) => thread::yield_now(),
+            match try_lock(&self.0) {
+                Some(cache) => return Some(cache),
+                None => thread::yield_now(),
             }
         }
         None

@@ -4,7 +4,7 @@
 //! over the connection, by a key that the client made for this login.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, TryLockError,
+    Arc, Mutex,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -17,6 +17,7 @@ use strongroom_wire::{
 use zeroize::Zeroizing;
 
 use crate::Error;
+use crate::lock::{lock, try_lock};
 
 /// The seed length of an Ed25519 key (RFC 8032, 5.1.5).
 const SEED_BYTES: usize = 32;
@@ -99,21 +100,21 @@ impl LoginState {
 
     /// The login and its generation, read together.
     pub(crate) fn current(&self) -> (LoginGeneration, Option<Arc<Login>>) {
-        let current = self.lock();
+        let current = lock(&self.current);
         (self.generation(), current.clone())
     }
 
     pub(crate) fn role(&self) -> Option<Role> {
-        self.lock().as_ref().map(|login| login.role)
+        lock(&self.current).as_ref().map(|login| login.role)
     }
 
     pub(crate) fn begin(&self, login: Login) {
-        self.set(&mut self.lock(), Some(Arc::new(login)));
+        self.set(&mut lock(&self.current), Some(Arc::new(login)));
     }
 
     /// Ends the login of `generation`; a later one stays.
     pub(crate) fn end(&self, generation: LoginGeneration) {
-        let mut current = self.lock();
+        let mut current = lock(&self.current);
         if self.generation() == generation && current.is_some() {
             self.set(&mut current, None);
         }
@@ -121,20 +122,14 @@ impl LoginState {
 
     /// Wipes the login if that is possible without waiting.
     pub(crate) fn forget(&self) {
-        match self.current.try_lock() {
-            Ok(mut current) => self.set(&mut current, None),
-            Err(TryLockError::Poisoned(poisoned)) => self.set(&mut poisoned.into_inner(), None),
-            Err(TryLockError::WouldBlock) => {}
+        if let Some(mut current) = try_lock(&self.current) {
+            self.set(&mut current, None);
         }
     }
 
     fn set(&self, current: &mut Option<Arc<Login>>, login: Option<Arc<Login>>) {
         *current = login;
         self.generation.fetch_add(1, Ordering::AcqRel);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Login>>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,4 +8,4 @@
 pub(crate) mod login;
 pub(crate) mod sequences;
 pub(crate) mod session_objects;
-pub mod watermarks;
+pub(crate) mod watermarks;

@@ -7,12 +7,14 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Condvar, Mutex, MutexGuard, PoisonError,
+        Condvar, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use strongroom_wire::limits::REMEMBERED_REPLIES_MAX;
+
+use crate::lock::lock;
 
 /// One client's counters.
 pub(crate) struct SequenceAllocator {
@@ -63,7 +65,7 @@ impl SequenceAllocator {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
             return SequenceGuard { allocator: self, number, change };
         }
-        let mut changes = self.changes();
+        let mut changes = lock(&self.changes);
         while changes.count() >= REMEMBERED_REPLIES_MAX {
             changes = self.closed.wait(changes).unwrap_or_else(PoisonError::into_inner);
         }
@@ -77,10 +79,6 @@ impl SequenceAllocator {
     /// The lowest sequence of a change whose answer has not been seen.
     pub(crate) fn lowest_unanswered(&self) -> u64 {
         self.lowest.load(Ordering::Acquire)
-    }
-
-    fn changes(&self) -> MutexGuard<'_, UnansweredChanges> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn publish_lowest(&self, changes: &UnansweredChanges) {
@@ -99,7 +97,7 @@ impl SequenceGuard<'_> {
 impl Drop for SequenceGuard<'_> {
     fn drop(&mut self) {
         if self.change {
-            let mut changes = self.allocator.changes();
+            let mut changes = lock(&self.allocator.changes);
             let was_full = changes.count() >= REMEMBERED_REPLIES_MAX;
             changes.open.remove(&self.number);
             changes.held.insert(self.number);
@@ -148,7 +146,7 @@ mod tests {
             let allocator = &allocator;
             scope.spawn(move || {
                 let next = allocator.begin(true);
-                sender.send(allocator.changes().count()).unwrap();
+                sender.send(lock(&allocator.changes).count()).unwrap();
                 drop(next);
             });
             // Reads don't wait.

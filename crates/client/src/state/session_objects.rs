@@ -13,7 +13,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Mutex, MutexGuard, PoisonError, TryLockError,
+        Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -25,6 +25,8 @@ use strongroom_wire::{
     recent::RecentHandles,
     wipe::Wiped,
 };
+
+use crate::lock::{lock, try_lock};
 
 /// Bytes of all kept objects. An object that does not fit is lost with its HSM.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -127,7 +129,7 @@ impl SessionObjectCache {
         if objects.is_empty() {
             return;
         }
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         for object in objects {
             let change = self.next_change();
             if state.insert(object, change, hsm.id) {
@@ -138,12 +140,12 @@ impl SessionObjectCache {
 
     /// An object was destroyed, on this HSM.
     pub(crate) fn destroyed(&self, handle: u64, hsm: &SyncProgress) {
-        self.remove_all(&mut self.lock(), &[handle], false, Some(hsm));
+        self.remove_all(&mut lock(&self.state), &[handle], false, Some(hsm));
     }
 
     /// Records that a session was closed on `hsm`; `None` if no HSM answered.
     pub(crate) fn closed(&self, session: u64, hsm: Option<&SyncProgress>) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let of_session = state.objects.iter().filter(|(_, object)| object.session == session);
         let handles: Vec<u64> = of_session.map(|(handle, _)| *handle).collect();
         self.remove_all(&mut state, &handles, true, hsm);
@@ -178,21 +180,19 @@ impl SessionObjectCache {
 
     /// The login has ended, and all objects with it, on every HSM.
     pub(crate) fn clear(&self) {
-        *self.lock() = CacheState::default();
+        *lock(&self.state) = CacheState::default();
     }
 
     /// As [`SessionObjectCache::clear`], if that is possible without waiting.
     pub(crate) fn forget(&self) {
-        match self.state.try_lock() {
-            Ok(mut state) => *state = CacheState::default(),
-            Err(TryLockError::Poisoned(poisoned)) => *poisoned.into_inner() = CacheState::default(),
-            Err(TryLockError::WouldBlock) => {}
+        if let Some(mut state) = try_lock(&self.state) {
+            *state = CacheState::default();
         }
     }
 
     /// The updates that an HSM needs.
     pub(crate) fn pending_updates(&self, hsm: &SyncProgress) -> PendingUpdates {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let known = hsm.known.load(Ordering::Acquire);
         let gone = state.gone.get(&hsm.id).into_iter().flat_map(HashMap::values).copied().collect();
         let mut later: Vec<(&u64, &mut CachedObject)> =
@@ -224,7 +224,7 @@ impl SessionObjectCache {
 
     /// An HSM has taken its updates.
     pub(crate) fn delivered(&self, hsm: &SyncProgress, sent: &SentUpdates) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if let Some(gone) = state.gone.get_mut(&hsm.id) {
             gone.retain(|_, gone| gone.change > sent.change);
         }
@@ -258,10 +258,6 @@ impl SessionObjectCache {
             let _ = hsm.known.compare_exchange(before, change, Ordering::AcqRel, Ordering::Acquire);
         }
         self.changes.store(change, Ordering::Release);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CacheState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -409,7 +405,7 @@ mod tests {
             objects.destroyed(SESSION_HANDLE_BIT | number, &busy);
         }
         assert_eq!(gone(&objects.pending_updates(&unused)), [(0, false)]);
-        assert_eq!(objects.lock().gone.values().map(HashMap::len).sum::<usize>(), 1);
+        assert_eq!(lock(&objects.state).gone.values().map(HashMap::len).sum::<usize>(), 1);
     }
 
     #[test]
@@ -486,7 +482,7 @@ mod tests {
             let blob = vec![1; 500_000];
             objects.keep(vec![SessionObject { blob, ..object(number, 1, 1) }], &hsm);
         }
-        let state = objects.lock();
+        let state = lock(&objects.state);
         assert!(state.bytes <= BYTES_MAX && state.objects.len() == BYTES_MAX / 500_000);
         drop(state);
         for request in objects.pending_updates(&SyncProgress::default()).restore {

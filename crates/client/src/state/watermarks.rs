@@ -13,12 +13,14 @@ use std::{
     cmp::Ordering::{Equal, Greater, Less},
     collections::BTreeMap,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use strongroom_wire::message::{Operation, Reply};
+
+use crate::lock::lock;
 
 /// How many objects' last changes are tracked. An evicted index applies to every use, but any connected HSM has long
 /// had it.
@@ -114,7 +116,7 @@ impl IndexWatermarks {
     /// An HSM in touch with its majority has less than this client has seen: the cluster was recovered
     /// from fewer HSMs, and goes on from `index`.
     fn lost(&self, seen: u64, index: u64) {
-        let mut changed = self.lock();
+        let mut changed = lock(&self.changed);
         let back = |newest: u64| match newest.cmp(&seen) {
             Equal => Some(index),
             // Another thread has found out already.
@@ -132,13 +134,13 @@ impl IndexWatermarks {
         if self.newest_changed.load(Ordering::Acquire) <= floor {
             return floor;
         }
-        let changed = self.lock();
+        let changed = lock(&self.changed);
         let of = |handle| changed.get(&handle).copied().unwrap_or(0);
         handles.into_iter().map(of).fold(floor, u64::max)
     }
 
     fn changed(&self, handle: u64, index: u64) {
-        let mut changed = self.lock();
+        let mut changed = lock(&self.changed);
         let last = changed.entry(handle).or_default();
         *last = index.max(*last);
         if changed.len() > CHANGED_MAX
@@ -149,10 +151,6 @@ impl IndexWatermarks {
             self.floor.fetch_max(at, Ordering::AcqRel);
         }
         self.newest_changed.fetch_max(index, Ordering::AcqRel);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -275,7 +273,7 @@ mod tests {
         for number in 1..=CHANGED_MAX as u64 + 2 {
             done(&seen, &destroy(number), 100 + number);
         }
-        assert_eq!(seen.lock().len(), CHANGED_MAX);
+        assert_eq!(lock(&seen.changed).len(), CHANGED_MAX);
         assert_eq!(seen.ask(&decrypt(999_999)).needs, Some(102));
     }
 

@@ -24,6 +24,7 @@ use strongroom_wire::{
 };
 
 use super::connection::{Connection, RequestFailure, WaitPolicy, broken};
+use crate::lock::lock;
 use crate::state::login::LoginGeneration;
 
 /// A longer request travels alone: 16 KiB of data and its parameters.
@@ -292,8 +293,4 @@ impl ShortUses {
 
 fn mechanism(request: &Request) -> Option<u64> {
     request.operation.as_ref()?.batchable_mechanism()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -14,7 +14,7 @@ use std::{
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     thread,
     time::{Duration, Instant},
 };
@@ -28,6 +28,7 @@ use super::{
 use crate::{
     Error,
     config::{has_local_hsm, personality_name},
+    lock::lock,
     system::is_setuid,
 };
 
@@ -77,7 +78,7 @@ impl LocalHsm {
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
         }
-        let _guard = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.starting);
         if let Some(socket) = self.try_connect()? {
             return Ok(socket);
         }

@@ -12,7 +12,7 @@ use std::{
     cell::Cell,
     ops::{Deref, DerefMut},
     sync::{
-        Condvar, Mutex, MutexGuard, PoisonError, TryLockError,
+        Condvar, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -20,6 +20,7 @@ use std::{
 
 use super::connection::Connection;
 use crate::load_balancer::{CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, Liveness};
+use crate::lock::{lock, try_lock};
 
 /// Up to this many threads never share a shard.
 const SHARDS: usize = 64;
@@ -80,7 +81,7 @@ impl ConnectionPool {
         let shard = own_shard();
         let mut last = None;
         loop {
-            let mut idle = lock(&self.shards[shard]);
+            let mut idle = lock(&self.shards[shard].0);
             let Some(connection) = idle.last() else { return Err(last) };
             let gone = connection.target.load.standing() == Liveness::Gone;
             if !gone && connection.last_used > connection.choose_again {
@@ -109,7 +110,7 @@ impl ConnectionPool {
     fn take_any(&self, key: HsmKey) -> Checkout<'_> {
         let shard = own_shard();
         loop {
-            while let Some(connection) = take_to(key, &mut lock(&self.shards[shard])) {
+            while let Some(connection) = take_to(key, &mut lock(&self.shards[shard].0)) {
                 let stale = connection.is_long_idle();
                 if !stale || connection.is_alive() {
                     return Checkout::Idle(self.lease(connection));
@@ -126,7 +127,7 @@ impl ConnectionPool {
                 return Checkout::Idle(self.lease(connection));
             }
             // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
-            let own = lock(&self.shards[shard]).pop();
+            let own = lock(&self.shards[shard].0).pop();
             if let Some(idle) = own.or_else(|| self.take_from_others(shard, None, Duration::ZERO)) {
                 if idle.target.key == key && idle.is_alive() {
                     return Checkout::Idle(self.lease(idle));
@@ -159,7 +160,7 @@ impl ConnectionPool {
 
     /// Closes the idle connections that `keep` does not want.
     pub(crate) fn retain(&self, keep: impl Fn(&Connection) -> bool) {
-        for shard in &self.shards {
+        for PoolShard(shard) in &self.shards {
             let mut idle = lock(shard);
             let before = idle.len();
             idle.retain(&keep);
@@ -169,7 +170,7 @@ impl ConnectionPool {
 
     /// Closes all idle connections cleanly.
     pub(crate) fn close_all(&self) {
-        for shard in &self.shards {
+        for PoolShard(shard) in &self.shards {
             let idle = std::mem::take(&mut *lock(shard));
             self.gone(idle.len());
             idle.into_iter().for_each(Connection::close);
@@ -180,12 +181,9 @@ impl ConnectionPool {
     /// exist.
     pub(crate) fn forget(&self) {
         for PoolShard(shard) in &self.shards {
-            let mut idle = match shard.try_lock() {
-                Ok(idle) => idle,
-                Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-                Err(TryLockError::WouldBlock) => continue,
-            };
-            idle.clear();
+            if let Some(mut idle) = try_lock(shard) {
+                idle.clear();
+            }
         }
     }
 
@@ -228,7 +226,7 @@ impl ConnectionPool {
     }
 
     fn wait_for_return(&self) {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = lock(&self.waiting);
         // The time-out catches a connection that came back just before this wait.
         drop(self.returned.wait_timeout(waiting, Duration::from_millis(5)));
     }
@@ -282,14 +280,14 @@ impl<'a> PooledConnection<'a> {
     /// Keeps the connection for this thread's next request.
     pub(crate) fn put_back(self) {
         let (pool, connection) = self.into_parts();
-        lock(&pool.shards[own_shard()]).push(connection);
+        lock(&pool.shards[own_shard()].0).push(connection);
         pool.notify_waiters();
     }
 
     /// Keeps the connection for the next thread that needs its HSM.
     pub(crate) fn put_aside(self) {
         let (pool, connection) = self.into_parts();
-        lock(&pool.shards[own_shard()]).insert(0, connection);
+        lock(&pool.shards[own_shard()].0).insert(0, connection);
         pool.notify_waiters();
     }
 }
@@ -321,8 +319,4 @@ fn own_shard() -> usize {
 fn take_to(key: HsmKey, idle: &mut Vec<Connection>) -> Option<Connection> {
     let place = idle.iter().rposition(|connection| connection.target.key == key)?;
     Some(idle.remove(place))
-}
-
-fn lock(PoolShard(shard): &PoolShard) -> MutexGuard<'_, Vec<Connection>> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,13 +4,14 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use super::{batch::BatchQueues, connection::Connection};
 use crate::{
     load_balancer::{HsmKey, HsmLoad},
+    lock::{lock, try_lock},
     state::session_objects::SyncProgress,
 };
 
@@ -40,11 +41,7 @@ impl HsmTarget {
 
     /// The connection for pings, for one thread at a time; `None` if another thread is asking.
     pub(crate) fn try_ping(&self) -> Option<MutexGuard<'_, Option<Connection>>> {
-        match self.ping.try_lock() {
-            Ok(ping) => Some(ping),
-            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
-        }
+        try_lock(&self.ping)
     }
 }
 
@@ -57,14 +54,14 @@ impl HsmTargets {
     }
 
     pub(crate) fn find(&self, key: HsmKey, load: impl FnOnce() -> Arc<HsmLoad>) -> Arc<HsmTarget> {
-        let mut targets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut targets = lock(&self.0);
         let target = targets.entry(key).or_insert_with(|| Arc::new(HsmTarget::new(key, load())));
         Arc::clone(target)
     }
 
     /// Closes the ping connections cleanly.
     pub(crate) fn close_all(&self) {
-        for target in self.0.lock().unwrap_or_else(PoisonError::into_inner).values() {
+        for target in lock(&self.0).values() {
             if let Some(ping) = target.try_ping().and_then(|mut ping| ping.take()) {
                 ping.close();
             }
@@ -73,16 +70,12 @@ impl HsmTargets {
 
     /// Forgets HSMs that have left the load balancer.
     pub(crate) fn retain(&self, known: impl Fn(HsmKey) -> bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|key, _| known(*key));
+        lock(&self.0).retain(|key, _| known(*key));
     }
 
     /// Drops the ping connections without writing, and without waiting for a lock: see [`crate::Client::forget`].
     pub(crate) fn forget(&self) {
-        let targets = match self.0.try_lock() {
-            Ok(targets) => targets,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return,
-        };
+        let Some(targets) = try_lock(&self.0) else { return };
         for target in targets.values() {
             if let Some(mut ping) = target.try_ping() {
                 *ping = None;

@@ -9,7 +9,7 @@
 use std::{
     fs,
     path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -17,6 +17,7 @@ use strongroom_files::hex;
 
 use crate::{
     config::{ClusterConfig, Config, ConnectTarget},
+    lock::lock,
     system::FileVersion,
 };
 
@@ -64,7 +65,7 @@ impl KeyPins {
         let Some(file) = &self.file else { return };
         let Ok(metadata) = fs::metadata(file) else { return };
         let version = Some(FileVersion::of(&metadata));
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let unusable = state.unusable_since.is_some_and(|at| at.elapsed() < READ_AGAIN_AFTER);
         if state.version == version || unusable {
             return;
@@ -98,7 +99,7 @@ impl KeyPins {
     /// # Errors
     /// The reason for refusing it.
     pub(crate) fn check(&self, shown: &[u8; 32]) -> Result<(), String> {
-        let state = self.state();
+        let state = lock(&self.state);
         match state.generation(shown) {
             None if !state.keys.is_empty() => {
                 let pins: Vec<String> = state.keys.iter().map(|pin| hex(pin)).collect();
@@ -119,14 +120,10 @@ impl KeyPins {
 
     /// An HSM has proved that its cluster's key is this one: older ones are refused from now on.
     pub(crate) fn shown(&self, key: &[u8; 32]) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.generation(key) > state.newest_generation() {
             state.newest_shown = Some(*key);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, PinState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
