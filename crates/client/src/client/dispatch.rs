@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -58,8 +58,8 @@ impl ClientState {
 
     /// Sends a request until it has a final reply, or the retry timeout expires.
     pub(crate) fn send_with_retries(&self, request: &mut Request) -> Result<Reply, Error> {
-        self.with_retries(self.config.patience, true, |connection, answers| {
-            self.attempt(connection, request, answers)
+        self.with_retries(self.config.patience, true, |connection| {
+            self.attempt(connection, request)
         })
     }
 
@@ -69,7 +69,7 @@ impl ClientState {
         &self,
         timeout: Duration,
         own: bool,
-        mut attempt: impl FnMut(&mut Connection, u32) -> Result<T, RequestFailure>,
+        mut attempt: impl FnMut(&mut Connection) -> Result<T, RequestFailure>,
     ) -> Result<T, Error> {
         let mut retry_state = RetryState::new(timeout, self.config.options.retry);
         let mut errors = AttemptErrors::default();
@@ -139,12 +139,11 @@ impl ClientState {
     fn run<T>(
         &self,
         mut lease: PooledConnection<'_>,
-        attempt: &mut impl FnMut(&mut Connection, u32) -> Result<T, RequestFailure>,
+        attempt: &mut impl FnMut(&mut Connection) -> Result<T, RequestFailure>,
     ) -> (HsmKey, Result<T, RequestFailure>) {
         let key = lease.target.key;
-        let answers = lease.begin();
-        let result =
-            self.make_ready(&mut lease, answers).and_then(|()| attempt(&mut lease, answers));
+        lease.begin();
+        let result = self.make_ready(&mut lease).and_then(|()| attempt(&mut lease));
         let connection_is_good = match &result {
             Ok(_) | Err(RequestFailure::Refused { .. }) => true,
             Err(RequestFailure::Final(error)) => {
@@ -188,7 +187,7 @@ impl ClientState {
             (balancer.address(key), balancer.load(key))
         };
         let load = load.ok_or_else(|| unsent("the HSM is no longer in the cluster"))?;
-        let target = self.targets.find(key, || load);
+        let target = self.targets.find(key, load);
         let (mut connection, hello) =
             self.endpoint.connect(target, address.as_ref(), timeout, &self.program)?;
         self.check_identity(&hello).map_err(|error| match error {
@@ -201,7 +200,7 @@ impl ClientState {
             (known, balancer.load(known))
         };
         if let Some(load) = load.filter(|_| known != key) {
-            connection.target = self.targets.find(known, || load);
+            connection.target = self.targets.find(known, load);
         }
         connection.target.batches.set_cores(hello.cores);
         self.mark_alive(known);
@@ -214,7 +213,13 @@ impl ClientState {
         self.log_event(event);
     }
 
-    pub(crate) fn log_event(&self, event: Option<HealthEvent>) {
+    /// An attempt to reach an HSM has failed.
+    pub(crate) fn mark_failed(&self, key: HsmKey, error: AttemptError) {
+        let event = self.balancer().failed(key, self.now(), random(), error);
+        self.log_event(event);
+    }
+
+    fn log_event(&self, event: Option<HealthEvent>) {
         match event {
             None => {}
             Some(HealthEvent::Died(hsm)) => {
@@ -243,17 +248,13 @@ impl ClientState {
     }
 
     /// Makes sure that a connection works, and has the current login.
-    pub(crate) fn make_ready(
-        &self,
-        connection: &mut Connection,
-        answers: u32,
-    ) -> Result<(), RequestFailure> {
+    pub(crate) fn make_ready(&self, connection: &mut Connection) -> Result<(), RequestFailure> {
         self.check_idle(connection)?;
         if connection.attached == Some(self.logins.generation()) {
             return Ok(());
         }
         let (generation, login) = self.logins.current();
-        self.attach(connection, generation, login.as_deref(), answers)
+        self.attach(connection, generation, login.as_deref())
     }
 
     fn attach(
@@ -261,10 +262,9 @@ impl ClientState {
         connection: &mut Connection,
         generation: LoginGeneration,
         login: Option<&Login>,
-        answers: u32,
     ) -> Result<(), RequestFailure> {
         let attach = login::attach(&self.client_id, &connection.binding, login);
-        let reply = self.ask(connection, 0, Operation::Attach(attach), answers)?;
+        let reply = self.ask(connection, 0, Operation::Attach(attach))?;
         check_retry(&reply)?;
         if reply.status == CKR_USER_NOT_LOGGED_IN && login.is_some() {
             tracing::warn!("the login is no longer valid at the HSM: log in again");
@@ -273,7 +273,7 @@ impl ClientState {
         }
         check_status(&reply)?;
         connection.set_attached(generation, login.is_some());
-        self.follow_topology(connection, reply.topology, answers)
+        self.follow_topology(connection, reply.topology)
     }
 
     /// One attempt at an application request.
@@ -281,29 +281,28 @@ impl ClientState {
         &self,
         connection: &mut Connection,
         request: &mut Request,
-        answers: u32,
     ) -> Result<Reply, RequestFailure> {
         let needs_objects = request.operation.as_ref().is_some_and(needs_objects);
         if needs_objects && self.objects.is_behind(&connection.target.objects) {
-            self.sync_objects(connection, answers)?;
+            self.sync_objects(connection)?;
         }
-        let mut reply = self.exchange(connection, request, answers)?;
+        let mut reply = self.exchange(connection, request)?;
         let missing = [CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID].contains(&reply.status);
         if missing && needs_objects {
             // The HSM may have been restarted behind connections that were idle.
             connection.target.objects.invalidate();
             if self.objects.is_behind(&connection.target.objects) {
-                self.sync_objects(connection, answers)?;
-                reply = self.exchange(connection, request, answers)?;
+                self.sync_objects(connection)?;
+                reply = self.exchange(connection, request)?;
             }
         }
         if reply.status == CKR_USER_NOT_LOGGED_IN && connection.with_ticket {
-            self.check_login(connection, answers);
+            self.check_login(connection);
         }
         check_retry(&reply)?;
         self.keep_objects(connection, request, &mut reply);
         // We have the answer. If the connection fails now, the next request notices.
-        let _ = self.follow_topology(connection, reply.topology, answers);
+        let _ = self.follow_topology(connection, reply.topology);
         Ok(reply)
     }
 
@@ -311,10 +310,9 @@ impl ClientState {
         &self,
         connection: &mut Connection,
         request: &mut Request,
-        answers: u32,
     ) -> Result<Reply, RequestFailure> {
         let indices = self.stamp(connection, request);
-        let wait = &mut BlockingWait::new(self, answers);
+        let wait = &mut BlockingWait::new(self, connection.answers);
         let reply = if connection.short.has(request) {
             Arc::clone(&connection.target).batches.exchange(connection, request, wait)?
         } else {
@@ -358,20 +356,19 @@ impl ClientState {
         connection: &mut Connection,
         session: u64,
         operation: Operation,
-        answers: u32,
     ) -> Result<Reply, RequestFailure> {
         let sequence = if operation.is_change() { 0 } else { self.sequences.begin(false).number() };
         let mut request =
             Request { sequence, session, operation: Some(operation), ..Request::default() };
-        self.exchange(connection, &mut request, answers).map_err(as_unsent)
+        self.exchange(connection, &mut request).map_err(as_unsent)
     }
 
     /// CKR_USER_NOT_LOGGED_IN may also mean that the login lacks a right. Attaching again shows whether the login has
     /// ended.
-    fn check_login(&self, connection: &mut Connection, answers: u32) {
+    fn check_login(&self, connection: &mut Connection) {
         if let (generation, Some(login)) = self.logins.current() {
             // The login's state records the result. The next request notices a lost connection.
-            let _ = self.attach(connection, generation, Some(&login), answers);
+            let _ = self.attach(connection, generation, Some(&login));
         }
     }
 
@@ -380,14 +377,13 @@ impl ClientState {
         &self,
         connection: &mut Connection,
         version: u64,
-        answers: u32,
     ) -> Result<(), RequestFailure> {
-        if version <= self.topology() {
+        if version <= self.topology.load(Ordering::Relaxed) {
             return Ok(());
         }
         let Some(_one_at_a_time) = try_lock(&self.topology_lock) else { return Ok(()) };
-        let reply = self.ask(connection, 0, Operation::Topology(Topology {}), answers)?;
-        self.set_topology(version);
+        let reply = self.ask(connection, 0, Operation::Topology(Topology {}))?;
+        self.topology.fetch_max(version, Ordering::Relaxed);
         let Some(Outcome::Topology(topology)) = &reply.outcome else { return Ok(()) };
         let mut balancer = self.balancer();
         let learned = balancer.learn(topology);
@@ -401,11 +397,7 @@ impl ClientState {
     }
 
     /// Sends an HSM the session objects that it lacks.
-    pub(crate) fn sync_objects(
-        &self,
-        connection: &mut Connection,
-        answers: u32,
-    ) -> Result<(), RequestFailure> {
+    pub(crate) fn sync_objects(&self, connection: &mut Connection) -> Result<(), RequestFailure> {
         let PendingUpdates { gone, mut restore, sent } =
             self.objects.pending_updates(&connection.target.objects);
         if connection.takes_destroyed {
@@ -425,11 +417,11 @@ impl ClientState {
                     true => continue,
                 };
                 // It is fine if the object is already gone.
-                check_retry(&self.ask(connection, session, operation, answers)?)?;
+                check_retry(&self.ask(connection, session, operation)?)?;
             }
         }
         for objects in restore {
-            let reply = self.ask(connection, 0, Operation::RestoreObjects(objects), answers)?;
+            let reply = self.ask(connection, 0, Operation::RestoreObjects(objects))?;
             check_retry(&reply)?;
             if reply.status != 0 {
                 // The request itself shows what that means.
@@ -473,7 +465,7 @@ impl ClientState {
         }
         let load = self.balancer().load(key);
         let Some(load) = load else { return };
-        let target = self.targets.find(key, || load);
+        let target = self.targets.find(key, load);
         let Some(mut slot) = target.try_ping() else { return };
         let rested = slot.as_ref().map(|connection| connection.last_used.elapsed());
         if rested.is_none_or(|rested| rested > PING_IDLE_MAX) {
@@ -485,18 +477,10 @@ impl ClientState {
         let Some(permit) = self.pool.permit() else { return };
         match self.connect(key, ConnectTimeout::Probe) {
             Ok(connection) => permit.fill(connection).put_aside(),
-            Err(failure) => {
-                let kind = match failure {
-                    RequestFailure::Untrusted(_) | RequestFailure::Final(_) => {
-                        AttemptError::Untrusted
-                    }
-                    RequestFailure::Lost { .. } | RequestFailure::Refused { .. } => {
-                        AttemptError::NotConnected
-                    }
-                };
-                let event = self.balancer().failed(key, self.now(), random(), kind);
-                self.log_event(event);
+            Err(RequestFailure::Untrusted(_) | RequestFailure::Final(_)) => {
+                self.mark_failed(key, AttemptError::Untrusted);
             }
+            Err(_) => self.mark_failed(key, AttemptError::NotConnected),
         }
     }
 
@@ -517,13 +501,7 @@ impl ClientState {
                 }
                 Ok(PingResult::Silence) => {
                     *slot = None;
-                    let event = self.balancer().failed(
-                        target.key,
-                        self.now(),
-                        random(),
-                        AttemptError::Silent,
-                    );
-                    return self.log_event(event);
+                    return self.mark_failed(target.key, AttemptError::Silent);
                 }
                 // The HSM closes idle connections, so try a new one.
                 Err(_) => *slot = None,
@@ -531,11 +509,7 @@ impl ClientState {
         }
         match self.connect(target.key, ConnectTimeout::Ping(self.config.ping_timeout)) {
             Ok(connection) => *slot = Some(connection),
-            Err(_) => {
-                let event =
-                    self.balancer().failed(target.key, self.now(), random(), AttemptError::Silent);
-                self.log_event(event);
-            }
+            Err(_) => self.mark_failed(target.key, AttemptError::Silent),
         }
     }
 }

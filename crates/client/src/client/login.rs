@@ -79,11 +79,8 @@ impl Client {
                 return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in").into());
             }
             Some(_) => {
-                return Err(Error::caller(
-                    CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
-                    "another user is logged in: log out first",
-                )
-                .into());
+                let message = "another user is logged in: log out first";
+                return Err(Error::caller(CKR_USER_ANOTHER_ALREADY_LOGGED_IN, message).into());
             }
             None => {}
         }
@@ -211,7 +208,7 @@ impl ClientState {
     fn adopt_login(&self, login: Login) -> Result<(), Error> {
         self.logins.begin(login);
         let generation = self.logins.generation();
-        self.with_retries(self.config.patience, true, |_, _| Ok(()))
+        self.with_retries(self.config.patience, true, |_| Ok(()))
             .inspect_err(|_| self.logins.end(generation))
     }
 }

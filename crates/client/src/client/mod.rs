@@ -166,7 +166,7 @@ impl Client {
         let inner = ClientState {
             endpoint,
             balancer: Mutex::new(balancer),
-            targets: HsmTargets::new(),
+            targets: HsmTargets::default(),
             origin: Instant::now(),
             topology: AtomicU64::new(0),
             topology_lock: Mutex::new(()),
@@ -175,8 +175,8 @@ impl Client {
             process: std::process::id(),
             sequences: SequenceAllocator::new(),
             watermarks: IndexWatermarks::new(),
-            logins: LoginState::new(),
-            objects: SessionObjectCache::new(),
+            logins: LoginState::default(),
+            objects: SessionObjectCache::default(),
             pool: ConnectionPool::new(),
             info: Mutex::new(None),
             login_lock: Mutex::new(()),
@@ -184,7 +184,7 @@ impl Client {
             config,
         };
         let timeout = inner.config.patience.min(FIRST_CONNECT_TIMEOUT);
-        inner.with_retries(timeout, false, |_, _| Ok(()))?;
+        inner.with_retries(timeout, false, |_| Ok(()))?;
         inner.warn_of_one_hsm();
         Ok(Self(Arc::new(inner)))
     }
@@ -209,7 +209,7 @@ impl Client {
     /// As [`Client::call`].
     pub fn refresh(&self) -> Result<HsmIdentity, Error> {
         let inner = &*self.0;
-        inner.with_retries(inner.config.patience, true, |connection, _| {
+        inner.with_retries(inner.config.patience, true, |connection| {
             if let Some(permit) = inner.pool.permit() {
                 permit.fill(inner.connect(connection.target.key, ConnectTimeout::Full)?).put_back();
             }
@@ -266,14 +266,6 @@ impl ClientState {
     /// The time on the load balancer's clock.
     pub(crate) fn now(&self) -> Timestamp {
         self.origin.elapsed()
-    }
-
-    pub(crate) fn topology(&self) -> u64 {
-        self.topology.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_topology(&self, version: u64) {
-        self.topology.fetch_max(version, Ordering::Relaxed);
     }
 
     /// CloudHSM's clients refuse keys that exist on only one HSM. In a cluster of one that is every key, so we only log

@@ -82,8 +82,6 @@ struct QueuedRequest {
 struct InFlightBatch {
     connection: Connection,
     entries: VecDeque<QueuedRequest>,
-    /// The HSM's answer count when it was sent.
-    answers: u32,
     pending: PendingRequest,
 }
 
@@ -189,23 +187,19 @@ impl Pipeline {
     fn prepare(&self, key: HsmKey) -> Result<InFlightBatch, RequestFailure> {
         let client = &*self.client.0;
         let mut connection = client.lease(key)?.detach();
-        let answers = connection.begin();
-        client.make_ready(&mut connection, answers)?;
+        connection.begin();
+        client.make_ready(&mut connection)?;
         if client.objects.is_behind(&connection.target.objects) {
-            client.sync_objects(&mut connection, answers)?;
+            client.sync_objects(&mut connection)?;
         }
-        Ok(InFlightBatch {
-            connection,
-            entries: VecDeque::new(),
-            answers,
-            pending: PendingRequest::new(client.now(), answers),
-        })
+        let pending = PendingRequest::new(client.now(), connection.answers);
+        Ok(InFlightBatch { connection, entries: VecDeque::new(), pending })
     }
 
     /// Fills a batch with its share of the open requests, and sends it.
     fn send_batch(&mut self, mut batch: InFlightBatch) {
         let client = &*self.client.0;
-        let InFlightBatch { connection, entries, answers, .. } = &mut batch;
+        let InFlightBatch { connection, entries, .. } = &mut batch;
         // Two for each lane, so that a core has its next batch when it has answered one.
         self.width = (2 * connection.target.batches.lanes() * client.balancer().keys().count())
             .clamp(1, IN_FLIGHT_MAX);
@@ -230,7 +224,7 @@ impl Pipeline {
         self.last_batch += 1;
         let sent = watch(&self.epoll, connection.socket(), self.last_batch)
             .map_err(broken)
-            .and_then(|()| connection.send(&mut BlockingWait::new(client, *answers)));
+            .and_then(|()| connection.send(&mut BlockingWait::new(client, connection.answers)));
         self.keep_or_finish(self.last_batch, batch, sent);
     }
 
@@ -257,7 +251,7 @@ impl Pipeline {
     }
 
     fn read(&mut self, batch: &mut InFlightBatch) -> Result<(), RequestFailure> {
-        let InFlightBatch { connection, entries, answers, .. } = batch;
+        let InFlightBatch { connection, entries, .. } = batch;
         connection.read()?;
         let mut topology = 0;
         while let Some(entry) = entries.front()
@@ -274,7 +268,7 @@ impl Pipeline {
             }
         }
         if entries.is_empty() {
-            self.client.0.follow_topology(connection, topology, *answers)?;
+            self.client.0.follow_topology(connection, topology)?;
         }
         Ok(())
     }
@@ -365,8 +359,7 @@ impl Pipeline {
             RequestFailure::Untrusted(_) => AttemptError::Untrusted,
             RequestFailure::Final(_) => return self.call_first(),
         };
-        let event = client.balancer().failed(key, client.now(), random(), kind);
-        client.log_event(event);
+        client.mark_failed(key, kind);
         client.pool.close_dead(key);
         self.call_first();
     }

@@ -10,24 +10,17 @@ use crate::{Error, operations::Call, pkcs11::CKR_USER_NOT_LOGGED_IN};
 pub struct Session<'a> {
     client: &'a Client,
     number: u64,
-    options: Option<&'a CallOptions>,
 }
 
 impl Client {
     /// The operations of session `number` (0 for none). Sends nothing.
     #[must_use]
     pub fn session(&self, number: u64) -> Session<'_> {
-        Session { client: self, number, options: None }
+        Session { client: self, number }
     }
 }
 
-impl<'a> Session<'a> {
-    /// Sends `options` with each operation.
-    #[must_use]
-    pub fn with_options(self, options: &'a CallOptions) -> Self {
-        Self { options: Some(options), ..self }
-    }
-
+impl Session<'_> {
     /// As [`Call::call`]. If the operation fails for lack of a login, passes `login` to [`Client::ensure_login`] and
     /// repeats the operation once.
     ///
@@ -38,9 +31,9 @@ impl<'a> Session<'a> {
         operation: Operation,
         login: impl FnOnce() -> Result<(), E>,
     ) -> Result<Option<Outcome>, E> {
-        let Self { client, number, .. } = self;
+        let Self { client, number } = self;
         let generation = client.0.logins.generation();
-        let mut request = self.options().into_request(number, operation);
+        let mut request = CallOptions::default().into_request(number, operation);
         match client.0.request(&mut request) {
             // If the same login still holds, it lacks a right, and a retry would not help.
             Err(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. })
@@ -52,16 +45,12 @@ impl<'a> Session<'a> {
             result => Ok(result?),
         }
     }
-
-    fn options(&self) -> CallOptions {
-        self.options.cloned().unwrap_or_default()
-    }
 }
 
 impl Call for Session<'_> {
     type Error = Error;
 
     fn call(self, operation: Operation) -> Result<Option<Outcome>, Error> {
-        self.client.call_with(self.number, operation, self.options())
+        self.client.call(self.number, operation)
     }
 }

@@ -16,11 +16,12 @@ pub enum Liveness {
 }
 
 /// One HSM's load and standing.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct HsmLoad {
     /// Requests begun in the upper half, those under way in the lower.
     counts: AtomicU64,
+    /// A [`Liveness`], at first [`Liveness::Good`].
     standing: AtomicU8,
 }
 
@@ -28,10 +29,6 @@ const ONE_BEGUN: u64 = 1 << 32;
 const ONE_UNDER_WAY: u64 = 1;
 
 impl HsmLoad {
-    pub(crate) fn new() -> Self {
-        Self { counts: AtomicU64::new(0), standing: AtomicU8::new(Liveness::Good as u8) }
-    }
-
     /// Counts a new request; end it with [`HsmLoad::answered`] or [`HsmLoad::failed`]. Returns the answer count, for a
     /// [`super::StallDetector`].
     pub fn begin(&self) -> u32 {
@@ -85,7 +82,7 @@ mod tests {
 
     #[test]
     fn only_answers_are_signs_of_life() {
-        let load = HsmLoad::new();
+        let load = HsmLoad::default();
         load.begin();
         load.begin();
         assert_eq!((load.under_way(), load.answers()), (2, 0));

@@ -89,7 +89,7 @@ pub struct LoadBalancer {
     budget: RetryBudget,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct HsmEntry {
     /// The first is tried next. Empty for the local HSM.
     addresses: Vec<ServerAddress>,
@@ -110,8 +110,9 @@ struct HsmEntry {
     load: Arc<HsmLoad>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum HsmHealth {
+    #[default]
     Alive,
     Suspect(ProbeSchedule),
     Dead(ProbeSchedule),
@@ -143,8 +144,8 @@ impl LoadBalancer {
         };
         for server in servers {
             if !balancer.hsms.values().any(|hsm| hsm.addresses.contains(server)) {
-                let hsm = HsmEntry { configured: true, ..HsmEntry::new(vec![server.clone()]) };
-                balancer.insert(hsm);
+                let addresses = vec![server.clone()];
+                balancer.insert(HsmEntry { addresses, configured: true, ..HsmEntry::default() });
             }
         }
         balancer
@@ -154,7 +155,7 @@ impl LoadBalancer {
     #[must_use]
     pub fn local() -> Self {
         let mut balancer = Self::new(&[], "");
-        balancer.insert(HsmEntry { configured: true, ..HsmEntry::new(Vec::new()) });
+        balancer.insert(HsmEntry { configured: true, ..HsmEntry::default() });
         balancer
     }
 
@@ -216,7 +217,7 @@ impl LoadBalancer {
             let known = self.find(by_id).or_else(|| self.find(by_address));
             let key = known.unwrap_or_else(|| {
                 learned.added.push(format!("{} ({server})", told.hsm_id));
-                self.insert(HsmEntry::new(Vec::new()))
+                self.insert(HsmEntry::default())
             });
             let Some(hsm) = self.hsms.get_mut(&key) else { continue };
             hsm.hsm_id = Some(told.hsm_id.clone());
@@ -426,21 +427,6 @@ impl LoadBalancer {
 }
 
 impl HsmEntry {
-    fn new(addresses: Vec<ServerAddress>) -> Self {
-        Self {
-            addresses,
-            hsm_id: None,
-            zone: String::new(),
-            configured: false,
-            listed: false,
-            health: HsmHealth::Alive,
-            heard: Timestamp::ZERO,
-            pinged: None,
-            counted: 0,
-            load: Arc::new(HsmLoad::new()),
-        }
-    }
-
     fn name(&self) -> String {
         match (&self.hsm_id, self.addresses.first()) {
             (Some(id), Some(server)) => format!("{id} ({server})"),

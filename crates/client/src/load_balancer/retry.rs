@@ -60,7 +60,7 @@ pub enum GiveUpReason {
 }
 
 /// The retry state of one request.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RetryState {
     timeout: Duration,
     retry: RetryMode,
@@ -81,18 +81,7 @@ impl RetryState {
     /// A request that gives up `timeout` after its first failure.
     #[must_use]
     pub fn new(timeout: Duration, retry: RetryMode) -> Self {
-        Self {
-            timeout,
-            retry,
-            tried: Vec::new(),
-            refused: false,
-            untrusted: false,
-            first_failure: None,
-            refused_since: None,
-            pause: Duration::ZERO,
-            free: true,
-            stop: false,
-        }
+        Self { timeout, retry, free: true, ..Self::default() }
     }
 
     /// Whether nothing has gone wrong yet.

@@ -83,16 +83,13 @@ impl Login {
 pub(crate) struct LoginGeneration(u64);
 
 /// The client's login, shared by its connections.
+#[derive(Default)]
 pub(crate) struct LoginState {
     generation: AtomicU64,
     current: Mutex<Option<Arc<Login>>>,
 }
 
 impl LoginState {
-    pub(crate) fn new() -> Self {
-        Self { generation: AtomicU64::new(0), current: Mutex::new(None) }
-    }
-
     /// The generation that a usable connection must have attached with. One atomic load.
     pub(crate) fn generation(&self) -> LoginGeneration {
         LoginGeneration(self.generation.load(Ordering::Acquire))
@@ -177,7 +174,7 @@ mod tests {
 
     #[test]
     fn an_old_login_that_ends_late_does_not_end_the_new_one() {
-        let logins = LoginState::new();
+        let logins = LoginState::default();
         logins.begin(login());
         let old = logins.generation();
         logins.begin(login());

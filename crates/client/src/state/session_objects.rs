@@ -34,6 +34,7 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 const RESTORE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
 /// The session objects of one client.
+#[derive(Default)]
 pub(crate) struct SessionObjectCache {
     /// The number of the last change.
     changes: AtomicU64,
@@ -115,10 +116,6 @@ pub(crate) struct SentUpdates {
 }
 
 impl SessionObjectCache {
-    pub(crate) fn new() -> Self {
-        Self { changes: AtomicU64::new(0), state: Mutex::default() }
-    }
-
     /// Whether an HSM lacks something. Two atomic loads.
     pub(crate) fn is_behind(&self, hsm: &SyncProgress) -> bool {
         hsm.known.load(Ordering::Acquire) < self.changes.load(Ordering::Acquire)
@@ -371,7 +368,7 @@ mod tests {
     fn copy_that_is_under_way_during_the_destruction_is_destroyed_too() {
         for on_the_same_hsm in [false, true] {
             let (objects, here, there) =
-                (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
+                (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
             objects.keep(vec![object(1, 1, 1)], &here);
             let slow = objects.pending_updates(&there);
             objects.destroyed(SESSION_HANDLE_BIT | 1, if on_the_same_hsm { &there } else { &here });
@@ -387,7 +384,7 @@ mod tests {
 
     #[test]
     fn late_reply_does_not_bring_a_destroyed_object_back() {
-        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
+        let (objects, hsm) = (SessionObjectCache::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1)], &hsm);
         objects.destroyed(SESSION_HANDLE_BIT | 1, &hsm);
         assert!(!objects.is_behind(&hsm));
@@ -398,7 +395,7 @@ mod tests {
     #[test]
     fn destruction_waits_for_an_unused_hsm_however_many_follow() {
         let (objects, busy, unused) =
-            (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
+            (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(0, 1, 1)], &unused);
         for number in 0..10_000 {
             objects.keep(vec![object(number + 1, 1, 1)], &busy);
@@ -411,7 +408,7 @@ mod tests {
     #[test]
     fn the_hsm_that_made_an_object_has_it_and_another_one_gets_it_once() {
         let (objects, here, there) =
-            (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
+            (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 1, 1)], &here);
         assert!(!objects.is_behind(&here) && objects.is_behind(&there));
         let pending_updates = objects.pending_updates(&there);
@@ -424,7 +421,7 @@ mod tests {
 
     #[test]
     fn an_older_version_that_comes_late_is_not_kept() {
-        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
+        let (objects, hsm) = (SessionObjectCache::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 5)], &hsm);
         objects.keep(vec![object(1, 1, 4)], &hsm);
         assert_eq!(restored(&objects.pending_updates(&SyncProgress::default())), [(1, 5)]);
@@ -432,7 +429,7 @@ mod tests {
 
     #[test]
     fn what_is_given_anew_takes_the_place_of_what_opens_no_more() {
-        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
+        let (objects, hsm) = (SessionObjectCache::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 5)], &hsm);
         objects.keep(vec![SessionObject { blob: vec![9; 50], ..object(1, 1, 5) }], &hsm);
         let pending_updates = objects.pending_updates(&SyncProgress::default());
@@ -441,7 +438,7 @@ mod tests {
 
     #[test]
     fn what_is_destroyed_goes_from_every_hsm_that_had_it_and_no_other() {
-        let objects = SessionObjectCache::new();
+        let objects = SessionObjectCache::default();
         let [here, there, never] = [(); 3].map(|()| SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 2, 1), object(3, 2, 1)], &here);
         objects.delivered(&there, &objects.pending_updates(&there).sent);
@@ -457,7 +454,7 @@ mod tests {
     #[test]
     fn an_hsm_in_doubt_gets_everything_again_and_still_loses_what_it_had() {
         let (objects, here, there) =
-            (SessionObjectCache::new(), SyncProgress::default(), SyncProgress::default());
+            (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1), object(2, 1, 1)], &here);
         here.invalidate();
         objects.destroyed(SESSION_HANDLE_BIT | 1, &there);
@@ -468,7 +465,7 @@ mod tests {
 
     #[test]
     fn after_the_login_nothing_is_left() {
-        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
+        let (objects, hsm) = (SessionObjectCache::default(), SyncProgress::default());
         objects.keep(vec![object(1, 1, 1)], &hsm);
         objects.clear();
         let pending_updates = objects.pending_updates(&SyncProgress::default());
@@ -477,7 +474,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_each_request_fits_a_frame() {
-        let (objects, hsm) = (SessionObjectCache::new(), SyncProgress::default());
+        let (objects, hsm) = (SessionObjectCache::default(), SyncProgress::default());
         for number in 0..200 {
             let blob = vec![1; 500_000];
             objects.keep(vec![SessionObject { blob, ..object(number, 1, 1) }], &hsm);

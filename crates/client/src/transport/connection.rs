@@ -129,6 +129,8 @@ pub(crate) struct Connection {
     pub(crate) target: Arc<HsmTarget>,
     /// Whether a request is under way on it, as the target counts them.
     under_way: bool,
+    /// The HSM's answer count when that request began.
+    pub(crate) answers: u32,
     /// When its thread next checks for a better HSM.
     pub(crate) choose_again: Instant,
     /// The largest request that the HSM accepts. It is higher for an authenticated client.
@@ -198,6 +200,7 @@ impl Connection {
             short: ShortUses::default(),
             target,
             under_way: false,
+            answers: 0,
             choose_again: now,
             request_limit: FRAME_BYTES_BEFORE_ATTACH_MAX,
             api_level: API_LEVEL_MIN,
@@ -209,10 +212,10 @@ impl Connection {
         }
     }
 
-    /// Starts counting an application request. Returns the number of the HSM's answers so far.
-    pub(crate) fn begin(&mut self) -> u32 {
+    /// Starts counting an application request.
+    pub(crate) fn begin(&mut self) {
         self.under_way = true;
-        self.target.load.begin()
+        self.answers = self.target.load.begin();
     }
 
     /// Counts the request as answered. Dropping the connection counts it as failed.

@@ -70,8 +70,7 @@ impl Endpoint {
                     anchor = anchor.following(file);
                 }
                 let balancer = LoadBalancer::new(&cluster.servers, &config.zone);
-                let own = cluster.client_certificate.as_ref();
-                (Self::Cluster(TlsSettings::new(Arc::new(anchor), own)?), balancer)
+                (Self::Cluster(TlsSettings::new(anchor, cluster)?), balancer)
             }
             ConnectTarget::Local { dir } => {
                 let local = LocalHsm::new(dir, config.personality, library_dir)?;

@@ -28,10 +28,7 @@ pub fn greet(
     server: &ServerAddress,
     program: &str,
 ) -> Result<HelloReply, Error> {
-    let tls = TlsSettings::new(
-        Arc::new(TrustAnchor::open(cluster)?),
-        cluster.client_certificate.as_ref(),
-    )?;
+    let tls = TlsSettings::new(TrustAnchor::open(cluster)?, cluster)?;
     let balancer = LoadBalancer::new(std::slice::from_ref(server), "");
     let target = balancer.keys().find_map(|key| Some(HsmTarget::new(key, balancer.load(key)?)));
     let target = target.ok_or_else(|| Error::Config("no HSM address is configured".to_owned()))?;

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     Error,
-    config::{ClientCertificate, ClusterConfig, ServerAddress},
+    config::{ClusterConfig, ServerAddress},
     trust::{self, CertificateError, PeerIdentity, TrustAnchor, client_certificate},
 };
 
@@ -53,10 +53,8 @@ pub(crate) struct TlsSettings {
 }
 
 impl TlsSettings {
-    pub(crate) fn new(
-        anchor: Arc<TrustAnchor>,
-        client: Option<&ClientCertificate>,
-    ) -> Result<Self, Error> {
+    pub(crate) fn new(anchor: TrustAnchor, cluster: &ClusterConfig) -> Result<Self, Error> {
+        let (anchor, client) = (Arc::new(anchor), cluster.client_certificate.as_ref());
         let provider = CryptoProvider {
             cipher_suites: vec![
                 cipher_suite::TLS13_AES_256_GCM_SHA384,
@@ -90,10 +88,7 @@ impl TlsSettings {
 /// # Errors
 /// [`Error::Config`], [`Error::Trust`], or [`Error::Connection`] after one attempt.
 pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerIdentity, Error> {
-    let tls = TlsSettings::new(
-        Arc::new(TrustAnchor::open(cluster)?),
-        cluster.client_certificate.as_ref(),
-    )?;
+    let tls = TlsSettings::new(TrustAnchor::open(cluster)?, cluster)?;
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     match handshake(server, &tls, (deadline, deadline)) {
         Ok((_, identity)) => Ok(identity),

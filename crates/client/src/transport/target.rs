@@ -46,16 +46,13 @@ impl HsmTarget {
 }
 
 /// The HSMs that connections were made to.
+#[derive(Default)]
 pub(crate) struct HsmTargets(Mutex<HashMap<HsmKey, Arc<HsmTarget>>>);
 
 impl HsmTargets {
-    pub(crate) fn new() -> Self {
-        Self(Mutex::new(HashMap::new()))
-    }
-
-    pub(crate) fn find(&self, key: HsmKey, load: impl FnOnce() -> Arc<HsmLoad>) -> Arc<HsmTarget> {
+    pub(crate) fn find(&self, key: HsmKey, load: Arc<HsmLoad>) -> Arc<HsmTarget> {
         let mut targets = lock(&self.0);
-        let target = targets.entry(key).or_insert_with(|| Arc::new(HsmTarget::new(key, load())));
+        let target = targets.entry(key).or_insert_with(|| Arc::new(HsmTarget::new(key, load)));
         Arc::clone(target)
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct KeyPins {
     state: Mutex<PinState>,
 }
 
+#[derive(Default)]
 struct PinState {
     /// The newest last; empty if any key is accepted.
     keys: Vec<[u8; 32]>,
@@ -46,12 +47,7 @@ struct PinState {
 impl KeyPins {
     /// The pins of a configuration.
     pub(crate) fn new(cluster: &ClusterConfig) -> Self {
-        let state = PinState {
-            keys: cluster.cluster_keys.clone(),
-            newest_shown: None,
-            version: None,
-            unusable_since: None,
-        };
+        let state = PinState { keys: cluster.cluster_keys.clone(), ..PinState::default() };
         Self { file: None, cluster_id: cluster.cluster_id.clone(), state: Mutex::new(state) }
     }
 

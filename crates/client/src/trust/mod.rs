@@ -16,7 +16,6 @@ pub(crate) mod client_certificate;
 mod key_pins;
 
 use std::{
-    fmt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -33,16 +32,9 @@ use crate::{
 };
 
 /// The check that failed, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct CertificateError(pub String);
-
-impl fmt::Display for CertificateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for CertificateError {}
 
 /// An HSM's identity, from its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +123,8 @@ impl TrustAnchor {
             pins: KeyPins::new(cluster),
             cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
         };
-        anchor.check_anchor().map_err(|CertificateError(why)| Error::Trust(why))?;
+        chain::verify_root(&anchor.certificate)
+            .map_err(|fault| Error::Trust(anchor.explain(ChainError { depth: 0, fault }).0))?;
         Ok(anchor)
     }
 
@@ -162,11 +155,6 @@ impl TrustAnchor {
         chain::verify(profile, &self.certificate, &[&cluster, &leaf], Some(now))
             .map_err(|error| self.explain(error))?;
         self.check_identity(name?, &cluster)
-    }
-
-    fn check_anchor(&self) -> Result<(), CertificateError> {
-        chain::verify_root(&self.certificate)
-            .map_err(|fault| self.explain(ChainError { depth: 0, fault }))
     }
 
     /// Names the check that failed, and the cure.
@@ -287,15 +275,14 @@ pub(crate) fn identity(
     anchor: &TrustAnchor,
     chain: &[CertificateDer<'_>],
 ) -> Result<PeerIdentity, Error> {
-    let mut chain = chain.iter();
-    let leaf = chain.next().map(|der| parse("the HSM's certificate", der));
-    let cluster = chain.next().map(|der| parse("the cluster's certificate", der));
-    let (Some(leaf), Some(cluster)) = (leaf, cluster) else {
+    let [leaf, cluster, ..] = chain else {
         return Err(Error::Trust("the HSM presented no certificate".into()));
     };
     let untrusted = |CertificateError(why)| Error::Trust(why);
-    let name = hsm_name(&leaf.map_err(untrusted)?).map_err(untrusted)?;
-    let identity = anchor.check_identity(name, &cluster.map_err(untrusted)?).map_err(untrusted)?;
+    let name =
+        parse("the HSM's certificate", leaf).and_then(|leaf| hsm_name(&leaf)).map_err(untrusted)?;
+    let cluster = parse("the cluster's certificate", cluster).map_err(untrusted)?;
+    let identity = anchor.check_identity(name, &cluster).map_err(untrusted)?;
     // The handshake is over: the HSM has proved its leaf's key, and the cluster has issued it.
     anchor.pins.shown(&identity.cluster_key);
     Ok(identity)

@@ -15,8 +15,9 @@ use std::{
     time::Duration,
 };
 
+use rustix::io::retry_on_intr;
 use rustix::net::{
-    RecvFlags, SendAncillaryBuffer, SendFlags,
+    RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg,
     sockopt::{self, Timeout},
 };
 
@@ -69,13 +70,8 @@ impl AsFd for Socket {
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            match rustix::net::recv(&self.0, &mut *buffer, RecvFlags::empty()) {
-                Ok((_, bytes)) => return Ok(bytes),
-                Err(rustix::io::Errno::INTR) => {}
-                Err(e) => return Err(timed_out(e)),
-            }
-        }
+        let received = retry_on_intr(|| recv(&self.0, &mut *buffer, RecvFlags::empty()));
+        received.map(|(_, bytes)| bytes).map_err(timed_out)
     }
 }
 
@@ -85,14 +81,9 @@ impl Write for Socket {
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        loop {
-            let mut control = SendAncillaryBuffer::default();
-            match rustix::net::sendmsg(&self.0, slices, &mut control, SendFlags::NOSIGNAL) {
-                Ok(bytes) => return Ok(bytes),
-                Err(rustix::io::Errno::INTR) => {}
-                Err(e) => return Err(timed_out(e)),
-            }
-        }
+        let mut control = SendAncillaryBuffer::default();
+        retry_on_intr(|| sendmsg(&self.0, slices, &mut control, SendFlags::NOSIGNAL))
+            .map_err(timed_out)
     }
 
     fn flush(&mut self) -> io::Result<()> {
