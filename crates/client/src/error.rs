@@ -1,5 +1,7 @@
 //! The client's errors, grouped by who is at fault.
 
+use std::{fmt::Display, path::Path};
+
 use crate::pkcs11::{
     CKR_DEVICE_ERROR, CKR_FUNCTION_FAILED, CKR_GENERAL_ERROR, CKR_TOKEN_NOT_PRESENT,
 };
@@ -55,6 +57,11 @@ impl Error {
             Self::Protocol(_) => CKR_GENERAL_ERROR,
             Self::Start(_) => CKR_TOKEN_NOT_PRESENT,
         }
+    }
+
+    /// A configuration error that names a file.
+    pub(crate) fn in_file(path: &Path, what: impl Display) -> Self {
+        Self::Config(format!("{}: {what}", path.display()))
     }
 
     pub(crate) fn caller(status: u64, message: impl Into<String>) -> Self {

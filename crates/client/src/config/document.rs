@@ -11,6 +11,7 @@ use strongroom_files::hex;
 use strongroom_wire::message::Personality;
 
 use super::{Config, LogLevel, LogRotation, RetryMode, ServerAddress, environment::read_trusted};
+use super::{LOG_LEVELS, LOG_ROTATIONS, RETRY_MODES};
 use crate::{Error, system::new_public_file};
 
 /// A configuration file that is being edited. It may be incomplete until it is used: [`Config`]
@@ -41,7 +42,7 @@ impl ConfigDocument {
     /// [`Error::Config`] if the file exists and is not a JSON object.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, Error> {
         let path = path.into();
-        let fault = |what: String| Error::Config(format!("{}: {what}", path.display()));
+        let fault = |what: String| Error::in_file(&path, what);
         let root = match fs::symlink_metadata(&path) {
             Err(e) if e.kind() == ErrorKind::NotFound => json!({}),
             Err(e) => return Err(fault(e.to_string())),
@@ -90,13 +91,7 @@ impl ConfigDocument {
     /// [`Error::Config`] if the existing cluster has no id.
     pub fn add_cluster(&mut self, id: &str) -> Result<(), Error> {
         self.own_pins();
-        let root = root(&mut self.root);
-        root.remove("local");
-        let clusters = root.entry("clusters").or_insert_with(|| json!([]));
-        if !clusters.is_array() {
-            *clusters = json!([]);
-        }
-        let list = clusters.as_array_mut().expect("was made an array above");
+        let list = cluster_list(&mut self.root);
         if let Some(at) = list.iter().position(|entry| cluster_id(entry) == Some(id)) {
             self.at = at;
             return Ok(());
@@ -116,14 +111,7 @@ impl ConfigDocument {
     pub fn remove_cluster(&mut self, id: &str) -> bool {
         self.own_pins();
         self.at = 0;
-        match self.root.get_mut("clusters").and_then(Value::as_array_mut) {
-            Some(list) => {
-                let before = list.len();
-                list.retain(|entry| cluster_id(entry) != Some(id));
-                list.len() < before
-            }
-            None => false,
-        }
+        remove_from(self.root.get_mut("clusters"), |entry| cluster_id(entry) == Some(id))
     }
 
     /// Moves the top-level pins into the only cluster's entry.
@@ -166,11 +154,7 @@ impl ConfigDocument {
     /// Adds an HSM; one that is named already is enabled.
     pub fn add_server(&mut self, server: &ServerAddress) {
         self.remove_server(server);
-        let servers = self.cluster().entry("servers").or_insert_with(|| json!([]));
-        match servers.as_array_mut() {
-            Some(list) => list.push(server_value(server)),
-            None => *servers = json!([server_value(server)]),
-        }
+        array(self.cluster().entry("servers")).push(server_value(server));
     }
 
     /// Removes an HSM. Returns whether it was named.
@@ -181,14 +165,7 @@ impl ConfigDocument {
                 && value.get("port").map_or(Some(default), Value::as_u64)
                     == Some(u64::from(server.port))
         };
-        match self.cluster().get_mut("servers").and_then(Value::as_array_mut) {
-            Some(list) => {
-                let before = list.len();
-                list.retain(|value| !same(value));
-                list.len() < before
-            }
-            None => false,
-        }
+        remove_from(self.cluster().get_mut("servers"), same)
     }
 
     /// The customer's CA (`--hsm-ca-cert`).
@@ -217,11 +194,8 @@ impl ConfigDocument {
 
     /// Sets the policy for a request whose connection failed (`--default-retry-mode`).
     pub fn set_retry_mode(&mut self, mode: RetryMode) {
-        let name = match mode {
-            RetryMode::Off => "off",
-            RetryMode::Standard => "standard",
-        };
-        object(self.cluster().entry("options")).insert("default_retry_mode".into(), name.into());
+        object(self.cluster().entry("options"))
+            .insert("default_retry_mode".into(), name_in(RETRY_MODES, mode));
     }
 
     /// Messages go to the terminal (`--log-type term`) or to the log file (`--log-type file`).
@@ -237,26 +211,12 @@ impl ConfigDocument {
 
     /// The least serious message that is written (`--log-level`).
     pub fn set_log_level(&mut self, level: LogLevel) {
-        let name = match level {
-            LogLevel::Off => "off",
-            LogLevel::Error => "error",
-            LogLevel::Warn => "warn",
-            LogLevel::Info => "info",
-            LogLevel::Debug => "debug",
-            LogLevel::Trace => "trace",
-        };
-        self.logging().insert("log_level".into(), name.into());
+        self.logging().insert("log_level".into(), name_in(LOG_LEVELS, level));
     }
 
     /// When a new log file is begun (`--log-rotation`).
     pub fn set_log_rotation(&mut self, rotation: LogRotation) {
-        let name = match rotation {
-            LogRotation::Never => "never",
-            LogRotation::Hourly => "hourly",
-            LogRotation::Daily => "daily",
-            LogRotation::Weekly => "weekly",
-        };
-        self.logging().insert("log_interval".into(), name.into());
+        self.logging().insert("log_interval".into(), name_in(LOG_ROTATIONS, rotation));
     }
 
     /// Pins the cluster's key: SHA-256 of its SubjectPublicKeyInfo. Pass several during a key change, the newest last,
@@ -282,10 +242,8 @@ impl ConfigDocument {
 
     /// The personality that the HSM must have. `None` takes the HSM's own.
     pub fn set_personality(&mut self, personality: Option<Personality>) {
-        self.set_root(
-            "personality",
-            personality.map(|personality| personality_name(personality).into()),
-        );
+        let name = personality.map(|personality| personality_name(personality).into());
+        set(root(&mut self.root), "personality", name);
     }
 
     /// The configuration that this document describes.
@@ -324,18 +282,12 @@ impl ConfigDocument {
                 let _ = fs::remove_file(&temporary);
             })
         };
-        write().map_err(|e| Error::Config(format!("{}: {e}", self.path.display())))
+        write().map_err(|e| Error::in_file(&self.path, e))
     }
 
     /// The cluster being edited. Creates it if needed, in place of a local HSM.
     fn cluster(&mut self) -> &mut Map<String, Value> {
-        let root = root(&mut self.root);
-        root.remove("local");
-        let clusters = root.entry("clusters").or_insert_with(|| json!([]));
-        if !clusters.is_array() {
-            *clusters = json!([]);
-        }
-        let list = clusters.as_array_mut().expect("was made an array above");
+        let list = cluster_list(&mut self.root);
         if !list.get(self.at).is_some_and(Value::is_object) {
             list.truncate(0);
             list.push(json!({"type": "hsm1"}));
@@ -352,21 +304,7 @@ impl ConfigDocument {
     /// Sets a pin: in the cluster's entry if that has its own, else at the top level.
     fn set_pin(&mut self, key: &str, value: Option<Value>) {
         let own = self.root.pointer(&format!("/clusters/{}/cluster/cluster_id", self.at)).is_some();
-        if !own {
-            return self.set_root(key, value);
-        }
-        match value {
-            Some(value) => drop(self.cluster().insert(key.into(), value)),
-            None => drop(self.cluster().remove(key)),
-        }
-    }
-
-    fn set_root(&mut self, key: &str, value: Option<Value>) {
-        let root = root(&mut self.root);
-        match value {
-            Some(value) => drop(root.insert(key.into(), value)),
-            None => drop(root.remove(key)),
-        }
+        set(if own { self.cluster() } else { root(&mut self.root) }, key, value);
     }
 }
 
@@ -392,6 +330,41 @@ fn root(value: &mut Value) -> &mut Map<String, Value> {
 
 fn object(entry: serde_json::map::Entry<'_>) -> &mut Map<String, Value> {
     root(entry.or_insert_with(|| json!({})))
+}
+
+fn array(entry: serde_json::map::Entry<'_>) -> &mut Vec<Value> {
+    let value = entry.or_insert(Value::Null);
+    if !value.is_array() {
+        *value = json!([]);
+    }
+    value.as_array_mut().expect("was made an array above")
+}
+
+/// The list of clusters. Creates it if needed, in place of a local HSM.
+fn cluster_list(document: &mut Value) -> &mut Vec<Value> {
+    root(document).remove("local");
+    array(root(document).entry("clusters"))
+}
+
+/// Sets a member, or removes it.
+fn set(object: &mut Map<String, Value>, key: &str, value: Option<Value>) {
+    match value {
+        Some(value) => drop(object.insert(key.into(), value)),
+        None => drop(object.remove(key)),
+    }
+}
+
+/// Removes a list's matching entries. Returns whether there were any.
+fn remove_from(list: Option<&mut Value>, matches: impl Fn(&Value) -> bool) -> bool {
+    let Some(Value::Array(list)) = list else { return false };
+    let before = list.len();
+    list.retain(|entry| !matches(entry));
+    list.len() < before
+}
+
+/// A setting's name in its table.
+fn name_in<T: PartialEq>(names: &[(&str, T)], setting: T) -> Value {
+    names.iter().find(|(_, value)| *value == setting).map(|(name, _)| *name).into()
 }
 
 fn server_value(server: &ServerAddress) -> Value {

@@ -10,7 +10,7 @@ use std::{
 use strongroom_wire::message::Personality;
 use zeroize::Zeroizing;
 
-use super::file_cache;
+use super::file_cache::FILES;
 use super::{Config, ConnectTarget, SLOTS_MAX, parse};
 use crate::{Error, system};
 
@@ -69,7 +69,10 @@ impl Config {
     /// # Errors
     /// As [`Config::load`].
     pub fn load_from(environment: &Environment) -> Result<Self, Error> {
-        let mut config = find(environment)?;
+        let mut config = match locate(environment)? {
+            ConfigLocation::File(path) => Self::read_for(&path, environment.cluster.as_deref())?,
+            ConfigLocation::Directory(dir) => Self::local(dir),
+        };
         if let Some(name) = &environment.personality {
             config.personality = Some(parse::personality(name).ok_or_else(|| {
                 Error::Config(format!(
@@ -154,16 +157,8 @@ impl Config {
     /// # Errors
     /// As [`Config::read`].
     pub fn read_for(path: &Path, cluster: Option<&str>) -> Result<Self, Error> {
-        let text = read_trusted(path)
-            .map_err(|reason| Error::Config(format!("{}: {reason}", path.display())))?;
+        let text = read_trusted(path).map_err(|reason| Error::in_file(path, reason))?;
         Self::parse_for(&text, path, cluster)
-    }
-}
-
-fn find(environment: &Environment) -> Result<Config, Error> {
-    match locate(environment)? {
-        ConfigLocation::File(path) => Config::read_for(&path, environment.cluster.as_deref()),
-        ConfigLocation::Directory(dir) => Ok(Config::local(dir)),
     }
 }
 
@@ -212,12 +207,12 @@ fn locate(environment: &Environment) -> Result<ConfigLocation, Error> {
 
 /// Whether a file exists. An inaccessible file is an error.
 fn exists(path: &Path) -> Result<bool, Error> {
-    file_cache::exists(path).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
+    FILES.exists(path).map_err(|e| Error::in_file(path, e))
 }
 
 /// Reads a file that decides whom to trust. Refuses one that anyone may write to.
 pub(crate) fn read_trusted_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-    file_cache::content(path, read_checked).map_err(|e| e.to_string())
+    FILES.content(path, read_checked).map_err(|e| e.to_string())
 }
 
 /// The same as text.
@@ -227,7 +222,7 @@ pub(super) fn read_trusted(path: &Path) -> Result<Zeroizing<String>, String> {
 
 /// Reads the client's certificate or key file.
 pub(crate) fn read_secret(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
-    file_cache::content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
+    FILES.content(path, |path| strongroom_files::read(path, |file| Ok(file.to_vec())))
 }
 
 fn read_checked(path: &Path) -> io::Result<Vec<u8>> {

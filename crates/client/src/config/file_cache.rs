@@ -25,12 +25,12 @@ use crate::system::ProcessIdentity;
 const LOCK_ATTEMPTS_MAX: usize = 1_000;
 
 /// The files' contents; `None` for a missing file.
-static FILES: FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> = FileCache::new();
+pub(crate) static FILES: FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> = FileCache::new();
 /// Resolved host names.
-static ADDRESSES: FileCache<String, Vec<SocketAddr>> = FileCache::new();
+pub(crate) static ADDRESSES: FileCache<String, Vec<SocketAddr>> = FileCache::new();
 
 /// Cached values, each with the process's root folder and user at the time.
-struct FileCache<K, V>(Mutex<BTreeMap<K, (ProcessIdentity, V)>>);
+pub(crate) struct FileCache<K, V>(Mutex<BTreeMap<K, (ProcessIdentity, V)>>);
 
 impl<K: Ord, V: Clone> FileCache<K, V> {
     const fn new() -> Self {
@@ -61,33 +61,9 @@ impl<K: Ord, V: Clone> FileCache<K, V> {
     }
 }
 
-/// A file's content, as `read` gives it, or as it gave it before the process gave up its rights.
-pub(crate) fn content(
-    path: &Path,
-    read: impl FnOnce(&Path) -> io::Result<Vec<u8>>,
-) -> io::Result<Zeroizing<Vec<u8>>> {
-    FILES.content(path, read)
-}
-
-/// Whether a file is there, or was before the process gave up its rights.
-///
-/// # Errors
-/// If the file is inaccessible.
-pub(crate) fn exists(path: &Path) -> io::Result<bool> {
-    FILES.exists(path)
-}
-
-/// A server's addresses, as `look_up` gives them, or as it gave them before the process gave up its rights:
-/// without the files of `/etc`, no name has an address.
-pub(crate) fn addresses(
-    server: &ServerAddress,
-    look_up: impl FnOnce(&ServerAddress) -> io::Result<Vec<SocketAddr>>,
-) -> io::Result<Vec<SocketAddr>> {
-    ADDRESSES.of(server, look_up)
-}
-
 impl FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> {
-    fn content(
+    /// A file's content, as `read` gives it, or as it gave it before the process gave up its rights.
+    pub(crate) fn content(
         &self,
         path: &Path,
         read: impl FnOnce(&Path) -> io::Result<Vec<u8>>,
@@ -105,7 +81,11 @@ impl FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> {
         }
     }
 
-    fn exists(&self, path: &Path) -> io::Result<bool> {
+    /// Whether a file is there, or was before the process gave up its rights.
+    ///
+    /// # Errors
+    /// If the file is inaccessible.
+    pub(crate) fn exists(&self, path: &Path) -> io::Result<bool> {
         match std::fs::symlink_metadata(path) {
             Ok(_) => Ok(true),
             Err(error) if is_out_of_reach(&error) => {
@@ -124,7 +104,9 @@ impl FileCache<PathBuf, Option<Zeroizing<Vec<u8>>>> {
 }
 
 impl FileCache<String, Vec<SocketAddr>> {
-    fn of(
+    /// A server's addresses, as `look_up` gives them, or as it gave them before the process gave up its rights:
+    /// without the files of `/etc`, no name has an address.
+    pub(crate) fn of(
         &self,
         server: &ServerAddress,
         look_up: impl FnOnce(&ServerAddress) -> io::Result<Vec<SocketAddr>>,
@@ -178,7 +160,7 @@ mod tests {
         cache.content(there, |_| Ok(b"text".to_vec())).unwrap();
         assert!(!cache.exists(absent).unwrap());
         assert!(
-            content(there, gone).is_err(),
+            FILES.content(there, gone).is_err(),
             "a process with its rights sees that a file is gone"
         );
         move_away(&cache);

@@ -68,6 +68,26 @@ pub const PING_TIMEOUT_DEFAULT: Duration = Duration::from_millis(40);
 /// The most local HSMs that one program may use. Each is a process.
 pub const SLOTS_MAX: usize = 16;
 
+/// The values of `default_retry_mode`.
+const RETRY_MODES: &[(&str, RetryMode)] =
+    &[("off", RetryMode::Off), ("standard", RetryMode::Standard)];
+/// The values of `log_level`.
+const LOG_LEVELS: &[(&str, LogLevel)] = &[
+    ("off", LogLevel::Off),
+    ("error", LogLevel::Error),
+    ("warn", LogLevel::Warn),
+    ("info", LogLevel::Info),
+    ("debug", LogLevel::Debug),
+    ("trace", LogLevel::Trace),
+];
+/// The values of `log_interval`.
+const LOG_ROTATIONS: &[(&str, LogRotation)] = &[
+    ("never", LogRotation::Never),
+    ("hourly", LogRotation::Hourly),
+    ("daily", LogRotation::Daily),
+    ("weekly", LogRotation::Weekly),
+];
+
 /// A checked configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

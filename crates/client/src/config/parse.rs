@@ -10,7 +10,7 @@ use strongroom_wire::{PORT_CLIENTS, message::Personality};
 
 use super::{
     ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmOptions,
-    LogConfig, LogLevel, LogRotation, PING_TIMEOUT_DEFAULT, RETRY_TIMEOUT_DEFAULT, RetryMode,
+    LOG_LEVELS, LOG_ROTATIONS, LogConfig, PING_TIMEOUT_DEFAULT, RETRY_MODES, RETRY_TIMEOUT_DEFAULT,
     SLOTS_MAX, ServerAddress,
 };
 use crate::Error;
@@ -43,13 +43,7 @@ impl Config {
         let in_file = |what: String| format!("{}: {what}", path.display());
         let ignored =
             super::members::ignored(text, &value).map_err(|e| Error::Config(in_file(e)))?;
-        let personality = match root.get("personality") {
-            None => None,
-            Some(node) => Some(
-                personality(node.string()?)
-                    .ok_or_else(|| node.error("must be \"cloudhsm\" or \"token\""))?,
-            ),
-        };
+        let personality = root.get("personality").map(|node| node.personality()).transpose()?;
         let (target, options) = target(&root, wanted)?;
         // The older name counts only if `retry_timeout_ms` is absent.
         let retry_timeout = milliseconds(&root, "patience_ms", RETRY_TIMEOUT_DEFAULT)?;
@@ -60,10 +54,7 @@ impl Config {
             options,
             logging: logging(&root)?,
             slots: slots(&root)?,
-            zone: match root.get("zone") {
-                None => String::new(),
-                Some(zone) => zone.string()?.to_owned(),
-            },
+            zone: root.get("zone").map_or(Ok(""), |zone| zone.string())?.to_owned(),
             patience: milliseconds(&root, "retry_timeout_ms", retry_timeout)?,
             answer_timeout: milliseconds(&root, "answer_timeout_ms", ANSWER_TIMEOUT_DEFAULT)?,
             ping_timeout: milliseconds(&root, "ping_timeout_ms", PING_TIMEOUT_DEFAULT)?,
@@ -73,8 +64,7 @@ impl Config {
 }
 
 fn json(text: &str, path: &Path) -> Result<Value, Error> {
-    strongroom_files::json::value(text.as_bytes())
-        .map_err(|e| Error::Config(format!("{}: {e}", path.display())))
+    strongroom_files::json::value(text.as_bytes()).map_err(|e| Error::in_file(path, e))
 }
 
 /// The ids of the clusters in `text`, if it names more than one; else nothing.
@@ -163,10 +153,7 @@ fn one_cluster(root: &JsonNode, cluster: &JsonNode) -> Result<ClusterConfig, Err
         if name.is_empty() || name.contains(char::is_whitespace) {
             return Err(hostname.error("must be an IP address or a host name"));
         }
-        let port = match node.get("port") {
-            None => PORT_CLIENTS,
-            Some(port) => port.port()?,
-        };
+        let port = node.get("port").map_or(Ok(PORT_CLIENTS), |port| port.port())?;
         if node.get("enable").map_or(Ok(true), |enable| enable.boolean())? {
             servers.push(ServerAddress::new(name, port));
         }
@@ -176,17 +163,13 @@ fn one_cluster(root: &JsonNode, cluster: &JsonNode) -> Result<ClusterConfig, Err
             list.error("names no enabled HSM: add one with `configure-pkcs11 -a <HSM address>`")
         );
     }
-    let id = |key| -> Result<Option<String>, Error> {
-        let id = cluster.get(key).or_else(|| root.get(key));
-        id.map(|id| Ok(id.string()?.to_owned())).transpose()
-    };
+    // The cluster's own pin wins over one at the top level.
+    let pin = |key| cluster.get(key).or_else(|| root.get(key));
+    let id = |key| pin(key).map(|id| id.string().map(str::to_owned)).transpose();
     Ok(ClusterConfig {
         hsm_ca_file: cluster.required("hsm_ca_file")?.path()?,
         servers,
-        cluster_keys: match cluster.get("cluster_key").or_else(|| root.get("cluster_key")) {
-            None => Vec::new(),
-            Some(keys) => keys.sha256_or_list()?,
-        },
+        cluster_keys: pin("cluster_key").map_or(Ok(Vec::new()), |keys| keys.sha256_or_list())?,
         cluster_id: id("cluster_id")?,
         certified_id: id("certified_id")?,
         client_certificate: client_certificate(cluster)?,
@@ -222,8 +205,7 @@ fn options(cluster: &JsonNode) -> Result<HsmOptions, Error> {
         options.clear_key_extraction = value.boolean()?;
     }
     if let Some(value) = node.get("default_retry_mode") {
-        options.retry =
-            value.one_of(&[("off", RetryMode::Off), ("standard", RetryMode::Standard)])?;
+        options.retry = value.one_of(RETRY_MODES)?;
     }
     Ok(options)
 }
@@ -233,22 +215,10 @@ fn logging(root: &JsonNode) -> Result<LogConfig, Error> {
     let Some(node) = root.get("logging") else { return Ok(logging) };
     node.object()?;
     if let Some(value) = node.get("log_level") {
-        logging.level = value.one_of(&[
-            ("off", LogLevel::Off),
-            ("error", LogLevel::Error),
-            ("warn", LogLevel::Warn),
-            ("info", LogLevel::Info),
-            ("debug", LogLevel::Debug),
-            ("trace", LogLevel::Trace),
-        ])?;
+        logging.level = value.one_of(LOG_LEVELS)?;
     }
     if let Some(value) = node.get("log_interval") {
-        logging.rotation = value.one_of(&[
-            ("never", LogRotation::Never),
-            ("hourly", LogRotation::Hourly),
-            ("daily", LogRotation::Daily),
-            ("weekly", LogRotation::Weekly),
-        ])?;
+        logging.rotation = value.one_of(LOG_ROTATIONS)?;
     }
     if let Some(value) = node.get("log_type") {
         logging.terminal = value.one_of(&[("term", true), ("file", false)])?;
@@ -325,11 +295,13 @@ impl<'a> JsonNode<'a> {
         self.value.as_bool().ok_or_else(|| self.error("must be true or false"))
     }
 
+    fn personality(&self) -> Result<Personality, Error> {
+        personality(self.string()?).ok_or_else(|| self.error("must be \"cloudhsm\" or \"token\""))
+    }
+
     fn port(&self) -> Result<u16, Error> {
-        self.value
-            .as_u64()
-            .and_then(|port| u16::try_from(port).ok())
-            .filter(|port| *port != 0)
+        let port = self.value.as_u64().and_then(|port| u16::try_from(port).ok());
+        port.filter(|port| *port != 0)
             .ok_or_else(|| self.error("must be a port number from 1 to 65535"))
     }
 
@@ -343,14 +315,11 @@ impl<'a> JsonNode<'a> {
 
     fn one_of<T: Copy>(&self, names: &[(&str, T)]) -> Result<T, Error> {
         let given = self.string()?;
-        names
-            .iter()
-            .find(|(name, _)| given.eq_ignore_ascii_case(name))
-            .map(|(_, value)| *value)
-            .ok_or_else(|| {
-                let names: Vec<_> = names.iter().map(|(name, _)| *name).collect();
-                self.error(&format!("must be one of: {}", names.join(", ")))
-            })
+        let found = names.iter().find(|(name, _)| given.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| *value).ok_or_else(|| {
+            let names: Vec<_> = names.iter().map(|(name, _)| *name).collect();
+            self.error(&format!("must be one of: {}", names.join(", ")))
+        })
     }
 
     fn sha256_or_list(&self) -> Result<Vec<[u8; 32]>, Error> {

@@ -52,7 +52,7 @@ impl ConfigDocument {
 pub fn copy_aside(path: &Path) -> Result<PathBuf, Error> {
     let mut names = (1..u32::MAX).map(|number| path.with_added_extension(format!("{number}.old")));
     let copy = names.find(|name| name.symlink_metadata().is_err()).unwrap_or_default();
-    fs::copy(path, &copy).map_err(|e| Error::Config(format!("{}: {e}", copy.display())))?;
+    fs::copy(path, &copy).map_err(|e| Error::in_file(&copy, e))?;
     Ok(copy)
 }
 

@@ -67,8 +67,7 @@ impl LocalHsm {
         library_dir: Option<PathBuf>,
     ) -> Result<Self, Error> {
         // The HSM has a different working directory.
-        let dir = std::path::absolute(dir)
-            .map_err(|e| Error::Config(format!("{}: {e}", dir.display())))?;
+        let dir = std::path::absolute(dir).map_err(|e| Error::in_file(dir, e))?;
         let personality = personality.unwrap_or(Personality::Token);
         Ok(Self { dir, personality, library_dir, starting: Mutex::new(()) })
     }

@@ -44,7 +44,7 @@ impl Socket {
     pub(crate) fn tcp(server: &ServerAddress, deadline: Instant) -> io::Result<Self> {
         let mut last =
             io::Error::new(ErrorKind::NotFound, "the host name does not resolve to any address");
-        for address in file_cache::addresses(server, look_up)? {
+        for address in file_cache::ADDRESSES.of(server, look_up)? {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(io::Error::new(ErrorKind::TimedOut, "connection timed out"));
