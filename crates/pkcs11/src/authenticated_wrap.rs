@@ -38,9 +38,7 @@ fn parse<'a>(
         (None, MechanismKind::AesCcm) => given.ccm_wrap()?,
         _ => return Err(Ckr(CKR_MECHANISM_INVALID)),
     };
-    if module.mechanism(given.kind())?.flags & wide(usage) == 0 {
-        return Err(Ckr(CKR_MECHANISM_INVALID));
-    }
+    module.check_offered(given.kind(), usage)?;
     let iv = aead.nonce.at_most(IV_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
     let (iv, iv_place) = match usage {
         CKF_WRAP => nonce(module, &aead, iv)?,
@@ -114,32 +112,30 @@ fn associated_data(aead: &AeadWrap<'_>, beside: InputBuffer<'_>) -> Result<Vec<u
 
 /// C_WrapKeyAuthenticated.
 pub(crate) fn wrap(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     wrapping_key: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
     associated: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
-    let (parsed, _) = parse(module, given, associated, CKF_WRAP)?;
-    key::wrap_by(module, session, parsed, wrapping_key, key, output)
+    let (parsed, _) = parse(session.module, given, associated, CKF_WRAP)?;
+    key::wrap_by(session, parsed, wrapping_key, key, output)
 }
 
 /// C_UnwrapKeyAuthenticated.
 pub(crate) fn unwrap(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     unwrapping_key: CK_OBJECT_HANDLE,
     wrapped: InputBuffer<'_>,
     template: Template<'_>,
     associated: InputBuffer<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
-    let (parsed, message) = parse(module, given, associated, CKF_UNWRAP)?;
+    let (parsed, message) = parse(session.module, given, associated, CKF_UNWRAP)?;
     let mut wrapped = wrapped.at_most(DATA_BYTES_MAX, CKR_WRAPPED_KEY_LEN_RANGE)?.to_vec();
     if let Some(message) = message {
         wrapped.extend_from_slice(message.tag.bytes());
     }
-    key::unwrap_by(module, session, parsed, unwrapping_key, wrapped, template)
+    key::unwrap_by(session, parsed, unwrapping_key, wrapped, template)
 }

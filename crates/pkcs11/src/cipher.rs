@@ -19,8 +19,9 @@ use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::IvBuffer;
 use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
-use crate::mechanism::{self, ParsedMechanism};
-use crate::module::{Module, wide};
+use crate::mechanism::{self};
+use crate::module::wide;
+use crate::session::Session;
 
 /// Encryption or decryption.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,10 +32,20 @@ pub(crate) enum Direction {
     Decrypt,
 }
 
+impl Direction {
+    /// The code for data of a wrong length.
+    pub(crate) fn length_error(self) -> CK_RV {
+        match self {
+            Self::Encrypt => CKR_DATA_LEN_RANGE,
+            Self::Decrypt => CKR_ENCRYPTED_DATA_LEN_RANGE,
+        }
+    }
+}
+
 /// An operation between C_EncryptInit or C_DecryptInit and its end.
 pub(crate) struct CipherOperation {
     key: u64,
-    direction: Direction,
+    pub(crate) direction: Direction,
     entry: &'static Entry,
     cut: Chunking,
     /// The bytes that encryption adds: the tag, and an IV in front.
@@ -48,27 +59,20 @@ pub(crate) struct CipherOperation {
     info: Arc<KeyInfo>,
     /// Unprocessed input from Update calls.
     held: Wiped,
-    in_parts: bool,
+    /// Whether an Update call was made.
+    pub(crate) in_parts: bool,
     /// Whether C_Login with CKU_CONTEXT_SPECIFIC must come before it is used.
     pub(crate) waits_for_pin: bool,
 }
 
-/// The HSM and session that requests go to.
-#[derive(Clone, Copy)]
-pub(crate) struct RequestTarget<'a> {
-    pub(crate) module: &'a Module,
-    pub(crate) session: u64,
-}
-
 impl CipherOperation {
     pub(crate) fn begin(
-        target: RequestTarget<'_>,
+        session: &Session<'_>,
         direction: Direction,
         given: &Mechanism<'_>,
         key: CK_OBJECT_HANDLE,
     ) -> Result<Self> {
-        let RequestTarget { module, session } = target;
-        let parsed = mechanism::parse(given, module.is_cloudhsm())?;
+        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
         let usage = match direction {
             Direction::Encrypt => CKF_ENCRYPT,
             Direction::Decrypt => CKF_DECRYPT,
@@ -77,16 +81,7 @@ impl CipherOperation {
             parsed.check_iv_place()?;
         }
         parsed.check_aead(direction)?;
-        let info = key_info::usable(module, session, wide(key), parsed.entry, usage)?;
-        Self::new(direction, parsed, wide(key), info)
-    }
-
-    fn new(
-        direction: Direction,
-        parsed: ParsedMechanism,
-        key: u64,
-        info: Arc<KeyInfo>,
-    ) -> Result<Self> {
+        let info = key_info::usable(session, wide(key), parsed.entry, usage)?;
         let cut = parsed.entry.kind.facts().cut;
         let more = match (&parsed.wire.parameter, cut) {
             (Some(Parameter::Gcm(gcm)), Chunking::Sealed(front)) => {
@@ -101,7 +96,7 @@ impl CipherOperation {
         let chain = ChainingState::new(parsed.entry, iv, parsed.counter_bits)
             .ok_or(Ckr(CKR_MECHANISM_PARAM_INVALID))?;
         Ok(Self {
-            key,
+            key: wide(key),
             direction,
             entry: parsed.entry,
             cut,
@@ -116,15 +111,6 @@ impl CipherOperation {
             held: Wiped::default(),
             in_parts: false,
         })
-    }
-
-    pub(crate) fn direction(&self) -> Direction {
-        self.direction
-    }
-
-    /// Whether an Update call was made.
-    pub(crate) fn in_parts(&self) -> bool {
-        self.in_parts
     }
 
     /// Whether it is AES-GCM, in either form.
@@ -151,12 +137,12 @@ impl CipherOperation {
     }
 
     /// Takes a part; gives [`CipherOperation::update_length`] bytes.
-    pub(crate) fn update(&mut self, target: RequestTarget<'_>, input: &[u8]) -> Result<Wiped> {
+    pub(crate) fn update(&mut self, session: &Session<'_>, input: &[u8]) -> Result<Wiped> {
         self.in_parts = true;
         let now = self.update_length(input.len());
         if now == 0 {
             if self.held.len() + input.len() > DATA_BYTES_MAX {
-                return Err(self.length_error());
+                return Err(Ckr(self.direction.length_error()));
             }
             self.held.append(input);
             return Ok(Wiped::default());
@@ -164,7 +150,7 @@ impl CipherOperation {
         let (first, rest) = input.split_at(now - self.held.len());
         let mut output = room(now)?;
         let mut chain = self.chain.clone();
-        self.shots(target, first, &mut chain, &mut output)?;
+        self.shots(session, first, &mut chain, &mut output)?;
         self.chain = chain;
         self.held.clear();
         self.held.append(rest);
@@ -188,7 +174,7 @@ impl CipherOperation {
 
     /// Processes the buffered data and the final `input`. Changes nothing, so that it can be done again if the caller's
     /// buffer is too small.
-    pub(crate) fn finish(&self, target: RequestTarget<'_>, input: &[u8]) -> Result<Wiped> {
+    pub(crate) fn finish(&self, session: &Session<'_>, input: &[u8]) -> Result<Wiped> {
         let all = self.held.len() + input.len();
         let decrypts = self.direction == Direction::Decrypt;
         let whole_blocks = match self.cut {
@@ -204,7 +190,7 @@ impl CipherOperation {
             None => true,
         };
         if !whole_blocks || !as_expected || decrypts && all < self.more {
-            return Err(self.length_error());
+            return Err(Ckr(self.direction.length_error()));
         }
         let mut chain = self.chain.clone();
         match self.cut {
@@ -215,7 +201,7 @@ impl CipherOperation {
             | Chunking::Feedback(_)
             | Chunking::KeyStream(_) => {
                 let mut output = room(all)?;
-                self.shots(target, input, &mut chain, &mut output)?;
+                self.shots(session, input, &mut chain, &mut output)?;
                 Ok(output)
             }
             Chunking::Padded(block, _) => {
@@ -226,11 +212,11 @@ impl CipherOperation {
                     [&self.held, input].concat()
                 } else {
                     let (first, last) = input.split_at(before - self.held.len());
-                    self.shots(target, first, &mut chain, &mut output)?;
+                    self.shots(session, first, &mut chain, &mut output)?;
                     last.to_vec()
                 };
                 let parameter = Some(Parameter::Iv(chain.iv().to_vec()));
-                let last = self.shot(target, self.entry.number, parameter, last)?;
+                let last = self.shot(session, self.entry.number, parameter, last)?;
                 output.extend_from_slice(&last);
                 Ok(output)
             }
@@ -240,10 +226,10 @@ impl CipherOperation {
                     _ => 0,
                 };
                 if all + aad > DATA_BYTES_MAX {
-                    return Err(self.length_error());
+                    return Err(Ckr(self.direction.length_error()));
                 }
                 let data = [&self.held, input].concat();
-                self.shot(target, self.entry.number, self.parameter.clone(), data)
+                self.shot(session, self.entry.number, self.parameter.clone(), data)
             }
         }
     }
@@ -252,7 +238,7 @@ impl CipherOperation {
     /// most a block.
     fn shots(
         &self,
-        target: RequestTarget<'_>,
+        session: &Session<'_>,
         input: &[u8],
         chain: &mut ChainingState,
         output: &mut Wiped,
@@ -260,16 +246,16 @@ impl CipherOperation {
         let (first, rest) = input.split_at(input.len().min(DATA_BYTES_MAX - self.held.len()));
         let first = [&self.held, first].concat();
         if !first.is_empty() {
-            self.piece(target, first, chain, output)?;
+            self.piece(session, first, chain, output)?;
         }
         rest.chunks(DATA_BYTES_MAX)
-            .try_for_each(|piece| self.piece(target, piece.to_vec(), chain, output))
+            .try_for_each(|piece| self.piece(session, piece.to_vec(), chain, output))
     }
 
     /// Runs one piece of a streaming mode, and carries its IV or counter on.
     fn piece(
         &self,
-        target: RequestTarget<'_>,
+        session: &Session<'_>,
         data: Vec<u8>,
         chain: &mut ChainingState,
         output: &mut Wiped,
@@ -281,9 +267,9 @@ impl CipherOperation {
         let iv = chain.iv().to_vec();
         let parameter = (!iv.is_empty()).then_some(Parameter::Iv(iv));
         let length = data.len();
-        chain.count(length).ok_or(self.length_error())?;
+        chain.count(length).ok_or(Ckr(self.direction.length_error()))?;
         let input = Wiped::from(ChainingState::tail(&data).to_vec());
-        let result = self.shot(target, kind, parameter, data)?;
+        let result = self.shot(session, kind, parameter, data)?;
         if result.len() != length {
             return Err(UnexpectedReply("Encrypt or Decrypt").into());
         }
@@ -295,16 +281,15 @@ impl CipherOperation {
     /// One request.
     fn shot(
         &self,
-        target: RequestTarget<'_>,
+        session: &Session<'_>,
         kind: u64,
         parameter: Option<Parameter>,
         data: Vec<u8>,
     ) -> Result<Wiped> {
-        let RequestTarget { module, session } = target;
         let mechanism = Some(message::Mechanism { kind, parameter });
         let answer = match self.direction {
-            Direction::Encrypt => module
-                .on(session)
+            Direction::Encrypt => session
+                .hsm()
                 .encrypt(Encrypt { handle: self.key, mechanism, data })
                 .and_then(|reply| {
                     // The HSM sends an IV only if it has made one.
@@ -316,17 +301,10 @@ impl CipherOperation {
                     Ok(Wiped::from(reply.data))
                 }),
             Direction::Decrypt => {
-                module.on(session).decrypt(Decrypt { handle: self.key, mechanism, data })
+                session.hsm().decrypt(Decrypt { handle: self.key, mechanism, data })
             }
         };
-        key_info::used(module, self.key, answer)
-    }
-
-    fn length_error(&self) -> Ckr {
-        Ckr(match self.direction {
-            Direction::Encrypt => CKR_DATA_LEN_RANGE,
-            Direction::Decrypt => CKR_ENCRYPTED_DATA_LEN_RANGE,
-        })
+        key_info::used(session, self.key, answer)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::hsm::key_handle;
 use crate::mechanism;
-use crate::module::{Module, wide};
+use crate::module::wide;
 use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
@@ -43,14 +43,11 @@ impl DigestOperation {
 }
 
 /// C_DigestInit.
-pub(crate) fn init(module: &Module, session: &Session, given: Option<Mechanism<'_>>) -> Result<()> {
+pub(crate) fn init(session: &Session<'_>, given: Option<Mechanism<'_>>) -> Result<()> {
     let place = &mut session.operations().digest;
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    operation::begin(place, || {
-        let parsed = mechanism::parse(&given, module.is_cloudhsm())?;
-        module.mechanism(given.kind())?;
+    operation::init(place, given, |given| {
+        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
+        session.module.mechanism(given.kind())?;
         match (parsed.entry.kind, parsed.entry.hash) {
             (MechanismKind::Digest, Some(hash)) => Ok(DigestOperation { hash, hasher: None }),
             _ => Err(Ckr(CKR_MECHANISM_INVALID)),
@@ -60,7 +57,7 @@ pub(crate) fn init(module: &Module, session: &Session, given: Option<Mechanism<'
 
 /// C_Digest.
 pub(crate) fn digest(
-    session: &Session,
+    session: &Session<'_>,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
@@ -78,7 +75,7 @@ pub(crate) fn digest(
 }
 
 /// C_DigestUpdate.
-pub(crate) fn update(session: &Session, data: InputBuffer<'_>) -> Result<()> {
+pub(crate) fn update(session: &Session<'_>, data: InputBuffer<'_>) -> Result<()> {
     take(&mut session.operations().digest, data.bytes())
 }
 
@@ -93,13 +90,13 @@ pub(crate) fn take(place: &mut Option<DigestOperation>, data: &[u8]) -> Result<(
 
 /// C_DigestKey. Refuses a key whose value is unreadable: the digest of a short key, or of one after chosen data, leaks
 /// it.
-pub(crate) fn key(module: &Module, session: &Session, key: CK_OBJECT_HANDLE) -> Result<()> {
+pub(crate) fn key(session: &Session<'_>, key: CK_OBJECT_HANDLE) -> Result<()> {
     let place = &mut session.operations().digest;
     if place.is_none() {
         return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
     }
     let kinds = [CKA_CLASS, CKA_VALUE].map(wide).to_vec();
-    let answer = module.on(session.handle).get_attributes(wide(key), kinds).map_err(key_handle)?;
+    let answer = session.hsm().get_attributes(wide(key), kinds).map_err(key_handle)?;
     let secret_key = wide(CKO_SECRET_KEY).to_le_bytes();
     match answer.as_slice() {
         [class, value] if class.value == secret_key && value.status == wide(CKR_OK) => {
@@ -110,7 +107,7 @@ pub(crate) fn key(module: &Module, session: &Session, key: CK_OBJECT_HANDLE) -> 
 }
 
 /// C_DigestFinal.
-pub(crate) fn finish(session: &Session, output: &mut OutputBuffer<'_>) -> Result<()> {
+pub(crate) fn finish(session: &Session<'_>, output: &mut OutputBuffer<'_>) -> Result<()> {
     operation::step(&mut session.operations().digest, |digest| {
         if !output.announce(digest.hash.len())? {
             return Ok(StepOutcome::GoesOn);
@@ -132,8 +129,8 @@ mod tests {
 
     #[test]
     fn a_digest_in_pieces_is_that_of_the_whole_and_lengths_are_told_first() {
-        let (module, session, _) = fake::token();
-        let begin = || with_mechanism(CKM_SHA256, &[], |given| init(&module, &session, given));
+        let (session, _) = fake::token();
+        let begin = || with_mechanism(CKM_SHA256, &[], |given| init(&session, given));
         begin().unwrap();
         assert_eq!(begin(), Err(Ckr(CKR_OPERATION_ACTIVE)));
         let data = input(b"abc");
@@ -154,25 +151,25 @@ mod tests {
 
     #[test]
     fn a_key_is_digested_like_data_where_its_value_may_be_read() {
-        let (module, session, state) = fake::token();
-        let begin = || with_mechanism(CKM_SHA256, &[], |given| init(&module, &session, given));
-        let none = key(&module, &session, fake::GENERIC);
+        let (session, state) = fake::token();
+        let begin = || with_mechanism(CKM_SHA256, &[], |given| init(&session, given));
+        let none = key(&session, fake::GENERIC);
         assert_eq!(none, Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
         begin().unwrap();
-        assert_eq!(key(&module, &session, fake::AES), Err(Ckr(CKR_KEY_INDIGESTIBLE)));
-        assert_eq!(key(&module, &session, 1), Err(Ckr(CKR_KEY_HANDLE_INVALID)));
+        assert_eq!(key(&session, fake::AES), Err(Ckr(CKR_KEY_INDIGESTIBLE)));
+        assert_eq!(key(&session, 1), Err(Ckr(CKR_KEY_HANDLE_INVALID)));
         lock(&state).readable = true;
-        assert_eq!(key(&module, &session, fake::EC_PUBLIC), Err(Ckr(CKR_KEY_INDIGESTIBLE)));
+        assert_eq!(key(&session, fake::EC_PUBLIC), Err(Ckr(CKR_KEY_INDIGESTIBLE)));
         update(&session, input(b"a")).unwrap();
-        key(&module, &session, fake::GENERIC).unwrap();
+        key(&session, fake::GENERIC).unwrap();
         let value = output(Some(32), |out| finish(&session, out)).2;
         assert_eq!(value, Hash::Sha256.digest(&[b"a".as_slice(), &fake::GENERIC_VALUE].concat()));
     }
 
     #[test]
     fn only_digests_digest() {
-        let (module, session, _) = fake::token();
-        let refused = with_mechanism(CKM_ECDSA, &[], |given| init(&module, &session, given));
+        let (session, _) = fake::token();
+        let refused = with_mechanism(CKM_ECDSA, &[], |given| init(&session, given));
         assert_eq!(refused, Err(Ckr(CKR_MECHANISM_INVALID)));
     }
 }

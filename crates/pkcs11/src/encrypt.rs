@@ -4,9 +4,8 @@ use cryptoki_sys::*;
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
-use crate::cipher::{CipherOperation, Direction, RequestTarget};
+use crate::cipher::{CipherOperation, Direction};
 use crate::error::{Ckr, Result};
-use crate::module::Module;
 use crate::operation::{self, ActiveOperations, StepOutcome};
 use crate::session::Session;
 
@@ -18,62 +17,50 @@ fn place(operations: &mut ActiveOperations, direction: Direction) -> &mut Option
     }
 }
 
-/// The target of a session's requests.
-pub(crate) fn target<'a>(module: &'a Module, session: &Session) -> RequestTarget<'a> {
-    RequestTarget { module, session: session.handle }
-}
-
 /// C_EncryptInit and C_DecryptInit.
 pub(crate) fn init(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
 ) -> Result<()> {
     let mut operations = session.operations();
     let place = place(&mut operations, direction);
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    let target = target(module, session);
-    operation::begin(place, || CipherOperation::begin(target, direction, &given, key))
+    operation::init(place, given, |given| CipherOperation::begin(session, direction, given, key))
 }
 
 /// C_Encrypt and C_Decrypt.
 pub(crate) fn whole(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(place(&mut session.operations(), direction), |cipher| {
         // Section 5.8, C_Encrypt: "cannot be used to terminate a multi-part operation".
-        if cipher.in_parts() {
+        if cipher.in_parts {
             return Err(Ckr(CKR_OPERATION_ACTIVE));
         }
-        end(module, session, cipher, data, output)
+        end(session, cipher, data, output)
     })
 }
 
 /// C_EncryptUpdate and C_DecryptUpdate.
 pub(crate) fn update(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     let mut operations = session.operations();
     let place = place(&mut operations, direction);
-    update_beside(target(module, session), place, data, output, |_| Ok(()))
+    update_beside(session, place, data, output, |_| Ok(()))
 }
 
 /// C_EncryptUpdate and C_DecryptUpdate with the operation locked; if they process `data`, `beside` gets the plaintext
 /// of this call, once.
 pub(crate) fn update_beside(
-    target: RequestTarget<'_>,
+    session: &Session<'_>,
     place: &mut Option<CipherOperation>,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
@@ -81,7 +68,7 @@ pub(crate) fn update_beside(
 ) -> Result<()> {
     operation::step(place, |cipher| {
         // CloudHSM: C_EncryptUpdate and C_DecryptUpdate with GCM are CKR_MECHANISM_INVALID.
-        if target.module.is_cloudhsm() && cipher.is_gcm() {
+        if session.module.is_cloudhsm() && cipher.is_gcm() {
             tracing::error!(
                 "multi-part AES-GCM is not supported, as in CloudHSM: use C_Encrypt or C_Decrypt"
             );
@@ -91,9 +78,9 @@ pub(crate) fn update_beside(
         if !output.announce_part(cipher.update_length(data.len()), data.len())? {
             return Ok(StepOutcome::GoesOn);
         }
-        let result = cipher.update(target, data.bytes())?;
+        let result = cipher.update(session, data.bytes())?;
         // Before anything is written: data and output may be the same memory.
-        match cipher.direction() {
+        match cipher.direction {
             Direction::Encrypt => beside(data.bytes())?,
             Direction::Decrypt => beside(&result)?,
         }
@@ -104,21 +91,19 @@ pub(crate) fn update_beside(
 
 /// C_EncryptFinal and C_DecryptFinal.
 pub(crate) fn finish(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     operation::step(place(&mut session.operations(), direction), |cipher| {
-        end(module, session, cipher, InputBuffer::nothing(), output)
+        end(session, cipher, InputBuffer::nothing(), output)
     })
 }
 
 /// Ends an operation with its last data. If the length is known only afterwards, any buffer that fits the result will
 /// do. A shorter one leaves the operation active.
 fn end(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     cipher: &CipherOperation,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
@@ -128,7 +113,7 @@ fn end(
         return Ok(StepOutcome::GoesOn);
     }
     operation::pin_given(cipher.waits_for_pin)?;
-    let result = cipher.finish(target(module, session), data.bytes())?;
+    let result = cipher.finish(session, data.bytes())?;
     output.write(&result)?;
     Ok(StepOutcome::Done)
 }
@@ -162,14 +147,13 @@ mod tests {
 
     /// The operation over `pieces`: one is whole, several are parts.
     fn run(
-        module: &Module,
-        session: &Session,
+        session: &Session<'_>,
         direction: Direction,
         kind: CK_MECHANISM_TYPE,
         parameter: &[u8],
         pieces: &[&[u8]],
     ) -> Result<Vec<u8>> {
-        with_mechanism(kind, parameter, |given| init(module, session, direction, given, AES))?;
+        with_mechanism(kind, parameter, |given| init(session, direction, given, AES))?;
         let mut all = Vec::new();
         let mut call = |body: &dyn Fn(&mut OutputBuffer<'_>) -> Result<()>| -> Result<()> {
             let (asked, length, _) = output(None, body);
@@ -181,12 +165,12 @@ mod tests {
             Ok(())
         };
         if let [piece] = pieces {
-            call(&|out| whole(module, session, direction, input(piece), out))?;
+            call(&|out| whole(session, direction, input(piece), out))?;
         } else {
             for piece in pieces {
-                call(&|out| update(module, session, direction, input(piece), out))?;
+                call(&|out| update(session, direction, input(piece), out))?;
             }
-            call(&|out| finish(module, session, direction, out))?;
+            call(&|out| finish(session, direction, out))?;
         }
         Ok(all)
     }
@@ -199,7 +183,7 @@ mod tests {
             data in proptest::collection::vec(any::<u8>(), 0..200),
             cuts in proptest::collection::vec(0usize..200, 1..5),
         ) {
-            let (module, session, _) = fake::token();
+            let (session, _) = fake::token();
             let (kind, parameter, blocks) = modes().swap_remove(mode);
             let length = if blocks { data.len() / 16 * 16 } else { data.len() };
             let data = &data[..length];
@@ -213,11 +197,11 @@ mod tests {
             let parts = |direction, data: &[u8]| {
                 let pieces = split(data);
                 let pieces: Vec<_> = pieces.iter().map(Vec::as_slice).collect();
-                run(&module, &session, direction, kind, &parameter, &pieces)
+                run(&session, direction, kind, &parameter, &pieces)
             };
-            let once = run(&module, &session, Encrypt, kind, &parameter, &[data]).unwrap();
+            let once = run(&session, Encrypt, kind, &parameter, &[data]).unwrap();
             prop_assert_eq!(&parts(Encrypt, data).unwrap(), &once);
-            let back = run(&module, &session, Decrypt, kind, &parameter, &[&once]).unwrap();
+            let back = run(&session, Decrypt, kind, &parameter, &[&once]).unwrap();
             prop_assert_eq!(&back, data);
             prop_assert_eq!(&parts(Decrypt, &once).unwrap(), data);
         }
@@ -225,18 +209,18 @@ mod tests {
 
     #[test]
     fn data_of_several_shots_is_chained() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let data: Vec<u8> = (0..2 * DATA_BYTES_MAX + 5).map(|n| (n % 251) as u8).collect();
         for (kind, parameter, blocks) in modes() {
             let data = if blocks { &data[..2 * DATA_BYTES_MAX] } else { &data[..] };
-            let sealed = run(&module, &session, Encrypt, kind, &parameter, &[data]).unwrap();
-            let opened = run(&module, &session, Decrypt, kind, &parameter, &[&sealed]).unwrap();
+            let sealed = run(&session, Encrypt, kind, &parameter, &[data]).unwrap();
+            let opened = run(&session, Decrypt, kind, &parameter, &[&sealed]).unwrap();
             assert!(opened == data, "mechanism {kind:#x}");
             if kind == CKM_AES_CBC {
                 // The second shot's IV is the first one's last block.
                 let tail = &data[DATA_BYTES_MAX..];
                 let iv = &sealed[DATA_BYTES_MAX - 16..DATA_BYTES_MAX];
-                let again = run(&module, &session, Encrypt, kind, iv, &[tail]).unwrap();
+                let again = run(&session, Encrypt, kind, iv, &[tail]).unwrap();
                 assert!(again == sealed[DATA_BYTES_MAX..]);
             }
         }
@@ -244,9 +228,9 @@ mod tests {
 
     #[test]
     fn blocks_without_padding_must_be_whole() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let run = |direction, kind, parameter: &[u8], data: &[u8]| {
-            run(&module, &session, direction, kind, parameter, &[data, b""])
+            run(&session, direction, kind, parameter, &[data, b""])
         };
         assert_eq!(run(Encrypt, CKM_AES_CBC, &IV, &[0; 17]), Err(Ckr(CKR_DATA_LEN_RANGE)));
         for (kind, parameter, length) in [
@@ -263,12 +247,11 @@ mod tests {
 
     #[test]
     fn a_counter_never_wraps() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let mut counter = [0x22; 16];
         counter[15] = 0xfe;
         let parameter = ctr(8, counter);
-        let run =
-            |pieces: &[&[u8]]| run(&module, &session, Encrypt, CKM_AES_CTR, &parameter, pieces);
+        let run = |pieces: &[&[u8]]| run(&session, Encrypt, CKM_AES_CTR, &parameter, pieces);
         assert!(run(&[&[0; 32]]).is_ok());
         assert_eq!(run(&[&[0; 33]]), Err(Ckr(CKR_DATA_LEN_RANGE)));
         assert!(run(&[&[0; 16], &[0; 16]]).is_ok());
@@ -277,12 +260,10 @@ mod tests {
 
     #[test]
     fn a_padded_decryption_fits_a_buffer_of_the_plaintexts_length() {
-        let (module, session, _) = fake::token();
-        let sealed = run(&module, &session, Encrypt, CKM_AES_CBC_PAD, &IV, &[b"abc"]).unwrap();
-        with_mechanism(CKM_AES_CBC_PAD, &IV, |given| init(&module, &session, Decrypt, given, AES))
-            .unwrap();
-        let decrypt =
-            |room| output(room, |out| whole(&module, &session, Decrypt, input(&sealed), out));
+        let (session, _) = fake::token();
+        let sealed = run(&session, Encrypt, CKM_AES_CBC_PAD, &IV, &[b"abc"]).unwrap();
+        with_mechanism(CKM_AES_CBC_PAD, &IV, |given| init(&session, Decrypt, given, AES)).unwrap();
+        let decrypt = |room| output(room, |out| whole(&session, Decrypt, input(&sealed), out));
         assert_eq!(decrypt(None).1, 16);
         let small = decrypt(Some(2));
         assert_eq!((small.0, small.1), (Err(Ckr(CKR_BUFFER_TOO_SMALL)), 3));
@@ -291,7 +272,7 @@ mod tests {
 
     #[test]
     fn gcm_is_gathered_and_ends_with_its_tag() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let mut iv = [5u8; 12];
         let params = CK_GCM_PARAMS {
             pIv: iv.as_mut_ptr(),
@@ -303,9 +284,8 @@ mod tests {
         };
         // SAFETY: a C structure without padding, read as its bytes.
         let bytes: [u8; size_of::<CK_GCM_PARAMS>()] = unsafe { std::mem::transmute(params) };
-        let run = |direction, pieces: &[&[u8]]| {
-            run(&module, &session, direction, CKM_AES_GCM, &bytes, pieces)
-        };
+        let run =
+            |direction, pieces: &[&[u8]]| run(&session, direction, CKM_AES_GCM, &bytes, pieces);
         let sealed = run(Encrypt, &[b"some ", b"data"]).unwrap();
         assert_eq!(sealed.len(), 9 + 16);
         assert_eq!(run(Encrypt, &[b"some data"]).unwrap(), sealed);
@@ -320,7 +300,7 @@ mod tests {
     fn a_cloudhsm_takes_no_gcm_in_parts() {
         let (module, _) = fake::module(strongroom_wire::message::Personality::CloudHsm);
         let flags = CKF_SERIAL_SESSION | CKF_RW_SESSION;
-        let session = module.session(fake::open(&module, flags).unwrap()).unwrap();
+        let session = fake::session(&module, flags);
         let mut iv = [0u8; 12];
         let params = CK_GCM_PARAMS {
             pIv: iv.as_mut_ptr(),
@@ -332,9 +312,8 @@ mod tests {
         };
         // SAFETY: a C structure without padding, read as its bytes.
         let bytes: [u8; size_of::<CK_GCM_PARAMS>()] = unsafe { std::mem::transmute(params) };
-        with_mechanism(CKM_AES_GCM, &bytes, |given| init(&module, &session, Encrypt, given, AES))
-            .unwrap();
-        let part = output(Some(64), |out| update(&module, &session, Encrypt, input(b"some"), out));
+        with_mechanism(CKM_AES_GCM, &bytes, |given| init(&session, Encrypt, given, AES)).unwrap();
+        let part = output(Some(64), |out| update(&session, Encrypt, input(b"some"), out));
         assert_eq!(part.0, Err(Ckr(CKR_MECHANISM_INVALID)));
     }
 }

@@ -76,20 +76,21 @@ pub(crate) fn module(personality: Personality) -> (Module, Arc<Mutex<FakeState>>
 }
 
 /// A module for generic programs with one read/write session.
-pub(crate) fn token() -> (Module, Arc<Session>, Arc<Mutex<FakeState>>) {
+pub(crate) fn token() -> (Session<'static>, Arc<Mutex<FakeState>>) {
     let (module, state) = module(Personality::Token);
-    let session = session(&module, CKF_SERIAL_SESSION | CKF_RW_SESSION);
-    (module, session, state)
+    let module = Box::leak(Box::new(module));
+    let session = session(module, CKF_SERIAL_SESSION | CKF_RW_SESSION);
+    (session, state)
 }
 
 /// Opens a session.
 pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<CK_SESSION_HANDLE> {
-    session::open(module, flags).map(session::handle)
+    session::open(module, flags)
 }
 
 /// As [`open`]; the session itself.
-pub(crate) fn session(module: &Module, flags: CK_FLAGS) -> Arc<Session> {
-    module.session(open(module, flags).unwrap()).unwrap()
+pub(crate) fn session(module: &Module, flags: CK_FLAGS) -> Session<'_> {
+    Session::find(module, open(module, flags).unwrap()).unwrap()
 }
 
 /// A mechanism with bytes as its parameter, as a caller passes it.

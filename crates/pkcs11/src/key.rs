@@ -18,31 +18,28 @@ use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism::{self, ParsedMechanism};
 use crate::module::{Module, narrow, wide};
-use crate::object::admit;
+use crate::object::{admit, admitted};
 use crate::session::Session;
 
 /// A mechanism that the HSM offers for `usage` (one CKF_ flag).
 fn offered(module: &Module, given: &Mechanism<'_>, usage: CK_FLAGS) -> Result<ParsedMechanism> {
     let parsed = mechanism::parse(given, module.is_cloudhsm())?;
-    if module.mechanism(given.kind())?.flags & wide(usage) == 0 {
-        return Err(Ckr(CKR_MECHANISM_INVALID));
-    }
+    module.check_offered(given.kind(), usage)?;
     Ok(parsed)
 }
 
 /// C_GenerateKey.
 pub(crate) fn generate(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     template: Template<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
-    let parsed = offered(module, given, CKF_GENERATE);
+    let parsed = offered(session.module, given, CKF_GENERATE);
     let template = template.to_wire()?;
     let parsed = parsed.map_err(|error| of_another_vendor(given, &template, error))?;
     admit(session, &template)?;
     let request = GenerateKey { mechanism: Some(parsed.wire), template: Some(template) };
-    module.on(session.handle).generate_key(request).map(narrow)
+    session.hsm().generate_key(request).map(narrow)
 }
 
 /// The error for an unknown mechanism. Programs such as crypto11 try a vendor's HMAC key generator first, and fall
@@ -58,13 +55,12 @@ fn of_another_vendor(given: &Mechanism<'_>, template: &message::Template, error:
 
 /// C_GenerateKeyPair: the public and the private key.
 pub(crate) fn generate_pair(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     public: Template<'_>,
     private: Template<'_>,
 ) -> Result<(CK_OBJECT_HANDLE, CK_OBJECT_HANDLE)> {
-    let parsed = offered(module, given, CKF_GENERATE_KEY_PAIR)?;
+    let parsed = offered(session.module, given, CKF_GENERATE_KEY_PAIR)?;
     let (public, private) = (public.to_wire()?, private.to_wire()?);
     admit(session, &public)?;
     admit(session, &private)?;
@@ -73,37 +69,34 @@ pub(crate) fn generate_pair(
         public_template: Some(public),
         private_template: Some(private),
     };
-    let pair = module.on(session.handle).generate_key_pair(request)?;
+    let pair = session.hsm().generate_key_pair(request)?;
     Ok((narrow(pair.public_handle), narrow(pair.private_handle)))
 }
 
 /// The key that wraps or unwraps, with the errors that these functions have for it.
 fn wrapping_key(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     key: CK_OBJECT_HANDLE,
     entry: &Entry,
     usage: CK_FLAGS,
 ) -> Result<()> {
     let unwraps = usage == CKF_UNWRAP;
-    key_info::usable(module, session.handle, wide(key), entry, usage).map(drop).map_err(
-        |Ckr(code)| {
-            Ckr(match (code, unwraps) {
-                (CKR_KEY_HANDLE_INVALID, true) => CKR_UNWRAPPING_KEY_HANDLE_INVALID,
-                (CKR_KEY_HANDLE_INVALID, false) => CKR_WRAPPING_KEY_HANDLE_INVALID,
-                (CKR_KEY_TYPE_INCONSISTENT, true) => CKR_UNWRAPPING_KEY_TYPE_INCONSISTENT,
-                (CKR_KEY_TYPE_INCONSISTENT, false) => CKR_WRAPPING_KEY_TYPE_INCONSISTENT,
-                (other, _) => other,
-            })
-        },
-    )
+    let info = key_info::usable(session, wide(key), entry, usage);
+    info.map(drop).map_err(|Ckr(code)| {
+        Ckr(match (code, unwraps) {
+            (CKR_KEY_HANDLE_INVALID, true) => CKR_UNWRAPPING_KEY_HANDLE_INVALID,
+            (CKR_KEY_HANDLE_INVALID, false) => CKR_WRAPPING_KEY_HANDLE_INVALID,
+            (CKR_KEY_TYPE_INCONSISTENT, true) => CKR_UNWRAPPING_KEY_TYPE_INCONSISTENT,
+            (CKR_KEY_TYPE_INCONSISTENT, false) => CKR_WRAPPING_KEY_TYPE_INCONSISTENT,
+            (other, _) => other,
+        })
+    })
 }
 
 /// C_WrapKey. The length of a wrapped key is known only to the HSM, so a call that asks for it
 /// wraps too.
 pub(crate) fn wrap(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     wrapping_key_handle: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
@@ -111,31 +104,22 @@ pub(crate) fn wrap(
 ) -> Result<()> {
     if given.has_wrap_parameter() {
         let nothing = InputBuffer::nothing();
-        return authenticated_wrap::wrap(
-            module,
-            session,
-            given,
-            wrapping_key_handle,
-            key,
-            nothing,
-            output,
-        );
+        return authenticated_wrap::wrap(session, given, wrapping_key_handle, key, nothing, output);
     }
-    let parsed = offered(module, given, CKF_WRAP)?;
-    wrap_by(module, session, parsed, wrapping_key_handle, key, output)
+    let parsed = offered(session.module, given, CKF_WRAP)?;
+    wrap_by(session, parsed, wrapping_key_handle, key, output)
 }
 
 /// [`wrap`] with a parsed mechanism.
 pub(crate) fn wrap_by(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     parsed: ParsedMechanism,
     wrapping_key_handle: CK_OBJECT_HANDLE,
     key: CK_OBJECT_HANDLE,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
     parsed.check_iv_place()?;
-    wrapping_key(module, session, wrapping_key_handle, parsed.entry, CKF_WRAP)?;
+    wrapping_key(session, wrapping_key_handle, parsed.entry, CKF_WRAP)?;
     let (iv_place, tag_place, tag_bytes) = (parsed.iv_place, parsed.tag_place, parsed.tag_bytes());
     let iv_is_made = parsed.iv_is_made;
     let request = WrapKey {
@@ -144,7 +128,7 @@ pub(crate) fn wrap_by(
         handle: wide(key),
     };
     let WrappedKey { data: mut wrapped, iv } =
-        module.on(session.handle).wrap_key(request).map_err(crate::hsm::key_handle)?;
+        session.hsm().wrap_key(request).map_err(crate::hsm::key_handle)?;
     let tag = tag_place.map(|place| {
         let front = wrapped.len().saturating_sub(tag_bytes);
         (place, wrapped.split_off(front))
@@ -165,8 +149,7 @@ pub(crate) fn wrap_by(
 
 /// C_UnwrapKey.
 pub(crate) fn unwrap(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     unwrapping_key: CK_OBJECT_HANDLE,
     wrapped: InputBuffer<'_>,
@@ -175,7 +158,6 @@ pub(crate) fn unwrap(
     if given.has_wrap_parameter() {
         let nothing = InputBuffer::nothing();
         return authenticated_wrap::unwrap(
-            module,
             session,
             given,
             unwrapping_key,
@@ -184,67 +166,60 @@ pub(crate) fn unwrap(
             nothing,
         );
     }
-    let parsed = offered(module, given, CKF_UNWRAP)?;
+    let parsed = offered(session.module, given, CKF_UNWRAP)?;
     let wrapped = wrapped.at_most(DATA_BYTES_MAX, CKR_WRAPPED_KEY_LEN_RANGE)?.to_vec();
-    unwrap_by(module, session, parsed, unwrapping_key, wrapped, template)
+    unwrap_by(session, parsed, unwrapping_key, wrapped, template)
 }
 
 /// [`unwrap`] with a parsed mechanism.
 pub(crate) fn unwrap_by(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     parsed: ParsedMechanism,
     unwrapping_key: CK_OBJECT_HANDLE,
     wrapped: Vec<u8>,
     template: Template<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
-    let template = template.to_wire()?;
-    admit(session, &template)?;
-    wrapping_key(module, session, unwrapping_key, parsed.entry, CKF_UNWRAP)?;
+    let template = admitted(session, template)?;
+    wrapping_key(session, unwrapping_key, parsed.entry, CKF_UNWRAP)?;
     let request = UnwrapKey {
         wrapping_handle: wide(unwrapping_key),
         mechanism: Some(parsed.wire),
         wrapped,
         template: Some(template),
     };
-    module.on(session.handle).unwrap_key(request).map(narrow)
+    session.hsm().unwrap_key(request).map(narrow)
 }
 
 /// C_DeriveKey.
 pub(crate) fn derive(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     base_key: CK_OBJECT_HANDLE,
     template: Template<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
-    let parsed = offered(module, given, CKF_DERIVE)?;
-    let template = template.to_wire()?;
-    admit(session, &template)?;
-    key_info::usable(module, session.handle, wide(base_key), parsed.entry, CKF_DERIVE)?;
+    let parsed = offered(session.module, given, CKF_DERIVE)?;
+    let template = admitted(session, template)?;
+    key_info::usable(session, wide(base_key), parsed.entry, CKF_DERIVE)?;
     let request = DeriveKey {
         handle: wide(base_key),
         mechanism: Some(parsed.wire),
         template: Some(template),
     };
-    let answer = module.on(session.handle).derive_key(request);
-    key_info::used(module, wide(base_key), answer).map(narrow)
+    let answer = session.hsm().derive_key(request);
+    key_info::used(session, wide(base_key), answer).map(narrow)
 }
 
 /// C_EncapsulateKey: the new key, unless only the ciphertext's length was asked for.
 pub(crate) fn encapsulate(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     public_key: CK_OBJECT_HANDLE,
     template: Template<'_>,
     ciphertext: &mut OutputBuffer<'_>,
 ) -> Result<Option<CK_OBJECT_HANDLE>> {
-    let parsed = offered(module, given, CKF_ENCAPSULATE)?;
-    let template = template.to_wire()?;
-    admit(session, &template)?;
-    let info =
-        key_info::usable(module, session.handle, wide(public_key), parsed.entry, CKF_ENCAPSULATE)?;
+    let parsed = offered(session.module, given, CKF_ENCAPSULATE)?;
+    let template = admitted(session, template)?;
+    let info = key_info::usable(session, wide(public_key), parsed.entry, CKF_ENCAPSULATE)?;
     if !ciphertext.announce(info.scheme.map_or(0, Scheme::ciphertext_bytes))? {
         return Ok(None);
     }
@@ -253,32 +228,30 @@ pub(crate) fn encapsulate(
         mechanism: Some(parsed.wire),
         template: Some(template),
     };
-    let answer = module.on(session.handle).encapsulate_key(request);
-    let reply = key_info::used(module, wide(public_key), answer)?;
+    let answer = session.hsm().encapsulate_key(request);
+    let reply = key_info::used(session, wide(public_key), answer)?;
     ciphertext.write(&reply.ciphertext)?;
     Ok(Some(narrow(reply.handle)))
 }
 
 /// C_DecapsulateKey.
 pub(crate) fn decapsulate(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: &Mechanism<'_>,
     private_key: CK_OBJECT_HANDLE,
     template: Template<'_>,
     ciphertext: InputBuffer<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
-    let parsed = offered(module, given, CKF_DECAPSULATE)?;
+    let parsed = offered(session.module, given, CKF_DECAPSULATE)?;
     let ciphertext = ciphertext.at_most(DATA_BYTES_MAX, CKR_WRAPPED_KEY_LEN_RANGE)?.to_vec();
-    let template = template.to_wire()?;
-    admit(session, &template)?;
-    key_info::usable(module, session.handle, wide(private_key), parsed.entry, CKF_DECAPSULATE)?;
+    let template = admitted(session, template)?;
+    key_info::usable(session, wide(private_key), parsed.entry, CKF_DECAPSULATE)?;
     let request = DecapsulateKey {
         handle: wide(private_key),
         mechanism: Some(parsed.wire),
         ciphertext,
         template: Some(template),
     };
-    let answer = module.on(session.handle).decapsulate_key(request);
-    key_info::used(module, wide(private_key), answer).map(narrow)
+    let answer = session.hsm().decapsulate_key(request);
+    key_info::used(session, wide(private_key), answer).map(narrow)
 }

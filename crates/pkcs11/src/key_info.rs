@@ -16,7 +16,8 @@ use strongroom_wire::message::AttributeReply;
 use crate::error::{Ckr, Result};
 use crate::hsm::key_handle;
 use crate::lock::{read, write};
-use crate::module::{Module, wide};
+use crate::module::{narrow, wide};
+use crate::session::Session;
 
 /// Keys remembered at most; beyond that the cache starts again.
 const KEYS_MAX: usize = 65_536;
@@ -135,13 +136,10 @@ impl KeyInfo {
 }
 
 /// The keys that were used.
+#[derive(Default)]
 pub(crate) struct KeyCache(RwLock<HashMap<u64, Arc<KeyInfo>>>);
 
 impl KeyCache {
-    pub(crate) fn new() -> Self {
-        Self(RwLock::new(HashMap::new()))
-    }
-
     /// Forgets one key: it was changed or destroyed, or the HSM does not know it any more.
     pub(crate) fn remove(&self, handle: u64) {
         write(&self.0).remove(&handle);
@@ -171,33 +169,28 @@ impl KeyCache {
 /// CKR_MECHANISM_INVALID if the HSM does not offer the mechanism for that use, CKR_KEY_HANDLE_INVALID,
 /// CKR_KEY_TYPE_INCONSISTENT, CKR_KEY_FUNCTION_NOT_PERMITTED.
 pub(crate) fn usable(
-    module: &Module,
-    session: u64,
+    session: &Session<'_>,
     handle: u64,
     mechanism: &Mechanism,
     usage: CK_FLAGS,
 ) -> Result<Arc<KeyInfo>> {
-    let offered = module.mechanism(crate::module::narrow(mechanism.number))?;
-    if offered.flags & wide(usage) == 0 {
-        return Err(Ckr(CKR_MECHANISM_INVALID));
-    }
-    if let Some(known) = module.keys.get(handle)
+    session.module.check_offered(narrow(mechanism.number), usage)?;
+    if let Some(known) = session.module.keys.get(handle)
         && known.check(mechanism, usage).is_ok()
     {
         return Ok(known);
     }
-    let attributes =
-        module.on(session).get_attributes(handle, KeyInfo::kinds()).map_err(key_handle)?;
+    let attributes = session.hsm().get_attributes(handle, KeyInfo::kinds()).map_err(key_handle)?;
     let fresh = Arc::new(KeyInfo::from_attributes(&attributes)?);
-    module.keys.insert(handle, Arc::clone(&fresh));
+    session.module.keys.insert(handle, Arc::clone(&fresh));
     fresh.check(mechanism, usage)?;
     Ok(fresh)
 }
 
 /// Passes on the answer to a key use, and evicts the key if it is gone.
-pub(crate) fn used<T>(module: &Module, handle: u64, answer: Result<T>) -> Result<T> {
+pub(crate) fn used<T>(session: &Session<'_>, handle: u64, answer: Result<T>) -> Result<T> {
     answer.map_err(|error| {
-        module.keys.remove(handle);
+        session.module.keys.remove(handle);
         key_handle(error)
     })
 }

@@ -47,16 +47,15 @@ pub(crate) fn credentials(
 
 /// C_Login, and C_LoginUser with its user name.
 pub(crate) fn login(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     user_type: CK_USER_TYPE,
     user: Option<&[u8]>,
     pin: &[u8],
 ) -> Result<()> {
     if user_type == CKU_CONTEXT_SPECIFIC {
-        return confirm(module, session, pin);
+        return confirm(session, pin);
     }
-    let cloudhsm = module.is_cloudhsm();
+    let cloudhsm = session.module.is_cloudhsm();
     let credentials = match user {
         Some(user) if cloudhsm => {
             let joined = Zeroizing::new([user, b":", pin].concat());
@@ -64,9 +63,9 @@ pub(crate) fn login(
         }
         _ => credentials(cloudhsm, user_type, pin)?,
     };
-    let sessions = &module.sessions;
+    let sessions = &session.module.sessions;
     let _order = sessions.in_order();
-    match module.hsm.role() {
+    match session.module.hsm.role() {
         Some(role) if role == credentials.role => return Err(Ckr(CKR_USER_ALREADY_LOGGED_IN)),
         Some(_) => return Err(Ckr(CKR_USER_ANOTHER_ALREADY_LOGGED_IN)),
         None => {}
@@ -74,23 +73,23 @@ pub(crate) fn login(
     if credentials.role == Role::Admin && sessions.any_read_only() {
         return Err(Ckr(CKR_SESSION_READ_ONLY_EXISTS));
     }
-    module.forget_objects();
-    module.hsm.login(&credentials.user, credentials.role, &credentials.password)
+    session.module.forget_objects();
+    session.module.hsm.login(&credentials.user, credentials.role, &credentials.password)
 }
 
 /// C_Login with CKU_CONTEXT_SPECIFIC: the PIN again, for the operation that a key with
 /// CKA_ALWAYS_AUTHENTICATE was given to (PKCS#11 2.40, section 4.8).
-fn confirm(module: &Module, session: &Session, pin: &[u8]) -> Result<()> {
-    let _order = module.sessions.in_order();
-    if module.hsm.role() != Some(Role::CryptoUser) {
+fn confirm(session: &Session<'_>, pin: &[u8]) -> Result<()> {
+    let _order = session.module.sessions.in_order();
+    if session.module.hsm.role() != Some(Role::CryptoUser) {
         return Err(Ckr(CKR_USER_NOT_LOGGED_IN));
     }
     let mut operations = session.operations();
     if !operations.wait_for_pin() {
         return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
     }
-    let credentials = credentials(module.is_cloudhsm(), CKU_USER, pin)?;
-    module.hsm.prove(&credentials.user, credentials.role, &credentials.password)?;
+    let credentials = credentials(session.module.is_cloudhsm(), CKU_USER, pin)?;
+    session.module.hsm.prove(&credentials.user, credentials.role, &credentials.password)?;
     operations.pin_was_given();
     Ok(())
 }
@@ -120,11 +119,11 @@ mod tests {
     const RW: CK_FLAGS = CKF_SERIAL_SESSION | CKF_RW_SESSION;
 
     fn state(module: &Module, handle: CK_SESSION_HANDLE) -> CK_STATE {
-        session::info(module, &module.session(handle).unwrap()).state
+        session::info(&Session::find(module, handle).unwrap()).state
     }
 
     fn log_in(module: &Module, session: CK_SESSION_HANDLE, user_type: CK_USER_TYPE) -> Result<()> {
-        login(module, &module.session(session).unwrap(), user_type, None, PASSWORD)
+        login(&Session::find(module, session).unwrap(), user_type, None, PASSWORD)
     }
 
     #[test]
@@ -139,9 +138,9 @@ mod tests {
         assert_eq!(again, Err(Ckr(CKR_USER_ALREADY_LOGGED_IN)));
         let other = log_in(&module, writer, CKU_SO);
         assert_eq!(other, Err(Ckr(CKR_USER_ANOTHER_ALREADY_LOGGED_IN)));
-        session::close(&module, &module.session(reader).unwrap()).unwrap();
+        session::close(&Session::find(&module, reader).unwrap()).unwrap();
         assert!(lock(&fake).role.is_some());
-        session::close(&module, &module.session(writer).unwrap()).unwrap();
+        session::close(&Session::find(&module, writer).unwrap()).unwrap();
         assert_eq!(lock(&fake).role, None);
         assert_eq!(logout(&module), Err(Ckr(CKR_USER_NOT_LOGGED_IN)));
     }
@@ -151,7 +150,7 @@ mod tests {
         let (module, _) = fake::module(Personality::Token);
         let reader = fake::open(&module, RO).unwrap();
         assert_eq!(log_in(&module, reader, CKU_SO), Err(Ckr(CKR_SESSION_READ_ONLY_EXISTS)));
-        session::close(&module, &module.session(reader).unwrap()).unwrap();
+        session::close(&Session::find(&module, reader).unwrap()).unwrap();
         let writer = fake::open(&module, RW).unwrap();
         log_in(&module, writer, CKU_SO).unwrap();
         assert_eq!(state(&module, writer), CKS_RW_SO_FUNCTIONS);

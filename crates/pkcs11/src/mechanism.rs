@@ -94,7 +94,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
                 hash: wide(hash),
             }))
         }
-        ParameterForm::Iv(length) => Some(Parameter::Iv(iv(given, length)?)),
+        ParameterForm::Iv(length) => Some(Parameter::Iv(exactly(given.parameter()?, length)?)),
         ParameterForm::Counter => {
             let ctr = given.ctr()?;
             counter_bits = u32::try_from(ctr.ulCounterBits)
@@ -131,14 +131,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
         ParameterForm::ChaCha20Poly1305 => Some(Parameter::Gcm(aead(&given.chacha20_poly1305()?)?)),
         ParameterForm::ChaCha20 => {
             let chacha20 = given.chacha20()?;
-            let part = |bytes: &InputBuffer<'_>, length: usize| {
-                if bytes.len() == length {
-                    Ok(bytes.bytes().to_vec())
-                } else {
-                    Err(Ckr(CKR_MECHANISM_PARAM_INVALID))
-                }
-            };
-            let (counter, nonce) = (part(&chacha20.counter, 4)?, part(&chacha20.nonce, 12)?);
+            let (counter, nonce) = (exactly(chacha20.counter, 4)?, exactly(chacha20.nonce, 12)?);
             Some(Parameter::Iv([counter, nonce].concat()))
         }
         ParameterForm::RsaAes => Some(Parameter::RsaAes(kdf::rsa_aes(given)?)),
@@ -218,8 +211,8 @@ fn aead(given: &Aead<'_>) -> Result<GcmParameter> {
     })
 }
 
-fn iv(given: &Mechanism<'_>, bytes: usize) -> Result<Vec<u8>> {
-    let parameter = given.parameter()?;
+/// A parameter that must have this length.
+fn exactly(parameter: InputBuffer<'_>, bytes: usize) -> Result<Vec<u8>> {
     if parameter.len() != bytes {
         return Err(Ckr(CKR_MECHANISM_PARAM_INVALID));
     }

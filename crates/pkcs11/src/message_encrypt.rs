@@ -40,6 +40,7 @@ static MADE: PerProcess<Mutex<HashMap<u64, u128>>> = PerProcess::new(Mutex::defa
 /// A process between C_MessageEncryptInit and C_MessageEncryptFinal, or for decryption.
 pub(crate) struct MessageCipherOperation {
     key: u64,
+    direction: Direction,
     entry: &'static Entry,
     /// The key stays known as long as the process.
     _info: Arc<KeyInfo>,
@@ -65,48 +66,39 @@ fn place(
 }
 
 /// The cipher of the process, which decides the form of its messages' parameters.
-pub(crate) fn operation(session: &Session, direction: Direction) -> Result<MechanismKind> {
-    let mut operations = session.operations();
-    let messages = place(&mut operations, direction).as_ref();
-    Ok(messages.ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?.entry.kind)
+pub(crate) fn operation(session: &Session<'_>, direction: Direction) -> Result<MechanismKind> {
+    Ok(active(&mut session.operations(), direction)?.entry.kind)
 }
 
 /// C_MessageEncryptInit and C_MessageDecryptInit. They ignore the mechanism's parameter: each message has its own.
 pub(crate) fn init(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
 ) -> Result<()> {
     let mut operations = session.operations();
     let place = place(&mut operations, direction);
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    operation::begin(place, || {
+    operation::init(place, given, |given| {
         let entry = strongroom_crypto::mechanism::find(wide(given.kind()));
         let entry = entry.ok_or(Ckr(CKR_MECHANISM_INVALID))?;
         let (message, usage) = match direction {
             Direction::Encrypt => (CKF_MESSAGE_ENCRYPT, CKF_ENCRYPT),
             Direction::Decrypt => (CKF_MESSAGE_DECRYPT, CKF_DECRYPT),
         };
-        if module.mechanism(given.kind())?.flags & wide(message) == 0 {
-            return Err(Ckr(CKR_MECHANISM_INVALID));
-        }
-        let info = key_info::usable(module, session.handle, wide(key), entry, usage)?;
+        session.module.check_offered(given.kind(), message)?;
+        let info = key_info::usable(session, wide(key), entry, usage)?;
         if info.always_authenticate && direction == Direction::Decrypt {
             // There is no call between two messages in which the PIN could be given.
             return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
         }
-        Ok(MessageCipherOperation { key: wide(key), entry, _info: info, begun: None })
+        Ok(MessageCipherOperation { key: wide(key), direction, entry, _info: info, begun: None })
     })
 }
 
 /// C_EncryptMessage and C_DecryptMessage.
 pub(crate) fn whole(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     params: &MessageParams<'_>,
     aad: InputBuffer<'_>,
@@ -122,16 +114,15 @@ pub(crate) fn whole(
         return Ok(());
     }
     let aad = aad.at_most(DATA_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
-    let data = data.at_most(DATA_BYTES_MAX, too_long(direction))?;
-    let nonce = messages.nonce(module, session, direction, params)?;
-    let result = messages.process(module, session, direction, params, nonce, aad, data)?;
+    let data = data.at_most(DATA_BYTES_MAX, direction.length_error())?;
+    let nonce = messages.nonce(session, params)?;
+    let result = messages.process(session, params, nonce, aad, data)?;
     output.write(&result).map(drop)
 }
 
 /// C_EncryptMessageBegin and C_DecryptMessageBegin.
 pub(crate) fn begin(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     params: &MessageParams<'_>,
     aad: InputBuffer<'_>,
@@ -142,15 +133,14 @@ pub(crate) fn begin(
         return Err(Ckr(CKR_OPERATION_ACTIVE));
     }
     let aad = aad.at_most(DATA_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
-    let nonce = messages.nonce(module, session, direction, params)?;
+    let nonce = messages.nonce(session, params)?;
     messages.begun = Some(PartialMessage { nonce, aad, held: Wiped::default() });
     Ok(())
 }
 
 /// C_EncryptMessageNext and C_DecryptMessageNext. All output comes with the last part.
 pub(crate) fn next(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     direction: Direction,
     params: &MessageParams<'_>,
     data: InputBuffer<'_>,
@@ -162,7 +152,7 @@ pub(crate) fn next(
     let begun = messages.begun.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?;
     let all = begun.held.len() + data.len();
     if all > DATA_BYTES_MAX {
-        return Err(Ckr(too_long(direction)));
+        return Err(Ckr(direction.length_error()));
     }
     // All comes with the last part.
     if !output.announce_part(if last { all } else { 0 }, data.len())? {
@@ -175,19 +165,19 @@ pub(crate) fn next(
     let Some(PartialMessage { nonce, aad, held }) = messages.begun.take() else {
         return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
     };
-    let result = messages.process(module, session, direction, params, nonce, aad, &held)?;
+    let result = messages.process(session, params, nonce, aad, &held)?;
     output.write(&result).map(drop)
 }
 
 /// Ends the message that has begun, if one has. The process goes on.
-pub(crate) fn abandon(session: &Session, direction: Direction) {
+pub(crate) fn abandon(session: &Session<'_>, direction: Direction) {
     if let Some(messages) = place(&mut session.operations(), direction) {
         messages.begun = None;
     }
 }
 
 /// C_MessageEncryptFinal and C_MessageDecryptFinal.
-pub(crate) fn finish(session: &Session, direction: Direction) -> Result<()> {
+pub(crate) fn finish(session: &Session<'_>, direction: Direction) -> Result<()> {
     let ended = place(&mut session.operations(), direction).take();
     ended.map(drop).ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
 }
@@ -199,28 +189,15 @@ fn active(
     place(operations, direction).as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
 }
 
-fn too_long(direction: Direction) -> CK_RV {
-    match direction {
-        Direction::Encrypt => CKR_DATA_LEN_RANGE,
-        Direction::Decrypt => CKR_ENCRYPTED_DATA_LEN_RANGE,
-    }
-}
-
 fn random_bits_min(generator: CK_GENERATOR_FUNCTION) -> u32 {
     if generator == CKG_GENERATE { GENERATED_BITS_MIN } else { RANDOM_BITS_MIN }
 }
 
 impl MessageCipherOperation {
     /// The next message's nonce. A generated one is also written to the caller's buffer.
-    fn nonce(
-        &self,
-        module: &Module,
-        session: &Session,
-        direction: Direction,
-        params: &MessageParams<'_>,
-    ) -> Result<Vec<u8>> {
+    fn nonce(&self, session: &Session<'_>, params: &MessageParams<'_>) -> Result<Vec<u8>> {
         let given = params.nonce.at_most(1024, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
-        if direction == Direction::Decrypt || params.generator == CKG_NO_GENERATE {
+        if self.direction == Direction::Decrypt || params.generator == CKG_NO_GENERATE {
             return Ok(given);
         }
         let bits = 8 * given.len() as u32;
@@ -234,11 +211,11 @@ impl MessageCipherOperation {
         let made = match params.generator {
             // For a CloudHSM program the HSM generates the whole nonce and returns it.
             CKG_GENERATE | CKG_GENERATE_RANDOM
-                if self.hsm_makes(module) && (fixed, free) == (0, 96) =>
+                if self.hsm_makes(session.module) && (fixed, free) == (0, 96) =>
             {
                 return Ok(vec![0; 12]);
             }
-            _ if self.hsm_makes(module) => {
+            _ if self.hsm_makes(session.module) => {
                 tracing::error!(
                     "invalid IV parameters: this HSM generates the whole IV, so use CKG_GENERATE, 12 bytes and no fixed bits"
                 );
@@ -246,7 +223,7 @@ impl MessageCipherOperation {
             }
             CKG_GENERATE | CKG_GENERATE_RANDOM if free >= random_bits_min(params.generator) => {
                 let request = Random { bytes: given.len() as u32 };
-                let random = module.on(session.handle).random(request)?;
+                let random = session.hsm().random(request)?;
                 if random.len() != given.len() {
                     return Err(UnexpectedReply("Random").into());
                 }
@@ -276,12 +253,9 @@ impl MessageCipherOperation {
         Ok(*made - 1)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "a message has too many parts")]
     fn process(
         &self,
-        module: &Module,
-        session: &Session,
-        direction: Direction,
+        session: &Session<'_>,
         params: &MessageParams<'_>,
         nonce: Vec<u8>,
         aad: Vec<u8>,
@@ -296,11 +270,11 @@ impl MessageCipherOperation {
         }
         let parameter = Some(Parameter::Gcm(GcmParameter { iv: nonce, aad, tag_bits }));
         let mechanism = Some(message::Mechanism { kind: self.entry.number, parameter });
-        match direction {
+        match self.direction {
             Direction::Encrypt => {
                 let request = Encrypt { handle: self.key, mechanism, data: data.to_vec() };
-                let answer = module.on(session.handle).encrypt(request);
-                let reply = key_info::used(module, self.key, answer)?;
+                let answer = session.hsm().encrypt(request);
+                let reply = key_info::used(session, self.key, answer)?;
                 if !reply.iv.is_empty() {
                     // A message's last part has a parameter of its own.
                     params.nonce_place.ok_or(INVALID)?.write(&reply.iv)?;
@@ -316,9 +290,9 @@ impl MessageCipherOperation {
             Direction::Decrypt => {
                 let data = [data, params.tag.bytes()].concat();
                 let request = Decrypt { handle: self.key, mechanism, data };
-                match module.on(session.handle).decrypt(request) {
+                match session.hsm().decrypt(request) {
                     Err(Ckr(CKR_ENCRYPTED_DATA_INVALID)) => Err(Ckr(CKR_AEAD_DECRYPT_FAILED)),
-                    answer => key_info::used(module, self.key, answer),
+                    answer => key_info::used(session, self.key, answer),
                 }
             }
         }
@@ -371,83 +345,78 @@ mod tests {
         }
     }
 
-    fn begin_process(module: &Module, session: &Session, direction: Direction) -> Result<()> {
-        with_mechanism(CKM_AES_GCM, &[], |given| init(module, session, direction, given, AES))
+    fn begin_process(session: &Session<'_>, direction: Direction) -> Result<()> {
+        with_mechanism(CKM_AES_GCM, &[], |given| init(session, direction, given, AES))
     }
 
     fn run(
-        module: &Module,
-        session: &Session,
+        session: &Session<'_>,
         direction: Direction,
         gcm: &mut Gcm,
         data: &[u8],
     ) -> Result<Vec<u8>> {
         let room = Some(data.len());
         let (result, _, bytes) = gcm.with(|params| {
-            output(room, |out| {
-                whole(module, session, direction, params, input(b"aad"), input(data), out)
-            })
+            output(room, |out| whole(session, direction, params, input(b"aad"), input(data), out))
         });
         result.map(|()| bytes)
     }
 
     #[test]
     fn messages_go_out_and_come_back_whole_and_in_parts() {
-        let (module, session, _) = fake::token();
-        begin_process(&module, &session, Encrypt).unwrap();
-        begin_process(&module, &session, Decrypt).unwrap();
+        let (session, _) = fake::token();
+        begin_process(&session, Encrypt).unwrap();
+        begin_process(&session, Decrypt).unwrap();
         let mut gcm = Gcm::new(CKG_NO_GENERATE, 0);
-        let sealed = run(&module, &session, Encrypt, &mut gcm, b"some data").unwrap();
+        let sealed = run(&session, Encrypt, &mut gcm, b"some data").unwrap();
         assert_eq!(sealed.len(), 9);
-        assert_eq!(run(&module, &session, Decrypt, &mut gcm, &sealed).unwrap(), b"some data");
+        assert_eq!(run(&session, Decrypt, &mut gcm, &sealed).unwrap(), b"some data");
         // The same message in parts has the same tag.
         let mut parts = Gcm::new(CKG_NO_GENERATE, 0);
-        parts.with(|p| begin(&module, &session, Encrypt, p, input(b"aad"))).unwrap();
+        parts.with(|p| begin(&session, Encrypt, p, input(b"aad"))).unwrap();
         let (_, length, _) = parts.with(|p| {
-            output(Some(9), |out| next(&module, &session, Encrypt, p, input(b"some "), false, out))
+            output(Some(9), |out| next(&session, Encrypt, p, input(b"some "), false, out))
         });
         assert_eq!(length, 0);
-        let small = parts.with(|p| {
-            output(Some(8), |out| next(&module, &session, Encrypt, p, input(b"data"), true, out))
-        });
+        let small = parts
+            .with(|p| output(Some(8), |out| next(&session, Encrypt, p, input(b"data"), true, out)));
         assert_eq!((small.0, small.1), (Err(Ckr(CKR_BUFFER_TOO_SMALL)), 9));
-        let last = parts.with(|p| {
-            output(Some(9), |out| next(&module, &session, Encrypt, p, input(b"data"), true, out))
-        });
+        let last = parts
+            .with(|p| output(Some(9), |out| next(&session, Encrypt, p, input(b"data"), true, out)));
         assert_eq!((last.2, parts.tag), (sealed.clone(), gcm.tag));
         // A message that fails does not end the process.
         let mut bent = Gcm { tag: [0; 16], ..gcm };
-        let failed = run(&module, &session, Decrypt, &mut bent, &sealed);
+        let failed = run(&session, Decrypt, &mut bent, &sealed);
         assert_eq!(failed, Err(Ckr(CKR_AEAD_DECRYPT_FAILED)));
-        assert_eq!(run(&module, &session, Decrypt, &mut parts, &sealed).unwrap(), b"some data");
+        assert_eq!(run(&session, Decrypt, &mut parts, &sealed).unwrap(), b"some data");
         assert_eq!(finish(&session, Encrypt), Ok(()));
         assert_eq!(finish(&session, Encrypt), Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
-        let after = run(&module, &session, Encrypt, &mut parts, b"data");
+        let after = run(&session, Encrypt, &mut parts, b"data");
         assert_eq!(after, Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
     }
 
     #[test]
     fn a_counter_fills_what_is_not_fixed_and_never_comes_again() {
-        let (module, session, _) = fake::token();
-        begin_process(&module, &session, Encrypt).unwrap();
+        let (session, _) = fake::token();
+        begin_process(&session, Encrypt).unwrap();
         let mut seen = Vec::new();
         for count in 0..3u8 {
             let mut gcm = Gcm::new(CKG_GENERATE_COUNTER, 32);
-            run(&module, &session, Encrypt, &mut gcm, b"data").unwrap();
+            run(&session, Encrypt, &mut gcm, b"data").unwrap();
             assert_eq!(gcm.iv, [0xa5, 0xa5, 0xa5, 0xa5, 0, 0, 0, 0, 0, 0, 0, count]);
             seen.push(gcm.iv);
         }
         // Not after another Init either.
         finish(&session, Encrypt).unwrap();
-        begin_process(&module, &session, Encrypt).unwrap();
+        begin_process(&session, Encrypt).unwrap();
         // The counter is XORed onto the caller's nonce.
         let mut gcm = Gcm::new(CKG_GENERATE_COUNTER_XOR, 32);
-        run(&module, &session, Encrypt, &mut gcm, b"data").unwrap();
+        run(&session, Encrypt, &mut gcm, b"data").unwrap();
         assert_eq!(gcm.iv[11], 0xa5 ^ 3);
         // Four bits count to 15.
         let few = || {
             let mut gcm = Gcm::new(CKG_GENERATE_COUNTER, 92);
-            run(&module, &session, Encrypt, &mut gcm, b"data").map(|_| gcm.iv)
+            run(&session, Encrypt, &mut gcm, b"data").map(|_| gcm.iv)
         };
         for _ in 4..16 {
             seen.push(few().unwrap());
@@ -461,29 +430,28 @@ mod tests {
 
     #[test]
     fn a_random_nonce_is_long_enough_or_refused() {
-        let (module, session, _) = fake::token();
-        begin_process(&module, &session, Encrypt).unwrap();
+        let (session, _) = fake::token();
+        begin_process(&session, Encrypt).unwrap();
         let mut gcm = Gcm::new(CKG_GENERATE_RANDOM, 0);
-        run(&module, &session, Encrypt, &mut gcm, b"data").unwrap();
+        run(&session, Encrypt, &mut gcm, b"data").unwrap();
         assert_eq!(gcm.iv, [9; 12], "the fake HSM's random bytes");
         let mut gcm = Gcm::new(CKG_GENERATE, 32);
-        run(&module, &session, Encrypt, &mut gcm, b"data").unwrap();
+        run(&session, Encrypt, &mut gcm, b"data").unwrap();
         assert_eq!(gcm.iv, [0xa5, 0xa5, 0xa5, 0xa5, 9, 9, 9, 9, 9, 9, 9, 9]);
         for (generator, fixed) in
             [(CKG_GENERATE_RANDOM, 8), (CKG_GENERATE, 40), (CKG_GENERATE, 96), (77, 0)]
         {
             let mut gcm = Gcm::new(generator, fixed);
-            let refused = run(&module, &session, Encrypt, &mut gcm, b"data");
+            let refused = run(&session, Encrypt, &mut gcm, b"data");
             assert_eq!(refused, Err(Ckr(CKR_MECHANISM_PARAM_INVALID)), "{generator} {fixed}");
         }
     }
 
     #[test]
     fn only_authenticated_ciphers_take_messages() {
-        let (module, session, _) = fake::token();
-        let begin = |kind, key| {
-            with_mechanism(kind, &[], |given| init(&module, &session, Encrypt, given, key))
-        };
+        let (session, _) = fake::token();
+        let begin =
+            |kind, key| with_mechanism(kind, &[], |given| init(&session, Encrypt, given, key));
         assert_eq!(begin(CKM_AES_CBC, AES), Err(Ckr(CKR_MECHANISM_INVALID)));
         assert_eq!(begin(CKM_AES_GCM, fake::GENERIC), Err(Ckr(CKR_KEY_TYPE_INCONSISTENT)));
         assert_eq!(begin(CKM_AES_CCM, AES), Ok(()));

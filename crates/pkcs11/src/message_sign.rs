@@ -9,8 +9,7 @@ use cryptoki_sys::*;
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
-use crate::module::Module;
-use crate::operation;
+use crate::operation::{self, ActiveOperations};
 use crate::session::Session;
 use crate::sign::{self, SignOperation};
 use crate::verify;
@@ -23,21 +22,6 @@ pub(crate) struct MessageSignOperation {
 }
 
 impl MessageSignOperation {
-    fn begin(
-        module: &Module,
-        session: &Session,
-        given: &Mechanism<'_>,
-        key: CK_OBJECT_HANDLE,
-        usage: CK_FLAGS,
-    ) -> Result<Self> {
-        let signing = SignOperation::begin(module, session.handle, given, key, usage)?;
-        if signing.waits_for_pin {
-            // There is no call between two messages in which the PIN could be given.
-            return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
-        }
-        Ok(Self { signing, begun: false })
-    }
-
     /// For a whole message, or the start of a multi-part one.
     fn between_messages(&mut self) -> Result<&mut SignOperation> {
         if self.begun { Err(Ckr(CKR_OPERATION_ACTIVE)) } else { Ok(&mut self.signing) }
@@ -46,6 +30,14 @@ impl MessageSignOperation {
     /// For a part of a message that has begun.
     fn in_message(&mut self) -> Result<&mut SignOperation> {
         if self.begun { Ok(&mut self.signing) } else { Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)) }
+    }
+}
+
+/// The process for `usage` CKF_SIGN or CKF_VERIFY.
+fn place(operations: &mut ActiveOperations, usage: CK_FLAGS) -> &mut Option<MessageSignOperation> {
+    match usage {
+        CKF_SIGN => &mut operations.message_sign,
+        _ => &mut operations.message_verify,
     }
 }
 
@@ -58,24 +50,26 @@ fn without_parameter(parameter: InputBuffer<'_>) -> Result<()> {
     if parameter.len() == 0 { Ok(()) } else { Err(Ckr(CKR_MECHANISM_PARAM_INVALID)) }
 }
 
-/// C_MessageSignInit.
-pub(crate) fn init_sign(
-    module: &Module,
-    session: &Session,
+/// C_MessageSignInit and C_MessageVerifyInit.
+pub(crate) fn init(
+    session: &Session<'_>,
+    usage: CK_FLAGS,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
 ) -> Result<()> {
-    let place = &mut session.operations().message_sign;
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    operation::begin(place, || MessageSignOperation::begin(module, session, &given, key, CKF_SIGN))
+    operation::init(place(&mut session.operations(), usage), given, |given| {
+        let signing = SignOperation::begin(session, given, key, usage)?;
+        if signing.waits_for_pin {
+            // There is no call between two messages in which the PIN could be given.
+            return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
+        }
+        Ok(MessageSignOperation { signing, begun: false })
+    })
 }
 
 /// C_SignMessage.
 pub(crate) fn sign(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     parameter: InputBuffer<'_>,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
@@ -86,14 +80,18 @@ pub(crate) fn sign(
     if !output.announce(signing.signature_length())? {
         return Ok(());
     }
-    let payload = signing.whole(module, session, data)?;
-    sign::complete(module, session, signing, payload, output).map(drop)
+    let payload = signing.whole(session, data)?;
+    sign::complete(session, signing, payload, output).map(drop)
 }
 
-/// C_SignMessageBegin.
-pub(crate) fn begin_sign(session: &Session, parameter: InputBuffer<'_>) -> Result<()> {
+/// C_SignMessageBegin and C_VerifyMessageBegin.
+pub(crate) fn begin(
+    session: &Session<'_>,
+    usage: CK_FLAGS,
+    parameter: InputBuffer<'_>,
+) -> Result<()> {
     let mut operations = session.operations();
-    let messages = active(&mut operations.message_sign)?;
+    let messages = active(place(&mut operations, usage))?;
     messages.between_messages()?;
     without_parameter(parameter)?;
     messages.begun = true;
@@ -102,8 +100,7 @@ pub(crate) fn begin_sign(session: &Session, parameter: InputBuffer<'_>) -> Resul
 
 /// C_SignMessageNext. The last part is the one that asks for the signature.
 pub(crate) fn next_sign(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     parameter: InputBuffer<'_>,
     data: InputBuffer<'_>,
     output: Option<&mut OutputBuffer<'_>>,
@@ -113,57 +110,35 @@ pub(crate) fn next_sign(
     let signing = messages.in_message()?;
     without_parameter(parameter)?;
     let Some(output) = output else {
-        return signing.update(module, session, data.bytes());
+        return signing.update(session, data.bytes());
     };
     if !output.announce(signing.signature_length())? {
         return Ok(());
     }
-    let taken = signing.update(module, session, data.bytes());
+    let taken = signing.update(session, data.bytes());
     let payload = signing.pieces();
-    let signed = taken.and_then(|()| sign::complete(module, session, signing, payload, output));
+    let signed = taken.and_then(|()| sign::complete(session, signing, payload, output));
     messages.begun = false;
     signed.map(drop)
 }
 
 /// Ends the message that has begun, if one has, for `usage` CKF_SIGN or CKF_VERIFY. The process goes on.
-pub(crate) fn abandon(session: &Session, usage: CK_FLAGS) {
-    let mut operations = session.operations();
-    let place = match usage {
-        CKF_SIGN => &mut operations.message_sign,
-        _ => &mut operations.message_verify,
-    };
-    if let Some(messages) = place {
+pub(crate) fn abandon(session: &Session<'_>, usage: CK_FLAGS) {
+    if let Some(messages) = place(&mut session.operations(), usage) {
         messages.begun = false;
         messages.signing.forget();
     }
 }
 
-/// C_MessageSignFinal.
-pub(crate) fn finish_sign(session: &Session) -> Result<()> {
-    let ended = session.operations().message_sign.take();
+/// C_MessageSignFinal and C_MessageVerifyFinal.
+pub(crate) fn finish(session: &Session<'_>, usage: CK_FLAGS) -> Result<()> {
+    let ended = place(&mut session.operations(), usage).take();
     ended.map(drop).ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
-}
-
-/// C_MessageVerifyInit.
-pub(crate) fn init_verify(
-    module: &Module,
-    session: &Session,
-    given: Option<Mechanism<'_>>,
-    key: CK_OBJECT_HANDLE,
-) -> Result<()> {
-    let place = &mut session.operations().message_verify;
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    operation::begin(place, || {
-        MessageSignOperation::begin(module, session, &given, key, CKF_VERIFY)
-    })
 }
 
 /// C_VerifyMessage.
 pub(crate) fn verify(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     parameter: InputBuffer<'_>,
     data: InputBuffer<'_>,
     signature: InputBuffer<'_>,
@@ -172,24 +147,13 @@ pub(crate) fn verify(
     let signing = active(&mut operations.message_verify)?.between_messages()?;
     without_parameter(parameter)?;
     let signature = verify::checked_length(signing, signature)?;
-    let payload = signing.whole(module, session, data)?;
-    verify::complete(module, session, signing, payload, signature).map(drop)
-}
-
-/// C_VerifyMessageBegin.
-pub(crate) fn begin_verify(session: &Session, parameter: InputBuffer<'_>) -> Result<()> {
-    let mut operations = session.operations();
-    let messages = active(&mut operations.message_verify)?;
-    messages.between_messages()?;
-    without_parameter(parameter)?;
-    messages.begun = true;
-    Ok(())
+    let payload = signing.whole(session, data)?;
+    verify::complete(session, signing, payload, signature).map(drop)
 }
 
 /// C_VerifyMessageNext. The last part is the one that comes with the signature.
 pub(crate) fn next_verify(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     parameter: InputBuffer<'_>,
     data: InputBuffer<'_>,
     signature: Option<InputBuffer<'_>>,
@@ -199,21 +163,15 @@ pub(crate) fn next_verify(
     let signing = messages.in_message()?;
     without_parameter(parameter)?;
     let Some(signature) = signature else {
-        return signing.update(module, session, data.bytes());
+        return signing.update(session, data.bytes());
     };
     let checked = signing
-        .update(module, session, data.bytes())
+        .update(session, data.bytes())
         .and_then(|()| verify::checked_length(signing, signature));
     let payload = signing.pieces();
     messages.begun = false;
     let signature = checked?;
-    verify::complete(module, session, &mut messages.signing, payload, signature).map(drop)
-}
-
-/// C_MessageVerifyFinal.
-pub(crate) fn finish_verify(session: &Session) -> Result<()> {
-    let ended = session.operations().message_verify.take();
-    ended.map(drop).ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))
+    verify::complete(session, &mut messages.signing, payload, signature).map(drop)
 }
 
 #[cfg(test)]
@@ -223,61 +181,51 @@ mod tests {
 
     #[test]
     fn many_messages_are_signed_and_verified_whole_and_in_parts() {
-        let (module, session, _) = fake::token();
-        with_mechanism(CKM_ECDSA_SHA256, &[], |given| {
-            init_sign(&module, &session, given, EC_PRIVATE)
-        })
-        .unwrap();
-        with_mechanism(CKM_ECDSA_SHA256, &[], |given| {
-            init_verify(&module, &session, given, EC_PUBLIC)
-        })
-        .unwrap();
+        let (session, _) = fake::token();
+        with_mechanism(CKM_ECDSA_SHA256, &[], |given| init(&session, CKF_SIGN, given, EC_PRIVATE))
+            .unwrap();
+        with_mechanism(CKM_ECDSA_SHA256, &[], |given| init(&session, CKF_VERIFY, given, EC_PUBLIC))
+            .unwrap();
         let none = || input(b"");
-        let check = |data: &[u8], signature: &[u8]| {
-            verify(&module, &session, none(), input(data), input(signature))
-        };
+        let check =
+            |data: &[u8], signature: &[u8]| verify(&session, none(), input(data), input(signature));
         for data in [&b"one"[..], b"another"] {
-            let asked = output(None, |out| sign(&module, &session, none(), input(data), out));
+            let asked = output(None, |out| sign(&session, none(), input(data), out));
             assert_eq!((asked.0, asked.1), (Ok(()), 64));
-            let made = output(Some(64), |out| sign(&module, &session, none(), input(data), out));
+            let made = output(Some(64), |out| sign(&session, none(), input(data), out));
             assert_eq!(made.0, Ok(()));
             assert_eq!(check(data, &made.2), Ok(()));
             // A wrong one does not end the process.
             assert_eq!(check(b"other", &made.2), Err(Ckr(CKR_SIGNATURE_INVALID)));
             assert_eq!(check(data, &made.2), Ok(()));
         }
-        begin_sign(&session, none()).unwrap();
-        next_sign(&module, &session, none(), input(b"in "), None).unwrap();
-        let made = output(Some(64), |out| {
-            next_sign(&module, &session, none(), input(b"parts"), Some(out))
-        });
+        begin(&session, CKF_SIGN, none()).unwrap();
+        next_sign(&session, none(), input(b"in "), None).unwrap();
+        let made = output(Some(64), |out| next_sign(&session, none(), input(b"parts"), Some(out)));
         assert_eq!(made.0, Ok(()));
         assert_eq!(check(b"in parts", &made.2), Ok(()));
-        begin_verify(&session, none()).unwrap();
-        next_verify(&module, &session, none(), input(b"in pa"), None).unwrap();
+        begin(&session, CKF_VERIFY, none()).unwrap();
+        next_verify(&session, none(), input(b"in pa"), None).unwrap();
         let last = Some(input(&made.2));
-        assert_eq!(next_verify(&module, &session, none(), input(b"rts"), last), Ok(()));
-        finish_sign(&session).unwrap();
-        finish_verify(&session).unwrap();
-        assert_eq!(finish_sign(&session), Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
+        assert_eq!(next_verify(&session, none(), input(b"rts"), last), Ok(()));
+        finish(&session, CKF_SIGN).unwrap();
+        finish(&session, CKF_VERIFY).unwrap();
+        assert_eq!(finish(&session, CKF_SIGN), Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
     }
 
     #[test]
     fn a_message_neither_begins_in_another_nor_goes_on_without_one() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let not_begun = Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
-        assert_eq!(begin_sign(&session, input(b"")), not_begun);
-        with_mechanism(CKM_ECDSA_SHA256, &[], |given| {
-            init_sign(&module, &session, given, EC_PRIVATE)
-        })
-        .unwrap();
-        assert_eq!(next_sign(&module, &session, input(b""), input(b"data"), None), not_begun);
-        let parameter = begin_sign(&session, input(b"parameter"));
+        assert_eq!(begin(&session, CKF_SIGN, input(b"")), not_begun);
+        with_mechanism(CKM_ECDSA_SHA256, &[], |given| init(&session, CKF_SIGN, given, EC_PRIVATE))
+            .unwrap();
+        assert_eq!(next_sign(&session, input(b""), input(b"data"), None), not_begun);
+        let parameter = begin(&session, CKF_SIGN, input(b"parameter"));
         assert_eq!(parameter, Err(Ckr(CKR_MECHANISM_PARAM_INVALID)));
-        begin_sign(&session, input(b"")).unwrap();
-        assert_eq!(begin_sign(&session, input(b"")), Err(Ckr(CKR_OPERATION_ACTIVE)));
-        let whole =
-            output(Some(64), |out| sign(&module, &session, input(b""), input(b"data"), out));
+        begin(&session, CKF_SIGN, input(b"")).unwrap();
+        assert_eq!(begin(&session, CKF_SIGN, input(b"")), Err(Ckr(CKR_OPERATION_ACTIVE)));
+        let whole = output(Some(64), |out| sign(&session, input(b""), input(b"data"), out));
         assert_eq!(whole.0, Err(Ckr(CKR_OPERATION_ACTIVE)));
     }
 }

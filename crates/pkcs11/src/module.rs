@@ -40,17 +40,12 @@ impl Module {
             slot,
             personality: hsm.personality(),
             hsm,
-            sessions: SessionTable::new(),
-            keys: KeyCache::new(),
+            sessions: SessionTable::default(),
+            keys: KeyCache::default(),
             attributes: AttributeCache::default(),
             mechanisms: OnceLock::new(),
             places: OnceLock::new(),
         }
-    }
-
-    /// The session of a handle.
-    pub(crate) fn session(&self, handle: CK_SESSION_HANDLE) -> Result<Arc<Session>> {
-        self.sessions.find(handle)
     }
 
     /// The HSM's operations in a session (0 for none).
@@ -97,6 +92,12 @@ impl Module {
             self.places.get_or_init(|| list.iter().map(|offered| offered.kind).zip(0..).collect());
         places.get(&wide(kind)).map(|place| &list[*place]).ok_or(Ckr(CKR_MECHANISM_INVALID))
     }
+
+    /// Refuses a mechanism that the HSM does not offer for `usage` (one CKF_ flag).
+    pub(crate) fn check_offered(&self, kind: CK_MECHANISM_TYPE, usage: CK_FLAGS) -> Result<()> {
+        let offered = self.mechanism(kind)?.flags & wide(usage) != 0;
+        if offered { Ok(()) } else { Err(Ckr(CKR_MECHANISM_INVALID)) }
+    }
 }
 
 /// The state of one initialisation.
@@ -124,10 +125,10 @@ impl Library {
         module.ok_or(Ckr(CKR_SLOT_ID_INVALID))
     }
 
-    /// A handle's session and module. Handles are unique across slots.
-    pub(crate) fn session(&self, handle: CK_SESSION_HANDLE) -> Result<(&Module, Arc<Session>)> {
-        let of = |module| Some((module, Module::session(module, handle).ok()?));
-        self.modules.iter().find_map(of).ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))
+    /// The session of a handle. Handles are unique across slots.
+    pub(crate) fn session(&self, handle: CK_SESSION_HANDLE) -> Result<Session<'_>> {
+        let session = self.modules.iter().find_map(|module| Session::find(module, handle));
+        session.ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))
     }
 }
 
@@ -214,11 +215,12 @@ mod tests {
         assert_eq!(library.slot(2).err(), Some(Ckr(CKR_SLOT_ID_INVALID)));
         for slot in [1, 0] {
             let session = fake::open(library.slot(slot).unwrap(), CKF_SERIAL_SESSION).unwrap();
-            let (module, session) = library.session(session).unwrap();
-            let info = crate::session::info(module, &session);
+            let session = library.session(session).unwrap();
+            let module = session.module;
+            let info = crate::session::info(&session);
             assert_eq!((module.slot, info.slotID, info.state), (slot, slot, CKS_RO_PUBLIC_SESSION));
             // The other slot's application is not logged in by it.
-            crate::login::login(module, &session, CKU_USER, None, fake::PASSWORD).unwrap();
+            crate::login::login(&session, CKU_USER, None, fake::PASSWORD).unwrap();
         }
         assert_eq!(library.session(0).err(), Some(Ckr(CKR_SESSION_HANDLE_INVALID)));
     }

@@ -11,7 +11,7 @@ use crate::abi::raw::OutputArray;
 use crate::abi::template::{OutputTemplate, Template};
 use crate::attribute_cache::{self, CacheLookup};
 use crate::error::{Ckr, Result};
-use crate::module::{Module, narrow, wide};
+use crate::module::{narrow, wide};
 use crate::operation::{self, StepOutcome};
 use crate::profile;
 use crate::session::Session;
@@ -19,7 +19,7 @@ use crate::template::makes_token_object;
 
 /// Refuses a template that makes a token object in a read-only session; remembers that the session
 /// will have an object of its own otherwise.
-pub(crate) fn admit(session: &Session, template: &message::Template) -> Result<()> {
+pub(crate) fn admit(session: &Session<'_>, template: &message::Template) -> Result<()> {
     if makes_token_object(template) {
         session.must_write()
     } else {
@@ -28,23 +28,23 @@ pub(crate) fn admit(session: &Session, template: &message::Template) -> Result<(
     }
 }
 
-/// C_CreateObject.
-pub(crate) fn create(
-    module: &Module,
-    session: &Session,
-    template: Template<'_>,
-) -> Result<CK_OBJECT_HANDLE> {
+/// A new object's template in wire form, after [`admit`].
+pub(crate) fn admitted(session: &Session<'_>, template: Template<'_>) -> Result<message::Template> {
     let template = template.to_wire()?;
-    admit(session, &template)?;
+    admit(session, &template).map(|()| template)
+}
+
+/// C_CreateObject.
+pub(crate) fn create(session: &Session<'_>, template: Template<'_>) -> Result<CK_OBJECT_HANDLE> {
+    let template = admitted(session, template)?;
     let request = CreateObject { template: Some(template) };
-    module.on(session.handle).create_object(request).map(narrow)
+    session.hsm().create_object(request).map(narrow)
 }
 
 /// C_CopyObject. A template that says nothing of CKA_TOKEN
 /// makes an object of the kind that is copied.
 pub(crate) fn copy(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     object: CK_OBJECT_HANDLE,
     template: Template<'_>,
 ) -> Result<CK_OBJECT_HANDLE> {
@@ -54,41 +54,36 @@ pub(crate) fn copy(
     if template.attributes.iter().any(|attribute| attribute.kind == wide(CKA_TOKEN)) {
         admit(session, &template)?;
     } else {
-        may_change(module, session, handle)?;
+        may_change(session, handle)?;
         session.made_object();
     }
     let request = CopyObject { handle, template: Some(template) };
-    module.on(session.handle).copy_object(request).map(narrow)
+    session.hsm().copy_object(request).map(narrow)
 }
 
 /// C_GetObjectSize. The masked, replicated size is useless to a program, so the answer is CK_UNAVAILABLE_INFORMATION,
 /// as in SoftHSM2.
-pub(crate) fn size(
-    module: &Module,
-    session: &Session,
-    object: CK_OBJECT_HANDLE,
-) -> Result<CK_ULONG> {
+pub(crate) fn size(session: &Session<'_>, object: CK_OBJECT_HANDLE) -> Result<CK_ULONG> {
     if !profile::is(wide(object)) {
-        module.on(session.handle).get_attributes(wide(object), vec![wide(CKA_CLASS)])?;
+        session.hsm().get_attributes(wide(object), vec![wide(CKA_CLASS)])?;
     }
     Ok(CK_UNAVAILABLE_INFORMATION)
 }
 
 /// C_DestroyObject.
-pub(crate) fn destroy(module: &Module, session: &Session, object: CK_OBJECT_HANDLE) -> Result<()> {
+pub(crate) fn destroy(session: &Session<'_>, object: CK_OBJECT_HANDLE) -> Result<()> {
     let handle = wide(object);
     profile::refuse_change(handle)?;
-    may_change(module, session, handle)?;
-    module.forget_object(handle);
-    let answer = module.on(session.handle).destroy_object(DestroyObject { handle });
-    module.forget_object(handle);
+    may_change(session, handle)?;
+    session.module.forget_object(handle);
+    let answer = session.hsm().destroy_object(DestroyObject { handle });
+    session.module.forget_object(handle);
     answer
 }
 
 /// C_SetAttributeValue.
 pub(crate) fn set_attributes(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     object: CK_OBJECT_HANDLE,
     template: Template<'_>,
 ) -> Result<()> {
@@ -98,29 +93,28 @@ pub(crate) fn set_attributes(
     if makes_token_object(&template) {
         session.must_write()?;
     }
-    may_change(module, session, handle)?;
+    may_change(session, handle)?;
     let request = SetAttributes { handle, template: Some(template) };
-    module.forget_object(handle);
-    let answer = module.on(session.handle).set_attributes(request).map(drop);
-    module.forget_object(handle);
+    session.module.forget_object(handle);
+    let answer = session.hsm().set_attributes(request).map(drop);
+    session.module.forget_object(handle);
     answer
 }
 
 /// A read-only session changes session objects only. The HSM doesn't know of read-only sessions,
 /// so it is asked what the object is.
-fn may_change(module: &Module, session: &Session, handle: u64) -> Result<()> {
+fn may_change(session: &Session<'_>, handle: u64) -> Result<()> {
     if session.read_write {
         return Ok(());
     }
-    let answer = module.on(session.handle).get_attributes(handle, vec![wide(CKA_TOKEN)])?;
+    let answer = session.hsm().get_attributes(handle, vec![wide(CKA_TOKEN)])?;
     let token = answer.iter().any(|reply| reply.value.first().is_some_and(|&on| on != 0));
     if token { session.must_write() } else { Ok(()) }
 }
 
 /// C_GetAttributeValue: one request at most, whatever the template's size.
 pub(crate) fn get_attributes(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     object: CK_OBJECT_HANDLE,
     wanted: &mut OutputTemplate<'_>,
 ) -> Result<()> {
@@ -130,7 +124,7 @@ pub(crate) fn get_attributes(
     }
     let answers = match profile::attributes(wide(object), &kinds) {
         Some(answers) => answers,
-        None => attributes(module, session, wide(object), kinds)?,
+        None => attributes(session, wide(object), kinds)?,
     };
     let mut failures = AttributeFailures::default();
     for (index, answer) in answers.iter().enumerate() {
@@ -147,15 +141,14 @@ pub(crate) fn get_attributes(
 
 /// Answers each of `kinds`, from the cache or the HSM.
 fn attributes(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     handle: u64,
     mut kinds: Vec<u64>,
 ) -> Result<Vec<AttributeReply>> {
-    let asked = module.attributes.begin_request();
-    match module.attributes.read(handle, &kinds, asked.at()) {
+    let asked = session.module.attributes.begin_request();
+    match session.module.attributes.read(handle, &kinds, asked.at()) {
         CacheLookup::All(answers) => return Ok(answers),
-        CacheLookup::None => return module.on(session.handle).get_attributes(handle, kinds),
+        CacheLookup::None => return session.hsm().get_attributes(handle, kinds),
         CacheLookup::Expired => {}
     }
     // The program is walking through an older search result, and will read more of this object.
@@ -163,13 +156,12 @@ fn attributes(
     kinds.extend(attribute_cache::metadata_kinds());
     if kinds.len() > ATTRIBUTE_TYPES_MAX {
         kinds.truncate(wanted);
-        return module.on(session.handle).get_attributes(handle, kinds);
+        return session.hsm().get_attributes(handle, kinds);
     }
-    let mut answers =
-        module.on(session.handle).get_attributes(handle, kinds).inspect_err(|_| {
-            module.attributes.remove(handle);
-        })?;
-    module.attributes.insert(asked, [(handle, attribute_cache::as_found(&answers))]);
+    let mut answers = session.hsm().get_attributes(handle, kinds).inspect_err(|_| {
+        session.module.attributes.remove(handle);
+    })?;
+    session.module.attributes.insert(asked, [(handle, attribute_cache::as_found(&answers))]);
     answers.truncate(wanted);
     Ok(answers)
 }
@@ -217,47 +209,46 @@ pub(crate) struct FindOperation {
 
 impl FindOperation {
     /// Fetches the next page. Returns false if there is none.
-    fn next_page(&mut self, module: &Module, session: u64) -> Result<bool> {
+    fn next_page(&mut self, session: &Session<'_>) -> Result<bool> {
         let Some(search) = &mut self.search else { return Ok(false) };
         // Stop fetching attributes if the program has found many objects and read none.
-        let hits = module.attributes.hits();
+        let hits = session.module.attributes.hits();
         let reads = hits != self.hits || self.cached < attribute_cache::OBJECTS_MAX;
         self.hits = hits;
         search.kinds = if reads { attribute_cache::kinds() } else { Vec::new() };
-        let asked = module.attributes.begin_request();
-        let Some(page) = search.next_page(module.on(session))? else { return Ok(false) };
+        let asked = session.module.attributes.begin_request();
+        let Some(page) = search.next_page(session.hsm())? else { return Ok(false) };
         self.cached += page.objects.len();
-        module.attributes.insert(asked, page.handles.iter().copied().zip(page.objects));
+        session.module.attributes.insert(asked, page.handles.iter().copied().zip(page.objects));
         self.found = page.handles.into_iter().rev().map(narrow).collect();
         Ok(true)
     }
 }
 
 /// C_FindObjectsInit: the first page is fetched at once, so that errors come here.
-pub(crate) fn find_init(module: &Module, session: &Session, template: Template<'_>) -> Result<()> {
+pub(crate) fn find_init(session: &Session<'_>, template: Template<'_>) -> Result<()> {
     operation::begin(&mut session.operations().search, || {
         let template = template.to_wire()?;
-        let hits = module.attributes.hits();
+        let hits = session.module.attributes.hits();
         let mut find = FindOperation { search: None, found: Vec::new(), cached: 0, hits };
         match profile::find(&template.attributes) {
             Some(profiles) => find.found = profiles.into_iter().rev().map(narrow).collect(),
             None => find.search = Some(Search::new(template)),
         }
-        find.next_page(module, session.handle)?;
+        find.next_page(session)?;
         Ok(find)
     })
 }
 
 /// C_FindObjects.
 pub(crate) fn find(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     out: &mut OutputArray<'_, CK_OBJECT_HANDLE>,
 ) -> Result<CK_ULONG> {
     let mut given = 0;
     operation::step(&mut session.operations().search, |search| {
         while out.left() > 0 {
-            if search.found.is_empty() && !search.next_page(module, session.handle)? {
+            if search.found.is_empty() && !search.next_page(session)? {
                 break;
             }
             let count = out.left().min(search.found.len());
@@ -271,7 +262,7 @@ pub(crate) fn find(
 }
 
 /// C_FindObjectsFinal.
-pub(crate) fn find_final(session: &Session) -> Result<()> {
+pub(crate) fn find_final(session: &Session<'_>) -> Result<()> {
     operation::step(&mut session.operations().search, |_| Ok(StepOutcome::Done))
 }
 
@@ -289,17 +280,17 @@ mod tests {
 
     #[test]
     fn a_search_gives_all_pages_in_any_portions() {
-        let (module, session, state) = fake::token();
+        let (session, state) = fake::token();
         lock(&state).findable = (1..=8).collect();
-        template(&mut [], |none| find_init(&module, &session, none)).unwrap();
-        let again = template(&mut [], |none| find_init(&module, &session, none));
+        template(&mut [], |none| find_init(&session, none)).unwrap();
+        let again = template(&mut [], |none| find_init(&session, none));
         assert_eq!(again, Err(Ckr(CKR_OPERATION_ACTIVE)));
         let mut all = Vec::new();
         loop {
             let mut places = [0; 5];
             // SAFETY: live places.
             let mut out = unsafe { OutputArray::new(places.as_mut_ptr(), 5) }.unwrap();
-            let count = find(&module, &session, &mut out).unwrap() as usize;
+            let count = find(&session, &mut out).unwrap() as usize;
             all.extend_from_slice(&places[..count]);
             if count == 0 {
                 break;
@@ -313,7 +304,7 @@ mod tests {
 
     #[test]
     fn every_entry_is_filled_whatever_happens_to_the_others() {
-        let (module, session, state) = fake::token();
+        let (session, state) = fake::token();
         let mut class: CK_ULONG = 0;
         let mut small = [0u8; 1];
         let entry = |kind, value: *mut u8, length: usize| CK_ATTRIBUTE {
@@ -333,7 +324,7 @@ mod tests {
             let count = entries.len() as CK_ULONG;
             // SAFETY: live entries with live values.
             let mut wanted = unsafe { OutputTemplate::new(entries.as_mut_ptr(), count) }.unwrap();
-            get_attributes(&module, &session, AES, &mut wanted)
+            get_attributes(&session, AES, &mut wanted)
         };
         assert_eq!(read(&mut entries), Err(Ckr(CKR_ATTRIBUTE_SENSITIVE)));
         let none = CK_UNAVAILABLE_INFORMATION;
@@ -348,113 +339,115 @@ mod tests {
 
     /// Reads one attribute, and gives the call's result and the value's length.
     fn length(
-        module: &Module,
-        session: &Session,
+        session: &Session<'_>,
         object: CK_OBJECT_HANDLE,
         kind: CK_ATTRIBUTE_TYPE,
     ) -> (Result<()>, CK_ULONG) {
         let mut entry = [CK_ATTRIBUTE { type_: kind, pValue: std::ptr::null_mut(), ulValueLen: 0 }];
         // SAFETY: a live entry without a value.
         let mut wanted = unsafe { OutputTemplate::new(entry.as_mut_ptr(), 1) }.unwrap();
-        let result = get_attributes(module, session, object, &mut wanted);
+        let result = get_attributes(session, object, &mut wanted);
         (result, entry[0].ulValueLen)
     }
 
     #[test]
     fn attributes_of_what_was_found_are_read_without_a_request() {
-        let (module, session, state) = fake::token();
+        let (session, state) = fake::token();
         lock(&state).findable = vec![wide(AES), wide(EC_PUBLIC)];
-        template(&mut [], |none| find_init(&module, &session, none)).unwrap();
+        template(&mut [], |none| find_init(&session, none)).unwrap();
         let asked = || lock(&state).asked.clone();
         for _ in 0..3 {
             for kind in [CKA_CLASS, CKA_KEY_TYPE, CKA_SIGN, CKA_TOKEN] {
-                assert_eq!(length(&module, &session, AES, kind).0, Ok(()));
-                assert_eq!(length(&module, &session, EC_PUBLIC, kind).0, Ok(()));
+                assert_eq!(length(&session, AES, kind).0, Ok(()));
+                assert_eq!(length(&session, EC_PUBLIC, kind).0, Ok(()));
             }
             let none = (Err(Ckr(CKR_ATTRIBUTE_TYPE_INVALID)), CK_UNAVAILABLE_INFORMATION);
-            assert_eq!(length(&module, &session, AES, CKA_LABEL), none);
+            assert_eq!(length(&session, AES, CKA_LABEL), none);
             let sensitive = (Err(Ckr(CKR_ATTRIBUTE_SENSITIVE)), CK_UNAVAILABLE_INFORMATION);
-            assert_eq!(length(&module, &session, AES, CKA_VALUE), sensitive);
+            assert_eq!(length(&session, AES, CKA_VALUE), sensitive);
         }
         assert_eq!(asked(), ["find"]);
         // Cache misses go to the HSM.
-        assert!(length(&module, &session, EC_PUBLIC, CKA_EC_PARAMS).0.is_ok());
-        assert!(length(&module, &session, GENERIC, CKA_CLASS).0.is_ok());
+        assert!(length(&session, EC_PUBLIC, CKA_EC_PARAMS).0.is_ok());
+        assert!(length(&session, GENERIC, CKA_CLASS).0.is_ok());
         assert_eq!(asked(), ["find", "attributes", "attributes"]);
     }
 
     #[test]
     fn a_process_reads_its_own_change_of_what_it_found() {
-        let (module, session, state) = fake::token();
+        let (session, state) = fake::token();
         lock(&state).findable = vec![wide(AES), wide(GENERIC)];
-        template(&mut [], |none| find_init(&module, &session, none)).unwrap();
+        template(&mut [], |none| find_init(&session, none)).unwrap();
         let mut off = CK_FALSE;
         let mut sign =
             [CK_ATTRIBUTE { type_: CKA_SIGN, pValue: (&raw mut off).cast(), ulValueLen: 1 }];
-        template(&mut sign, |sign| set_attributes(&module, &session, AES, sign)).unwrap();
-        assert!(length(&module, &session, AES, CKA_SIGN).0.is_ok());
-        assert!(length(&module, &session, GENERIC, CKA_SIGN).0.is_ok());
+        template(&mut sign, |sign| set_attributes(&session, AES, sign)).unwrap();
+        assert!(length(&session, AES, CKA_SIGN).0.is_ok());
+        assert!(length(&session, GENERIC, CKA_SIGN).0.is_ok());
         assert_eq!(lock(&state).asked, ["find", "set", "attributes"]);
-        destroy(&module, &session, GENERIC).unwrap();
-        assert!(length(&module, &session, GENERIC, CKA_SIGN).0.is_ok(), "the fake keeps it");
+        destroy(&session, GENERIC).unwrap();
+        assert!(length(&session, GENERIC, CKA_SIGN).0.is_ok(), "the fake keeps it");
         assert_eq!(lock(&state).asked[3..], ["destroy", "attributes"]);
     }
 
     #[test]
     fn nothing_is_known_of_objects_after_a_logout() {
-        let (module, session, state) = fake::token();
+        let (session, state) = fake::token();
+        let module = session.module;
         lock(&state).findable = vec![wide(AES)];
         let pin = fake::PASSWORD;
-        crate::login::login(&module, &session, CKU_USER, None, pin).unwrap();
-        template(&mut [], |none| find_init(&module, &session, none)).unwrap();
-        crate::login::logout(&module).unwrap();
-        assert!(length(&module, &session, AES, CKA_CLASS).0.is_ok());
+        crate::login::login(&session, CKU_USER, None, pin).unwrap();
+        template(&mut [], |none| find_init(&session, none)).unwrap();
+        crate::login::logout(module).unwrap();
+        assert!(length(&session, AES, CKA_CLASS).0.is_ok());
         assert_eq!(lock(&state).asked, ["find", "logout", "attributes"]);
     }
 
     #[test]
     fn a_read_only_session_leaves_token_objects_as_they_are() {
-        let (module, _, state) = fake::token();
-        let reader = fake::open(&module, CKF_SERIAL_SESSION).unwrap();
-        let reader = module.session(reader).unwrap();
+        let (session, state) = fake::token();
+        let module = session.module;
+        let reader = fake::open(module, CKF_SERIAL_SESSION).unwrap();
+        let reader = Session::find(module, reader).unwrap();
         let refused = Err(Ckr(CKR_SESSION_READ_ONLY));
-        assert_eq!(destroy(&module, &reader, AES), refused);
+        assert_eq!(destroy(&reader, AES), refused);
         let mut on = CK_TRUE;
         let mut token =
             [CK_ATTRIBUTE { type_: CKA_TOKEN, pValue: (&raw mut on).cast(), ulValueLen: 1 }];
-        let made = template(&mut token, |token| create(&module, &reader, token));
+        let made = template(&mut token, |token| create(&reader, token));
         assert_eq!(made.map(drop), refused);
-        let copied = template(&mut token, |token| copy(&module, &reader, AES, token));
+        let copied = template(&mut token, |token| copy(&reader, AES, token));
         assert_eq!(copied.map(drop), refused);
-        let copied = template(&mut [], |none| copy(&module, &reader, AES, none));
+        let copied = template(&mut [], |none| copy(&reader, AES, none));
         assert_eq!(copied.map(drop), refused, "the copy of a token object is one");
         // To the fake, an object whose CKA_TOKEN is "forbidden" is a session object.
         lock(&state).forbidden.push(wide(CKA_TOKEN));
-        assert_eq!(destroy(&module, &reader, AES), Ok(()));
-        let copied = template(&mut [], |none| copy(&module, &reader, AES, none));
+        assert_eq!(destroy(&reader, AES), Ok(()));
+        let copied = template(&mut [], |none| copy(&reader, AES, none));
         assert_eq!(copied, Ok(fake::COPY));
     }
 
     #[test]
     fn a_read_only_session_copies_a_token_object_to_one_of_its_own_which_goes_with_it() {
-        let (module, _, state) = fake::token();
-        let reader = fake::open(&module, CKF_SERIAL_SESSION).unwrap();
-        let session = module.session(reader).unwrap();
+        let (session, state) = fake::token();
+        let module = session.module;
+        let reader = fake::open(module, CKF_SERIAL_SESSION).unwrap();
+        let session = Session::find(module, reader).unwrap();
         let mut off = CK_FALSE;
         let mut own =
             [CK_ATTRIBUTE { type_: CKA_TOKEN, pValue: (&raw mut off).cast(), ulValueLen: 1 }];
-        let copied = template(&mut own, |own| copy(&module, &session, AES, own));
+        let copied = template(&mut own, |own| copy(&session, AES, own));
         assert_eq!(copied, Ok(fake::COPY));
-        let none = template(&mut own, |own| copy(&module, &session, 1, own));
+        let none = template(&mut own, |own| copy(&session, 1, own));
         assert_eq!(none, Err(Ckr(CKR_OBJECT_HANDLE_INVALID)));
-        crate::session::close(&module, &module.session(reader).unwrap()).unwrap();
+        crate::session::close(&Session::find(module, reader).unwrap()).unwrap();
         assert_eq!(lock(&state).asked, ["copy", "close"]);
     }
 
     #[test]
     fn an_objects_size_is_told_as_unknown_where_there_is_one() {
-        let (module, session, _) = fake::token();
-        assert_eq!(size(&module, &session, AES), Ok(CK_UNAVAILABLE_INFORMATION));
-        assert_eq!(size(&module, &session, 1), Err(Ckr(CKR_OBJECT_HANDLE_INVALID)));
+        let (session, _) = fake::token();
+        assert_eq!(size(&session, AES), Ok(CK_UNAVAILABLE_INFORMATION));
+        assert_eq!(size(&session, 1), Err(Ckr(CKR_OBJECT_HANDLE_INVALID)));
     }
 }

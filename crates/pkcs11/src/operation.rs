@@ -6,6 +6,7 @@
 
 use cryptoki_sys::*;
 
+use crate::abi::mechanism::Mechanism;
 use crate::cipher::CipherOperation;
 use crate::digest::DigestOperation;
 use crate::error::{Ckr, Result};
@@ -105,43 +106,19 @@ impl ActiveOperations {
 
     /// C_SessionCancel: ends the operations of `flags` (CKF_ENCRYPT and so on).
     pub(crate) fn cancel(&mut self, flags: CK_FLAGS) {
-        if flags & CKF_FIND_OBJECTS != 0 {
-            self.search = None;
-        }
-        if flags & CKF_ENCRYPT != 0 {
-            self.encrypt = None;
-        }
-        if flags & CKF_DECRYPT != 0 {
-            self.decrypt = None;
-        }
-        if flags & CKF_MESSAGE_ENCRYPT != 0 {
-            self.message_encrypt = None;
-        }
-        if flags & CKF_MESSAGE_DECRYPT != 0 {
-            self.message_decrypt = None;
-        }
-        if flags & CKF_DIGEST != 0 {
-            self.digest = None;
-        }
-        if flags & CKF_SIGN != 0 {
-            self.sign = None;
-        }
-        if flags & CKF_SIGN_RECOVER != 0 {
-            self.sign_recover = None;
-        }
-        if flags & CKF_VERIFY_RECOVER != 0 {
-            self.verify_recover = None;
-        }
-        if flags & CKF_MESSAGE_SIGN != 0 {
-            self.message_sign = None;
-        }
-        if flags & CKF_MESSAGE_VERIFY != 0 {
-            self.message_verify = None;
-        }
-        if flags & CKF_VERIFY != 0 {
-            self.verify = None;
-            self.verify_signature = None;
-        }
+        self.search.take_if(|_| flags & CKF_FIND_OBJECTS != 0);
+        self.encrypt.take_if(|_| flags & CKF_ENCRYPT != 0);
+        self.decrypt.take_if(|_| flags & CKF_DECRYPT != 0);
+        self.message_encrypt.take_if(|_| flags & CKF_MESSAGE_ENCRYPT != 0);
+        self.message_decrypt.take_if(|_| flags & CKF_MESSAGE_DECRYPT != 0);
+        self.digest.take_if(|_| flags & CKF_DIGEST != 0);
+        self.sign.take_if(|_| flags & CKF_SIGN != 0);
+        self.sign_recover.take_if(|_| flags & CKF_SIGN_RECOVER != 0);
+        self.verify_recover.take_if(|_| flags & CKF_VERIFY_RECOVER != 0);
+        self.message_sign.take_if(|_| flags & CKF_MESSAGE_SIGN != 0);
+        self.message_verify.take_if(|_| flags & CKF_MESSAGE_VERIFY != 0);
+        self.verify.take_if(|_| flags & CKF_VERIFY != 0);
+        self.verify_signature.take_if(|_| flags & CKF_VERIFY != 0);
     }
 }
 
@@ -163,8 +140,20 @@ pub(crate) fn begin<T>(place: &mut Option<T>, make: impl FnOnce() -> Result<T>) 
     Ok(())
 }
 
+/// An Init call: [`begin`] with a mechanism, [`cancel`] without one.
+pub(crate) fn init<T>(
+    place: &mut Option<T>,
+    given: Option<Mechanism<'_>>,
+    make: impl FnOnce(&Mechanism<'_>) -> Result<T>,
+) -> Result<()> {
+    match given {
+        Some(given) => begin(place, || make(&given)),
+        None => cancel(place),
+    }
+}
+
 /// An Init call without mechanism: it ends the active operation (PKCS#11 3.0, section 5.8.1).
-pub(crate) fn cancel<T>(place: &mut Option<T>) -> Result<()> {
+fn cancel<T>(place: &mut Option<T>) -> Result<()> {
     place.take().map(drop).ok_or(Ckr(CKR_ARGUMENTS_BAD))
 }
 
@@ -179,18 +168,11 @@ pub(crate) fn step<T>(
     act: impl FnOnce(&mut T) -> Result<StepOutcome>,
 ) -> Result<()> {
     let operation = place.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?;
-    match act(operation) {
-        Ok(StepOutcome::GoesOn) => Ok(()),
-        Err(Ckr(CKR_BUFFER_TOO_SMALL)) => Err(Ckr(CKR_BUFFER_TOO_SMALL)),
-        Ok(StepOutcome::Done) => {
-            *place = None;
-            Ok(())
-        }
-        Err(other) => {
-            *place = None;
-            Err(other)
-        }
+    let result = act(operation);
+    if !matches!(result, Ok(StepOutcome::GoesOn) | Err(Ckr(CKR_BUFFER_TOO_SMALL))) {
+        *place = None;
     }
+    result.map(drop)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ const CHECK_BYTES: usize = 8;
 const STATE_BYTES_MAX: usize = 1024;
 
 /// C_GetOperationState.
-pub(crate) fn get(session: &Session, output: &mut OutputBuffer<'_>) -> Result<()> {
+pub(crate) fn get(session: &Session<'_>, output: &mut OutputBuffer<'_>) -> Result<()> {
     let operations = session.operations();
     let digest = operations.saveable()?;
     let state = digest.state().ok_or(Ckr(CKR_STATE_UNSAVEABLE))?;
@@ -36,7 +36,7 @@ pub(crate) fn get(session: &Session, output: &mut OutputBuffer<'_>) -> Result<()
 
 /// C_SetOperationState. Replaces all of the session's operations except a search.
 pub(crate) fn set(
-    session: &Session,
+    session: &Session<'_>,
     state: InputBuffer<'_>,
     keys: [CK_OBJECT_HANDLE; 2],
 ) -> Result<()> {
@@ -69,19 +69,19 @@ mod tests {
     use super::*;
     use crate::digest;
     use crate::fake::{self, input, output, with_mechanism};
-    use crate::module::Module;
 
-    fn begin(module: &Module, session: &Session, kind: CK_MECHANISM_TYPE) {
-        with_mechanism(kind, &[], |given| digest::init(module, session, given)).unwrap();
+    fn begin(session: &Session<'_>, kind: CK_MECHANISM_TYPE) {
+        with_mechanism(kind, &[], |given| digest::init(session, given)).unwrap();
     }
 
     #[test]
     fn a_digest_goes_on_in_another_session_from_where_it_was_saved() {
-        let (module, first, _) = fake::token();
-        let second = fake::open(&module, CKF_SERIAL_SESSION).unwrap();
-        let second = module.session(second).unwrap();
+        let (first, _) = fake::token();
+        let module = first.module;
+        let second = fake::open(module, CKF_SERIAL_SESSION).unwrap();
+        let second = Session::find(module, second).unwrap();
         for kind in [CKM_SHA_1, CKM_SHA224, CKM_SHA256, CKM_SHA384, CKM_SHA512, CKM_SHA512_256] {
-            begin(&module, &first, kind);
+            begin(&first, kind);
             let (_, length, empty) = output(Some(1024), |out| get(&first, out));
             assert_eq!(output(None, |out| get(&first, out)).1, length);
             let small = output(Some(length - 1), |out| get(&first, out));
@@ -94,7 +94,7 @@ mod tests {
             digest::update(&second, input(b"end")).unwrap();
             assert_eq!(output(Some(64), |out| digest::finish(&second, out)).2, expected);
             // A fresh state replaces an active digest.
-            begin(&module, &second, CKM_SHA3_256);
+            begin(&second, CKM_SHA3_256);
             set(&second, input(&empty), [0; 2]).unwrap();
             digest::update(&second, input(&[7; 200])).unwrap();
             digest::update(&second, input(b"end")).unwrap();
@@ -104,10 +104,10 @@ mod tests {
 
     #[test]
     fn what_is_no_state_is_refused_and_changes_nothing() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let none = output(Some(1024), |out| get(&session, out));
         assert_eq!(none.0, Err(Ckr(CKR_OPERATION_NOT_INITIALIZED)));
-        begin(&module, &session, CKM_SHA256);
+        begin(&session, CKM_SHA256);
         let (_, _, saved) = output(Some(1024), |out| get(&session, out));
         for at in 0..saved.len() {
             let mut bent = saved.clone();
@@ -126,14 +126,14 @@ mod tests {
 
     #[test]
     fn sha3_and_what_works_with_keys_cannot_be_saved() {
-        let (module, session, _) = fake::token();
+        let (session, _) = fake::token();
         let unsaveable = Err(Ckr(CKR_STATE_UNSAVEABLE));
-        begin(&module, &session, CKM_SHA3_256);
+        begin(&session, CKM_SHA3_256);
         assert_eq!(output(Some(1024), |out| get(&session, out)).0, unsaveable);
         output(Some(32), |out| digest::finish(&session, out)).0.unwrap();
-        begin(&module, &session, CKM_SHA256);
+        begin(&session, CKM_SHA256);
         with_mechanism(CKM_SHA256_HMAC, &[], |given| {
-            crate::sign::init(&module, &session, given, fake::GENERIC)
+            crate::sign::init(&session, given, fake::GENERIC)
         })
         .unwrap();
         assert_eq!(output(Some(1024), |out| get(&session, out)).0, unsaveable);

@@ -12,7 +12,7 @@ use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::key_info;
 use crate::mechanism;
-use crate::module::{Module, wide};
+use crate::module::wide;
 use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
@@ -26,30 +26,9 @@ pub(crate) struct RecoverOperation {
     pub(crate) waits_for_pin: bool,
 }
 
-impl RecoverOperation {
-    fn begin(
-        module: &Module,
-        session: &Session,
-        given: &Mechanism<'_>,
-        key: CK_OBJECT_HANDLE,
-        usage: CK_FLAGS,
-    ) -> Result<Self> {
-        let parsed = mechanism::parse(given, module.is_cloudhsm())?;
-        let key = wide(key);
-        let info = key_info::usable(module, session.handle, key, parsed.entry, usage)?;
-        Ok(Self {
-            key,
-            mechanism: parsed.wire,
-            modulus_bytes: info.bytes,
-            waits_for_pin: info.always_authenticate && usage == CKF_SIGN_RECOVER,
-        })
-    }
-}
-
 /// C_SignRecoverInit and C_VerifyRecoverInit, for `usage` CKF_SIGN_RECOVER or CKF_VERIFY_RECOVER.
 pub(crate) fn init(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
     usage: CK_FLAGS,
@@ -59,16 +38,22 @@ pub(crate) fn init(
         CKF_SIGN_RECOVER => &mut operations.sign_recover,
         _ => &mut operations.verify_recover,
     };
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    operation::begin(place, || RecoverOperation::begin(module, session, &given, key, usage))
+    operation::init(place, given, |given| {
+        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
+        let key = wide(key);
+        let info = key_info::usable(session, key, parsed.entry, usage)?;
+        Ok(RecoverOperation {
+            key,
+            mechanism: parsed.wire,
+            modulus_bytes: info.bytes,
+            waits_for_pin: info.always_authenticate && usage == CKF_SIGN_RECOVER,
+        })
+    })
 }
 
 /// C_SignRecover.
 pub(crate) fn sign(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
@@ -82,16 +67,15 @@ pub(crate) fn sign(
             mechanism: Some(sign.mechanism.clone()),
             data: data.at_most(DATA_BYTES_MAX, CKR_DATA_LEN_RANGE)?.to_vec(),
         };
-        let answer = module.on(session.handle).sign_recover(request);
-        output.write(&key_info::used(module, sign.key, answer)?)?;
+        let answer = session.hsm().sign_recover(request);
+        output.write(&key_info::used(session, sign.key, answer)?)?;
         Ok(StepOutcome::Done)
     })
 }
 
 /// C_VerifyRecover. A length query gets the maximum, because only the signature's padding tells the real length.
 pub(crate) fn verify(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     signature: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
@@ -108,8 +92,8 @@ pub(crate) fn verify(
             mechanism: Some(verify.mechanism.clone()),
             signature: signature.bytes().to_vec(),
         };
-        let answer = module.on(session.handle).verify_recover(request);
-        let data = key_info::used(module, verify.key, answer)?;
+        let answer = session.hsm().verify_recover(request);
+        let data = key_info::used(session, verify.key, answer)?;
         output.write(&data)?;
         Ok(StepOutcome::Done)
     })

@@ -3,6 +3,7 @@
 //! Sessions are the library's own: opening one costs no request, and one survives a reconnection.
 
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
@@ -12,15 +13,44 @@ use strongroom_wire::limits::SESSIONS_MAX;
 use strongroom_wire::message::Role;
 
 use crate::error::{Ckr, Result};
+use crate::hsm::HsmSession;
 use crate::lock::{lock, read, write};
-use crate::module::{Module, narrow};
+use crate::module::{Module, narrow, wide};
 use crate::operation::ActiveOperations;
 use crate::sign_batch::SessionPipelines;
 
 /// The next session's handle: never used twice in a process, not even after C_Finalize.
 static NEXT_HANDLE: AtomicU64 = AtomicU64::new(1);
 
-pub(crate) struct Session {
+/// An open session with its slot's module, for the length of one call.
+pub(crate) struct Session<'a> {
+    pub(crate) module: &'a Module,
+    state: Arc<SessionState>,
+}
+
+impl<'a> Session<'a> {
+    /// The session of a handle, if it is one of this module's.
+    pub(crate) fn find(module: &'a Module, handle: CK_SESSION_HANDLE) -> Option<Self> {
+        let state = read(&module.sessions.table).get(&wide(handle)).cloned()?;
+        Some(Self { module, state })
+    }
+
+    /// The HSM's operations in this session.
+    pub(crate) fn hsm(&self) -> HsmSession<'a> {
+        self.module.on(self.handle)
+    }
+}
+
+impl Deref for Session<'_> {
+    type Target = SessionState;
+
+    fn deref(&self) -> &SessionState {
+        &self.state
+    }
+}
+
+/// What a session keeps between calls.
+pub(crate) struct SessionState {
     /// Its handle, and its number at the HSM.
     pub(crate) handle: u64,
     /// CKF_RW_SESSION.
@@ -30,7 +60,7 @@ pub(crate) struct Session {
     made_objects: AtomicBool,
 }
 
-impl Session {
+impl SessionState {
     /// The session's operations, for the length of one call.
     pub(crate) fn operations(&self) -> MutexGuard<'_, ActiveOperations> {
         lock(&self.operations)
@@ -47,25 +77,14 @@ impl Session {
     }
 }
 
+#[derive(Default)]
 pub(crate) struct SessionTable {
-    table: RwLock<HashMap<u64, Arc<Session>>>,
+    table: RwLock<HashMap<u64, Arc<SessionState>>>,
     /// Held while sessions open or close and while the login changes: their rules depend on each other.
     order: Mutex<()>,
 }
 
 impl SessionTable {
-    pub(crate) fn new() -> Self {
-        Self { table: RwLock::new(HashMap::new()), order: Mutex::new(()) }
-    }
-
-    /// The session of a handle.
-    pub(crate) fn find(&self, handle: CK_SESSION_HANDLE) -> Result<Arc<Session>> {
-        read(&self.table)
-            .get(&crate::module::wide(handle))
-            .cloned()
-            .ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))
-    }
-
     /// How many are open, and how many of these are read/write.
     pub(crate) fn count(&self) -> (usize, usize) {
         let table = read(&self.table);
@@ -99,7 +118,7 @@ impl SessionTable {
 }
 
 /// C_OpenSession.
-pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<u64> {
+pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<CK_SESSION_HANDLE> {
     if flags & CKF_SERIAL_SESSION == 0 {
         return Err(Ckr(CKR_SESSION_PARALLEL_NOT_SUPPORTED));
     }
@@ -120,7 +139,7 @@ pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<u64> {
         return Err(Ckr(CKR_SESSION_COUNT));
     }
     let handle = NEXT_HANDLE.fetch_add(1, Ordering::Relaxed);
-    let session = Session {
+    let session = SessionState {
         handle,
         read_write,
         operations: Mutex::default(),
@@ -128,17 +147,17 @@ pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<u64> {
         made_objects: AtomicBool::new(false),
     };
     table.insert(handle, Arc::new(session));
-    Ok(handle)
+    Ok(narrow(handle))
 }
 
 /// C_CloseSession.
-pub(crate) fn close(module: &Module, session: &Session) -> Result<()> {
-    let sessions = &module.sessions;
+pub(crate) fn close(session: &Session<'_>) -> Result<()> {
+    let sessions = &session.module.sessions;
     let _order = sessions.in_order();
     // Another thread may have closed it meanwhile.
     let closed = write(&sessions.table).remove(&session.handle);
-    end(module, &*closed.ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))?);
-    public_when_last(module);
+    end(session.module, &*closed.ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))?);
+    public_when_last(session.module);
     Ok(())
 }
 
@@ -146,19 +165,19 @@ pub(crate) fn close(module: &Module, session: &Session) -> Result<()> {
 pub(crate) fn close_all(module: &Module) -> Result<()> {
     let _order = module.sessions.in_order();
     let closed = std::mem::take(&mut *write(&module.sessions.table));
-    for session in closed.values() {
-        end(module, session);
+    for state in closed.values() {
+        end(module, state);
     }
     public_when_last(module);
     Ok(())
 }
 
 /// Frees the HSM's state for a closed session.
-fn end(module: &Module, session: &Session) {
-    if session.made_objects.load(Ordering::Relaxed) {
+fn end(module: &Module, closed: &SessionState) {
+    if closed.made_objects.load(Ordering::Relaxed) {
         // The session is closed to the application whether or not the HSM could be told; it drops
         // session objects with their client too.
-        if let Err(error) = module.on(session.handle).close_session() {
+        if let Err(error) = module.on(closed.handle).close_session() {
             tracing::warn!("cannot close the session at the HSM: {error:?}");
         }
         module.forget_objects();
@@ -178,8 +197,8 @@ fn public_when_last(module: &Module) {
 }
 
 /// C_GetSessionInfo.
-pub(crate) fn info(module: &Module, session: &Session) -> CK_SESSION_INFO {
-    let state = match (module.hsm.role(), session.read_write) {
+pub(crate) fn info(session: &Session<'_>) -> CK_SESSION_INFO {
+    let state = match (session.module.hsm.role(), session.read_write) {
         (Some(Role::Admin), _) => CKS_RW_SO_FUNCTIONS,
         (Some(_), true) => CKS_RW_USER_FUNCTIONS,
         (Some(_), false) => CKS_RO_USER_FUNCTIONS,
@@ -188,16 +207,11 @@ pub(crate) fn info(module: &Module, session: &Session) -> CK_SESSION_INFO {
     };
     let read_write = if session.read_write { CKF_RW_SESSION } else { 0 };
     CK_SESSION_INFO {
-        slotID: module.slot,
+        slotID: session.module.slot,
         state,
         flags: CKF_SERIAL_SESSION | read_write,
         ulDeviceError: 0,
     }
-}
-
-/// A session's handle as the application sees it.
-pub(crate) fn handle(session: u64) -> CK_SESSION_HANDLE {
-    narrow(session)
 }
 
 #[cfg(test)]
@@ -219,18 +233,18 @@ mod tests {
         let asynchronous = fake::open(&module, RW | CKF_ASYNC_SESSION);
         assert_eq!(asynchronous, Err(Ckr(CKR_SESSION_ASYNC_NOT_SUPPORTED)));
         let session = fake::session(&module, RW);
-        assert_eq!(close(&module, &session), Ok(()));
-        assert_eq!(close(&module, &session), Err(Ckr(CKR_SESSION_HANDLE_INVALID)));
+        assert_eq!(close(&session), Ok(()));
+        assert_eq!(close(&session), Err(Ckr(CKR_SESSION_HANDLE_INVALID)));
     }
 
     #[test]
     fn handles_are_never_used_twice() {
         let (module, _) = fake::module(Personality::Token);
         let first = fake::session(&module, RO);
-        close(&module, &first).unwrap();
+        close(&first).unwrap();
         let (module, _) = fake::module(Personality::Token);
         assert_ne!(fake::session(&module, RO).handle, first.handle);
-        assert!(module.session(handle(first.handle)).is_err());
+        assert!(Session::find(&module, narrow(first.handle)).is_none());
     }
 
     #[test]
@@ -250,9 +264,9 @@ mod tests {
         let (module, fake) = fake::module(Personality::Token);
         let (with, without) = (fake::session(&module, RO), fake::session(&module, RO));
         with.made_object();
-        close(&module, &without).unwrap();
+        close(&without).unwrap();
         assert!(lock(&fake).asked.is_empty());
-        close(&module, &with).unwrap();
+        close(&with).unwrap();
         assert_eq!(lock(&fake).asked, ["close"]);
     }
 }

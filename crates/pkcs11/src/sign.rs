@@ -19,7 +19,7 @@ use crate::cipher::Direction;
 use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
 use crate::mechanism;
-use crate::module::{Module, wide};
+use crate::module::wide;
 use crate::operation::{self, StepOutcome};
 use crate::session::Session;
 
@@ -63,16 +63,15 @@ pub(crate) struct Payload {
 impl SignOperation {
     /// Begins, for `usage` CKF_SIGN or CKF_VERIFY.
     pub(crate) fn begin(
-        module: &Module,
-        session: u64,
+        session: &Session<'_>,
         given: &Mechanism<'_>,
         key: CK_OBJECT_HANDLE,
         usage: CK_FLAGS,
     ) -> Result<Self> {
-        let parsed = mechanism::parse(given, module.is_cloudhsm())?;
+        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
         parsed.check_aead(Direction::Encrypt)?;
         let key = wide(key);
-        let info = key_info::usable(module, session, key, parsed.entry, usage)?;
+        let info = key_info::usable(session, key, parsed.entry, usage)?;
         let kind = parsed.entry.kind;
         let hash = match &parsed.wire.parameter {
             // Ed25519ph (RFC 8032, 5.1).
@@ -163,7 +162,7 @@ impl SignOperation {
     }
 
     /// Takes a piece of the data. Sends MAC data ahead once it exceeds one request.
-    pub(crate) fn update(&mut self, module: &Module, session: &Session, data: &[u8]) -> Result<()> {
+    pub(crate) fn update(&mut self, session: &Session<'_>, data: &[u8]) -> Result<()> {
         let hash = self.local_hash();
         if self.gathered.is_none() {
             // A message before this one may have failed between two parts.
@@ -197,8 +196,8 @@ impl SignOperation {
             let (now, kept) = all.split_at(DATA_BYTES_MAX - MAC_PART_BYTES);
             let part = self.part(now.to_vec(), false, Vec::new());
             all = Wiped::from(kept.to_vec());
-            let answer = module.on(session.handle).call_as(part);
-            self.state = key_info::used(module, self.key, answer)?;
+            let answer = session.hsm().call_as(part);
+            self.state = key_info::used(session, self.key, answer)?;
         }
         all.append(rest);
         self.gathered = Some(BufferedData::Data(all));
@@ -244,14 +243,13 @@ impl SignOperation {
     /// All the data in one piece, for the HSM.
     pub(crate) fn whole(
         &mut self,
-        module: &Module,
-        session: &Session,
+        session: &Session<'_>,
         data: InputBuffer<'_>,
     ) -> Result<Payload> {
         self.not_in_parts()?;
         self.state.clear();
         if self.in_parts && data.len() > DATA_BYTES_MAX {
-            self.update(module, session, data.bytes())?;
+            self.update(session, data.bytes())?;
             return Ok(self.pieces());
         }
         Ok(match self.local_hash() {
@@ -284,22 +282,17 @@ impl SignOperation {
 
 /// C_SignInit.
 pub(crate) fn init(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
 ) -> Result<()> {
     let place = &mut session.operations().sign;
-    let Some(given) = given else {
-        return operation::cancel(place);
-    };
-    operation::begin(place, || SignOperation::begin(module, session.handle, &given, key, CKF_SIGN))
+    operation::init(place, given, |given| SignOperation::begin(session, given, key, CKF_SIGN))
 }
 
 /// C_Sign.
 pub(crate) fn sign(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<()> {
@@ -309,56 +302,50 @@ pub(crate) fn sign(
             return Ok(StepOutcome::GoesOn);
         }
         operation::pin_given(sign.waits_for_pin)?;
-        let payload = sign.whole(module, session, data)?;
-        complete(module, session, sign, payload, output)
+        let payload = sign.whole(session, data)?;
+        complete(session, sign, payload, output)
     })
 }
 
 /// C_SignUpdate.
-pub(crate) fn update(module: &Module, session: &Session, data: InputBuffer<'_>) -> Result<()> {
-    take(module, session, &mut session.operations().sign, data.bytes())
+pub(crate) fn update(session: &Session<'_>, data: InputBuffer<'_>) -> Result<()> {
+    take(session, &mut session.operations().sign, data.bytes())
 }
 
 /// C_SignUpdate and C_VerifyUpdate, with the session's operations locked.
 pub(crate) fn take(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     place: &mut Option<SignOperation>,
     data: &[u8],
 ) -> Result<()> {
     operation::step(place, |signing| {
         operation::pin_given(signing.waits_for_pin)?;
-        signing.update(module, session, data)?;
+        signing.update(session, data)?;
         Ok(StepOutcome::GoesOn)
     })
 }
 
 /// C_SignFinal.
-pub(crate) fn finish(
-    module: &Module,
-    session: &Session,
-    output: &mut OutputBuffer<'_>,
-) -> Result<()> {
+pub(crate) fn finish(session: &Session<'_>, output: &mut OutputBuffer<'_>) -> Result<()> {
     operation::step(&mut session.operations().sign, |sign| {
         if !output.announce(sign.signature_length())? {
             return Ok(StepOutcome::GoesOn);
         }
         operation::pin_given(sign.waits_for_pin)?;
         let payload = sign.pieces();
-        complete(module, session, sign, payload, output)
+        complete(session, sign, payload, output)
     })
 }
 
 pub(crate) fn complete(
-    module: &Module,
-    session: &Session,
+    session: &Session<'_>,
     sign: &mut SignOperation,
     payload: Payload,
     output: &mut OutputBuffer<'_>,
 ) -> Result<StepOutcome> {
     let request = sign.request(payload, None);
-    let answer = module.on(session.handle).call_as::<Vec<u8>>(request);
-    let signature = key_info::used(module, sign.key, answer)?;
+    let answer = session.hsm().call_as::<Vec<u8>>(request);
+    let signature = key_info::used(session, sign.key, answer)?;
     output.write(&signature)?;
     Ok(StepOutcome::Done)
 }

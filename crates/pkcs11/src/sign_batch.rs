@@ -11,7 +11,6 @@ use crate::abi::raw::{InputBuffer, OutputBuffer};
 use crate::error::{Ckr, Result};
 use crate::hsm::key_handle;
 use crate::lock::lock;
-use crate::module::Module;
 use crate::operation;
 use crate::session::Session;
 use crate::sign::SignOperation;
@@ -34,35 +33,28 @@ pub(crate) struct SessionPipelines {
 
 /// A key and a mechanism in a session.
 pub(crate) struct BatchSigner<'a> {
-    module: &'a Module,
-    session: &'a Session,
+    session: &'a Session<'a>,
     signing: SignOperation,
 }
 
 impl<'a> BatchSigner<'a> {
     pub(crate) fn new(
-        module: &'a Module,
-        session: &'a Session,
+        session: &'a Session<'a>,
         given: Option<Mechanism<'_>>,
         key: CK_OBJECT_HANDLE,
     ) -> Result<Self> {
-        let signing = SignOperation::begin(
-            module,
-            session.handle,
-            &given.ok_or(Ckr(CKR_ARGUMENTS_BAD))?,
-            key,
-            CKF_SIGN,
-        )?;
+        let given = given.ok_or(Ckr(CKR_ARGUMENTS_BAD))?;
+        let signing = SignOperation::begin(session, &given, key, CKF_SIGN)?;
         // CKA_ALWAYS_AUTHENTICATE wants the PIN for each signature.
         operation::pin_given(signing.waits_for_pin)?;
-        Ok(Self { module, session, signing })
+        Ok(Self { session, signing })
     }
 
     /// SR_SignBatch.
     pub(crate) fn batch(mut self, items: &mut [BatchResult<'_>]) -> Result<()> {
         // An error drops the pipeline, so that no answer reaches a later batch.
         let mut place = lock(&self.session.pipelines).batch.take();
-        let pipeline = opened(&mut place, self.module, self.session)?;
+        let pipeline = opened(&mut place, self.session)?;
         let mut next = 0;
         loop {
             while next < items.len() && pipeline.open() < OPEN_MAX {
@@ -82,7 +74,7 @@ impl<'a> BatchSigner<'a> {
     /// SR_SignSubmit.
     pub(crate) fn submit(mut self, data: InputBuffer<'_>, tag: u64) -> Result<()> {
         let mut pipelines = lock(&self.session.pipelines);
-        let pipeline = opened(&mut pipelines.submitted, self.module, self.session)?;
+        let pipeline = opened(&mut pipelines.submitted, self.session)?;
         if pipeline.open() >= OPEN_MAX {
             tracing::debug!(
                 "the session already has {OPEN_MAX} pending signatures: call SR_SignPoll first"
@@ -96,13 +88,16 @@ impl<'a> BatchSigner<'a> {
 
     fn push(&mut self, pipeline: &mut Pipeline, tag: u64, data: InputBuffer<'_>) -> Result<()> {
         data.at_most(DATA_BYTES_MAX, CKR_DATA_LEN_RANGE)?;
-        let payload = self.signing.whole(self.module, self.session, data)?;
+        let payload = self.signing.whole(self.session, data)?;
         Ok(pipeline.push(tag, self.signing.request(payload, None))?)
     }
 }
 
 /// SR_SignPoll: a request's tag and result.
-pub(crate) fn poll(session: &Session, output: &mut OutputBuffer<'_>) -> Result<(u64, Result<()>)> {
+pub(crate) fn poll(
+    session: &Session<'_>,
+    output: &mut OutputBuffer<'_>,
+) -> Result<(u64, Result<()>)> {
     let SessionPipelines { submitted, kept, .. } = &mut *lock(&session.pipelines);
     if let (None, Some(pipeline)) = (&kept, submitted) {
         match pipeline.poll(false)?.map(signature_of) {
@@ -119,18 +114,14 @@ pub(crate) fn poll(session: &Session, output: &mut OutputBuffer<'_>) -> Result<(
 }
 
 /// SR_GetPollDescriptor.
-pub(crate) fn descriptor(module: &Module, session: &Session) -> Result<RawFd> {
-    Ok(opened(&mut lock(&session.pipelines).submitted, module, session)?.as_fd().as_raw_fd())
+pub(crate) fn descriptor(session: &Session<'_>) -> Result<RawFd> {
+    Ok(opened(&mut lock(&session.pipelines).submitted, session)?.as_fd().as_raw_fd())
 }
 
-fn opened<'a>(
-    place: &'a mut Option<Pipeline>,
-    module: &Module,
-    session: &Session,
-) -> Result<&'a mut Pipeline> {
+fn opened<'a>(place: &'a mut Option<Pipeline>, session: &Session<'_>) -> Result<&'a mut Pipeline> {
     match place {
         Some(pipeline) => Ok(pipeline),
-        None => Ok(place.insert(module.hsm.pipeline(session.handle)?)),
+        None => Ok(place.insert(session.module.hsm.pipeline(session.handle)?)),
     }
 }
 

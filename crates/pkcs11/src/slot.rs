@@ -185,22 +185,22 @@ pub(crate) fn init_token(module: &Module, so_pin: &[u8], label: [u8; 32]) -> Res
 }
 
 /// C_InitPIN.
-pub(crate) fn init_pin(module: &Module, session: &Session, pin: &[u8]) -> Result<()> {
-    module.only_token()?;
-    if module.hsm.role() != Some(Role::Admin) {
+pub(crate) fn init_pin(session: &Session<'_>, pin: &[u8]) -> Result<()> {
+    session.module.only_token()?;
+    if session.module.hsm.role() != Some(Role::Admin) {
         return Err(Ckr(CKR_USER_NOT_LOGGED_IN));
     }
-    module.on(session.handle).init_pin(InitPin { pin: pin.to_vec() })
+    session.hsm().init_pin(InitPin { pin: pin.to_vec() })
 }
 
 /// C_SetPIN: of the user who is logged in, else of the normal user (PKCS#11 2.40, section 5.5).
 ///
 /// The HSM ends the other logins of the user; the program's own goes on, with its session objects.
-pub(crate) fn set_pin(module: &Module, session: &Session, old: &[u8], new: &[u8]) -> Result<()> {
-    module.only_token()?;
+pub(crate) fn set_pin(session: &Session<'_>, old: &[u8], new: &[u8]) -> Result<()> {
+    session.module.only_token()?;
     session.must_write()?;
-    let _order = module.sessions.in_order();
-    let role = module.hsm.role().unwrap_or(Role::CryptoUser);
+    let _order = session.module.sessions.in_order();
+    let role = session.module.hsm.role().unwrap_or(Role::CryptoUser);
     let request = ChangePassword {
         user: token_user(role).to_owned(),
         role: role.into(),
@@ -209,7 +209,7 @@ pub(crate) fn set_pin(module: &Module, session: &Session, old: &[u8], new: &[u8]
         deregister_mfa: false,
         deregister_quorum: false,
     };
-    module.on(session.handle).change_password(request)
+    session.hsm().change_password(request)
 }
 
 #[cfg(test)]
@@ -227,9 +227,10 @@ mod tests {
 
     #[test]
     fn a_new_pin_does_not_end_the_login_with_its_session_objects() {
-        let (module, session, fake) = fake::token();
+        let (session, fake) = fake::token();
+        let module = session.module;
         module.hsm.login("user", Role::CryptoUser, PASSWORD).unwrap();
-        assert_eq!(set_pin(&module, &session, PASSWORD, b"another"), Ok(()));
+        assert_eq!(set_pin(&session, PASSWORD, b"another"), Ok(()));
         assert_eq!(module.hsm.role(), Some(Role::CryptoUser));
         assert_eq!(lock(&fake).asked, ["change password"]);
     }

@@ -13,7 +13,7 @@ use crate::{digest, dual, encrypt, operation_state, recover, sign, verify};
 
 /// A function that begins an operation with a key. A null mechanism ends the active operation.
 macro_rules! init {
-    ($($name:ident: |$module:ident, $session:ident, $mechanism:ident, $key:ident| $body:expr;)+) => {$(
+    ($($name:ident: |$session:ident, $mechanism:ident, $key:ident| $body:expr;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -24,7 +24,7 @@ macro_rules! init {
             mechanism: CK_MECHANISM_PTR,
             $key: CK_OBJECT_HANDLE,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$module, $session| {
+            with_session(stringify!($name), session, |$session| {
                 // SAFETY: PKCS#11's contract.
                 let $mechanism = unsafe { Mechanism::new(mechanism)? };
                 $body
@@ -51,7 +51,7 @@ macro_rules! ending {
 /// A function from data to output.
 macro_rules! transform {
     ($($name:ident[$($place:ident)+]:
-        |$module:pat_param, $session:ident, $data:ident, $output:ident| $body:expr;)+) => {$(
+        |$session:ident, $data:ident, $output:ident| $body:expr;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -64,7 +64,7 @@ macro_rules! transform {
             output: CK_BYTE_PTR,
             output_length: CK_ULONG_PTR,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$module, $session| {
+            with_session(stringify!($name), session, |$session| {
                 // SAFETY: PKCS#11's contract.
                 let $data = ending!($session, [$($place)+], unsafe { InputBuffer::new(data, data_length) });
                 // SAFETY: PKCS#11's contract.
@@ -79,7 +79,7 @@ macro_rules! transform {
 /// A function that takes data.
 macro_rules! take {
     ($($name:ident[$place:ident]:
-        |$module:pat_param, $session:ident, $data:ident| $body:expr;)+) => {$(
+        |$session:ident, $data:ident| $body:expr;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -90,7 +90,7 @@ macro_rules! take {
             data: CK_BYTE_PTR,
             data_length: CK_ULONG,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$module, $session| {
+            with_session(stringify!($name), session, |$session| {
                 // SAFETY: PKCS#11's contract.
                 let $data = ending!($session, [$place], unsafe { InputBuffer::new(data, data_length) });
                 $body
@@ -102,7 +102,7 @@ macro_rules! take {
 /// A function that gives output.
 macro_rules! give {
     ($($name:ident[$place:ident]:
-        |$module:pat_param, $session:ident, $output:ident| $body:expr;)+) => {$(
+        |$session:ident, $output:ident| $body:expr;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -113,7 +113,7 @@ macro_rules! give {
             output: CK_BYTE_PTR,
             output_length: CK_ULONG_PTR,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$module, $session| {
+            with_session(stringify!($name), session, |$session| {
                 // SAFETY: PKCS#11's contract.
                 let given = unsafe { OutputBuffer::new(output, output_length) };
                 let $output = &mut ending!($session, [$place], given);
@@ -124,73 +124,59 @@ macro_rules! give {
 }
 
 init! {
-    C_EncryptInit: |module, session, mechanism, key| {
-        encrypt::init(module, session, Encrypt, mechanism, key)
+    C_EncryptInit: |session, mechanism, key| encrypt::init(session, Encrypt, mechanism, key);
+    C_DecryptInit: |session, mechanism, key| encrypt::init(session, Decrypt, mechanism, key);
+    C_SignInit: |session, mechanism, key| sign::init(session, mechanism, key);
+    C_VerifyInit: |session, mechanism, key| verify::init(session, mechanism, key);
+    C_SignRecoverInit: |session, mechanism, key| {
+        recover::init(session, mechanism, key, CKF_SIGN_RECOVER)
     };
-    C_DecryptInit: |module, session, mechanism, key| {
-        encrypt::init(module, session, Decrypt, mechanism, key)
-    };
-    C_SignInit: |module, session, mechanism, key| sign::init(module, session, mechanism, key);
-    C_VerifyInit: |module, session, mechanism, key| verify::init(module, session, mechanism, key);
-    C_SignRecoverInit: |module, session, mechanism, key| {
-        recover::init(module, session, mechanism, key, CKF_SIGN_RECOVER)
-    };
-    C_VerifyRecoverInit: |module, session, mechanism, key| {
-        recover::init(module, session, mechanism, key, CKF_VERIFY_RECOVER)
+    C_VerifyRecoverInit: |session, mechanism, key| {
+        recover::init(session, mechanism, key, CKF_VERIFY_RECOVER)
     };
 }
 
 transform! {
-    C_Encrypt[encrypt]: |module, session, data, output| {
-        encrypt::whole(module, session, Encrypt, data, output)
+    C_Encrypt[encrypt]: |session, data, output| encrypt::whole(session, Encrypt, data, output);
+    C_EncryptUpdate[encrypt]: |session, data, output| encrypt::update(session, Encrypt, data, output);
+    C_Decrypt[decrypt]: |session, data, output| encrypt::whole(session, Decrypt, data, output);
+    C_DecryptUpdate[decrypt]: |session, data, output| encrypt::update(session, Decrypt, data, output);
+    C_DigestEncryptUpdate[digest encrypt]: |session, data, output| {
+        dual::digest_encrypt(session, data, output)
     };
-    C_EncryptUpdate[encrypt]: |module, session, data, output| {
-        encrypt::update(module, session, Encrypt, data, output)
+    C_DecryptDigestUpdate[decrypt digest]: |session, data, output| {
+        dual::decrypt_digest(session, data, output)
     };
-    C_Decrypt[decrypt]: |module, session, data, output| {
-        encrypt::whole(module, session, Decrypt, data, output)
+    C_SignEncryptUpdate[sign encrypt]: |session, data, output| {
+        dual::sign_encrypt(session, data, output)
     };
-    C_DecryptUpdate[decrypt]: |module, session, data, output| {
-        encrypt::update(module, session, Decrypt, data, output)
+    C_DecryptVerifyUpdate[decrypt verify]: |session, data, output| {
+        dual::decrypt_verify(session, data, output)
     };
-    C_DigestEncryptUpdate[digest encrypt]: |module, session, data, output| {
-        dual::digest_encrypt(module, session, data, output)
-    };
-    C_DecryptDigestUpdate[decrypt digest]: |module, session, data, output| {
-        dual::decrypt_digest(module, session, data, output)
-    };
-    C_SignEncryptUpdate[sign encrypt]: |module, session, data, output| {
-        dual::sign_encrypt(module, session, data, output)
-    };
-    C_DecryptVerifyUpdate[decrypt verify]: |module, session, data, output| {
-        dual::decrypt_verify(module, session, data, output)
-    };
-    C_Digest[digest]: |_, session, data, output| digest::digest(session, data, output);
-    C_Sign[sign]: |module, session, data, output| sign::sign(module, session, data, output);
-    C_SignRecover[sign_recover]: |module, session, data, output| {
-        recover::sign(module, session, data, output)
-    };
-    C_VerifyRecover[verify_recover]: |module, session, signature, output| {
-        recover::verify(module, session, signature, output)
+    C_Digest[digest]: |session, data, output| digest::digest(session, data, output);
+    C_Sign[sign]: |session, data, output| sign::sign(session, data, output);
+    C_SignRecover[sign_recover]: |session, data, output| recover::sign(session, data, output);
+    C_VerifyRecover[verify_recover]: |session, signature, output| {
+        recover::verify(session, signature, output)
     };
 }
 
 take! {
-    C_DigestUpdate[digest]: |_, session, data| digest::update(session, data);
-    C_SignUpdate[sign]: |module, session, data| sign::update(module, session, data);
-    C_VerifyUpdate[verify]: |module, session, data| verify::update(module, session, data);
-    C_VerifySignature[verify_signature]: |module, session, data| verify::signature(module, session, data);
-    C_VerifySignatureUpdate[verify_signature]: |module, session, data| {
-        verify::update_signature(module, session, data)
+    C_DigestUpdate[digest]: |session, data| digest::update(session, data);
+    C_SignUpdate[sign]: |session, data| sign::update(session, data);
+    C_VerifyUpdate[verify]: |session, data| verify::update(session, data);
+    C_VerifySignature[verify_signature]: |session, data| verify::signature(session, data);
+    C_VerifySignatureUpdate[verify_signature]: |session, data| {
+        verify::update_signature(session, data)
     };
-    C_VerifyFinal[verify]: |module, session, signature| verify::finish(module, session, signature);
+    C_VerifyFinal[verify]: |session, signature| verify::finish(session, signature);
 }
 
 give! {
-    C_EncryptFinal[encrypt]: |module, session, output| encrypt::finish(module, session, Encrypt, output);
-    C_DecryptFinal[decrypt]: |module, session, output| encrypt::finish(module, session, Decrypt, output);
-    C_DigestFinal[digest]: |_, session, output| digest::finish(session, output);
-    C_SignFinal[sign]: |module, session, output| sign::finish(module, session, output);
+    C_EncryptFinal[encrypt]: |session, output| encrypt::finish(session, Encrypt, output);
+    C_DecryptFinal[decrypt]: |session, output| encrypt::finish(session, Decrypt, output);
+    C_DigestFinal[digest]: |session, output| digest::finish(session, output);
+    C_SignFinal[sign]: |session, output| sign::finish(session, output);
 }
 
 /// PKCS#11 2.40, section 5.10.
@@ -202,9 +188,9 @@ pub(crate) unsafe extern "C" fn C_DigestInit(
     session: CK_SESSION_HANDLE,
     mechanism: CK_MECHANISM_PTR,
 ) -> CK_RV {
-    with_session("C_DigestInit", session, |module, session| {
+    with_session("C_DigestInit", session, |session| {
         // SAFETY: PKCS#11's contract.
-        digest::init(module, session, unsafe { Mechanism::new(mechanism)? })
+        digest::init(session, unsafe { Mechanism::new(mechanism)? })
     })
 }
 
@@ -217,7 +203,7 @@ pub(crate) unsafe extern "C" fn C_DigestKey(
     session: CK_SESSION_HANDLE,
     key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    with_session("C_DigestKey", session, |module, session| digest::key(module, session, key))
+    with_session("C_DigestKey", session, |session| digest::key(session, key))
 }
 
 /// PKCS#11 2.40, section 5.12.
@@ -232,13 +218,13 @@ pub(crate) unsafe extern "C" fn C_Verify(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_Verify", session, |module, session| {
+    with_session("C_Verify", session, |session| {
         // SAFETY: PKCS#11's contract.
         let data = ending!(session, [verify], unsafe { InputBuffer::new(data, data_length) });
         // SAFETY: PKCS#11's contract.
         let given = unsafe { InputBuffer::new(signature, signature_length) };
         let signature = ending!(session, [verify], given);
-        verify::verify(module, session, data, signature)
+        verify::verify(session, data, signature)
     })
 }
 
@@ -254,12 +240,12 @@ pub(crate) unsafe extern "C" fn C_VerifySignatureInit(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_VerifySignatureInit", session, |module, session| {
+    with_session("C_VerifySignatureInit", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::new(mechanism)? };
         // SAFETY: PKCS#11's contract.
         let signature = unsafe { InputBuffer::new(signature, signature_length)? };
-        verify::init_signature(module, session, mechanism, key, signature)
+        verify::init_signature(session, mechanism, key, signature)
     })
 }
 
@@ -269,9 +255,7 @@ pub(crate) unsafe extern "C" fn C_VerifySignatureInit(
 /// None is needed; the type is the standard's.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn C_VerifySignatureFinal(session: CK_SESSION_HANDLE) -> CK_RV {
-    with_session("C_VerifySignatureFinal", session, |module, session| {
-        verify::finish_signature(module, session)
-    })
+    with_session("C_VerifySignatureFinal", session, verify::finish_signature)
 }
 
 /// PKCS#11 2.40, section 5.6.
@@ -284,7 +268,7 @@ pub(crate) unsafe extern "C" fn C_GetOperationState(
     state: CK_BYTE_PTR,
     length: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_session("C_GetOperationState", session, |_, session| {
+    with_session("C_GetOperationState", session, |session| {
         // SAFETY: PKCS#11's contract.
         operation_state::get(session, &mut unsafe { OutputBuffer::new(state, length)? })
     })
@@ -302,7 +286,7 @@ pub(crate) unsafe extern "C" fn C_SetOperationState(
     encryption_key: CK_OBJECT_HANDLE,
     authentication_key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    with_session("C_SetOperationState", session, |_, session| {
+    with_session("C_SetOperationState", session, |session| {
         // SAFETY: PKCS#11's contract.
         let given = unsafe { InputBuffer::new(state, length)? };
         operation_state::set(session, given, [encryption_key, authentication_key])

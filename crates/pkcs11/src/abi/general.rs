@@ -208,10 +208,10 @@ pub(crate) unsafe extern "C" fn C_InitPIN(
     pin: CK_UTF8CHAR_PTR,
     pin_length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_InitPIN", session, |module, session| {
+    with_session("C_InitPIN", session, |session| {
         // SAFETY: PKCS#11's contract.
         let pin = unsafe { InputBuffer::required(pin, pin_length)? };
-        slot::init_pin(module, session, pin.at_most(PIN_BYTES_MAX, CKR_PIN_LEN_RANGE)?)
+        slot::init_pin(session, pin.at_most(PIN_BYTES_MAX, CKR_PIN_LEN_RANGE)?)
     })
 }
 
@@ -227,13 +227,12 @@ pub(crate) unsafe extern "C" fn C_SetPIN(
     new: CK_UTF8CHAR_PTR,
     new_length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_SetPIN", session, |module, session| {
+    with_session("C_SetPIN", session, |session| {
         // SAFETY: PKCS#11's contract.
         let old = unsafe { InputBuffer::required(old, old_length)? };
         // SAFETY: PKCS#11's contract.
         let new = unsafe { InputBuffer::required(new, new_length)? };
         slot::set_pin(
-            module,
             session,
             old.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?,
             new.at_most(PIN_BYTES_MAX, CKR_PIN_LEN_RANGE)?,
@@ -256,7 +255,7 @@ pub(crate) unsafe extern "C" fn C_OpenSession(
     with_slot("C_OpenSession", slot, |module| {
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(session::handle(session::open(module, flags)?));
+        handle.set(session::open(module, flags)?);
         Ok(())
     })
 }
@@ -288,10 +287,10 @@ pub(crate) unsafe extern "C" fn C_GetSessionInfo(
     session: CK_SESSION_HANDLE,
     info: CK_SESSION_INFO_PTR,
 ) -> CK_RV {
-    with_session("C_GetSessionInfo", session, |module, session| {
+    with_session("C_GetSessionInfo", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mut info = unsafe { OutPointer::new(info)? };
-        info.set(session::info(module, session));
+        info.set(session::info(session));
         Ok(())
     })
 }
@@ -306,7 +305,7 @@ pub(crate) unsafe extern "C" fn C_GetSessionValidationFlags(
     kind: CK_SESSION_VALIDATION_FLAGS_TYPE,
     flags: CK_FLAGS_PTR,
 ) -> CK_RV {
-    with_session("C_GetSessionValidationFlags", session, |_, _| {
+    with_session("C_GetSessionValidationFlags", session, |_| {
         // SAFETY: PKCS#11's contract.
         let mut flags = unsafe { OutPointer::new(flags)? };
         if kind != CKS_LAST_VALIDATION_OK {
@@ -328,11 +327,11 @@ pub(crate) unsafe extern "C" fn C_Login(
     pin: CK_UTF8CHAR_PTR,
     pin_length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_Login", session, |module, session| {
+    with_session("C_Login", session, |session| {
         // SAFETY: PKCS#11's contract.
         let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
-        login::login(module, session, user_type, None, pin)
+        login::login(session, user_type, None, pin)
     })
 }
 
@@ -349,14 +348,14 @@ pub(crate) unsafe extern "C" fn C_LoginUser(
     user: CK_UTF8CHAR_PTR,
     user_length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_LoginUser", session, |module, session| {
+    with_session("C_LoginUser", session, |session| {
         // SAFETY: PKCS#11's contract.
         let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
         // SAFETY: PKCS#11's contract.
         let user = unsafe { InputBuffer::new(user, user_length)? };
         let user = user.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
-        login::login(module, session, user_type, Some(user), pin)
+        login::login(session, user_type, Some(user), pin)
     })
 }
 
@@ -366,7 +365,7 @@ pub(crate) unsafe extern "C" fn C_LoginUser(
 /// None is needed; the type is the standard's.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn C_Logout(session: CK_SESSION_HANDLE) -> CK_RV {
-    with_session("C_Logout", session, |module, _| login::logout(module))
+    with_session("C_Logout", session, |session| login::logout(session.module))
 }
 
 /// PKCS#11 3.0, section 5.6.11: ends operations of a session.
@@ -378,7 +377,7 @@ pub(crate) unsafe extern "C" fn C_SessionCancel(
     session: CK_SESSION_HANDLE,
     flags: CK_FLAGS,
 ) -> CK_RV {
-    with_session("C_SessionCancel", session, |_, session| {
+    with_session("C_SessionCancel", session, |session| {
         session.operations().cancel(flags);
         Ok(())
     })

@@ -21,14 +21,14 @@ pub(crate) unsafe extern "C" fn C_GenerateKey(
     count: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_GenerateKey", session, |module, session| {
+    with_session("C_GenerateKey", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(key::generate(module, session, &mechanism, template)?);
+        handle.set(key::generate(session, &mechanism, template)?);
         Ok(())
     })
 }
@@ -48,7 +48,7 @@ pub(crate) unsafe extern "C" fn C_GenerateKeyPair(
     public_handle: CK_OBJECT_HANDLE_PTR,
     private_handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_GenerateKeyPair", session, |module, session| {
+    with_session("C_GenerateKeyPair", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
@@ -59,7 +59,7 @@ pub(crate) unsafe extern "C" fn C_GenerateKeyPair(
         let mut public_handle = unsafe { OutPointer::new(public_handle)? };
         // SAFETY: PKCS#11's contract.
         let mut private_handle = unsafe { OutPointer::new(private_handle)? };
-        let pair = key::generate_pair(module, session, &mechanism, public, private)?;
+        let pair = key::generate_pair(session, &mechanism, public, private)?;
         public_handle.set(pair.0);
         private_handle.set(pair.1);
         Ok(())
@@ -79,12 +79,12 @@ pub(crate) unsafe extern "C" fn C_WrapKey(
     wrapped: CK_BYTE_PTR,
     wrapped_length: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_session("C_WrapKey", session, |module, session| {
+    with_session("C_WrapKey", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
         let mut output = unsafe { OutputBuffer::new(wrapped, wrapped_length)? };
-        key::wrap(module, session, &mechanism, wrapping_key, key, &mut output)
+        key::wrap(session, &mechanism, wrapping_key, key, &mut output)
     })
 }
 
@@ -103,7 +103,7 @@ pub(crate) unsafe extern "C" fn C_UnwrapKey(
     count: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_UnwrapKey", session, |module, session| {
+    with_session("C_UnwrapKey", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
@@ -112,7 +112,7 @@ pub(crate) unsafe extern "C" fn C_UnwrapKey(
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(key::unwrap(module, session, &mechanism, unwrapping_key, wrapped, template)?);
+        handle.set(key::unwrap(session, &mechanism, unwrapping_key, wrapped, template)?);
         Ok(())
     })
 }
@@ -130,14 +130,14 @@ pub(crate) unsafe extern "C" fn C_DeriveKey(
     count: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_DeriveKey", session, |module, session| {
+    with_session("C_DeriveKey", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(key::derive(module, session, &mechanism, base_key, template)?);
+        handle.set(key::derive(session, &mechanism, base_key, template)?);
         Ok(())
     })
 }
@@ -157,14 +157,14 @@ pub(crate) unsafe extern "C" fn C_WrapKeyAuthenticated(
     wrapped: CK_BYTE_PTR,
     wrapped_length: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_session("C_WrapKeyAuthenticated", session, |module, session| {
+    with_session("C_WrapKeyAuthenticated", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
         let associated = unsafe { InputBuffer::new(associated, associated_length)? };
         // SAFETY: PKCS#11's contract.
         let output = &mut unsafe { OutputBuffer::new(wrapped, wrapped_length)? };
-        authenticated_wrap::wrap(module, session, &mechanism, wrapping_key, key, associated, output)
+        authenticated_wrap::wrap(session, &mechanism, wrapping_key, key, associated, output)
     })
 }
 
@@ -185,7 +185,7 @@ pub(crate) unsafe extern "C" fn C_UnwrapKeyAuthenticated(
     associated_length: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_UnwrapKeyAuthenticated", session, |module, session| {
+    with_session("C_UnwrapKeyAuthenticated", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
@@ -197,7 +197,6 @@ pub(crate) unsafe extern "C" fn C_UnwrapKeyAuthenticated(
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
         handle.set(authenticated_wrap::unwrap(
-            module,
             session,
             &mechanism,
             unwrapping_key,
@@ -224,7 +223,7 @@ pub(crate) unsafe extern "C" fn C_EncapsulateKey(
     ciphertext_length: CK_ULONG_PTR,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_EncapsulateKey", session, |module, session| {
+    with_session("C_EncapsulateKey", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
@@ -233,20 +232,12 @@ pub(crate) unsafe extern "C" fn C_EncapsulateKey(
         let mut output = unsafe { OutputBuffer::new(ciphertext, ciphertext_length)? };
         // A length query makes no key, so the handle's pointer may be null.
         if ciphertext.is_null() {
-            return key::encapsulate(
-                module,
-                session,
-                &mechanism,
-                public_key,
-                template,
-                &mut output,
-            )
-            .map(drop);
+            return key::encapsulate(session, &mechanism, public_key, template, &mut output)
+                .map(drop);
         }
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        let made =
-            key::encapsulate(module, session, &mechanism, public_key, template, &mut output)?;
+        let made = key::encapsulate(session, &mechanism, public_key, template, &mut output)?;
         if let Some(made) = made {
             handle.set(made);
         }
@@ -269,7 +260,7 @@ pub(crate) unsafe extern "C" fn C_DecapsulateKey(
     ciphertext_length: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_DecapsulateKey", session, |module, session| {
+    with_session("C_DecapsulateKey", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.
@@ -278,14 +269,7 @@ pub(crate) unsafe extern "C" fn C_DecapsulateKey(
         let ciphertext = unsafe { InputBuffer::new(ciphertext, ciphertext_length)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(key::decapsulate(
-            module,
-            session,
-            &mechanism,
-            private_key,
-            template,
-            ciphertext,
-        )?);
+        handle.set(key::decapsulate(session, &mechanism, private_key, template, ciphertext)?);
         Ok(())
     })
 }
@@ -300,7 +284,7 @@ pub(crate) unsafe extern "C" fn C_SeedRandom(
     seed: CK_BYTE_PTR,
     length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_SeedRandom", session, |_, _| {
+    with_session("C_SeedRandom", session, |_| {
         // SAFETY: PKCS#11's contract.
         unsafe { InputBuffer::new(seed, length)? };
         // The HSM seeds its own generator. Drop the seed and succeed, since some programs offer one to every token.
@@ -318,9 +302,9 @@ pub(crate) unsafe extern "C" fn C_GenerateRandom(
     data: CK_BYTE_PTR,
     length: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_GenerateRandom", session, |module, session| {
+    with_session("C_GenerateRandom", session, |session| {
         // SAFETY: PKCS#11's contract.
-        random::generate(module, session, &mut unsafe { OutputArray::new(data, length)? })
+        random::generate(session, &mut unsafe { OutputArray::new(data, length)? })
     })
 }
 

@@ -9,12 +9,11 @@ use super::raw::{InputBuffer, OutputBuffer};
 use super::with_session;
 use crate::error::{Ckr, Result};
 use crate::message_sign;
-use crate::module::Module;
 use crate::session::Session;
 
 /// The functions of a process, for signing and for verification.
 macro_rules! process {
-    ($($init:ident, $begin:ident, $finish:ident: $on_init:ident, $on_begin:ident, $on_finish:ident;)+) => {$(
+    ($($init:ident, $begin:ident, $finish:ident: $usage:ident;)+) => {$(
         /// PKCS#11 3.0, sections 5.14 and 5.16.
         ///
         /// # Safety
@@ -25,10 +24,10 @@ macro_rules! process {
             mechanism: CK_MECHANISM_PTR,
             key: CK_OBJECT_HANDLE,
         ) -> CK_RV {
-            with_session(stringify!($init), session, |module, session| {
+            with_session(stringify!($init), session, |session| {
                 // SAFETY: PKCS#11's contract.
                 let mechanism = unsafe { Mechanism::new(mechanism)? };
-                message_sign::$on_init(module, session, mechanism, key)
+                message_sign::init(session, $usage, mechanism, key)
             })
         }
 
@@ -42,10 +41,10 @@ macro_rules! process {
             parameter: *mut c_void,
             parameter_length: CK_ULONG,
         ) -> CK_RV {
-            with_session(stringify!($begin), session, |_, session| {
+            with_session(stringify!($begin), session, |session| {
                 // SAFETY: PKCS#11's contract.
                 let parameter = unsafe { pointed(parameter.cast_const().cast(), parameter_length)? };
-                message_sign::$on_begin(session, parameter)
+                message_sign::begin(session, $usage, parameter)
             })
         }
 
@@ -55,15 +54,14 @@ macro_rules! process {
         /// None is needed; the type is the standard's.
         #[unsafe(no_mangle)]
         pub(crate) unsafe extern "C" fn $finish(session: CK_SESSION_HANDLE) -> CK_RV {
-            with_session(stringify!($finish), session, |_, session| message_sign::$on_finish(session))
+            with_session(stringify!($finish), session, |session| message_sign::finish(session, $usage))
         }
     )+};
 }
 
 process! {
-    C_MessageSignInit, C_SignMessageBegin, C_MessageSignFinal: init_sign, begin_sign, finish_sign;
-    C_MessageVerifyInit, C_VerifyMessageBegin, C_MessageVerifyFinal:
-        init_verify, begin_verify, finish_verify;
+    C_MessageSignInit, C_SignMessageBegin, C_MessageSignFinal: CKF_SIGN;
+    C_MessageVerifyInit, C_VerifyMessageBegin, C_MessageVerifyFinal: CKF_VERIFY;
 }
 
 /// As [`with_session`]. Every error but CKR_BUFFER_TOO_SMALL ends the message that has begun, bad pointers too.
@@ -71,10 +69,10 @@ fn with_message(
     name: &'static str,
     session: CK_SESSION_HANDLE,
     usage: CK_FLAGS,
-    body: impl FnOnce(&Module, &Session) -> Result<()>,
+    body: impl FnOnce(&Session<'_>) -> Result<()>,
 ) -> CK_RV {
-    with_session(name, session, |module, session| {
-        let result = body(module, session);
+    with_session(name, session, |session| {
+        let result = body(session);
         if !matches!(result, Ok(()) | Err(Ckr(CKR_BUFFER_TOO_SMALL))) {
             message_sign::abandon(session, usage);
         }
@@ -111,13 +109,13 @@ pub(crate) unsafe extern "C" fn C_SignMessage(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_message("C_SignMessage", session, CKF_SIGN, |module, session| {
+    with_message("C_SignMessage", session, CKF_SIGN, |session| {
         // SAFETY: PKCS#11's contract.
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         // SAFETY: PKCS#11's contract.
         let mut output = unsafe { OutputBuffer::new(signature, signature_length)? };
-        message_sign::sign(module, session, parameter, data, &mut output)
+        message_sign::sign(session, parameter, data, &mut output)
     })
 }
 
@@ -135,16 +133,16 @@ pub(crate) unsafe extern "C" fn C_SignMessageNext(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_message("C_SignMessageNext", session, CKF_SIGN, |module, session| {
+    with_message("C_SignMessageNext", session, CKF_SIGN, |session| {
         // SAFETY: PKCS#11's contract.
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         if signature_length.is_null() {
-            return message_sign::next_sign(module, session, parameter, data, None);
+            return message_sign::next_sign(session, parameter, data, None);
         }
         // SAFETY: PKCS#11's contract.
         let mut output = unsafe { OutputBuffer::new(signature, signature_length)? };
-        message_sign::next_sign(module, session, parameter, data, Some(&mut output))
+        message_sign::next_sign(session, parameter, data, Some(&mut output))
     })
 }
 
@@ -162,13 +160,13 @@ pub(crate) unsafe extern "C" fn C_VerifyMessage(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG,
 ) -> CK_RV {
-    with_message("C_VerifyMessage", session, CKF_VERIFY, |module, session| {
+    with_message("C_VerifyMessage", session, CKF_VERIFY, |session| {
         // SAFETY: PKCS#11's contract.
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         // SAFETY: PKCS#11's contract.
         let signature = unsafe { InputBuffer::new(signature, signature_length)? };
-        message_sign::verify(module, session, parameter, data, signature)
+        message_sign::verify(session, parameter, data, signature)
     })
 }
 
@@ -186,13 +184,13 @@ pub(crate) unsafe extern "C" fn C_VerifyMessageNext(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG,
 ) -> CK_RV {
-    with_message("C_VerifyMessageNext", session, CKF_VERIFY, |module, session| {
+    with_message("C_VerifyMessageNext", session, CKF_VERIFY, |session| {
         // SAFETY: PKCS#11's contract.
         let [parameter, data] =
             unsafe { message((parameter, parameter_length), (data, data_length))? };
         // SAFETY: PKCS#11's contract.
         let given = unsafe { InputBuffer::new(signature, signature_length)? };
         let last = (!signature.is_null()).then_some(given);
-        message_sign::next_verify(module, session, parameter, data, last)
+        message_sign::next_verify(session, parameter, data, last)
     })
 }

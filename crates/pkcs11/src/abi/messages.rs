@@ -11,7 +11,6 @@ use super::with_session;
 use crate::cipher::Direction::{self, Decrypt, Encrypt};
 use crate::error::{Ckr, Result};
 use crate::message_encrypt;
-use crate::module::Module;
 use crate::session::Session;
 
 /// CK_GCM_MESSAGE_PARAMS and its like, with their pointers checked.
@@ -105,10 +104,10 @@ fn with_message(
     name: &'static str,
     session: CK_SESSION_HANDLE,
     direction: Direction,
-    body: impl FnOnce(&Module, &Session) -> Result<()>,
+    body: impl FnOnce(&Session<'_>) -> Result<()>,
 ) -> CK_RV {
-    with_session(name, session, |module, session| {
-        let result = body(module, session);
+    with_session(name, session, |session| {
+        let result = body(session);
         if !matches!(result, Ok(()) | Err(Ckr(CKR_BUFFER_TOO_SMALL))) {
             message_encrypt::abandon(session, direction);
         }
@@ -129,10 +128,10 @@ macro_rules! init {
             mechanism: CK_MECHANISM_PTR,
             key: CK_OBJECT_HANDLE,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |module, session| {
+            with_session(stringify!($name), session, |session| {
                 // SAFETY: PKCS#11's contract.
                 let given = unsafe { Mechanism::new(mechanism)? };
-                message_encrypt::init(module, session, $direction, given, key)
+                message_encrypt::init(session, $direction, given, key)
             })
         }
     )+};
@@ -162,7 +161,7 @@ macro_rules! whole {
             output: CK_BYTE_PTR,
             output_length: CK_ULONG_PTR,
         ) -> CK_RV {
-            with_message(stringify!($name), session, $direction, |module, session| {
+            with_message(stringify!($name), session, $direction, |session| {
                 let operation = message_encrypt::operation(session, $direction)?;
                 let at = (parameter, parameter_length);
                 // SAFETY: PKCS#11's contract.
@@ -173,7 +172,7 @@ macro_rules! whole {
                 let data = unsafe { InputBuffer::new(data, data_length)? };
                 // SAFETY: PKCS#11's contract.
                 let output = &mut unsafe { OutputBuffer::new(output, output_length)? };
-                message_encrypt::whole(module, session, $direction, &params, aad, data, output)
+                message_encrypt::whole(session, $direction, &params, aad, data, output)
             })
         }
     )+};
@@ -199,14 +198,14 @@ macro_rules! begin {
             aad: CK_BYTE_PTR,
             aad_length: CK_ULONG,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |module, session| {
+            with_session(stringify!($name), session, |session| {
                 let operation = message_encrypt::operation(session, $direction)?;
                 let at = (parameter, parameter_length);
                 // SAFETY: PKCS#11's contract.
                 let params = unsafe { MessageParams::new(operation, at.0, at.1)? };
                 // SAFETY: PKCS#11's contract.
                 let aad = unsafe { InputBuffer::new(aad, aad_length)? };
-                message_encrypt::begin(module, session, $direction, &params, aad)
+                message_encrypt::begin(session, $direction, &params, aad)
             })
         }
     )+};
@@ -235,7 +234,7 @@ macro_rules! next {
             output_length: CK_ULONG_PTR,
             flags: CK_FLAGS,
         ) -> CK_RV {
-            with_message(stringify!($name), session, $direction, |module, session| {
+            with_message(stringify!($name), session, $direction, |session| {
                 let operation = message_encrypt::operation(session, $direction)?;
                 let at = (parameter, parameter_length);
                 // SAFETY: PKCS#11's contract.
@@ -245,7 +244,7 @@ macro_rules! next {
                 // SAFETY: PKCS#11's contract.
                 let output = &mut unsafe { OutputBuffer::new(output, output_length)? };
                 let last = flags & CKF_END_OF_MESSAGE != 0;
-                message_encrypt::next(module, session, $direction, &params, data, last, output)
+                message_encrypt::next(session, $direction, &params, data, last, output)
             })
         }
     )+};
@@ -266,7 +265,7 @@ macro_rules! finish {
         #[unsafe(no_mangle)]
         pub(crate) unsafe extern "C" fn $name(session: CK_SESSION_HANDLE) -> CK_RV {
             let direction: Direction = $direction;
-            with_session(stringify!($name), session, |_, session| {
+            with_session(stringify!($name), session, |session| {
                 message_encrypt::finish(session, direction)
             })
         }

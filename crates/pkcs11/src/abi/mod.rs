@@ -65,10 +65,7 @@ fn with_slot(
 fn with_session(
     name: &'static str,
     handle: CK_SESSION_HANDLE,
-    body: impl FnOnce(&Module, &Session) -> Result<()>,
+    body: impl FnOnce(&Session<'_>) -> Result<()>,
 ) -> CK_RV {
-    with_library(name, |library| {
-        let (module, session) = library.session(handle)?;
-        body(module, &session)
-    })
+    with_library(name, |library| body(&library.session(handle)?))
 }

@@ -18,12 +18,12 @@ pub(crate) unsafe extern "C" fn C_CreateObject(
     count: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_CreateObject", session, |module, session| {
+    with_session("C_CreateObject", session, |session| {
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(object::create(module, session, template)?);
+        handle.set(object::create(session, template)?);
         Ok(())
     })
 }
@@ -40,12 +40,12 @@ pub(crate) unsafe extern "C" fn C_CopyObject(
     count: CK_ULONG,
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
-    with_session("C_CopyObject", session, |module, session| {
+    with_session("C_CopyObject", session, |session| {
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
         // SAFETY: PKCS#11's contract.
         let mut handle = unsafe { OutPointer::new(handle)? };
-        handle.set(object::copy(module, session, object, template)?);
+        handle.set(object::copy(session, object, template)?);
         Ok(())
     })
 }
@@ -59,9 +59,7 @@ pub(crate) unsafe extern "C" fn C_DestroyObject(
     session: CK_SESSION_HANDLE,
     handle: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    with_session("C_DestroyObject", session, |module, session| {
-        object::destroy(module, session, handle)
-    })
+    with_session("C_DestroyObject", session, |session| object::destroy(session, handle))
 }
 
 /// PKCS#11 2.40, section 5.7.
@@ -74,10 +72,10 @@ pub(crate) unsafe extern "C" fn C_GetObjectSize(
     object: CK_OBJECT_HANDLE,
     size: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_session("C_GetObjectSize", session, |module, session| {
+    with_session("C_GetObjectSize", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mut size = unsafe { OutPointer::new(size)? };
-        size.set(object::size(module, session, object)?);
+        size.set(object::size(session, object)?);
         Ok(())
     })
 }
@@ -93,10 +91,10 @@ pub(crate) unsafe extern "C" fn C_GetAttributeValue(
     template: CK_ATTRIBUTE_PTR,
     count: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_GetAttributeValue", session, |module, session| {
+    with_session("C_GetAttributeValue", session, |session| {
         // SAFETY: PKCS#11's contract.
         let mut wanted = unsafe { OutputTemplate::new(template, count)? };
-        object::get_attributes(module, session, handle, &mut wanted)
+        object::get_attributes(session, handle, &mut wanted)
     })
 }
 
@@ -111,10 +109,10 @@ pub(crate) unsafe extern "C" fn C_SetAttributeValue(
     template: CK_ATTRIBUTE_PTR,
     count: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_SetAttributeValue", session, |module, session| {
+    with_session("C_SetAttributeValue", session, |session| {
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
-        object::set_attributes(module, session, handle, template)
+        object::set_attributes(session, handle, template)
     })
 }
 
@@ -128,10 +126,10 @@ pub(crate) unsafe extern "C" fn C_FindObjectsInit(
     template: CK_ATTRIBUTE_PTR,
     count: CK_ULONG,
 ) -> CK_RV {
-    with_session("C_FindObjectsInit", session, |module, session| {
+    with_session("C_FindObjectsInit", session, |session| {
         // SAFETY: PKCS#11's contract.
         let template = unsafe { Template::new(template, count)? };
-        object::find_init(module, session, template)
+        object::find_init(session, template)
     })
 }
 
@@ -146,14 +144,14 @@ pub(crate) unsafe extern "C" fn C_FindObjects(
     max: CK_ULONG,
     count: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_session("C_FindObjects", session, |module, session| {
+    with_session("C_FindObjects", session, |session| {
         // As in CloudHSM's module, a null array gets no handles.
         let max = if handles.is_null() { 0 } else { max };
         // SAFETY: PKCS#11's contract.
         let mut handles = unsafe { OutputArray::new(handles, max)? };
         // SAFETY: PKCS#11's contract.
         let mut count = unsafe { OutPointer::new(count)? };
-        count.set(object::find(module, session, &mut handles)?);
+        count.set(object::find(session, &mut handles)?);
         Ok(())
     })
 }
@@ -164,5 +162,5 @@ pub(crate) unsafe extern "C" fn C_FindObjects(
 /// None is needed; the type is the standard's.
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn C_FindObjectsFinal(session: CK_SESSION_HANDLE) -> CK_RV {
-    with_session("C_FindObjectsFinal", session, |_, session| object::find_final(session))
+    with_session("C_FindObjectsFinal", session, object::find_final)
 }

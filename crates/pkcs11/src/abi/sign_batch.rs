@@ -44,10 +44,10 @@ pub(crate) unsafe extern "C" fn SR_SignBatch(
         };
         let mut checked: Vec<BatchResult<'_>> = places.clone().map(read).collect();
         let whole = module::current().and_then(|library| {
-            let (module, session) = library.session(session)?;
+            let session = library.session(session)?;
             // SAFETY: PKCS#11's contract.
             let mechanism = unsafe { Mechanism::new(mechanism)? };
-            BatchSigner::new(module, &session, mechanism, key)?.batch(&mut checked)
+            BatchSigner::new(&session, mechanism, key)?.batch(&mut checked)
         });
         // Even a bad session shows in each item: an untouched result would read as CKR_OK.
         places.zip(checked).fold(whole, |first, (place, item)| {
@@ -70,11 +70,11 @@ pub(crate) unsafe extern "C" fn SR_SignSubmit(
     data_length: CK_ULONG,
     tag: CK_ULONG,
 ) -> CK_RV {
-    with_session("SR_SignSubmit", session, |module, session| {
+    with_session("SR_SignSubmit", session, |session| {
         // SAFETY: PKCS#11's contract.
         let (mechanism, data) =
             unsafe { (Mechanism::new(mechanism)?, InputBuffer::new(data, data_length)?) };
-        BatchSigner::new(module, session, mechanism, key)?.submit(data, wide(tag))
+        BatchSigner::new(session, mechanism, key)?.submit(data, wide(tag))
     })
 }
 
@@ -88,7 +88,7 @@ pub(crate) unsafe extern "C" fn SR_SignPoll(
     signature: CK_BYTE_PTR,
     signature_length: CK_ULONG_PTR,
 ) -> CK_RV {
-    with_session("SR_SignPoll", session, |_, session| {
+    with_session("SR_SignPoll", session, |session| {
         // SAFETY: PKCS#11's contract.
         let (mut tag, mut result, mut output) = unsafe {
             (
@@ -111,9 +111,9 @@ pub(crate) unsafe extern "C" fn SR_GetPollDescriptor(
     session: CK_SESSION_HANDLE,
     descriptor: *mut c_int,
 ) -> CK_RV {
-    with_session("SR_GetPollDescriptor", session, |module, session| {
+    with_session("SR_GetPollDescriptor", session, |session| {
         // SAFETY: PKCS#11's contract.
-        unsafe { OutPointer::new(descriptor)? }.set(sign_batch::descriptor(module, session)?);
+        unsafe { OutPointer::new(descriptor)? }.set(sign_batch::descriptor(session)?);
         Ok(())
     })
 }
