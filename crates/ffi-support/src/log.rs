@@ -156,11 +156,8 @@ impl Visit for FieldWriter<'_> {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        let _ = if field.name() == "message" {
-            write!(self.0, "{value}")
-        } else {
-            write!(self.0, " {}={value}", field.name())
-        };
+        // Unlike a string, these arguments print without quotes.
+        self.record_debug(field, &format_args!("{value}"));
     }
 }
 

@@ -19,7 +19,7 @@ use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::IvBuffer;
 use crate::error::{Ckr, Result};
 use crate::key_info::{self, KeyInfo};
-use crate::mechanism::{self};
+use crate::mechanism;
 use crate::module::wide;
 use crate::session::Session;
 

@@ -30,18 +30,15 @@ pub(crate) fn credentials(
         CKU_USER => Role::CryptoUser,
         _ => return Err(Ckr(CKR_USER_TYPE_INVALID)),
     };
-    if !cloudhsm {
-        return Ok(Credentials {
-            user: token_user(role).to_owned(),
-            role,
-            password: Zeroizing::new(pin.to_vec()),
-        });
-    }
     let incorrect = || {
         tracing::error!("invalid PIN: expected the form user:password");
         Ckr(CKR_PIN_INCORRECT)
     };
-    let (user, password) = user_and_password(pin).ok_or_else(incorrect)?;
+    let (user, password) = if cloudhsm {
+        user_and_password(pin).ok_or_else(incorrect)?
+    } else {
+        (token_user(role), pin)
+    };
     Ok(Credentials { user: user.to_owned(), role, password: Zeroizing::new(password.to_vec()) })
 }
 

@@ -126,17 +126,17 @@ pub(crate) fn get_attributes(
         Some(answers) => answers,
         None => attributes(session, wide(object), kinds)?,
     };
-    let mut failures = AttributeFailures::default();
+    let mut failures = Vec::new();
     for (index, answer) in answers.iter().enumerate() {
         match CK_RV::try_from(answer.status) {
-            Ok(CKR_OK) => failures.note(wanted.give(index, &answer.value)),
+            Ok(CKR_OK) => failures.extend(wanted.give(index, &answer.value).err()),
             status => {
                 wanted.withhold(index);
-                failures.note(Err(Ckr(status.unwrap_or(CKR_DEVICE_ERROR))));
+                failures.push(Ckr(status.unwrap_or(CKR_DEVICE_ERROR)));
             }
         }
     }
-    failures.result()
+    failures.into_iter().max_by_key(precedence).map_or(Ok(()), Err)
 }
 
 /// Answers each of `kinds`, from the cache or the HSM.
@@ -166,32 +166,13 @@ fn attributes(
     Ok(answers)
 }
 
-/// The failed entries, and the call's return code: "If more than one case applies to the call … then the call may
+/// Ranks the failed entries for the call's return code: "If more than one case applies to the call … then the call may
 /// return any of the error codes" (section 5.7). Permanent errors win over a short buffer.
-#[derive(Default)]
-struct AttributeFailures {
-    sensitive: bool,
-    other: Option<Ckr>,
-    too_small: bool,
-}
-
-impl AttributeFailures {
-    fn note(&mut self, result: Result<()>) {
-        match result {
-            Ok(()) => {}
-            Err(Ckr(CKR_ATTRIBUTE_SENSITIVE)) => self.sensitive = true,
-            Err(Ckr(CKR_BUFFER_TOO_SMALL)) => self.too_small = true,
-            Err(other) => self.other = Some(other),
-        }
-    }
-
-    fn result(self) -> Result<()> {
-        match self {
-            Self { sensitive: true, .. } => Err(Ckr(CKR_ATTRIBUTE_SENSITIVE)),
-            Self { other: Some(other), .. } => Err(other),
-            Self { too_small: true, .. } => Err(Ckr(CKR_BUFFER_TOO_SMALL)),
-            _ => Ok(()),
-        }
+fn precedence(failure: &Ckr) -> u8 {
+    match failure.0 {
+        CKR_ATTRIBUTE_SENSITIVE => 2,
+        CKR_BUFFER_TOO_SMALL => 0,
+        _ => 1,
     }
 }
 

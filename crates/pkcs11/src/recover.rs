@@ -29,9 +29,9 @@ pub(crate) struct RecoverOperation {
 /// C_SignRecoverInit and C_VerifyRecoverInit, for `usage` CKF_SIGN_RECOVER or CKF_VERIFY_RECOVER.
 pub(crate) fn init(
     session: &Session<'_>,
+    usage: CK_FLAGS,
     given: Option<Mechanism<'_>>,
     key: CK_OBJECT_HANDLE,
-    usage: CK_FLAGS,
 ) -> Result<()> {
     let operations = &mut *session.operations();
     let place = match usage {

@@ -111,37 +111,20 @@ fn label(bytes: &[u8]) -> [u8; 32] {
 
 /// CK_TOKEN_INFO.flags (PKCS#11 2.40, section 3.2, table 4).
 fn token_flags(token: &TokenInfoReply) -> CK_FLAGS {
-    let pin = |failures: u32, locked: bool, low: CK_FLAGS, last: CK_FLAGS, lock: CK_FLAGS| {
-        let mut flags = 0;
-        if locked {
-            flags |= lock;
-        } else if failures > 0 {
-            flags |= low;
-            if failures + 1 >= LOGIN_FAILURES_MAX {
-                flags |= last;
-            }
-        }
-        flags
-    };
     let set = |on: bool, flag: CK_FLAGS| if on { flag } else { 0 };
+    let pin = |failures: u32, locked: bool, [low, last, lock]: [CK_FLAGS; 3]| match failures {
+        _ if locked => lock,
+        0 => 0,
+        _ => low | set(failures + 1 >= LOGIN_FAILURES_MAX, last),
+    };
+    let user = [CKF_USER_PIN_COUNT_LOW, CKF_USER_PIN_FINAL_TRY, CKF_USER_PIN_LOCKED];
+    let so = [CKF_SO_PIN_COUNT_LOW, CKF_SO_PIN_FINAL_TRY, CKF_SO_PIN_LOCKED];
     CKF_RNG
         | CKF_LOGIN_REQUIRED
         | set(token.initialized, CKF_TOKEN_INITIALIZED)
         | set(token.user_pin_set, CKF_USER_PIN_INITIALIZED)
-        | pin(
-            token.user_failures,
-            token.user_locked,
-            CKF_USER_PIN_COUNT_LOW,
-            CKF_USER_PIN_FINAL_TRY,
-            CKF_USER_PIN_LOCKED,
-        )
-        | pin(
-            token.so_failures,
-            token.so_locked,
-            CKF_SO_PIN_COUNT_LOW,
-            CKF_SO_PIN_FINAL_TRY,
-            CKF_SO_PIN_LOCKED,
-        )
+        | pin(token.user_failures, token.user_locked, user)
+        | pin(token.so_failures, token.so_locked, so)
 }
 
 /// C_GetMechanismList.

@@ -1,7 +1,8 @@
 //! Encryption, digest and signature functions (PKCS#11 2.40, sections 5.8 to 5.12).
 //!
 //! They come in four shapes, each written once below: an Init, a whole operation, an Update, a
-//! Final.
+//! Final. Each row of their tables names the C function, [the operations that a bad pointer ends], and the function
+//! that does the work. That gets the session, the row's argument if it has one, and the checked pointers.
 
 use cryptoki_sys::*;
 
@@ -13,7 +14,7 @@ use crate::{digest, dual, encrypt, operation_state, recover, sign, verify};
 
 /// A function that begins an operation with a key. A null mechanism ends the active operation.
 macro_rules! init {
-    ($($name:ident: |$session:ident, $mechanism:ident, $key:ident| $body:expr;)+) => {$(
+    ($($name:ident: $function:path $(, $argument:ident)?;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -22,12 +23,12 @@ macro_rules! init {
         pub(crate) unsafe extern "C" fn $name(
             session: CK_SESSION_HANDLE,
             mechanism: CK_MECHANISM_PTR,
-            $key: CK_OBJECT_HANDLE,
+            key: CK_OBJECT_HANDLE,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$session| {
+            with_session(stringify!($name), session, |session| {
                 // SAFETY: PKCS#11's contract.
-                let $mechanism = unsafe { Mechanism::new(mechanism)? };
-                $body
+                let mechanism = unsafe { Mechanism::new(mechanism)? };
+                $function(session, $($argument,)? mechanism, key)
             })
         }
     )+};
@@ -50,8 +51,7 @@ macro_rules! ending {
 
 /// A function from data to output.
 macro_rules! transform {
-    ($($name:ident[$($place:ident)+]:
-        |$session:ident, $data:ident, $output:ident| $body:expr;)+) => {$(
+    ($($name:ident[$($place:ident)+]: $function:path $(, $argument:ident)?;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -64,13 +64,13 @@ macro_rules! transform {
             output: CK_BYTE_PTR,
             output_length: CK_ULONG_PTR,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$session| {
+            with_session(stringify!($name), session, |session| {
                 // SAFETY: PKCS#11's contract.
-                let $data = ending!($session, [$($place)+], unsafe { InputBuffer::new(data, data_length) });
+                let data = ending!(session, [$($place)+], unsafe { InputBuffer::new(data, data_length) });
                 // SAFETY: PKCS#11's contract.
                 let given = unsafe { OutputBuffer::new(output, output_length) };
-                let $output = &mut ending!($session, [$($place)+], given);
-                $body
+                let output = &mut ending!(session, [$($place)+], given);
+                $function(session, $($argument,)? data, output)
             })
         }
     )+};
@@ -78,8 +78,7 @@ macro_rules! transform {
 
 /// A function that takes data.
 macro_rules! take {
-    ($($name:ident[$place:ident]:
-        |$session:ident, $data:ident| $body:expr;)+) => {$(
+    ($($name:ident[$place:ident]: $function:path $(, $argument:ident)?;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -90,10 +89,10 @@ macro_rules! take {
             data: CK_BYTE_PTR,
             data_length: CK_ULONG,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$session| {
+            with_session(stringify!($name), session, |session| {
                 // SAFETY: PKCS#11's contract.
-                let $data = ending!($session, [$place], unsafe { InputBuffer::new(data, data_length) });
-                $body
+                let data = ending!(session, [$place], unsafe { InputBuffer::new(data, data_length) });
+                $function(session, $($argument,)? data)
             })
         }
     )+};
@@ -101,8 +100,7 @@ macro_rules! take {
 
 /// A function that gives output.
 macro_rules! give {
-    ($($name:ident[$place:ident]:
-        |$session:ident, $output:ident| $body:expr;)+) => {$(
+    ($($name:ident[$place:ident]: $function:path $(, $argument:ident)?;)+) => {$(
         /// PKCS#11 2.40, sections 5.8 to 5.12.
         ///
         /// # Safety
@@ -113,70 +111,54 @@ macro_rules! give {
             output: CK_BYTE_PTR,
             output_length: CK_ULONG_PTR,
         ) -> CK_RV {
-            with_session(stringify!($name), session, |$session| {
+            with_session(stringify!($name), session, |session| {
                 // SAFETY: PKCS#11's contract.
                 let given = unsafe { OutputBuffer::new(output, output_length) };
-                let $output = &mut ending!($session, [$place], given);
-                $body
+                let output = &mut ending!(session, [$place], given);
+                $function(session, $($argument,)? output)
             })
         }
     )+};
 }
 
 init! {
-    C_EncryptInit: |session, mechanism, key| encrypt::init(session, Encrypt, mechanism, key);
-    C_DecryptInit: |session, mechanism, key| encrypt::init(session, Decrypt, mechanism, key);
-    C_SignInit: |session, mechanism, key| sign::init(session, mechanism, key);
-    C_VerifyInit: |session, mechanism, key| verify::init(session, mechanism, key);
-    C_SignRecoverInit: |session, mechanism, key| {
-        recover::init(session, mechanism, key, CKF_SIGN_RECOVER)
-    };
-    C_VerifyRecoverInit: |session, mechanism, key| {
-        recover::init(session, mechanism, key, CKF_VERIFY_RECOVER)
-    };
+    C_EncryptInit: encrypt::init, Encrypt;
+    C_DecryptInit: encrypt::init, Decrypt;
+    C_SignInit: sign::init;
+    C_VerifyInit: verify::init;
+    C_SignRecoverInit: recover::init, CKF_SIGN_RECOVER;
+    C_VerifyRecoverInit: recover::init, CKF_VERIFY_RECOVER;
 }
 
 transform! {
-    C_Encrypt[encrypt]: |session, data, output| encrypt::whole(session, Encrypt, data, output);
-    C_EncryptUpdate[encrypt]: |session, data, output| encrypt::update(session, Encrypt, data, output);
-    C_Decrypt[decrypt]: |session, data, output| encrypt::whole(session, Decrypt, data, output);
-    C_DecryptUpdate[decrypt]: |session, data, output| encrypt::update(session, Decrypt, data, output);
-    C_DigestEncryptUpdate[digest encrypt]: |session, data, output| {
-        dual::digest_encrypt(session, data, output)
-    };
-    C_DecryptDigestUpdate[decrypt digest]: |session, data, output| {
-        dual::decrypt_digest(session, data, output)
-    };
-    C_SignEncryptUpdate[sign encrypt]: |session, data, output| {
-        dual::sign_encrypt(session, data, output)
-    };
-    C_DecryptVerifyUpdate[decrypt verify]: |session, data, output| {
-        dual::decrypt_verify(session, data, output)
-    };
-    C_Digest[digest]: |session, data, output| digest::digest(session, data, output);
-    C_Sign[sign]: |session, data, output| sign::sign(session, data, output);
-    C_SignRecover[sign_recover]: |session, data, output| recover::sign(session, data, output);
-    C_VerifyRecover[verify_recover]: |session, signature, output| {
-        recover::verify(session, signature, output)
-    };
+    C_Encrypt[encrypt]: encrypt::whole, Encrypt;
+    C_EncryptUpdate[encrypt]: encrypt::update, Encrypt;
+    C_Decrypt[decrypt]: encrypt::whole, Decrypt;
+    C_DecryptUpdate[decrypt]: encrypt::update, Decrypt;
+    C_DigestEncryptUpdate[digest encrypt]: dual::digest_encrypt;
+    C_DecryptDigestUpdate[decrypt digest]: dual::decrypt_digest;
+    C_SignEncryptUpdate[sign encrypt]: dual::sign_encrypt;
+    C_DecryptVerifyUpdate[decrypt verify]: dual::decrypt_verify;
+    C_Digest[digest]: digest::digest;
+    C_Sign[sign]: sign::sign;
+    C_SignRecover[sign_recover]: recover::sign;
+    C_VerifyRecover[verify_recover]: recover::verify;
 }
 
 take! {
-    C_DigestUpdate[digest]: |session, data| digest::update(session, data);
-    C_SignUpdate[sign]: |session, data| sign::update(session, data);
-    C_VerifyUpdate[verify]: |session, data| verify::update(session, data);
-    C_VerifySignature[verify_signature]: |session, data| verify::signature(session, data);
-    C_VerifySignatureUpdate[verify_signature]: |session, data| {
-        verify::update_signature(session, data)
-    };
-    C_VerifyFinal[verify]: |session, signature| verify::finish(session, signature);
+    C_DigestUpdate[digest]: digest::update;
+    C_SignUpdate[sign]: sign::update;
+    C_VerifyUpdate[verify]: verify::update;
+    C_VerifySignature[verify_signature]: verify::signature;
+    C_VerifySignatureUpdate[verify_signature]: verify::update_signature;
+    C_VerifyFinal[verify]: verify::finish;
 }
 
 give! {
-    C_EncryptFinal[encrypt]: |session, output| encrypt::finish(session, Encrypt, output);
-    C_DecryptFinal[decrypt]: |session, output| encrypt::finish(session, Decrypt, output);
-    C_DigestFinal[digest]: |session, output| digest::finish(session, output);
-    C_SignFinal[sign]: |session, output| sign::finish(session, output);
+    C_EncryptFinal[encrypt]: encrypt::finish, Encrypt;
+    C_DecryptFinal[decrypt]: encrypt::finish, Decrypt;
+    C_DigestFinal[digest]: digest::finish;
+    C_SignFinal[sign]: sign::finish;
 }
 
 /// PKCS#11 2.40, section 5.10.
