@@ -8,12 +8,10 @@ mod signer;
 
 use std::collections::BTreeMap;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
-use strongroom_files::hex;
 use strongroom_pki::calendar::basic_time;
 
-use crate::encoding::percent_encode_path;
+use crate::encoding::{percent_encode_path, sha256_hex};
 use crate::error::{ApiError, ErrorCode};
 use crate::timestamp::parse_basic;
 pub use secret::SecretAccessKey;
@@ -102,7 +100,7 @@ pub fn verify<'a>(
     }
     check_window(date, time, now)?;
     if let Some(claimed) = request.text("x-amz-content-sha256")
-        && claimed != hex(digest(&SHA256, request.body).as_ref())
+        && claimed != sha256_hex(request.body)
     {
         return Err(mismatch());
     }
@@ -249,8 +247,7 @@ fn check_window(date: &str, time: u64, now: u64) -> Result<(), ApiError> {
 }
 
 fn string_to_sign(date: &str, scope: &str, canonical_request: &str) -> String {
-    let hash = hex(digest(&SHA256, canonical_request.as_bytes()).as_ref());
-    [ALGORITHM, date, scope, &hash].join("\n")
+    [ALGORITHM, date, scope, &sha256_hex(canonical_request.as_bytes())].join("\n")
 }
 
 fn canonical_request(request: &Request<'_>, service: &str, signed: &[&str]) -> String {
@@ -267,7 +264,7 @@ fn canonical_request(request: &Request<'_>, service: &str, signed: &[&str]) -> S
         }
         text.push('\n');
     }
-    text.extend(["\n", &signed.join(";"), "\n", &hex(digest(&SHA256, request.body).as_ref())]);
+    text.extend(["\n", &signed.join(";"), "\n", &sha256_hex(request.body)]);
     text
 }
 

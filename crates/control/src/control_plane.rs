@@ -97,15 +97,13 @@ impl ControlPlane {
             .enable_all()
             .build()
             .map_err(Error::io("cannot start the async runtime"))?;
-        let backup_store = backups.map(|backups| {
+        let store = backups.map(|backups| {
             let folder = backups.folder.clone().unwrap_or_else(|| config.folder.join(BACKUPS));
-            let opened = BackupStore::open(&folder);
-            let store = opened.and_then(|backup_store| {
-                backup_store.with_remotes(backups, &s3_environment(&file))
-            });
+            let store = BackupStore::open(&folder);
+            let store = store.and_then(|it| it.with_remotes(backups, &s3_environment(&file)));
             store.map(Arc::new).map_err(Error::io(folder.display().to_string()))
         });
-        let backup_store = backup_store.transpose()?;
+        let store = store.transpose()?;
         let listener = {
             let _inside = runtime.enter();
             tokio::net::TcpListener::from_std(listener).map_err(listening)?
@@ -119,15 +117,8 @@ impl ControlPlane {
         let port = port.inspect_err(|why| tracing::error!("cannot start the console: {why}"));
         let console = port.as_ref().map(ConsoleListener::sessions).map_err(Clone::clone);
         let inspector = Arc::clone(&provisioner);
-        let api = Api {
-            state,
-            file: Arc::clone(&file),
-            identity,
-            provisioner,
-            backup_store,
-            wake,
-            console,
-        };
+        let api =
+            Api { state, file: Arc::clone(&file), identity, provisioner, store, wake, console };
         let last_backup_ms = api.state.read(Backup::last_created_ms)?;
         let retention = Arc::new(RetentionClock::open(&config.folder, last_backup_ms));
         let worker = Arc::new(WorkerState::new(&api, now_ms, Arc::clone(&retention)));

@@ -49,6 +49,8 @@ mod testing;
 mod trail;
 mod worker;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use access::RegionAccess;
 pub use backups::{BackupMetadata, BackupOperations};
 pub use control_plane::{Config, ControlPlane};
@@ -66,3 +68,8 @@ pub use retention::{confirm_clock, held_backups};
 pub use state::DatabaseError;
 pub use stop_points::stop_point;
 pub use strongroom_aws::s3::{Bucket, ENV_CALLER};
+
+/// Locks even after another thread's panic, which has rolled back any open transaction.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -3,7 +3,7 @@
 //! It runs apart from the region's work: a history that is full or an HSM that does not answer holds nothing else up.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use strongroom_audit::text;
 use crate::api::Api;
 use crate::error::Error;
 use crate::history::{HistoryDatabase, LogCursor, LogRecord, TrailEvent};
+use crate::lock;
 use crate::metrics::{LatestReadings, MinuteStatistics, OtlpExporter};
 use crate::observer::{HsmReadings, LogPage};
 use crate::provisioner::Provisioner;
@@ -277,8 +278,4 @@ impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
         lock(&self.poller.busy).remove(self.hsm_id);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

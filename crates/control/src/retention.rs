@@ -9,13 +9,14 @@
 //! ```
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use strongroom_seal::write_atomically;
 use strongroom_wire::health::{Problem, Severity};
 
 use crate::error::Error;
+use crate::lock;
 
 const FILE: &str = "clock.json";
 const CONFIRMED_FILE: &str = "clock-confirmed";
@@ -82,7 +83,7 @@ impl RetentionClock {
 
     /// Takes a reading of the wall clock.
     fn read(&self, now_ms: u64) -> MutexGuard<'_, (ClockReadings, ClockReadings)> {
-        let mut guard = self.readings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = lock(&self.readings);
         let ClockReadings { last_ms, gaps, .. } = &mut guard.0;
         if *last_ms != 0 && now_ms.saturating_sub(*last_ms) > GAP_MS_MIN {
             gaps.push((*last_ms, now_ms));

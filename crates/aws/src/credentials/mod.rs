@@ -8,12 +8,11 @@ mod role;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use aws_lc_rs::digest::{SHA256, digest};
-use strongroom_files::hex;
 use strongroom_pki::calendar;
 use ureq::http::{self, HeaderValue};
 use zeroize::Zeroizing;
 
+use crate::encoding::sha256_hex;
 use crate::sigv4::{Request, S3, SecretAccessKey, Signer};
 use crate::{Environment, profile};
 use role::RoleSource;
@@ -32,21 +31,11 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Signs a request with all its headers. Its query must be sorted by name.
+    /// Signs a request with all its headers, at a time in seconds since 1970. Its query must be sorted by name.
     ///
     /// # Errors
     /// The key's id or token, or the region, has a character that a header cannot hold.
     pub fn sign(
-        &self,
-        request: &mut http::request::Parts,
-        body: &[u8],
-        region: &str,
-        service: &str,
-    ) -> io::Result<()> {
-        self.sign_at(calendar::now(), request, body, region, service)
-    }
-
-    fn sign_at(
         &self,
         time: u64,
         request: &mut http::request::Parts,
@@ -63,7 +52,7 @@ impl Credentials {
         headers.insert("host", value(uri.authority().map_or("", |host| host.as_str()))?);
         headers.insert("x-amz-date", value(&calendar::basic_time(time))?);
         if service == S3 {
-            headers.insert("x-amz-content-sha256", value(&hex(digest(&SHA256, body).as_ref()))?);
+            headers.insert("x-amz-content-sha256", value(&sha256_hex(body))?);
         }
         if let Some(token) = &self.token {
             headers.insert("x-amz-security-token", value(token.text())?);

@@ -122,7 +122,7 @@ fn authorization(request: http::request::Builder, body: &[u8], token: Option<&st
         token: token.map(SecretAccessKey::of),
     };
     let (mut head, ()) = request.body(()).unwrap().into_parts();
-    credentials.sign_at(1_369_353_600, &mut head, body, "us-east-1", S3).unwrap();
+    credentials.sign(1_369_353_600, &mut head, body, "us-east-1", S3).unwrap();
     assert!(head.headers.values().all(|value| !value.to_str().unwrap().contains("wJalrXUtnFEMI")));
     head.headers["authorization"].to_str().unwrap().to_owned()
 }

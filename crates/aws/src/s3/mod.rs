@@ -142,7 +142,7 @@ impl Bucket {
     pub fn put(&self, name: &str, file: &Path) -> io::Result<()> {
         let (mut file, key) = (File::open(file)?, self.key(name));
         if file.metadata()?.len() <= PART_BYTES {
-            return self.write(name, next_part(&mut file)?);
+            return self.write(name, &next_part(&mut file)?, &[]);
         }
         let created = self.client.send(&S3Request::post(&key, &[("uploads", "")], b""))?;
         let upload = xml::element(&created.text(), "UploadId").ok_or_else(|| {
@@ -178,21 +178,11 @@ impl Bucket {
         }
     }
 
-    /// Uploads a small object.
-    pub fn write(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
-        self.client.send(&S3Request::put(&self.key(name), &[], &bytes)).map(drop)
-    }
-
-    /// The same, with metadata: names and values.
-    pub fn write_with_metadata(
-        &self,
-        name: &str,
-        bytes: Vec<u8>,
-        metadata: [(&'static str, String); 2],
-    ) -> io::Result<()> {
-        let metadata = metadata.map(|(name, value)| (format!("x-amz-meta-{name}"), value));
-        let key = self.key(name);
-        self.client.send(&S3Request::put(&key, &[], &bytes).with_headers(&metadata)).map(drop)
+    /// Uploads a small object, with the names and values of its metadata.
+    pub fn write(&self, name: &str, bytes: &[u8], metadata: &[(&str, &str)]) -> io::Result<()> {
+        let header = |(name, value): &(&str, &str)| (format!("x-amz-meta-{name}"), (*value).into());
+        let (key, headers) = (self.key(name), Vec::from_iter(metadata.iter().map(header)));
+        self.client.send(&S3Request::put(&key, &[], bytes).with_headers(&headers)).map(drop)
     }
 
     /// Downloads a small object.

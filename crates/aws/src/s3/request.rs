@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use strongroom_pki::calendar;
 use ureq::Agent;
 use ureq::http::{Request, header};
 
@@ -150,7 +151,8 @@ impl S3Client {
             builder = builder.header("content-md5", STANDARD.encode(Md5::digest(body)));
         }
         let (mut head, ()) = builder.body(()).map_err(io::Error::other)?.into_parts();
-        credentials.sign(&mut head, request.body.unwrap_or_default(), &self.region, S3)?;
+        let payload = request.body.unwrap_or_default();
+        credentials.sign(calendar::now(), &mut head, payload, &self.region, S3)?;
         let response = match request.body {
             Some(body) => self.agent.run(Request::from_parts(head, body)),
             None => self.agent.run(Request::from_parts(head, ())),

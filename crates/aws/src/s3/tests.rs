@@ -111,7 +111,7 @@ fn the_region_files_endpoint_key_and_token_win_over_the_environments() {
             session_token: token.map(SecretAccessKey::of),
             ..settings(&server.url())
         };
-        Bucket::open(&settings, &variable).unwrap().write("one", Vec::new()).unwrap();
+        Bucket::open(&settings, &variable).unwrap().write("one", b"", &[]).unwrap();
         let requests = &server.requests()[0];
         assert!(
             requests.contains("Credential=AKIA/") && !requests.contains("of-the-shell"),

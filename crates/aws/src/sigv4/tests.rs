@@ -1,5 +1,8 @@
 //! Published requests, and those that an attacker would send.
 
+use aws_lc_rs::digest::{SHA256, digest};
+use strongroom_files::hex;
+
 use super::*;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";

@@ -10,7 +10,7 @@ use strongroom_aws::credentials::{CredentialProvider, Credentials, Fallback};
 use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_aws::{env_var, http_client, profile};
 use strongroom_client::config::ServerAddress;
-use strongroom_pki::Certificate;
+use strongroom_pki::{Certificate, calendar};
 use ureq::Agent;
 use ureq::http::{Request, StatusCode, Uri};
 
@@ -91,7 +91,7 @@ fn call(
         .header("x-amz-target", format!("BaldrApiService.{operation}"))
         .body(());
     let (mut head, ()) = request.map_err(|e| Error::usage(e.to_string()))?.into_parts();
-    let signed = credentials.sign(&mut head, body.as_bytes(), region, "cloudhsm");
+    let signed = credentials.sign(calendar::now(), &mut head, body.as_bytes(), region, "cloudhsm");
     signed.map_err(|e| Error::usage(e.to_string()))?;
 
     // No proxy: the control plane is on this machine or its network.
@@ -217,7 +217,7 @@ mod tests {
         let request =
             sigv4::Request { method: "POST", path: "/", query: "", headers: &headers, body: b"{}" };
         assert_eq!(request.text("x-amz-target"), Some("BaldrApiService.DescribeClusters"));
-        let (secret, now) = (SecretAccessKey::of("the-secret"), strongroom_pki::calendar::now());
+        let (secret, now) = (SecretAccessKey::of("the-secret"), calendar::now());
         let key = sigv4::verify(&request, "sr-west-1", "cloudhsm", now, |_| Some(&secret));
         assert_eq!(key, Ok("AKID".to_owned()));
     }

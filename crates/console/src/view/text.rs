@@ -1,6 +1,6 @@
 //! Numbers and times, as people read them.
 
-pub(crate) const DAY_SECONDS: u64 = 86_400;
+pub(crate) use strongroom_pki::calendar::DAY_SECONDS;
 
 /// `12,345`
 pub(crate) fn number(number: u64) -> String {

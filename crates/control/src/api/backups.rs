@@ -197,7 +197,7 @@ pub(super) fn create(
     input: Input<'_>,
 ) -> Result<Document> {
     let cluster = clusters::named(state, call, input)?;
-    if api.backup_store.is_none() {
+    if api.store.is_none() {
         return Err(ApiError::invalid(
             "Backups are disabled in this region. To enable them, add `backups` to the region file.",
         ));

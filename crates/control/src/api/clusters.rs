@@ -258,7 +258,7 @@ fn change_type(
             cluster.hsm_type, cluster.mode
         )));
     }
-    if api.backup_store.is_some() {
+    if api.store.is_some() {
         super::backups::schedule(state, cluster, now_ms)?;
     }
     cluster.next_type = Some(next.to_owned());

@@ -188,7 +188,7 @@ pub(super) fn delete(
     }
     if hsm.state != HsmState::DeleteInProgress {
         // Back up while its keys still exist, if a backup is possible.
-        if api.backup_store.is_some()
+        if api.store.is_some()
             && cluster.state == ClusterState::Active
             && hsm.state == HsmState::Active
         {

@@ -43,7 +43,7 @@ pub(crate) struct Api {
     pub(crate) identity: Arc<HardwareIdentity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
     /// `None` if the region makes no backups.
-    pub(crate) backup_store: Option<Arc<BackupStore>>,
+    pub(crate) store: Option<Arc<BackupStore>>,
     pub(crate) wake: WorkSignal,
     /// The console's sessions, or why it does not run.
     pub(crate) console: std::result::Result<Arc<SessionStore>, String>,

@@ -61,20 +61,13 @@ impl World {
         let identity = Arc::new(HardwareIdentity::open(folder.path()).unwrap());
         let fake = Arc::new(FakeProvisioner::default());
         let provisioner: Arc<dyn Provisioner> = Arc::clone(&fake) as _;
-        let backup_store = file.backups.as_ref().map(|settings| {
-            let backup_store = BackupStore::open(&folder.path().join("shelf")).unwrap();
-            Arc::new(backup_store.with_remotes(settings, &|_| None).unwrap())
+        let store = file.backups.as_ref().map(|settings| {
+            let store = BackupStore::open(&folder.path().join("shelf")).unwrap();
+            Arc::new(store.with_remotes(settings, &|_| None).unwrap())
         });
         let wake = WorkSignal::default();
-        let api = Api {
-            state,
-            file,
-            identity,
-            provisioner,
-            backup_store,
-            wake,
-            console: Err(String::new()),
-        };
+        let api =
+            Api { state, file, identity, provisioner, store, wake, console: Err(String::new()) };
         let retention = Arc::new(RetentionClock::open(folder.path(), None));
         let work = Arc::new(WorkerState::new(&api, clock, Arc::clone(&retention)));
         Self { api, work, fake, retention, _folder: folder }

@@ -13,7 +13,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,7 @@ use strongroom_aws::Environment;
 use strongroom_aws::s3::Bucket;
 
 use super::BackupSettings;
+use crate::lock;
 
 /// Each question to a bucket costs its owner money.
 const ARRIVALS_EVERY: Duration = Duration::from_secs(10);
@@ -156,7 +157,7 @@ impl BackupStore {
             Some(BackupLocation::Folder(folder)) => folder.join(ARRIVALS),
             Some(BackupLocation::Bucket(bucket)) => {
                 bucket.put(&format!("{ARRIVALS}/{name}"), &backup)?;
-                return bucket.write(&format!("{ARRIVALS}/{name}.{METADATA}"), metadata);
+                return bucket.write(&format!("{ARRIVALS}/{name}.{METADATA}"), &metadata, &[]);
             }
             None => return Err(io::Error::other(format!("{region} is not in `backups.regions`"))),
         };
@@ -213,7 +214,7 @@ impl BackupStore {
     }
 
     fn is_poll_due(&self) -> bool {
-        let mut last_poll = self.last_poll.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_poll = lock(&self.last_poll);
         let due = last_poll.is_none_or(|last_poll| last_poll.elapsed() >= ARRIVALS_EVERY);
         if due {
             *last_poll = Some(Instant::now());

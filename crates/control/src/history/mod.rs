@@ -11,7 +11,7 @@ mod logs;
 mod metrics;
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 
@@ -21,6 +21,7 @@ pub(crate) use logs::{LogCursor, LogQuery, LogRecord, LogStream};
 pub(crate) use metrics::MeteredHsm;
 
 use crate::error::Error;
+use crate::lock;
 
 /// The schema's version; a step is added for each newer one.
 const VERSION: u32 = 1;
@@ -136,9 +137,4 @@ fn known<T>(parsed: Option<T>, text: &str) -> rusqlite::Result<T> {
         let problem = format!("unexpected value `{text}` in the history database");
         rusqlite::Error::FromSqlConversionFailure(0, rusqlite::types::Type::Text, problem.into())
     })
-}
-
-fn lock(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
-    // A panic in a transaction has rolled it back.
-    connection.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
+use crate::lock;
 use crate::observer::HsmReadings;
 
 /// An HSM that has not been asked for this long counts as gone.
@@ -62,7 +63,7 @@ impl LatestReadings {
         at_ms: u64,
     ) -> Option<PollResult> {
         let name = (cluster_id.to_owned(), hsm_id.to_owned());
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         let before = all.get(&name).cloned();
         let answers = readings.is_some();
         let known = || before.as_ref().and_then(|before| before.readings.clone());
@@ -82,13 +83,9 @@ impl LatestReadings {
         now_ms: u64,
         make: impl FnOnce(&BTreeMap<HsmKey, PollResult>) -> T,
     ) -> T {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         all.retain(|_, poll| now_ms.saturating_sub(poll.at_ms) < FORGOTTEN_MS);
         make(&all)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<HsmKey, PollResult>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

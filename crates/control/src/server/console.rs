@@ -1,7 +1,6 @@
 //! The console's way into the API: the same operations and policies as for a signed request.
 
 use std::net::IpAddr;
-use std::sync::PoisonError;
 
 use serde_json::Value;
 use strongroom_aws::json;
@@ -12,6 +11,7 @@ use super::{ApiServer, AwsService, new_request_id};
 use crate::api::ApiCall;
 use crate::api::monitoring::{CallEffect, effect};
 use crate::api_error::{ApiError, ErrorCode};
+use crate::lock;
 use crate::trail::CallRecord;
 
 /// The user agent in events.
@@ -46,12 +46,7 @@ impl console::Api for ApiServer {
         if effect(service, operation) != CallEffect::Changes {
             return Ok(json::value(&answer()?));
         }
-        if !self
-            .throttle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .admits(&caller.access_key, now_ms)
-        {
+        if !lock(&self.throttle).admits(&caller.access_key, now_ms) {
             return Err(ApiError::new(
                 ErrorCode::Throttling,
                 "Rate exceeded. Try again in a moment.",

@@ -13,7 +13,7 @@ pub(crate) mod operation;
 mod service;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub(crate) use http::serve;
 pub(crate) use metrics_endpoint::MetricsEndpoint;
@@ -27,6 +27,7 @@ use crate::api::monitoring::metrics::query_name;
 use crate::api::monitoring::{CallEffect, MonitoringApi, effect};
 use crate::api::{Api, ApiCall, Caller};
 use crate::api_error::{self, ApiError, ErrorCode};
+use crate::lock;
 use crate::region_file::RegionFile;
 use crate::server::operation::{FORM, Protocol, RequestHead};
 use crate::trail::{CallRecord, Trail};
@@ -258,10 +259,7 @@ impl ApiServer {
         let caller = self.caller(&key_id).ok_or_else(|| {
             ApiError::new(ErrorCode::UnrecognizedClient, "The access key no longer exists.")
         })?;
-        let admitted = {
-            let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
-            throttle.admits(&key_id, now_ms)
-        };
+        let admitted = lock(&self.throttle).admits(&key_id, now_ms);
         let throttled = || ApiError::new(ErrorCode::Throttling, "Rate exceeded");
         Ok(KnownCaller { caller, is_authenticated: true, refusal: (!admitted).then(throttled) })
     }

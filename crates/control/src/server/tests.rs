@@ -49,15 +49,8 @@ fn api_server(file: &str) -> Arc<ApiServer> {
     );
     let metrics_endpoint = MetricsEndpoint::open(&folder.path().join("token"), latest).unwrap();
     let wake = WorkSignal::default();
-    let api = Api {
-        state,
-        file,
-        identity,
-        provisioner,
-        backup_store: None,
-        wake,
-        console: Err(String::new()),
-    };
+    let api =
+        Api { state, file, identity, provisioner, store: None, wake, console: Err(String::new()) };
     Arc::new(ApiServer::new(api, monitoring, trail, metrics_endpoint, || NOW * 1_000))
 }
 

@@ -17,7 +17,7 @@ mod schema;
 pub(crate) mod tags;
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 pub(crate) use backups::{
     Backup, BackupRange, BackupState, CopySource, PendingCopy, PendingRestore,
@@ -32,6 +32,7 @@ pub(crate) use journal::{Task, TaskKind};
 
 use crate::error::Error;
 use crate::ids;
+use crate::lock;
 use schema::STEPS;
 
 /// The database, which one thread uses at a time.
@@ -108,7 +109,7 @@ impl StateDatabase {
         &self,
         change: impl FnOnce(&Transaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        let mut database = self.lock();
+        let mut database = lock(&self.database);
         let transaction = database.begin()?;
         let result = change(&transaction)?;
         transaction.commit()?;
@@ -123,12 +124,7 @@ impl StateDatabase {
         &self,
         read: impl FnOnce(&Transaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        read(&self.lock().begin()?)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Database> {
-        // A panic in a transaction has rolled it back.
-        self.database.lock().unwrap_or_else(PoisonError::into_inner)
+        read(&lock(&self.database).begin()?)
     }
 }
 

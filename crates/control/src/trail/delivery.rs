@@ -11,16 +11,16 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use aws_lc_rs::digest::{SHA256, digest};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
+use strongroom_aws::encoding::sha256_hex;
 use strongroom_aws::s3::Bucket;
 use strongroom_files::hex;
-use strongroom_pki::calendar::{basic_time, date};
+use strongroom_pki::calendar::{DAY_SECONDS, basic_time, date};
 use strongroom_seal::write_atomically;
 
 use super::key::TrailKey;
@@ -29,13 +29,13 @@ use super::{BUCKET, TRAIL};
 use crate::error::Error;
 use crate::history::{DigestRow, HistoryDatabase, LogFile, PendingFile, TrailEvent};
 use crate::ids;
+use crate::lock;
 
 /// The most events in one file.
 const EVENTS_MAX: usize = 2_000;
 /// The suffix of a digest's signature file.
 const SIGNATURE: &str = ".signature";
 const HOUR_S: u64 = 3_600;
-const DAY_S: u64 = 86_400;
 
 /// Writes the files.
 pub(crate) struct TrailDelivery {
@@ -77,7 +77,7 @@ impl TrailDelivery {
     /// # Errors
     /// If it does not read, and cannot be made.
     pub(crate) fn key(&self) -> Result<Arc<TrailKey>, Error> {
-        let mut key = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut key = lock(&self.key);
         if let Some(key) = &*key {
             return Ok(Arc::clone(key));
         }
@@ -108,7 +108,7 @@ impl TrailDelivery {
                 };
                 let records: Vec<&Value> = events.iter().map(|found| &found.event.record).collect();
                 let text = json!({ "Records": records }).to_string();
-                let hash = sha256(text.as_bytes());
+                let hash = sha256_hex(text.as_bytes());
                 LogFile { path: path.clone(), hash, oldest_ms, newest_ms }.insert(db, account)?;
                 PendingFile { path, body: packed(text.as_bytes())? }.insert(db)?;
                 TrailEvent::delivered(db, &events)?;
@@ -183,7 +183,7 @@ impl TrailDelivery {
             "logFiles": files.iter().map(file).collect::<Vec<_>>(),
         })
         .to_string();
-        let hash = sha256(text.as_bytes());
+        let hash = sha256_hex(text.as_bytes());
         let previous = before.as_ref().map_or("null", |before| before.signature.as_str());
         let signature =
             key.sign(&format!("{end}\n{bucket}/{}\n{hash}\n{previous}", self.object(&path)))?;
@@ -212,7 +212,8 @@ impl TrailDelivery {
         for file in files {
             // A file that the folder has lost must not hold up the chain.
             let Ok(body) = std::fs::read(self.folder.join(&file.path)) else { continue };
-            bucket.write(&file.path, body).map_err(Error::io(format!("s3://{}", bucket.name())))?;
+            let sent = bucket.write(&file.path, &body, &[]);
+            sent.map_err(Error::io(format!("s3://{}", bucket.name())))?;
         }
         Ok(())
     }
@@ -240,16 +241,15 @@ impl TrailDelivery {
     fn send(&self, bucket: &Bucket, file: &PendingFile) -> std::io::Result<()> {
         let Some(digest) = file.path.strip_suffix(SIGNATURE) else {
             let waits = file.path.contains("/CloudTrail-Digest/");
-            return if waits { Ok(()) } else { bucket.write(&file.path, file.body.clone()) };
+            return if waits { Ok(()) } else { bucket.write(&file.path, &file.body, &[]) };
         };
         if self.is_for_another_place(digest) {
             return Ok(());
         }
         let body = std::fs::read(self.folder.join(digest))?;
-        let signature = String::from_utf8_lossy(&file.body).into_owned();
-        let metadata =
-            [("signature", signature), ("signature-algorithm", "SHA256withRSA".to_owned())];
-        bucket.write_with_metadata(digest, body, metadata)
+        let signature = String::from_utf8_lossy(&file.body);
+        let metadata = [("signature", &*signature), ("signature-algorithm", "SHA256withRSA")];
+        bucket.write(digest, &body, &metadata)
     }
 
     /// Removes the days before that of `oldest_s`.
@@ -272,17 +272,13 @@ impl TrailDelivery {
 
 /// `2026/12/18`
 fn day(now_s: u64) -> String {
-    let (year, month, day) = date(now_s / DAY_S);
+    let (year, month, day) = date(now_s / DAY_SECONDS);
     format!("{year:04}/{month:02}/{day:02}")
 }
 
 /// Formats a time as CloudTrail does, to the second.
 fn seconds(now_s: u64) -> String {
     time(now_s * 1000)
-}
-
-fn sha256(bytes: &[u8]) -> String {
-    hex(digest(&SHA256, bytes).as_ref())
 }
 
 fn packed(bytes: &[u8]) -> Result<Vec<u8>, Error> {

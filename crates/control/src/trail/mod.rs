@@ -11,7 +11,7 @@ mod key;
 mod record;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub(crate) use delivery::TrailDelivery;
 pub(crate) use hsm_users::{RecordOrigin, of_change};
@@ -22,6 +22,7 @@ use crate::api::Caller;
 use crate::api_error::{ApiError, ErrorCode};
 use crate::history::{HistoryDatabase, TrailEvent};
 use crate::ids;
+use crate::lock;
 use crate::region_file::RateLimit;
 use crate::server::{AwsService, RateLimiter};
 
@@ -106,10 +107,8 @@ impl Trail {
 
     /// Records a call that was refused before anything was looked at.
     pub(crate) fn refused(&self, call_record: &CallRecord<'_>, read_only: bool, error: &ApiError) {
-        let admitted = {
-            let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-            refusals.admits(&call_record.caller.access_key, call_record.now_ms)
-        };
+        let admitted =
+            lock(&self.refusals).admits(&call_record.caller.access_key, call_record.now_ms);
         let Some(id) = ids::new_uuid().ok().filter(|_| admitted) else { return };
         let mut event = record::begun(call_record, id, &self.region, read_only);
         record::ended(&mut event, &Err(error.clone()));

@@ -1,12 +1,11 @@
 //! Automatic backup work: creates due backups, expires old ones, and exchanges copies with other regions.
 
-use std::sync::PoisonError;
-
 use super::{BACKOFF_MS, WorkerState};
 use crate::api::backups::{DELETION_MS, schedule, tag};
 use crate::backups::{BackupStore, CopiedBackup};
 use crate::error::Error;
 use crate::ids;
+use crate::lock;
 use crate::provisioner::ProvisionError;
 use crate::state::{
     Backup, BackupState, Cluster, ClusterState, CopySource, DatabaseError, Hsm, HsmState,
@@ -27,12 +26,10 @@ impl WorkerState {
         let is_due = |backup: &Backup| {
             backup.state == BackupState::CreateInProgress && backup.source.is_none()
         };
-        let (Some(backup), Some(backup_store)) =
-            (found.into_iter().find(is_due), &self.backup_store)
-        else {
+        let (Some(backup), Some(store)) = (found.into_iter().find(is_due), &self.store) else {
             return self.end(task, |_| Ok(()));
         };
-        let (file, partial) = (backup_store.file(&backup.id), backup_store.partial(&backup.id));
+        let (file, partial) = (store.file(&backup.id), store.partial(&backup.id));
         // A backup that was complete when a control plane died is not made again.
         let made = match file.exists() {
             true => Ok(()),
@@ -40,7 +37,7 @@ impl WorkerState {
         };
         let made = made.and_then(|()| {
             stop_point("back-up:made");
-            backup_store.keep(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))
+            store.keep(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))
         });
         stop_point("back-up:kept");
         match made.and_then(|()| self.provisioner.describe(&file).map_err(ProvisionError::Refused))
@@ -63,22 +60,18 @@ impl WorkerState {
             Err(failure) => {
                 tracing::error!(cluster = cluster.id, "backup failed: {}", failure.words());
                 self.pause(&cluster.id);
-                backup_store
-                    .remove(&backup.id)
-                    .map_err(|e| ProvisionError::Later(e.to_string()))?;
+                store.remove(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
                 self.end(task, |state| backup.delete(state))
             }
         }
     }
 
     fn pause(&self, cluster_id: &str) {
-        let until = (self.clock)() + RETRY_PAUSE_MS;
-        let mut pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
-        pauses.insert(cluster_id.to_owned(), until);
+        lock(&self.pauses).insert(cluster_id.to_owned(), (self.clock)() + RETRY_PAUSE_MS);
     }
 
     fn is_pausing(&self, cluster_id: &str) -> bool {
-        let pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let pauses = lock(&self.pauses);
         let now_ms = (self.clock)();
         pauses
             .get(cluster_id)
@@ -98,7 +91,7 @@ impl WorkerState {
 
     /// Runs all backup work that is due.
     pub(crate) fn maintain_backups(&self) {
-        let (Some(backup_store), Some(_)) = (&self.backup_store, &self.file.backups) else {
+        let (Some(store), Some(_)) = (&self.store, &self.file.backups) else {
             if let Err(e) = self.retention.save(Vec::new(), (self.clock)()) {
                 tracing::error!("cannot save the retention clock: {e}");
             }
@@ -106,9 +99,9 @@ impl WorkerState {
         };
         let tried = [
             ("cannot schedule a backup", self.schedule_due()),
-            ("cannot delete an expired backup", self.delete_expired(backup_store)),
-            ("cannot copy a backup to another region", self.send(backup_store)),
-            ("cannot receive a backup from another region", self.receive(backup_store)),
+            ("cannot delete an expired backup", self.delete_expired(store)),
+            ("cannot copy a backup to another region", self.send(store)),
+            ("cannot receive a backup from another region", self.receive(store)),
         ];
         for (what, result) in tried {
             if let Err(e) = result {
@@ -147,7 +140,7 @@ impl WorkerState {
     }
 
     /// Expires old backups, which you can undelete for a week, and deletes them after that.
-    fn delete_expired(&self, backup_store: &BackupStore) -> Result<(), Error> {
+    fn delete_expired(&self, store: &BackupStore) -> Result<(), Error> {
         let (now_ms, mut held) = ((self.clock)(), Vec::new());
         // The time that it would be if the clock had skipped nothing since then.
         let seen_ms =
@@ -158,7 +151,7 @@ impl WorkerState {
                 held.push(backup.id);
                 continue;
             }
-            backup_store.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
+            store.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
             self.state.change(|state| backup.delete(state))?;
             tracing::info!(cluster = backup.cluster_id, "deleted {}", backup.id);
         }
@@ -179,7 +172,7 @@ impl WorkerState {
         self.retention.save(held, now_ms)
     }
 
-    fn send(&self, backup_store: &BackupStore) -> Result<(), Error> {
+    fn send(&self, store: &BackupStore) -> Result<(), Error> {
         for copy in self.state.read(PendingCopy::all)? {
             let settings = self.file.backups.iter().flat_map(|settings| &settings.regions);
             let region = settings.into_iter().find(|region| region.name == copy.region);
@@ -195,7 +188,7 @@ impl WorkerState {
                     copied_ms: copy.at_ms,
                     tags: copy.tags.clone(),
                 };
-                let sent = backup_store.send(&backup.id, &region.name, &arrival);
+                let sent = store.send(&backup.id, &region.name, &arrival);
                 sent.map_err(Error::io(format!("{} to {}", backup.id, copy.region)))?;
                 stop_point("copy:sent");
             }
@@ -204,28 +197,28 @@ impl WorkerState {
         Ok(())
     }
 
-    fn receive(&self, backup_store: &BackupStore) -> Result<(), Error> {
+    fn receive(&self, store: &BackupStore) -> Result<(), Error> {
         for (name, arrival) in
-            backup_store.arrivals().map_err(Error::io("cannot list incoming backups"))?
+            store.arrivals().map_err(Error::io("cannot list incoming backups"))?
         {
             let known = self.state.read(|state| Backup::arrived(state, &name))?;
             let backup = match known {
                 Some(backup) => backup,
-                None => match self.arrived(backup_store, &name, &arrival)? {
+                None => match self.arrived(store, &name, &arrival)? {
                     Some(backup) => backup,
                     None => continue,
                 },
             };
             stop_point("arrival:noted");
             if backup.state == BackupState::CreateInProgress {
-                let taken = backup_store.take(&name, &backup.id);
+                let taken = store.take(&name, &backup.id);
                 taken.map_err(Error::io(format!("cannot store the incoming backup {name}")))?;
                 stop_point("arrival:taken");
                 let ready = Backup { state: BackupState::Ready, ..backup };
                 self.state.change(|state| ready.put(state))?;
                 tracing::info!("received {} from {}", ready.id, arrival.source_region);
             }
-            backup_store
+            store
                 .forget(&name)
                 .map_err(Error::io(format!("cannot clean up the incoming backup {name}")))?;
         }
@@ -235,11 +228,11 @@ impl WorkerState {
     /// The row for an arrived copy; `None` if it is not a backup or its account is unknown.
     fn arrived(
         &self,
-        backup_store: &BackupStore,
+        store: &BackupStore,
         name: &str,
         arrival: &CopiedBackup,
     ) -> Result<Option<Backup>, Error> {
-        let file = backup_store.arrived(name).map_err(Error::io(name.to_owned()))?;
+        let file = store.arrived(name).map_err(Error::io(name.to_owned()))?;
         let metadata = self.provisioner.describe(&file);
         let metadata = match metadata {
             Ok(metadata) if self.file.account(&arrival.account).is_some() => metadata,
@@ -248,7 +241,7 @@ impl WorkerState {
                     .err()
                     .unwrap_or_else(|| "its account does not exist in this region".into());
                 tracing::warn!("discarding the backup {name} from another region: {message}");
-                backup_store.forget(name).map_err(Error::io(name.to_owned()))?;
+                store.forget(name).map_err(Error::io(name.to_owned()))?;
                 return Ok(None);
             }
         };

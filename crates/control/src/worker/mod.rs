@@ -19,6 +19,7 @@ use std::time::Duration;
 use crate::api::Api;
 use crate::backups::BackupStore;
 use crate::identity::HardwareIdentity;
+use crate::lock;
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
@@ -36,13 +37,13 @@ pub(crate) struct WorkSignal(Arc<(Mutex<bool>, Condvar)>);
 
 impl WorkSignal {
     pub(crate) fn wake(&self) {
-        *self.0.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *lock(&self.0.0) = true;
         self.0.1.notify_all();
     }
 
     /// Waits for a wake-up or a tick.
     fn wait(&self) {
-        let woken = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let woken = lock(&self.0.0);
         let waited = self.0.1.wait_timeout_while(woken, TICK, |woken| !*woken);
         *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
     }
@@ -54,7 +55,7 @@ pub(crate) struct WorkerState {
     pub(crate) file: Arc<RegionFile>,
     pub(crate) identity: Arc<HardwareIdentity>,
     pub(crate) provisioner: Arc<dyn Provisioner>,
-    pub(crate) backup_store: Option<Arc<BackupStore>>,
+    pub(crate) store: Option<Arc<BackupStore>>,
     pub(crate) wake: WorkSignal,
     pub(crate) clock: fn() -> u64,
     retention: Arc<RetentionClock>,
@@ -75,7 +76,7 @@ impl WorkerState {
             file: Arc::clone(&api.file),
             identity: Arc::clone(&api.identity),
             provisioner: Arc::clone(&api.provisioner),
-            backup_store: api.backup_store.clone(),
+            store: api.store.clone(),
             wake: api.wake.clone(),
             clock,
             retention,
@@ -147,7 +148,7 @@ impl WorkerState {
 
     /// Claims the cluster for the caller; false if it is busy.
     fn begin(&self, cluster_id: &str) -> bool {
-        self.busy.lock().unwrap_or_else(PoisonError::into_inner).insert(cluster_id.to_owned())
+        lock(&self.busy).insert(cluster_id.to_owned())
     }
 
     /// Does all tasks that are due, one after another, in this thread.
@@ -177,7 +178,7 @@ struct ClusterGuard<'a> {
 
 impl Drop for ClusterGuard<'_> {
     fn drop(&mut self) {
-        self.work.busy.lock().unwrap_or_else(PoisonError::into_inner).remove(self.cluster_id);
+        lock(&self.work.busy).remove(self.cluster_id);
         self.work.wake.wake();
     }
 }

@@ -106,11 +106,10 @@ impl WorkerState {
     fn create_hsm(&self, task: &Task, cluster: &Cluster) -> Result<()> {
         let Some(hsm) = self.hsm(task)? else { return Ok(()) };
         let place = self.place(&hsm, &hsm.id);
-        let restores = match (self.to_restore(cluster)?, &self.backup_store) {
-            (Some(backup), Some(backup_store)) => {
-                let file = backup_store
-                    .fetch(&backup.id)
-                    .map_err(|e| ProvisionError::Later(e.to_string()))?;
+        let restores = match (self.to_restore(cluster)?, &self.store) {
+            (Some(backup), Some(store)) => {
+                let file =
+                    store.fetch(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
                 let policy = self.file.join_policy;
                 self.provisioner.restore_hsm(&cluster.id, &place, policy, &file)?;
                 true
@@ -142,7 +141,7 @@ impl WorkerState {
             }
             if restores {
                 PendingRestore::end(state, &cluster.id)?;
-            } else if self.backup_store.is_some() && cluster.state == ClusterState::Active {
+            } else if self.store.is_some() && cluster.state == ClusterState::Active {
                 schedule(state, cluster, (self.clock)()).map_err(state_error)?;
             }
             Hsm { state: HsmState::Active, message: None, ..hsm.clone() }.update(state)

@@ -1,13 +1,12 @@
 //! Watches for changes that no API call made. A cluster becomes active when its owner's admin activates it, through an
 //! HSM; an HSM fails; `strongroom up` grows or shrinks its own cluster.
 
-use std::sync::PoisonError;
-
 use strongroom_files::pem;
 
 use super::WorkerState;
 use super::tasks::state_message;
 use crate::ids;
+use crate::lock;
 use crate::placement;
 use crate::provisioner::{HsmHealth, ProvisionError};
 use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
@@ -37,8 +36,7 @@ impl WorkerState {
             if let Err(e) = self.forget_type_before(&cluster) {
                 tracing::error!(cluster = cluster.id, "cannot clear the previous HSM type: {e}");
             }
-            let is_busy =
-                self.busy.lock().unwrap_or_else(PoisonError::into_inner).contains(&cluster.id);
+            let is_busy = lock(&self.busy).contains(&cluster.id);
             let is_watched = matches!(
                 cluster.state,
                 ClusterState::Uninitialized

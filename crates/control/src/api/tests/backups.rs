@@ -163,7 +163,7 @@ fn a_deleted_backup_can_be_taken_back_for_a_week() {
     world.ok("RestoreBackup", &named(&backup));
     assert_eq!(world.state_of_backup(&backup), "READY");
     world.ok("DeleteBackup", &named(&backup));
-    let file = world.api.backup_store.as_ref().unwrap().file(&backup);
+    let file = world.api.store.as_ref().unwrap().file(&backup);
     assert!(file.exists());
     world.runs_for(DELETION_MS - 1);
     world.work.maintain_backups();
@@ -254,8 +254,8 @@ fn a_backup_is_shared_with_whom_its_policy_names() {
 #[test]
 fn a_copy_in_another_region_is_a_backup_of_its_own() {
     let west = World::with(&REGION_FILE.replacen(r#""region""#, r#""backups": {}, "region""#, 1));
-    let backup_store = west._folder.path().join("shelf");
-    let east = world_beside(&backup_store);
+    let store = west._folder.path().join("shelf");
+    let east = world_beside(&store);
     let (cluster, backup) = east.backed_up();
     let tag = |key| format!(r#""TagList":[{{"Key":"{key}","Value":"x"}}]"#);
     east.ok("TagResource", &format!(r#"{{"ResourceId":"{backup}",{}}}"#, tag("site")));
@@ -280,7 +280,7 @@ fn a_copy_in_another_region_is_a_backup_of_its_own() {
     west.ok("CreateCluster", &from(&id, ""));
     west.work.finish();
     // Garbage is not taken in.
-    let arrivals = backup_store.join("arrivals");
+    let arrivals = store.join("arrivals");
     std::fs::write(arrivals.join("x.json"), "{}").unwrap();
     west.work.maintain_backups();
     assert_eq!(west.backups("{}").len(), 1);

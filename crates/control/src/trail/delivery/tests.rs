@@ -133,12 +133,12 @@ fn digests_name_every_file_and_one_another() {
         assert_eq!(file["previousDigestSignature"], previous);
         for log in file["logFiles"].as_array().unwrap() {
             let content = &files[log["s3Object"].as_str().unwrap()];
-            assert_eq!(log["hashValue"], sha256(content.as_bytes()));
+            assert_eq!(log["hashValue"], sha256_hex(content.as_bytes()));
             named += 1;
         }
         let end = file["digestEndTime"].as_str().unwrap();
         let before = previous.as_str().unwrap_or("null");
-        let signed = format!("{end}\n{BUCKET}/{name}\n{}\n{before}", sha256(text.as_bytes()));
+        let signed = format!("{end}\n{BUCKET}/{name}\n{}\n{before}", sha256_hex(text.as_bytes()));
         let bytes: Vec<u8> = (0..signature.len() / 2)
             .map(|at| u8::from_str_radix(&signature[2 * at..2 * at + 2], 16).unwrap())
             .collect();
@@ -153,14 +153,14 @@ fn days_that_are_long_over_are_removed_and_nothing_else() {
     let world = World::new();
     for (number, days) in [0, 20, 40].into_iter().enumerate() {
         world.happens(number as u64..number as u64 + 1);
-        world.delivery.deliver(ACCOUNT, NOON + days * DAY_S).unwrap();
+        world.delivery.deliver(ACCOUNT, NOON + days * DAY_SECONDS).unwrap();
     }
     let notes =
         world.folder.path().join("trail/AWSLogs/111122223333/CloudTrail/sr-central-1/notes");
     std::fs::create_dir(&notes).unwrap();
-    world.delivery.forget(ACCOUNT, NOON + 10 * DAY_S).unwrap();
+    world.delivery.forget(ACCOUNT, NOON + 10 * DAY_SECONDS).unwrap();
     assert_eq!(world.delivered(), [1, 2]);
     assert!(notes.exists());
-    world.delivery.forget(ACCOUNT, NOON + 60 * DAY_S).unwrap();
+    world.delivery.forget(ACCOUNT, NOON + 60 * DAY_SECONDS).unwrap();
     assert_eq!(world.delivered(), [0_u64; 0]);
 }
