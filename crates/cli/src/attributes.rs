@@ -173,6 +173,20 @@ pub(crate) fn attribute(kind: u64, value: Vec<u8>) -> Attribute {
     Attribute { kind, value }
 }
 
+/// The attributes that say what a new key is.
+pub(crate) fn class_and_type(class: u64, key_type: u64) -> [Attribute; 2] {
+    [attribute(CKA_CLASS, ulong(class)), attribute(CKA_KEY_TYPE, ulong(key_type))]
+}
+
+/// The attributes that give a new RSA key pair its size and exponent.
+pub(crate) fn rsa_parameters(modulus_bits: u64, public_exponent: u64) -> Vec<Attribute> {
+    let exponent = public_exponent.to_be_bytes().into_iter().skip_while(|byte| *byte == 0);
+    vec![
+        attribute(CKA_MODULUS_BITS, ulong(modulus_bits)),
+        attribute(CKA_PUBLIC_EXPONENT, exponent.collect()),
+    ]
+}
+
 impl AttributeSpec {
     /// Parses a user's text into PKCS#11's form.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
@@ -214,10 +228,7 @@ impl AttributeSpec {
 
 /// `name=value` of `--attributes`.
 #[derive(Clone)]
-pub(crate) struct AttributeAssignment {
-    cka: u64,
-    value: Vec<u8>,
-}
+pub(crate) struct AttributeAssignment(Attribute);
 
 impl std::str::FromStr for AttributeAssignment {
     type Err = Error;
@@ -234,7 +245,7 @@ impl std::str::FromStr for AttributeAssignment {
                 "Attribute {name} cannot be set when a key is created"
             )));
         }
-        Ok(Self { cka: row.cka, value: row.parse(value)? })
+        Ok(Self(attribute(row.cka, row.parse(value)?)))
     }
 }
 
@@ -250,9 +261,7 @@ pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
         }
     };
     let parts = value.split_whitespace().map(str::parse::<AttributeAssignment>);
-    let parts =
-        parts.map(|part| part.map(|AttributeAssignment { cka, value }| attribute(cka, value)));
-    let attributes = parts.collect::<Result<Vec<_>, _>>()?;
+    let attributes = parts.map(|part| Ok(part?.0)).collect::<Result<_, Error>>()?;
     Ok(attribute(template, Template { attributes }.encode_to_vec()))
 }
 
@@ -278,7 +287,7 @@ pub(crate) fn template(
     if session {
         set(CKA_TOKEN, vec![0]);
     }
-    for AttributeAssignment { cka, value } in assignments {
+    for AttributeAssignment(Attribute { kind: cka, value }) in assignments {
         let applies = ROWS.iter().any(|row| {
             row.cka == *cka
                 && (row.shape != ValueFormat::Flag || row.defaults[kind as usize].is_some())
@@ -295,6 +304,11 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
     let padded = if digits.len() % 2 == 1 { format!("0{digits}") } else { digits.to_owned() };
     strongroom_files::from_hex(&padded)
+}
+
+/// A number in decimal, or in hexadecimal after `0x`.
+pub(crate) fn parse_number(text: &str) -> Option<u64> {
+    text.strip_prefix("0x").map_or_else(|| text.parse(), |hex| u64::from_str_radix(hex, 16)).ok()
 }
 
 /// `0x` and the bytes in lower case.

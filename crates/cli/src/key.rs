@@ -7,8 +7,7 @@ use strongroom_crypto::{Curve, Scheme};
 use strongroom_wire::message::KeyInfoReply;
 
 use crate::attributes::{self, AttributeSpec, ROWS, ValueFormat};
-use crate::backend::Backend;
-use crate::commands::rules;
+use crate::commands::{Session, rules};
 use crate::ec_point;
 use crate::error::Error;
 use crate::key_file::PublicKeyParts;
@@ -20,29 +19,27 @@ pub(crate) struct KeyAttributes {
     values: Vec<(u64, Vec<u8>)>,
 }
 
-impl KeyAttributes {
+impl Session {
     /// Reads all attributes of the table, in one request.
-    pub(crate) fn read(backend: &mut dyn Backend, handle: u64) -> Result<Self, Error> {
+    pub(crate) fn read_all(&mut self, handle: u64) -> Result<KeyAttributes, Error> {
         let stored = ROWS.iter().filter(|row| row.shape != ValueFormat::Computed);
-        let mut kinds: Vec<u64> = stored.map(|row| row.cka).collect();
-        kinds.extend([CKA_VALUE_LEN, CKA_PUBLIC_KEY_INFO]);
-        Self::read_some(backend, handle, kinds)
+        self.read(
+            handle,
+            stored.map(|row| row.cka).chain([CKA_VALUE_LEN, CKA_PUBLIC_KEY_INFO]).collect(),
+        )
     }
 
     /// Reads some attributes, in one request. Omits missing and unreadable ones.
-    pub(crate) fn read_some(
-        backend: &mut dyn Backend,
-        handle: u64,
-        kinds: Vec<u64>,
-    ) -> Result<Self, Error> {
-        let values = backend
-            .get_attributes(handle, kinds)?
-            .into_iter()
-            .filter(|attribute| attribute.status == CKR_OK)
-            .map(|attribute| (attribute.kind, attribute.value.clone()));
-        Ok(Self { handle, values: values.collect() })
+    pub(crate) fn read(&mut self, handle: u64, kinds: Vec<u64>) -> Result<KeyAttributes, Error> {
+        // Straight to the backend: reading attributes must not carry the command's approvals.
+        let replies = self.backend.get_attributes(handle, kinds)?;
+        let present = replies.iter().filter(|reply| reply.status == CKR_OK);
+        let values = present.map(|reply| (reply.kind, reply.value.clone())).collect();
+        Ok(KeyAttributes { handle, values })
     }
+}
 
+impl KeyAttributes {
     /// An attribute's value.
     pub(crate) fn value(&self, cka: u64) -> Option<&[u8]> {
         self.values.iter().find(|(kind, _)| *kind == cka).map(|(_, value)| value.as_slice())

@@ -147,7 +147,7 @@ fn finish(result: &Result<Value, Error>) -> ExitCode {
     exit(result.is_ok() && written.is_ok())
 }
 
-fn exit(good: bool) -> ExitCode {
+pub(crate) fn exit(good: bool) -> ExitCode {
     if good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

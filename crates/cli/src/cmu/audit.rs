@@ -7,17 +7,13 @@ use strongroom_audit::{Record, RecordKind, text};
 use strongroom_client::Call as _;
 use strongroom_wire::message::{AuditStatus, ReadAudit};
 
-use super::CloudHsmMgmtUtil;
-use super::table::COMMANDS;
+use super::{CloudHsmMgmtUtil, usage_error};
 use crate::commands::Session;
 use crate::error::Error;
 use crate::key_file;
-use crate::legacy::table;
 
 pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [folder] = *arguments else {
-        return Err(table::find(COMMANDS, "getAuditLogs")?.usage_error());
-    };
+    let [folder] = *arguments else { return Err(usage_error("getAuditLogs")) };
     let folder = Path::new(folder);
     std::fs::create_dir_all(folder).map_err(Error::file(folder))?;
     for (number, node) in cmu.servers() {

@@ -2,16 +2,13 @@
 
 use std::path::Path;
 
-use super::CloudHsmMgmtUtil;
-use super::table::COMMANDS;
+use super::{CloudHsmMgmtUtil, usage_error};
 use crate::error::Error;
 use crate::key_file;
-use crate::legacy::{certificates, table};
+use crate::legacy::certificates;
 
 pub(super) fn get(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [file, kind] = *arguments else {
-        return Err(table::find(COMMANDS, "getCert")?.usage_error());
-    };
+    let [file, kind] = *arguments else { return Err(usage_error("getCert")) };
     let Some(number) = cmu.only else {
         return Err(Error::usage("getCert works only in server mode: run 'server 0' first"));
     };

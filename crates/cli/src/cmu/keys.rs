@@ -4,17 +4,11 @@ use strongroom_client::Call as _;
 use strongroom_crypto::Hash;
 use strongroom_wire::message::{SetAttributes, Template};
 
-use super::CloudHsmMgmtUtil;
-use super::table::COMMANDS;
+use super::{CloudHsmMgmtUtil, usage_error, user_id};
 use crate::attributes::{attribute, to_hex};
 use crate::error::Error;
 use crate::legacy::constants::{self, AttributeConstant};
 use crate::legacy::keys::{dump, handle};
-use crate::legacy::table;
-
-fn usage_error(command: &str) -> Error {
-    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.usage_error())
-}
 
 pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let (id, hash, file) = match *arguments {
@@ -27,9 +21,7 @@ pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
         "1" => true,
         _ => return Err(usage_error("findAllKeys")),
     };
-    let user: u32 = id.parse().map_err(|_| {
-        Error::usage(format!("Invalid user id {id}: expected a number from listUsers"))
-    })?;
+    let user = user_id(id)?;
     let mut keys = Vec::new();
     let users = cmu.session.users()?;
     for handle in cmu.session.find(&[])? {

@@ -66,14 +66,7 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
         print!("{HEAD}{}", legacy::table::overview(COMMANDS));
         return ExitCode::SUCCESS;
     }
-    match run_interactive(argv.get(1).map(Path::new)) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("cloudhsm_mgmt_util: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    legacy::exit_code("cloudhsm_mgmt_util", run_interactive(argv.get(1).map(Path::new)))
 }
 
 /// A session. Returns whether the exit code is 0.
@@ -82,11 +75,16 @@ fn run_interactive(path: Option<&Path>) -> Result<bool, Error> {
     let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_safe_for_history)?;
     let person = terminal.is_interactive();
     let config = configuration(path)?;
-    let all_good =
-        CloudHsmMgmtUtil::connect(config, Box::new(terminal), Box::new(std::io::stdout()))?
-            .run()?;
+    let mut out = std::io::stdout();
+    writeln!(
+        out,
+        "\nConnecting to the server(s), it may take time\ndepending on the server(s) load, please \
+         wait...\n"
+    )?;
+    let (session, nodes) = nodes::connect(&config, CLIENT_NAME)?;
+    let (input, out) = (Box::new(terminal), Box::new(out));
     // A person has seen what failed; a script learns it from the exit code.
-    Ok(all_good || person)
+    Ok(CloudHsmMgmtUtil::new(session, Some(config), nodes, input, out)?.run()? || person)
 }
 
 /// Loads the usual client configuration, or the one in `path`. A file in CloudHSM's form only names the servers to try
@@ -112,22 +110,6 @@ fn configuration(path: Option<&Path>) -> Result<Config, Error> {
 }
 
 impl CloudHsmMgmtUtil {
-    fn connect(
-        config: Config,
-        input: Box<dyn InputSource>,
-        mut out: Box<dyn Write>,
-    ) -> Result<Self, Error> {
-        writeln!(
-            out,
-            "\nConnecting to the server(s), it may take time\ndepending on the server(s) load, please \
-             wait...\n"
-        )?;
-        let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
-        let mut session = Session::new(Box::new(client));
-        let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
-        Self::new(session, Some(config), nodes, input, out)
-    }
-
     /// Starts with the servers that were found.
     pub(crate) fn new(
         session: Session,
@@ -257,10 +239,18 @@ fn quit(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
 
 /// `help`
 fn help(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let text = match arguments.first() {
-        Some(name) => legacy::table::find(COMMANDS, name)?.help(),
-        None => legacy::table::overview(COMMANDS),
-    };
-    write!(cmu.out, "{text}")?;
+    write!(cmu.out, "{}", legacy::table::help(COMMANDS, arguments)?)?;
     Ok(())
+}
+
+/// The error for arguments that do not fit `command`.
+fn usage_error(command: &str) -> Error {
+    legacy::table::find(COMMANDS, command).map_or_else(|error| error, |found| found.usage_error())
+}
+
+/// Reads a user's number.
+fn user_id(id: &str) -> Result<u32, Error> {
+    id.parse().map_err(|_| {
+        Error::usage(format!("Invalid user id {id}: expected a number from listUsers"))
+    })
 }

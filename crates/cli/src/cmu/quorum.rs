@@ -12,12 +12,11 @@ use strongroom_wire::message::{
     QuorumTokenInfo, RegisterQuorumKey, SetQuorumValue, ShareKey, SignerKey,
 };
 
-use super::table::COMMANDS;
-use super::{CloudHsmMgmtUtil, Login};
+use super::{CloudHsmMgmtUtil, Login, usage_error};
 use crate::commands::files::{binary, public_key, read, small};
 use crate::error::Error;
 use crate::legacy::keys::handle;
-use crate::legacy::{table, users};
+use crate::legacy::users;
 
 /// The services of officers, by the tool's numbers; the last is for the registration of a key.
 const SERVICES: [(&str, &str, QuorumService); 3] = [
@@ -25,10 +24,6 @@ const SERVICES: [(&str, &str, QuorumService); 3] = [
     ("4", "MISC_CO", QuorumService::Quorum),
     ("8", "REGISTRATION", QuorumService::Registration),
 ];
-
-fn usage_error(command: &str) -> Error {
-    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.usage_error())
-}
 
 fn service(number: &str) -> Result<(&'static str, QuorumService), Error> {
     let found = SERVICES.iter().find(|(known, ..)| *known == number);

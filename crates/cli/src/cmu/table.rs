@@ -1,7 +1,7 @@
 //! The commands of `cloudhsm_mgmt_util`.
 
 use super::{CloudHsmMgmtUtil, audit, certificates, help, info, keys, quit, quorum, users};
-use crate::legacy::table::Command;
+use crate::legacy::table::{Command, commands};
 
 /// The head of the tool's help.
 pub(crate) const HEAD: &str = "\
@@ -31,18 +31,10 @@ const ATTRIBUTE: &str = "\
     key-handle  the key, by its handle: decimal, or hexadecimal with 0x
     attribute   the attribute's number: see listAttributes; 512 is all of them";
 
-macro_rules! commands {
-    ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
-        /// In the order of their names.
-        pub(crate) static COMMANDS: &[Command<CloudHsmMgmtUtil>] = &[$(Command {
-            name: $name, usage: $usage, about: $about, details: $details, run: $run,
-        },)+];
-    };
-}
-
 const SERVICE: &str = "    service     3 users (USER_MGMT), 4 quorum (MISC_CO)";
 
-commands! {
+/// In the order of their names.
+pub(crate) static COMMANDS: &[Command<CloudHsmMgmtUtil>] = commands! {
     "approveToken" "<approval-file>"
         "Attaches other officers' signatures to your next change. For officers."
         "    approval-file  lines of NAME = VALUE; as in AWS's guide: Multi Token File Path, Number of \
@@ -136,4 +128,4 @@ commands! {
     "syncUser" "<user-id> <server>"
         "Lists the servers that have a user. There is nothing to synchronise: a user is on all of them."
         "", users::sync;
-}
+};

@@ -6,12 +6,12 @@ use strongroom_wire::message::{
     UserReply,
 };
 
-use super::table::COMMANDS;
-use super::{CloudHsmMgmtUtil, Login, mfa};
+use super::{CloudHsmMgmtUtil, Login, mfa, usage_error, user_id};
+use crate::commands::confirmed;
 use crate::error::Error;
 use crate::grammar::Password;
 use crate::legacy::users::yes;
-use crate::legacy::{HIDDEN_PASSWORD, errors, table, users};
+use crate::legacy::{HIDDEN_PASSWORD, errors, users};
 
 /// The first officer's name, and the password that the guide has for it before activation.
 const FIRST_OFFICER: (&str, &[u8]) = ("admin", b"password");
@@ -22,10 +22,6 @@ struct UserArguments {
     role: Role,
     name: String,
     password: Password,
-}
-
-fn usage_error(command: &str) -> Error {
-    table::find(COMMANDS, command).map_or_else(|error| error, |command| command.usage_error())
 }
 
 impl CloudHsmMgmtUtil {
@@ -43,21 +39,11 @@ impl CloudHsmMgmtUtil {
         };
         let role = users::role(kind)?;
         let password = match given {
-            HIDDEN_PASSWORD => self.hidden(new)?,
+            HIDDEN_PASSWORD if new => confirmed(&mut *self.input, "Enter password again: ")?,
+            HIDDEN_PASSWORD => self.input.password("Enter password: ")?,
             given => Password::new(given.as_bytes().to_vec()),
         };
         Ok(UserArguments { kind: kind.to_uppercase(), role, name: name.to_lowercase(), password })
-    }
-
-    fn hidden(&mut self, new: bool) -> Result<Password, Error> {
-        let first = self.input.password("Enter password: ")?;
-        if new {
-            let again = self.input.password("Enter password again: ")?;
-            if first.as_bytes() != again.as_bytes() {
-                return Err(Error::usage("The passwords differ"));
-            }
-        }
-        Ok(first)
     }
 
     fn nodes_connected(&self) -> usize {
@@ -157,16 +143,15 @@ pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) ->
         let change = ChangeMfa { user: user.name, role: user.role.into(), key, password };
         return cmu.change("changePswd", |session| session.change_mfa(change));
     }
-    cmu.change("changePswd", |session| {
-        session.change_password(ChangePassword {
-            user: user.name,
-            role: user.role.into(),
-            password,
-            old_password: None,
-            deregister_mfa: false,
-            deregister_quorum: false,
-        })
-    })
+    let change = ChangePassword {
+        user: user.name,
+        role: user.role.into(),
+        password,
+        old_password: None,
+        deregister_mfa: false,
+        deregister_quorum: false,
+    };
+    cmu.change("changePswd", |session| session.change_password(change))
 }
 
 pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
@@ -178,10 +163,8 @@ pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
     }
     let nodes = cmu.nodes_connected();
     writeln!(cmu.out, "Deleting user {name}({}) on {nodes} nodes", kind.to_uppercase())?;
-    cmu.change("deleteUser", |session| {
-        let delete = DeleteUser { user: name, role: role.into() };
-        session.delete_user(delete)
-    })
+    let delete = DeleteUser { user: name, role: role.into() };
+    cmu.change("deleteUser", |session| session.delete_user(delete))
 }
 
 pub(super) fn list(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
@@ -216,9 +199,7 @@ fn row(user: &UserReply) -> String {
 
 pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [id, _] = *arguments else { return Err(usage_error("syncUser")) };
-    let id: u32 = id.parse().map_err(|_| {
-        Error::usage(format!("Invalid user id {id}: expected a number from listUsers"))
-    })?;
+    let id = user_id(id)?;
     if !cmu.session.users()?.iter().any(|user| user.id == id) {
         return Err(Error::usage(format!("There is no user {id}")));
     }

@@ -9,12 +9,13 @@ use strongroom_wire::message::{
     SetAuditPolicy, SetCutOffPolicy, SetJoinPolicy, SetRecoveryKeys, SetSecurityGroup,
 };
 
-use super::{PasswordPrompt, Session, confirmed, files};
+use super::{PasswordPrompt, Session, asked, files};
 use crate::error::Error;
 use crate::grammar::{
     AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
     JoinPolicy, JoinPolicyArgs, JoinPolicyCommand, RecoveryKeysCommand, SecurityGroupCommand,
 };
+use crate::legacy::hsm::fips_state;
 
 pub(super) fn run(
     session: &mut Session,
@@ -23,10 +24,7 @@ pub(super) fn run(
 ) -> Result<Value, Error> {
     match command {
         ClusterCommand::Activate { password } => {
-            let password = match &password.password {
-                Some(given) => given.clone(),
-                None => confirmed(prompt)?,
-            };
+            let password = asked(password, prompt, true)?;
             session.activate_cluster(ActivateCluster { password: password.as_bytes().to_vec() })?;
             Ok(json!("Cluster activation successful"))
         }
@@ -50,8 +48,7 @@ pub(super) fn run(
             Ok(cut_off(session.cluster_info()?.cut_off_policy.unwrap_or_default().seconds))
         }
         ClusterCommand::CutOffPolicy(CutOffPolicyCommand::Set { seconds, .. }) => {
-            let set = SetCutOffPolicy { seconds: *seconds };
-            session.set_cut_off_policy(set)?;
+            session.set_cut_off_policy(SetCutOffPolicy { seconds: *seconds })?;
             Ok(cut_off(*seconds))
         }
         ClusterCommand::SecurityGroup(SecurityGroupCommand::Show) => {
@@ -94,11 +91,7 @@ fn hsm_info(session: &mut Session) -> Result<Value, Error> {
                 "firmware-version-minor": minor.to_string(),
                 "firmware-build-number": build.to_string(),
                 "firmware-id": format!("STRONGROOM-{major}.{minor:02}-{build:02}"),
-                "fips-state": if hsm.fips_mode {
-                    "2 [FIPS mode with single factor authentication]"
-                } else {
-                    "0 [non-FIPS mode with single factor authentication]"
-                }
+                "fips-state": fips_state(&hsm)
             })
         })
         .collect();

@@ -12,10 +12,11 @@ use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
 use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
-use strongroom_crypto::{Hash, Hasher, MechanismKind};
+use strongroom_crypto::{Hash, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{EddsaParameter, Mechanism, Parameter, PssParameter, Sign, Verify};
 
+use super::wrapping::{mgf1, plain};
 use super::{Session, files};
 use crate::error::Error;
 use crate::filter::FilterCriterion;
@@ -43,35 +44,30 @@ struct SignatureRequest<'a> {
 }
 
 pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Value, Error> {
+    use SignatureScheme::{Ecdsa, Ed25519ph, RsaPkcs, RsaPss};
     match command {
         CryptoCommand::Sign(command) => {
             let request = match command {
-                SignCommand::Ecdsa(data) => hashing(SignatureScheme::Ecdsa, data),
-                SignCommand::Ed25519(data) => ed25519(data),
-                SignCommand::Ed25519ph(data) => hashing(SignatureScheme::Ed25519ph, data),
+                SignCommand::Ecdsa(data) => hashing(Ecdsa, data),
+                SignCommand::Ed25519(data) => pure(CKM_EDDSA, data),
+                SignCommand::Ed25519ph(data) => hashing(Ed25519ph, data),
                 SignCommand::MlDsa(data) => ml_dsa(data),
-                SignCommand::RsaPkcs(data) => hashing(SignatureScheme::RsaPkcs, data),
-                SignCommand::RsaPkcsPss { data, pss } => {
-                    hashing(SignatureScheme::RsaPss(pss), data)
-                }
+                SignCommand::RsaPkcs(data) => hashing(RsaPkcs, data),
+                SignCommand::RsaPkcsPss { data, pss } => hashing(RsaPss(pss), data),
             };
             sign(session, request?)
         }
         CryptoCommand::Verify(command) => {
             let (request, signature) = match command {
-                VerifyCommand::Ecdsa { data, signature } => {
-                    (hashing(SignatureScheme::Ecdsa, data), signature)
-                }
-                VerifyCommand::Ed25519 { data, signature } => (ed25519(data), signature),
+                VerifyCommand::Ecdsa { data, signature } => (hashing(Ecdsa, data), signature),
+                VerifyCommand::Ed25519 { data, signature } => (pure(CKM_EDDSA, data), signature),
                 VerifyCommand::Ed25519ph { data, signature } => {
-                    (hashing(SignatureScheme::Ed25519ph, data), signature)
+                    (hashing(Ed25519ph, data), signature)
                 }
                 VerifyCommand::MlDsa { data, signature } => (ml_dsa(data), signature),
-                VerifyCommand::RsaPkcs { data, signature } => {
-                    (hashing(SignatureScheme::RsaPkcs, data), signature)
-                }
+                VerifyCommand::RsaPkcs { data, signature } => (hashing(RsaPkcs, data), signature),
                 VerifyCommand::RsaPkcsPss { data, pss, signature } => {
-                    (hashing(SignatureScheme::RsaPss(pss), data), signature)
+                    (hashing(RsaPss(pss), data), signature)
                 }
             };
             verify(session, request?, signature)
@@ -88,20 +84,17 @@ fn hashing<'a>(
     Ok(SignatureRequest { filter: &args.key_filter, mechanism, data, prehashed: true })
 }
 
-fn ed25519(args: &PlainArgs) -> Result<SignatureRequest<'_>, Error> {
-    let mechanism = Mechanism { kind: CKM_EDDSA, parameter: None };
-    let data = whole(&args.input)?;
+/// A request for a scheme that takes all the data instead of a digest.
+fn pure(kind: u64, args: &PlainArgs) -> Result<SignatureRequest<'_>, Error> {
+    let (mechanism, data) = (plain(kind), whole(&args.input)?);
     Ok(SignatureRequest { filter: &args.key_filter, mechanism, data, prehashed: false })
 }
 
 fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>, Error> {
-    let kind = match args.data_type {
-        MlDsaData::Raw => CKM_ML_DSA,
-        MlDsaData::ExternalMu => CKM_CLOUDHSM_EXT_MU_ML_DSA,
-    };
-    let data = whole(&args.plain.input)?;
-    let mechanism = Mechanism { kind, parameter: None };
-    Ok(SignatureRequest { filter: &args.plain.key_filter, mechanism, data, prehashed: false })
+    match args.data_type {
+        MlDsaData::Raw => pure(CKM_ML_DSA, &args.plain),
+        MlDsaData::ExternalMu => pure(CKM_CLOUDHSM_EXT_MU_ML_DSA, &args.plain),
+    }
 }
 
 fn sign(session: &mut Session, request: SignatureRequest<'_>) -> Result<Value, Error> {
@@ -151,27 +144,23 @@ impl SignatureScheme<'_> {
             Self::RsaPss(_) => MechanismKind::RsaPss,
         };
         let named = strongroom_crypto::mechanism::hashing(operation, hash, CKF_SIGN);
-        let kind = named
-            .ok_or_else(|| {
-                Error::usage("This signature scheme does not support the given --hash-function")
-            })?
-            .number;
+        let Some(row) = named else {
+            return Err(Error::usage(
+                "This signature scheme does not support the given --hash-function",
+            ));
+        };
         let parameter = match self {
             Self::RsaPss(pss) if pss.mgf != hash => {
                 return Err(Error::usage("--mgf must use the same hash as --hash-function"));
             }
             Self::RsaPss(pss) => Some(Parameter::Pss(PssParameter {
                 hash: hash.mechanism(),
-                mgf: hash.mgf().ok_or_else(|| {
-                    Error::usage(
-                        "MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash",
-                    )
-                })?,
+                mgf: mgf1(hash)?,
                 salt_length: pss.salt_length,
             })),
             _ => None,
         };
-        Ok(Mechanism { kind, parameter })
+        Ok(Mechanism { kind: row.number, parameter })
     }
 
     /// The digest that is signed.
@@ -204,22 +193,10 @@ impl SignatureScheme<'_> {
 }
 
 fn hashed(input: &DataInput, hash: Hash) -> Result<Vec<u8>, Error> {
-    let mut hasher = Hasher::new(hash);
     match (&input.data, &input.data_path) {
-        (Some(data), _) => hasher.update(&data.0),
-        (None, Some(path)) => {
-            let mut file = File::open(path).map_err(Error::file(path))?;
-            let mut block = vec![0; 64 * 1024];
-            loop {
-                match file.read(&mut block).map_err(Error::file(path))? {
-                    0 => break,
-                    length => hasher.update(&block[..length]),
-                }
-            }
-        }
-        (None, None) => return Err(Error::usage("Give --data or --data-path")),
+        (None, Some(path)) => files::digest(path, hash),
+        _ => Ok(hash.digest(&whole(input)?)),
     }
-    Ok(hasher.finish())
 }
 
 /// All the data, which goes to the HSM.

@@ -1,8 +1,10 @@
 //! Small files that commands read: signatures, wrapped keys, certificates, keys, tokens.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use strongroom_crypto::{Hash, Hasher};
 use strongroom_files::{ParseError, json, key, pem};
 use zeroize::Zeroizing;
 
@@ -33,6 +35,19 @@ pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
 /// A signature or a wrapped key, as bytes or in Base64.
 pub(crate) fn binary(path: &Path) -> Result<Vec<u8>, Error> {
     Ok(read(path, pem::binary)?.to_vec())
+}
+
+/// The digest of a file of any size.
+pub(crate) fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>, Error> {
+    let mut hasher = Hasher::new(hash);
+    let mut file = std::fs::File::open(path).map_err(Error::file(path))?;
+    let mut block = vec![0; 64 * 1024];
+    loop {
+        match file.read(&mut block).map_err(Error::file(path))? {
+            0 => return Ok(hasher.finish()),
+            length => hasher.update(&block[..length]),
+        }
+    }
 }
 
 /// The value of `option`, or else the content of the file that `option-path` names.

@@ -3,10 +3,11 @@
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
-use strongroom_wire::message::{GenerateKey, GenerateKeyPair, Mechanism, Template};
+use strongroom_wire::message::{Attribute, GenerateKey, GenerateKeyPair, PairReply, Template};
 
 use super::Session;
-use crate::attributes::{KeyKind, attribute, template, ulong};
+use super::wrapping::plain;
+use crate::attributes::{KeyKind, attribute, rsa_parameters, template, ulong};
 use crate::error::Error;
 use crate::grammar::{PairCommand, SymmetricCommand};
 
@@ -19,25 +20,15 @@ pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Re
     };
     let mut attributes = template(kind, &args.label, args.session, &args.attributes);
     attributes.push(attribute(CKA_VALUE_LEN, ulong(args.key_length_bytes)));
-    let request = GenerateKey {
-        mechanism: Some(Mechanism { kind: mechanism, parameter: None }),
-        template: Some(Template { attributes }),
-    };
-    let handle = session.generate_key(request)?;
+    let handle = session.generate(mechanism, attributes)?;
     Ok(json!({ "key": session.show(handle)? }))
 }
 
 pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value, Error> {
     let (mechanism, args, specific) = match command {
         PairCommand::Rsa { pair, modulus_size_bits, public_exponent } => {
-            let exponent = public_exponent.to_be_bytes();
-            let leading = exponent.iter().take_while(|byte| **byte == 0).count();
-            let specific = vec![
-                attribute(CKA_MODULUS_BITS, ulong(*modulus_size_bits)),
-                attribute(CKA_PUBLIC_EXPONENT, exponent[leading..].to_vec()),
-            ];
             // CloudHSM makes its RSA keys by X9.31, the generation that FIPS 186 asks for.
-            (CKM_RSA_X9_31_KEY_PAIR_GEN, pair, specific)
+            (CKM_RSA_X9_31_KEY_PAIR_GEN, pair, rsa_parameters(*modulus_size_bits, *public_exponent))
         }
         PairCommand::Ec { pair, curve } => {
             (CKM_EC_KEY_PAIR_GEN, pair, vec![attribute(CKA_EC_PARAMS, curve.to_vec())])
@@ -52,14 +43,31 @@ pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value
     public.extend(specific);
     let private =
         template(KeyKind::Private, &args.private_label, args.session, &args.private_attributes);
-    let request = GenerateKeyPair {
-        mechanism: Some(Mechanism { kind: mechanism, parameter: None }),
-        public_template: Some(Template { attributes: public }),
-        private_template: Some(Template { attributes: private }),
-    };
-    let pair = session.generate_key_pair(request)?;
+    let pair = session.generate_pair(mechanism, public, private)?;
     Ok(json!({
         "public_key": session.show(pair.public_handle)?,
         "private_key": session.show(pair.private_handle)?
     }))
+}
+
+impl Session {
+    /// Generates a symmetric key.
+    pub(crate) fn generate(&mut self, kind: u64, attributes: Vec<Attribute>) -> Result<u64, Error> {
+        let (mechanism, template) = (Some(plain(kind)), Some(Template { attributes }));
+        self.generate_key(GenerateKey { mechanism, template })
+    }
+
+    /// Generates a key pair.
+    pub(crate) fn generate_pair(
+        &mut self,
+        kind: u64,
+        public: Vec<Attribute>,
+        private: Vec<Attribute>,
+    ) -> Result<PairReply, Error> {
+        self.generate_key_pair(GenerateKeyPair {
+            mechanism: Some(plain(kind)),
+            public_template: Some(Template { attributes: public }),
+            private_template: Some(Template { attributes: private }),
+        })
+    }
 }

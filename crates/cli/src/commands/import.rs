@@ -9,7 +9,7 @@ use strongroom_crypto::{Key, Scheme};
 use strongroom_wire::message::{Attribute, CreateObject, Template};
 
 use super::{Session, files};
-use crate::attributes::{KeyKind, attribute, template, ulong};
+use crate::attributes::{KeyKind, attribute, class_and_type, template};
 use crate::ec_point;
 use crate::error::Error;
 use crate::grammar::{ImportCommand, PublicKeyTypeClass};
@@ -17,31 +17,30 @@ use crate::grammar::{ImportCommand, PublicKeyTypeClass};
 pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Value, Error> {
     let ImportCommand::Pem { path, label, key_type_class, attributes } = command;
     let mut wanted = template(KeyKind::Public, label, false, attributes);
-    wanted.extend(material(path, *key_type_class)?);
-    let handle = session.create(wanted)?;
-    Ok(json!({ "key": session.show(handle)?, "message": "Successfully imported key" }))
-}
-
-/// The file's key, as attributes.
-fn material(path: &Path, wanted: PublicKeyTypeClass) -> Result<Vec<Attribute>, Error> {
-    let unknown =
-        || Error::usage(format!("{} has a public key of an unsupported type", path.display()));
-    let key = Key::from_spki(&files::public_key(path)?).map_err(|_| unknown())?;
-    let (found, attributes) = public_attributes(&key).ok_or_else(unknown)?;
-    if found != wanted {
+    let (found, material) = read_public(path)?;
+    if found != *key_type_class {
         return Err(Error::usage(format!(
             "The key in {} does not match --key-type-class",
             path.display()
         )));
     }
-    Ok(attributes)
+    wanted.extend(material);
+    let handle = session.create(wanted)?;
+    Ok(json!({ "key": session.show(handle)?, "message": "Successfully imported key" }))
+}
+
+/// The file's public key: its type, and its attributes.
+pub(crate) fn read_public(path: &Path) -> Result<(PublicKeyTypeClass, Vec<Attribute>), Error> {
+    let key = Key::from_spki(&files::public_key(path)?).ok();
+    let attributes = key.as_ref().and_then(public_attributes);
+    attributes.ok_or_else(|| {
+        Error::usage(format!("{} has a public key of an unsupported type", path.display()))
+    })
 }
 
 /// A public key as C_CreateObject takes it.
 pub(crate) fn public_attributes(key: &Key) -> Option<(PublicKeyTypeClass, Vec<Attribute>)> {
-    let head = |key_type| {
-        vec![attribute(CKA_CLASS, ulong(CKO_PUBLIC_KEY)), attribute(CKA_KEY_TYPE, ulong(key_type))]
-    };
+    let head = |key_type| class_and_type(CKO_PUBLIC_KEY, key_type).to_vec();
     let on_curve = |params: &[u8], point: &[u8]| {
         let mut attributes = head(CKK_EC);
         attributes.push(attribute(CKA_EC_PARAMS, params.to_vec()));

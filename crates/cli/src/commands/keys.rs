@@ -11,7 +11,7 @@ use strongroom_wire::message::{
     DestroyObject, FindObjects, KeyInfo, SetAttributes, ShareKey, Template,
 };
 
-use super::{Session, attest, rules};
+use super::{Session, attest, generate, import, rules, wrapping};
 use crate::attributes::{self, ulong};
 use crate::error::Error;
 use crate::filter::{FilterCriterion, KeyFilter};
@@ -48,16 +48,13 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
             Ok(json!({ "message": "Successfully generated key file" }))
         }
         KeyCommand::SetAttribute { filter, name, value, .. } => {
-            set_attribute(session, filter, name, value)
+            let template = Some(Template { attributes: vec![attributes::change(name, value)?] });
+            let handle = session.find_one(filter)?;
+            session.set_attributes(SetAttributes { handle, template })?;
+            Ok(json!({ "message": "Attribute set successfully" }))
         }
-        KeyCommand::Share(args) => {
-            share(session, args, true)?;
-            Ok(json!({ "message": "Key shared successfully" }))
-        }
-        KeyCommand::Unshare(args) => {
-            share(session, args, false)?;
-            Ok(json!({ "message": "Key unshared successfully" }))
-        }
+        KeyCommand::Share(args) => share(session, args, true),
+        KeyCommand::Unshare(args) => share(session, args, false),
         KeyCommand::Attest(args) => attest::run(session, args),
         KeyCommand::SetPolicy(args) => rules::set_policy(session, args),
         KeyCommand::Tag(args) => rules::tag(session, args),
@@ -67,34 +64,20 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
         KeyCommand::Replicate { .. } => {
             Err(Error::usage("replicate requires --source-cluster-id and --destination-cluster-id"))
         }
-        KeyCommand::GenerateSymmetric(_)
-        | KeyCommand::GenerateAsymmetricPair(_)
-        | KeyCommand::Import(_)
-        | KeyCommand::Wrap(_)
-        | KeyCommand::Unwrap(_) => {
-            Err(Error::usage("Internal error: unexpected key command. Please report it"))
-        }
+        KeyCommand::GenerateSymmetric(command) => generate::symmetric(session, command),
+        KeyCommand::GenerateAsymmetricPair(command) => generate::pair(session, command),
+        KeyCommand::Import(command) => import::run(session, command),
+        KeyCommand::Wrap(command) => wrapping::wrap(session, command),
+        KeyCommand::Unwrap(command) => wrapping::unwrap(session, command),
     }
 }
 
-fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<(), Error> {
+fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<Value, Error> {
     let handle = session.find_one(&args.filter)?;
     let (user, role) = (args.user.username.clone(), args.user.role.wire().into());
     session.share_key(ShareKey { handle, user, role, share })?;
-    Ok(())
-}
-
-fn set_attribute(
-    session: &mut Session,
-    criteria: &[FilterCriterion],
-    name: &str,
-    value: &str,
-) -> Result<Value, Error> {
-    let attribute = attributes::change(name, value)?;
-    let handle = session.find_one(criteria)?;
-    let template = Some(Template { attributes: vec![attribute] });
-    session.set_attributes(SetAttributes { handle, template })?;
-    Ok(json!({ "message": "Attribute set successfully" }))
+    let message = if share { "Key shared successfully" } else { "Key unshared successfully" };
+    Ok(json!({ "message": message }))
 }
 
 fn list(
@@ -113,7 +96,7 @@ fn list(
         matched.push(if verbose {
             session.show(*handle)?
         } else {
-            KeyAttributes::read_some(&mut *session.backend, *handle, vec![CKA_LABEL])?.brief()
+            session.read(*handle, vec![CKA_LABEL])?.brief()
         });
     }
     let mut data = json!({
@@ -142,9 +125,8 @@ fn name_keys(
     };
     let mut named = BTreeMap::new();
     for handle in handles {
-        let key =
-            KeyAttributes::read_some(&mut *session.backend, handle, vec![CKA_CLASS, CKA_LABEL])?;
-        let label = String::from_utf8_lossy(key.value(CKA_LABEL).unwrap_or_default()).into_owned();
+        let key = session.read(handle, vec![CKA_CLASS, CKA_LABEL])?;
+        let label = key.label();
         if key.class() != Some(CKO_PRIVATE_KEY) || label.is_empty() {
             return Err(Error::usage(format!(
                 "Key {} is not a private key with a label, which ksp-key-reference requires",
@@ -168,7 +150,7 @@ fn name_keys(
 impl Session {
     /// A key in its long form.
     pub(super) fn show(&mut self, handle: u64) -> Result<Value, Error> {
-        let key = KeyAttributes::read(&mut *self.backend, handle)?;
+        let key = self.read_all(handle)?;
         Ok(key.full(&self.key_info(KeyInfo { handle })?))
     }
 
@@ -182,14 +164,14 @@ impl Session {
 
     /// The file of a key's public half.
     fn public_pem(&mut self, handle: u64) -> Result<String, Error> {
-        let key = KeyAttributes::read(&mut *self.backend, handle)?;
+        let key = self.read_all(handle)?;
         let spki = self.public_part(&key)?.spki().ok_or(Error::UnexpectedReply("GetAttributes"))?;
         Ok(pem::encode("PUBLIC KEY", &spki))
     }
 
     /// A private key's file that names it instead of holding it.
     pub(crate) fn reference_pem(&mut self, handle: u64) -> Result<String, Error> {
-        let key = KeyAttributes::read(&mut *self.backend, handle)?;
+        let key = self.read_all(handle)?;
         if key.class() != Some(CKO_PRIVATE_KEY) {
             return Err(Error::usage(format!(
                 "Key {} is not a private key, which reference-pem requires",
@@ -225,7 +207,7 @@ impl Session {
         }
         let mut admitted = Vec::new();
         for handle in handles {
-            if filter.admits(&KeyAttributes::read(&mut *self.backend, handle)?.attributes()) {
+            if filter.admits(&self.read_all(handle)?.attributes()) {
                 admitted.push(handle);
             }
         }
@@ -279,7 +261,7 @@ impl Session {
         self.collect_matches(&filter, Some(CKO_PUBLIC_KEY), &mut handles)?;
         let mut found: Option<PublicKeyParts> = None;
         for handle in handles {
-            let public = KeyAttributes::read(&mut *self.backend, handle)?.public_part();
+            let public = self.read_all(handle)?.public_part();
             match (&found, public) {
                 (None, public) => found = public,
                 // A check value is only three bytes: two different keys that share it leave no

@@ -22,8 +22,6 @@ mod tokens;
 mod users;
 pub(crate) mod wrapping;
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 use strongroom_client::{Call, CallOptions};
 use strongroom_wire::message as wire;
@@ -31,10 +29,7 @@ use strongroom_wire::message::{ClusterPhase, Operation, Outcome};
 
 use crate::backend::{Backend, ChallengeSigner};
 use crate::error::Error;
-use crate::grammar::{
-    ChangeMfaCommand, ChangeQuorumCommand, Command, Credentials, KeyCommand, MfaFactor, Password,
-    QuorumCommand, Role, UserArg, UserCommand,
-};
+use crate::grammar::{Command, MfaFactor, Password, PasswordArg, QuorumCommand, Role};
 
 /// A source of passwords.
 pub(crate) trait PasswordPrompt {
@@ -46,7 +41,8 @@ pub(crate) trait PasswordPrompt {
 
 /// A cluster and the login to it.
 pub(crate) struct Session {
-    backend: Box<dyn Backend>,
+    /// Calls through it carry no approvals.
+    pub(crate) backend: Box<dyn Backend>,
     /// The logged-in role.
     role: Option<Role>,
     /// The logged-in user.
@@ -64,11 +60,6 @@ impl Session {
     /// The cluster's id.
     pub(crate) fn cluster_id(&self) -> String {
         self.backend.cluster_id()
-    }
-
-    /// Whether somebody is logged in.
-    pub(crate) fn is_logged_in(&self) -> bool {
-        self.role.is_some()
     }
 
     /// An error if `wanted` is another cluster than this one.
@@ -96,24 +87,7 @@ impl Session {
         Ok(())
     }
 
-    /// The same with a signed token beside the password: it is written to a file, and the key's holder signs it there.
-    fn login_signed(
-        &mut self,
-        user: &UserArg,
-        password: &Password,
-        token: &Path,
-        prompt: &mut dyn PasswordPrompt,
-    ) -> Result<(), Error> {
-        self.login_signed_as(&user.username, user.role.wire(), password, &mut |data| {
-            tokens::write_factor(token, data)?;
-            let question = "Enter signed token file path (press enter if same as the unsigned \
-                            token file):";
-            let signed = quorum::asked_path(prompt, question, token)?;
-            tokens::read_factor(&signed, data)
-        })
-    }
-
-    /// The same, with `sign` making the signature.
+    /// The same with a signed token beside the password: `sign` makes the signature.
     pub(crate) fn login_signed_as(
         &mut self,
         user: &str,
@@ -164,11 +138,6 @@ impl Session {
         self.backend.phase()
     }
 
-    /// The session's backend.
-    pub(crate) fn backend_mut(&mut self) -> &mut dyn Backend {
-        &mut *self.backend
-    }
-
     /// Runs one command.
     pub(crate) fn run(
         &mut self,
@@ -200,12 +169,13 @@ impl Session {
     ) -> Result<Value, Error> {
         match command {
             Command::Login { credentials, factor } => {
-                let password = asked(credentials, prompt, false)?;
+                let password = asked(&credentials.password, prompt, false)?;
                 let user = &credentials.user;
                 match factor {
                     None => self.login(&user.username, user.role, &password)?,
                     Some(MfaFactor::MfaTokenSign { token }) => {
-                        self.login_signed(user, &password, token, prompt)?;
+                        let sign = &mut |data: &[u8]| quorum::sign_factor(prompt, token, data);
+                        self.login_signed_as(&user.username, user.role.wire(), &password, sign)?;
                     }
                 }
                 Ok(users::shown(user))
@@ -216,40 +186,8 @@ impl Session {
                 Ok(json!("Logout successful"))
             }
             Command::Cluster(command) => cluster::run(self, command, prompt),
-            Command::User(UserCommand::List) => users::list(self),
-            Command::User(UserCommand::Create { credentials, .. }) => {
-                users::create(self, credentials, &asked(credentials, prompt, true)?)
-            }
-            Command::User(UserCommand::ChangePassword {
-                credentials,
-                deregister_mfa,
-                deregister_quorum,
-                ..
-            }) => {
-                let password = asked(credentials, prompt, true)?;
-                let deregister = (*deregister_mfa, *deregister_quorum);
-                users::change_password(self, credentials, &password, deregister)
-            }
-            Command::User(UserCommand::Delete { user, .. }) => users::delete(self, user),
-            Command::User(UserCommand::Replicate { .. }) => Err(Error::usage(
-                "replicate requires --source-cluster-id and --destination-cluster-id",
-            )),
-            Command::User(UserCommand::ChangeMfa(ChangeMfaCommand::TokenSign(args))) => {
-                quorum::change_mfa(self, args, prompt)
-            }
-            Command::User(UserCommand::ChangeQuorum(ChangeQuorumCommand::TokenSign(command))) => {
-                quorum::register(self, command)
-            }
+            Command::User(command) => users::run(self, command, prompt),
             Command::Quorum(QuorumCommand::TokenSign(command)) => quorum::run(self, command),
-            Command::Key(KeyCommand::GenerateSymmetric(command)) => {
-                generate::symmetric(self, command)
-            }
-            Command::Key(KeyCommand::GenerateAsymmetricPair(command)) => {
-                generate::pair(self, command)
-            }
-            Command::Key(KeyCommand::Import(command)) => import::run(self, command),
-            Command::Key(KeyCommand::Wrap(command)) => wrapping::wrap(self, command),
-            Command::Key(KeyCommand::Unwrap(command)) => wrapping::unwrap(self, command),
             Command::Key(command) => keys::run(self, command),
             Command::Crypto(command) => crypto::run(self, command),
         }
@@ -284,25 +222,23 @@ fn role_of(role: wire::Role) -> Result<Role, Error> {
 
 /// The password given on the command line, or asked for.
 fn asked(
-    credentials: &Credentials,
+    given: &PasswordArg,
     prompt: &mut dyn PasswordPrompt,
     new: bool,
 ) -> Result<Password, Error> {
-    match &credentials.password.password {
+    match &given.password {
         Some(given) => Ok(given.clone()),
-        None if new => confirmed(prompt),
+        None if new => confirmed(prompt, "Confirm password: "),
         None => prompt.password("Enter password: "),
     }
 }
 
-/// A new password, asked for twice.
-fn confirmed(prompt: &mut dyn PasswordPrompt) -> Result<Password, Error> {
+/// A new password, asked for twice; `again` is the second prompt.
+pub(crate) fn confirmed(prompt: &mut dyn PasswordPrompt, again: &str) -> Result<Password, Error> {
     let first = prompt.password("Enter password: ")?;
-    let again = prompt.password("Confirm password: ")?;
     // Both come from the same person: nothing can be learnt from how long this takes.
-    if first.as_bytes() == again.as_bytes() {
-        Ok(first)
-    } else {
-        Err(Error::usage("The passwords differ"))
+    if first.as_bytes() != prompt.password(again)?.as_bytes() {
+        return Err(Error::usage("The passwords differ"));
     }
+    Ok(first)
 }

@@ -123,13 +123,7 @@ pub(super) fn change_mfa(
         None => None,
         Some(token) => {
             let approval_data = session.token(QuorumService::Registration, None)?;
-            tokens::write_factor(token, &approval_data)?;
-            let signed = asked_path(
-                prompt,
-                "Enter signed token file path (press enter if same as the unsigned token file):",
-                token,
-            )?;
-            let signature = tokens::read_factor(&signed, &approval_data)?;
+            let signature = sign_factor(prompt, token, &approval_data)?;
             let public_key = asked_path(prompt, "Enter public key PEM file path:", Path::new(""))?;
             let public_key = files::public_key(&public_key)?;
             Some(SignerKey { public_key, approval_data, signature })
@@ -145,6 +139,17 @@ pub(super) fn change_mfa(
     Ok(users::shown(user))
 }
 
+/// Writes `data` to the file `token`, where the key's holder signs it, and reads the signature.
+pub(super) fn sign_factor(
+    prompt: &mut dyn PasswordPrompt,
+    token: &Path,
+    data: &[u8],
+) -> Result<Vec<u8>, Error> {
+    tokens::write_factor(token, data)?;
+    let question = "Enter signed token file path (press enter if same as the unsigned token file):";
+    tokens::read_factor(&asked_path(prompt, question, token)?, data)
+}
+
 /// Checks that the user exists before anyone signs.
 fn check_user_exists(session: &mut Session, name: &str) -> Result<(), Error> {
     let exists = session.list_users()?.users.iter().any(|user| user.user == name);
@@ -152,7 +157,7 @@ fn check_user_exists(session: &mut Session, name: &str) -> Result<(), Error> {
 }
 
 /// Asks for a path. An empty answer means `default`.
-pub(super) fn asked_path(
+fn asked_path(
     prompt: &mut dyn PasswordPrompt,
     question: &str,
     default: &Path,

@@ -15,7 +15,7 @@ pub(crate) fn run(
     destination: &mut Session,
 ) -> Result<Value, Error> {
     for session in [&*source, &*destination] {
-        if !session.is_logged_in() {
+        if session.user().is_none() {
             let cluster = session.cluster_id();
             return Err(Error::usage(format!(
                 "Not logged in to {cluster}. Log in with --cluster-id {cluster}; a single command takes \

@@ -4,9 +4,53 @@ use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
 use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role};
 
-use super::Session;
+use super::{PasswordPrompt, Session, asked, quorum};
 use crate::error::Error;
-use crate::grammar::{Credentials, Password, UserArg};
+use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
+
+/// `user …`
+pub(super) fn run(
+    session: &mut Session,
+    command: &UserCommand,
+    prompt: &mut dyn PasswordPrompt,
+) -> Result<Value, Error> {
+    match command {
+        UserCommand::List => Ok(json!({ "users": all(session, false)? })),
+        UserCommand::Create { credentials: Credentials { user, password }, .. } => {
+            let password = asked(password, prompt, true)?.as_bytes().to_vec();
+            let (name, role) = (user.username.clone(), user.role.wire().into());
+            session.create_user(CreateUser { user: name, role, password, key: None })?;
+            Ok(shown(user))
+        }
+        UserCommand::ChangePassword { credentials, deregister_mfa, deregister_quorum, .. } => {
+            let Credentials { user, password } = credentials;
+            let password = asked(password, prompt, true)?;
+            session.change_password(ChangePassword {
+                user: user.username.clone(),
+                role: user.role.wire().into(),
+                password: password.as_bytes().to_vec(),
+                old_password: None,
+                deregister_mfa: *deregister_mfa,
+                deregister_quorum: *deregister_quorum,
+            })?;
+            Ok(shown(user))
+        }
+        UserCommand::Delete { user, .. } => {
+            let delete = DeleteUser { user: user.username.clone(), role: user.role.wire().into() };
+            session.delete_user(delete)?;
+            Ok(shown(user))
+        }
+        UserCommand::Replicate { .. } => {
+            Err(Error::usage("replicate requires --source-cluster-id and --destination-cluster-id"))
+        }
+        UserCommand::ChangeMfa(ChangeMfaCommand::TokenSign(args)) => {
+            quorum::change_mfa(session, args, prompt)
+        }
+        UserCommand::ChangeQuorum(ChangeQuorumCommand::TokenSign(command)) => {
+            quorum::register(session, command)
+        }
+    }
+}
 
 /// A role's name in the output.
 pub(super) fn role_name(role: Role) -> &'static str {
@@ -22,10 +66,6 @@ pub(super) fn role_name(role: Role) -> &'static str {
 /// The user that a command was about.
 pub(super) fn shown(user: &UserArg) -> Value {
     json!({ "username": user.username, "role": role_name(user.role.wire()) })
-}
-
-pub(super) fn list(session: &mut Session) -> Result<Value, Error> {
-    Ok(json!({ "users": all(session, false)? }))
 }
 
 /// One user, as the guide shows one that was replicated: with an empty list if it has no key.
@@ -52,41 +92,4 @@ fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>, Error> {
         Value::Object(shown)
     });
     Ok(users.collect())
-}
-
-pub(super) fn create(
-    session: &mut Session,
-    Credentials { user, .. }: &Credentials,
-    password: &Password,
-) -> Result<Value, Error> {
-    session.create_user(CreateUser {
-        user: user.username.clone(),
-        role: user.role.wire().into(),
-        password: password.as_bytes().to_vec(),
-        key: None,
-    })?;
-    Ok(shown(user))
-}
-
-pub(super) fn change_password(
-    session: &mut Session,
-    Credentials { user, .. }: &Credentials,
-    password: &Password,
-    (deregister_mfa, deregister_quorum): (bool, bool),
-) -> Result<Value, Error> {
-    session.change_password(ChangePassword {
-        user: user.username.clone(),
-        role: user.role.wire().into(),
-        password: password.as_bytes().to_vec(),
-        old_password: None,
-        deregister_mfa,
-        deregister_quorum,
-    })?;
-    Ok(shown(user))
-}
-
-pub(super) fn delete(session: &mut Session, user: &UserArg) -> Result<Value, Error> {
-    session
-        .delete_user(DeleteUser { user: user.username.clone(), role: user.role.wire().into() })?;
-    Ok(shown(user))
 }

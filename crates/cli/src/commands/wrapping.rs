@@ -18,31 +18,26 @@ use strongroom_wire::vendor::{
 };
 
 use super::{Session, files};
-use crate::attributes::{self, KeyKind, attribute, template, ulong};
+use crate::attributes::{self, KeyKind, class_and_type, template};
 use crate::error::Error;
-use crate::grammar::{
-    GcmArgs, KeyTypeClass, OaepArgs, UnwrapArgs, UnwrapCommand, WrapArgs, WrapCommand,
-};
+use crate::grammar::{GcmArgs, KeyTypeClass, UnwrapCommand, WrapCommand};
 use crate::key::KeyAttributes;
 
 /// The one-time key of CKM_RSA_AES_KEY_WRAP, in bits.
 const ONE_TIME_KEY_BITS: u32 = 256;
 
 pub(super) fn wrap(session: &mut Session, command: &WrapCommand) -> Result<Value, Error> {
-    let (args, mechanism) = match command {
-        WrapCommand::AesGcm { wrap, gcm } => (wrap, aes_gcm(gcm, Vec::new())),
-        WrapCommand::AesNoPad(wrap) => (wrap, plain(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD)),
-        WrapCommand::AesPkcs5Pad(wrap) => (wrap, plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD)),
-        WrapCommand::AesZeroPad(wrap) => (wrap, plain(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD)),
-        WrapCommand::CloudhsmAesGcm { wrap, gcm } => (wrap, cloudhsm_aes_gcm(gcm)),
-        WrapCommand::RsaAes { wrap, oaep } => (wrap, rsa_aes(oaep)?),
-        WrapCommand::RsaOaep { wrap, oaep } => (wrap, rsa_oaep(oaep)?),
-        WrapCommand::RsaPkcs(wrap) => (wrap, plain(CKM_RSA_PKCS)),
+    let args = command.args();
+    let mechanism = match command {
+        WrapCommand::AesGcm { gcm, .. } => aes_gcm(gcm, Vec::new()),
+        WrapCommand::AesNoPad(_) => plain(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD),
+        WrapCommand::AesPkcs5Pad(_) => plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD),
+        WrapCommand::AesZeroPad(_) => plain(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD),
+        WrapCommand::CloudhsmAesGcm { gcm, .. } => cloudhsm_aes_gcm(gcm),
+        WrapCommand::RsaAes { oaep, .. } => rsa_aes(oaep.hash_function, oaep.mgf)?,
+        WrapCommand::RsaOaep { oaep, .. } => rsa_oaep(oaep.hash_function, oaep.mgf)?,
+        WrapCommand::RsaPkcs(_) => plain(CKM_RSA_PKCS),
     };
-    wrap_by(session, mechanism, args)
-}
-
-fn wrap_by(session: &mut Session, mechanism: Mechanism, args: &WrapArgs) -> Result<Value, Error> {
     let payload = session.find_one(&args.payload_filter)?;
     let wrapping = session.find_one(&args.wrapping_filter)?;
     let wrapped = session.wrap(wrapping, mechanism, payload)?;
@@ -64,24 +59,17 @@ fn wrap_by(session: &mut Session, mechanism: Mechanism, args: &WrapArgs) -> Resu
 }
 
 pub(super) fn unwrap(session: &mut Session, command: &UnwrapCommand) -> Result<Value, Error> {
-    let (args, mechanism) = match command {
-        UnwrapCommand::AesGcm { unwrap, gcm, iv } => (unwrap, aes_gcm(gcm, iv.0.clone())),
-        UnwrapCommand::AesNoPad(unwrap) => (unwrap, plain(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD)),
-        UnwrapCommand::AesPkcs5Pad(unwrap) => (unwrap, plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD)),
-        UnwrapCommand::AesZeroPad(unwrap) => (unwrap, plain(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD)),
-        UnwrapCommand::CloudhsmAesGcm { unwrap, gcm } => (unwrap, cloudhsm_aes_gcm(gcm)),
-        UnwrapCommand::RsaAes { unwrap, oaep } => (unwrap, rsa_aes(oaep)?),
-        UnwrapCommand::RsaOaep { unwrap, oaep } => (unwrap, rsa_oaep(oaep)?),
-        UnwrapCommand::RsaPkcs(unwrap) => (unwrap, plain(CKM_RSA_PKCS)),
+    let args = command.args();
+    let mechanism = match command {
+        UnwrapCommand::AesGcm { gcm, iv, .. } => aes_gcm(gcm, iv.0.clone()),
+        UnwrapCommand::AesNoPad(_) => plain(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD),
+        UnwrapCommand::AesPkcs5Pad(_) => plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD),
+        UnwrapCommand::AesZeroPad(_) => plain(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD),
+        UnwrapCommand::CloudhsmAesGcm { gcm, .. } => cloudhsm_aes_gcm(gcm),
+        UnwrapCommand::RsaAes { oaep, .. } => rsa_aes(oaep.hash_function, oaep.mgf)?,
+        UnwrapCommand::RsaOaep { oaep, .. } => rsa_oaep(oaep.hash_function, oaep.mgf)?,
+        UnwrapCommand::RsaPkcs(_) => plain(CKM_RSA_PKCS),
     };
-    unwrap_by(session, mechanism, args)
-}
-
-fn unwrap_by(
-    session: &mut Session,
-    mechanism: Mechanism,
-    args: &UnwrapArgs,
-) -> Result<Value, Error> {
     let wrapped = files::bytes_or_base64(&args.wrapped.data, &args.wrapped.data_path, "--data")?;
     let (kind, class, key_type) = match args.key_type_class {
         KeyTypeClass::Aes => (KeyKind::Aes, CKO_SECRET_KEY, CKK_AES),
@@ -91,8 +79,7 @@ fn unwrap_by(
         KeyTypeClass::RsaPrivate => (KeyKind::Private, CKO_PRIVATE_KEY, CKK_RSA),
     };
     let mut attributes = template(kind, &args.label, args.session, &args.attributes);
-    attributes.push(attribute(CKA_CLASS, ulong(class)));
-    attributes.push(attribute(CKA_KEY_TYPE, ulong(key_type)));
+    attributes.extend(class_and_type(class, key_type));
     let unwrapping = session.find_one(&args.filter)?;
     let handle = session.unwrap(unwrapping, mechanism, wrapped, attributes)?;
     Ok(json!({ "key": session.show(handle)? }))
@@ -140,25 +127,24 @@ fn gcm_parameter(gcm: &GcmArgs, iv: Vec<u8>) -> Parameter {
     Parameter::Gcm(GcmParameter { iv, aad, tag_bits: gcm.tag_length_bits })
 }
 
-fn rsa_oaep(oaep: &OaepArgs) -> Result<Mechanism, Error> {
-    let parameter = Parameter::Oaep(oaep_parameter(oaep.hash_function, oaep.mgf)?);
+pub(crate) fn rsa_oaep(hash: Hash, mgf: Hash) -> Result<Mechanism, Error> {
+    let parameter = Parameter::Oaep(oaep_parameter(hash, mgf)?);
     Ok(Mechanism { kind: CKM_RSA_PKCS_OAEP, parameter: Some(parameter) })
 }
 
-fn rsa_aes(oaep: &OaepArgs) -> Result<Mechanism, Error> {
-    rsa_aes_mechanism(oaep.hash_function, oaep.mgf)
-}
-
 /// CKM_RSA_AES_KEY_WRAP with a one-time key of 256 bits.
-pub(crate) fn rsa_aes_mechanism(hash: Hash, mgf: Hash) -> Result<Mechanism, Error> {
+pub(crate) fn rsa_aes(hash: Hash, mgf: Hash) -> Result<Mechanism, Error> {
     let oaep = Some(oaep_parameter(hash, mgf)?);
     let parameter = Parameter::RsaAes(RsaAesParameter { aes_bits: ONE_TIME_KEY_BITS, oaep });
     Ok(Mechanism { kind: CKM_RSA_AES_KEY_WRAP, parameter: Some(parameter) })
 }
 
 fn oaep_parameter(hash: Hash, mgf: Hash) -> Result<OaepParameter, Error> {
-    let mgf = mgf.mgf().ok_or_else(|| {
-        Error::usage("MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash")
-    })?;
-    Ok(OaepParameter { hash: hash.mechanism(), mgf, label: Vec::new() })
+    Ok(OaepParameter { hash: hash.mechanism(), mgf: mgf1(mgf)?, label: Vec::new() })
+}
+
+/// The CKG_ number of MGF1 with a hash function.
+pub(super) fn mgf1(hash: Hash) -> Result<u64, Error> {
+    let message = "MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash";
+    hash.mgf().ok_or_else(|| Error::usage(message))
 }

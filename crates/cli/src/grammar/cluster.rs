@@ -242,12 +242,9 @@ pub(crate) enum MtlsLevel {
     Cluster,
 }
 
-fn reference(text: &str) -> Result<u32, String> {
-    match text.strip_prefix("0x") {
-        Some(digits) => u32::from_str_radix(digits, 16),
-        None => text.parse(),
-    }
-    .map_err(|_| "expected a certificate reference, such as 0x01 or 1".to_owned())
+fn reference(text: &str) -> Result<u32, &'static str> {
+    let number = attributes::parse_number(text).and_then(|number| number.try_into().ok());
+    number.ok_or("expected a certificate reference, such as 0x01 or 1")
 }
 
 /// `cluster certificate …`

@@ -19,27 +19,14 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Parser, Subcommand};
 use strongroom_wire::message::KeyAccess;
 
-pub(crate) use cluster::{
-    AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
-    JoinPolicy, JoinPolicyArgs, JoinPolicyCommand, MtlsCommand, MtlsLevel, RecoveryKeysCommand,
-    SecurityGroupCommand,
-};
-pub(crate) use crypto::{
-    CryptoCommand, DataArgs, DataInput, MlDsaArgs, PlainArgs, PssArgs, SignCommand, SignatureArgs,
-    VerifyCommand,
-};
-pub(crate) use key::{ImportCommand, KeyCommand, PairCommand, ShareArgs, SymmetricCommand};
-pub(crate) use quorum::{
-    ChangeMfaArgs, ChangeMfaCommand, ChangeQuorumCommand, QuorumCommand, RegisterCommand,
-    TimeoutArgs, TokenCommand, TokenScope,
-};
-pub(crate) use rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
+pub(crate) use cluster::*;
+pub(crate) use crypto::*;
+pub(crate) use key::*;
+pub(crate) use quorum::*;
+pub(crate) use rules::*;
 pub(crate) use security_domain::SecurityDomainCommand;
-pub(crate) use values::{
-    Base64Bytes, DataType, KeyFileEncoding, KeyTypeClass, MlDsaData, Password, PublicKeyTypeClass,
-    Role,
-};
-pub(crate) use wrapping::{GcmArgs, OaepArgs, UnwrapArgs, UnwrapCommand, WrapArgs, WrapCommand};
+pub(crate) use values::*;
+pub(crate) use wrapping::*;
 
 /// Manage the users and keys of a cluster of HSMs.
 #[derive(Parser)]

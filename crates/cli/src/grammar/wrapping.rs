@@ -123,7 +123,7 @@ impl WrapArgs {
 }
 
 impl WrapCommand {
-    pub(super) fn args(&self) -> &WrapArgs {
+    pub(crate) fn args(&self) -> &WrapArgs {
         match self {
             Self::AesGcm { wrap, .. }
             | Self::AesNoPad(wrap)
@@ -138,7 +138,7 @@ impl WrapCommand {
 }
 
 impl UnwrapCommand {
-    pub(super) fn args(&self) -> &UnwrapArgs {
+    pub(crate) fn args(&self) -> &UnwrapArgs {
         match self {
             Self::AesGcm { unwrap, .. }
             | Self::AesNoPad(unwrap)

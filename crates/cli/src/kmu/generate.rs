@@ -1,19 +1,14 @@
 //! `genSymKey`, `genRSAKeyPair`, `genECCKeyPair`.
 
 use cryptoki_sys::*;
-use strongroom_client::Call as _;
 use strongroom_crypto::Curve;
-use strongroom_wire::message::{Attribute, GenerateKey, GenerateKeyPair, KeyAccess, Template};
+use strongroom_wire::message::{Attribute, KeyAccess};
 
 use super::options::Options;
 use super::{KeyMgmtUtil, options};
-use crate::attributes::{AttributeAssignment, KeyKind, attribute, template, ulong};
-use crate::commands::wrapping::plain;
+use crate::attributes::{AttributeAssignment, KeyKind, attribute, rsa_parameters, template, ulong};
+use crate::commands::Session;
 use crate::error::Error;
-
-/// The tool's keys may do all that their kind can.
-const USES: [&str; 6] =
-    ["encrypt=true", "decrypt=true", "wrap=true", "unwrap=true", "sign=true", "verify=true"];
 
 /// The curves that CloudHSM's HSMs have, by the tool's numbers.
 const CURVES: [(&str, Curve); 5] = [
@@ -26,10 +21,7 @@ const CURVES: [(&str, Curve); 5] = [
 
 /// The attributes of a new key, by the options `-l -id -nex -sess`.
 pub(super) fn new_key(kind: KeyKind, options: &Options<'_>) -> Result<Vec<Attribute>, Error> {
-    let mut wanted: Vec<String> = match kind {
-        KeyKind::Generic => vec!["sign=true".into(), "verify=true".into()],
-        _ => uses(kind).map(str::to_owned).collect(),
-    };
+    let mut wanted: Vec<String> = uses(kind).iter().map(|name| format!("{name}=true")).collect();
     if let Some(id) = options.value("-id") {
         wanted.push(format!("id={id}"));
     }
@@ -41,13 +33,26 @@ pub(super) fn new_key(kind: KeyKind, options: &Options<'_>) -> Result<Vec<Attrib
     Ok(template(kind, options.required("-l")?, options.has("-sess"), &wanted))
 }
 
-/// The usages of a kind of key.
-fn uses(kind: KeyKind) -> impl Iterator<Item = &'static str> {
-    USES.into_iter().filter(move |name| match kind {
-        KeyKind::Public => ["encrypt", "wrap", "verify"].iter().any(|use_| name.starts_with(use_)),
-        KeyKind::Private => ["decrypt", "unwrap", "sign"].iter().any(|use_| name.starts_with(use_)),
-        KeyKind::Aes | KeyKind::Generic => true,
-    })
+/// The usages of a kind of key: the tool's keys may do all that their kind can.
+fn uses(kind: KeyKind) -> &'static [&'static str] {
+    match kind {
+        KeyKind::Aes => &["encrypt", "decrypt", "wrap", "unwrap", "sign", "verify"],
+        KeyKind::Generic => &["sign", "verify"],
+        KeyKind::Public => &["encrypt", "wrap", "verify"],
+        KeyKind::Private => &["decrypt", "unwrap", "sign"],
+    }
+}
+
+/// The symmetric key that `-t` names: its defaults, its CKK_ type, and the mechanism that generates it.
+pub(super) fn symmetric_type(options: &Options<'_>) -> Result<(KeyKind, u64, u64), Error> {
+    match options.required("-t")? {
+        "16" => Ok((KeyKind::Generic, CKK_GENERIC_SECRET, CKM_GENERIC_SECRET_KEY_GEN)),
+        "21" => Ok((KeyKind::Aes, CKK_DES3, CKM_DES3_KEY_GEN)),
+        "31" => Ok((KeyKind::Aes, CKK_AES, CKM_AES_KEY_GEN)),
+        other => Err(Error::usage(format!(
+            "Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"
+        ))),
+    }
 }
 
 impl KeyMgmtUtil {
@@ -99,13 +104,8 @@ impl KeyMgmtUtil {
             half.retain(|attribute| !drop.contains(&attribute.kind));
         }
         public.extend(specific);
-        let generate = GenerateKeyPair {
-            mechanism: Some(plain(mechanism)),
-            public_template: Some(Template { attributes: public }),
-            private_template: Some(Template { attributes: private }),
-        };
-        let made =
-            self.step("Cfm3GenerateKeyPair", |session| session.generate_key_pair(generate))?;
+        let generate = |session: &mut Session| session.generate_pair(mechanism, public, private);
+        let made = self.step("Cfm3GenerateKeyPair", generate)?;
         writeln!(
             self.out,
             "\n\tCfm3GenerateKeyPair:    public key handle: {}    private key handle: {}",
@@ -117,24 +117,14 @@ impl KeyMgmtUtil {
 
 pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("genSymKey", args)?;
-    let (kind, mechanism) = match options.required("-t")? {
-        "16" => (KeyKind::Generic, CKM_GENERIC_SECRET_KEY_GEN),
-        "21" => (KeyKind::Aes, CKM_DES3_KEY_GEN),
-        "31" => (KeyKind::Aes, CKM_AES_KEY_GEN),
-        other => {
-            return Err(Error::usage(format!(
-                "Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"
-            )));
-        }
-    };
+    let (kind, _, mechanism) = symmetric_type(&options)?;
     let size = options.number("-s")?.unwrap_or_default();
     kmu.enough_servers(&options)?;
     kmu.share(&options)?;
     let mut attributes = new_key(kind, &options)?;
     attributes.push(attribute(CKA_VALUE_LEN, ulong(size)));
-    let generate =
-        GenerateKey { mechanism: Some(plain(mechanism)), template: Some(Template { attributes }) };
-    let handle = kmu.step("Cfm3GenerateSymmetricKey", |session| session.generate_key(generate))?;
+    let handle =
+        kmu.step("Cfm3GenerateSymmetricKey", |session| session.generate(mechanism, attributes))?;
     writeln!(kmu.out, "\n\tSymmetric Key Created.  Key Handle: {handle}")?;
     kmu.cluster_status()
 }
@@ -142,13 +132,8 @@ pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Erro
 pub(super) fn rsa(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("genRSAKeyPair", args)?;
     let bits = options.number("-m")?.unwrap_or_default();
-    let exponent = options.number("-e")?.unwrap_or_default().to_be_bytes();
-    let leading = exponent.iter().take_while(|byte| **byte == 0).count();
-    let specific = vec![
-        attribute(CKA_MODULUS_BITS, ulong(bits)),
-        attribute(CKA_PUBLIC_EXPONENT, exponent[leading..].to_vec()),
-    ];
-    kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, &options, specific, &[])
+    let exponent = options.number("-e")?.unwrap_or_default();
+    kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, &options, rsa_parameters(bits, exponent), &[])
 }
 
 pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {

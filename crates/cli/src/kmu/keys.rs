@@ -42,33 +42,26 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
         criteria.push(FilterCriterion::Attribute(attributes::find("modulus")?, modulus));
     }
     let sharers = kmu.users(&options)?;
-    let found = kmu.session.find(&criteria);
-    let found = found
-        .and_then(|found| kmu.session.shared_with(found, &sharers))
-        .or_else(|error| kmu.step("Cfm3FindKey", |_| Err(error)))?;
+    let found = kmu.attempt("Cfm3FindKey", |session| {
+        let found = session.find(&criteria)?;
+        session.shared_with(found, &sharers)
+    })?;
     // Scripts read the key count from the first line, and the handle after the tab.
     writeln!(kmu.out, "\nTotal number of keys present: {}", found.len())?;
     writeln!(kmu.out, "\nNumber of matching keys from start index 0::{}", found.len())?;
     writeln!(kmu.out, "\nHandles of matching keys:\n\t{}", join(&found))?;
     kmu.cluster_status()?;
-    kmu.step("Cfm3FindKey", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3FindKey")
 }
 
 /// `getCaviumPrivKey`
 pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("getCaviumPrivKey", args)?;
     let (handle, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
-    let pem = match kmu.session.reference_pem(handle) {
-        Err(error @ Error::Hsm { .. }) => return kmu.step("getCaviumPrivKey", |_| Err(error)),
-        pem => pem?,
-    };
+    let pem = kmu.attempt("getCaviumPrivKey", |session| session.reference_pem(handle))?;
     files::write(path, pem.as_bytes(), 0o600)?;
     writeln!(kmu.out, "\nPrivate Key Handle is written to {} in fake PEM format", path.display())?;
-    kmu.step("getCaviumPrivKey", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("getCaviumPrivKey")
 }
 
 /// `IsValidKeyHandlefile`
@@ -101,11 +94,8 @@ pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     let options = options("getAttribute", args)?;
     let (handle, number) = (options.handle("-o")?, options.required("-a")?);
     let path = Path::new(options.required("-out")?);
-    let read = dump(&mut kmu.session, handle, number);
-    let (text, size, count) = match read {
-        Ok(read) => read,
-        Err(error) => return kmu.step("Cfm3GetAttribute", |_| Err(error)),
-    };
+    let (text, size, count) =
+        kmu.attempt("Cfm3GetAttribute", |session| dump(session, handle, number))?;
     files::write(path, text.as_bytes(), 0o644)?;
     let shown = path.display();
     match number == constants::ALL.to_string() {
@@ -118,9 +108,7 @@ pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
             "\n\tAttribute size: {size}, count: {count}\n\tWritten to: {shown} file"
         )?,
     }
-    kmu.step("Cfm3GetAttribute", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3GetAttribute")
 }
 
 pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {

@@ -63,14 +63,7 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
         }
         Some(_) => Err(Error::usage("Usage: key_mgmt_util [singlecmd [loginHSM …] COMMAND …]")),
     };
-    match result {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("key_mgmt_util: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    legacy::exit_code("key_mgmt_util", result)
 }
 
 /// A session at the prompt. Returns whether the exit code is 0.
@@ -84,9 +77,7 @@ fn run_interactive() -> Result<bool, Error> {
 
 fn connect(terminal: Terminal<std::io::Stdin>) -> Result<KeyMgmtUtil, Error> {
     let config = Config::load()?;
-    let client = crate::backend::connect(config.clone(), CLIENT_NAME)?;
-    let mut session = Session::new(Box::new(client));
-    let nodes = nodes::of(&mut session, &|node| nodes::answers(&config, node))?;
+    let (session, nodes) = nodes::connect(&config, CLIENT_NAME)?;
     let (input, out) = (Box::new(terminal), Box::new(std::io::stdout()));
     Ok(KeyMgmtUtil::new(session, Some(config), nodes, input, out))
 }
@@ -170,16 +161,29 @@ impl KeyMgmtUtil {
         function: &str,
         ask: impl FnOnce(&mut Session) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        let answer = self.attempt(function, ask)?;
+        writeln!(self.out, "\n\t{function} returned: 0x00 : HSM Return: SUCCESS")?;
+        Ok(answer)
+    }
+
+    /// Like [`Self::step`], but prints only the HSM's refusal.
+    fn attempt<T>(
+        &mut self,
+        function: &str,
+        ask: impl FnOnce(&mut Session) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let result = ask(&mut self.session);
-        match &result {
-            Ok(_) => writeln!(self.out, "\n\t{function} returned: 0x00 : HSM Return: SUCCESS")?,
-            Err(error @ Error::Hsm { .. }) => {
-                let (number, message) = errors::code(error);
-                writeln!(self.out, "\n\t{function} returned: 0x{number:02x} : {message}\n")?;
-            }
-            Err(_) => {}
+        if let Err(error @ Error::Hsm { .. }) = &result {
+            let (number, message) = errors::code(error);
+            writeln!(self.out, "\n\t{function} returned: 0x{number:02x} : {message}\n")?;
         }
         result
+    }
+
+    /// Ends a command's output with the success of `function`.
+    fn finish(&mut self, function: &str) -> Result<(), Error> {
+        self.step(function, |_| Ok(()))?;
+        Ok(writeln!(self.out)?)
     }
 
     /// The state of each node after a change: the change is on all of them.
@@ -209,10 +213,6 @@ fn exit(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
 
 /// `help`
 fn help(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
-    let text = match args.first() {
-        Some(name) => find(COMMANDS, name)?.help(),
-        None => overview(COMMANDS),
-    };
-    write!(kmu.out, "{text}")?;
+    write!(kmu.out, "{}", legacy::table::help(COMMANDS, args)?)?;
     Ok(())
 }

@@ -1,16 +1,14 @@
 //! `sign` and `verify`. The file is hashed here, so it may be of any size.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
 use cryptoki_sys::*;
 use strongroom_client::Call as _;
-use strongroom_crypto::{Hash, Hasher, MechanismKind, mechanism};
+use strongroom_crypto::{Hash, MechanismKind, mechanism};
 use strongroom_wire::message::{Mechanism, Parameter, PssParameter, Sign, Verify};
 
 use super::{KeyMgmtUtil, files, options};
-use crate::commands::files::binary;
+use crate::commands::files::{binary, digest};
 use crate::error::Error;
 
 const HASHES: [Hash; 5] = [Hash::Sha1, Hash::Sha256, Hash::Sha384, Hash::Sha512, Hash::Sha224];
@@ -41,18 +39,6 @@ fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
     Ok((Mechanism { kind, parameter }, hash))
 }
 
-fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>, Error> {
-    let mut hasher = Hasher::new(hash);
-    let mut file = File::open(path).map_err(Error::file(path))?;
-    let mut block = vec![0; 64 * 1024];
-    loop {
-        match file.read(&mut block).map_err(Error::file(path))? {
-            0 => return Ok(hasher.finish()),
-            length => hasher.update(&block[..length]),
-        }
-    }
-}
-
 pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("sign", args)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
@@ -80,7 +66,5 @@ pub(super) fn verify(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> 
             return kmu.step("Cfm3Verify", |_| Err(error));
         }
     }
-    kmu.step("Cfm3Verify", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3Verify")
 }

@@ -1,7 +1,7 @@
 //! The commands of `key_mgmt_util`. Their usages are their grammar.
 
 use super::{KeyMgmtUtil, exit, generate, help, keys, sign, transfer, users, wrap};
-use crate::legacy::table::Command;
+use crate::legacy::table::{Command, commands};
 
 /// The head of the tool's help.
 pub(crate) const HEAD: &str = "\
@@ -38,16 +38,8 @@ const HOST: &str = "\
     -w        a key with the wrap (export) or unwrap (import) attribute, as in AWS's tool. It is only
               checked: the transfer uses a temporary key.";
 
-macro_rules! commands {
-    ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
-        /// In the order of their names.
-        pub(crate) static COMMANDS: &[Command<KeyMgmtUtil>] = &[$(Command {
-            name: $name, usage: $usage, about: $about, details: $details, run: $run,
-        },)+];
-    };
-}
-
-commands! {
+/// In the order of their names.
+pub(crate) static COMMANDS: &[Command<KeyMgmtUtil>] = commands! {
     "aesWrapUnwrap" "-m <mode> -f <file> -w <wrapping-key-handle> [-out <file>]"
         "Wraps a file by AES key wrap without padding (mode 1), or unwraps it (mode 0)."
         "    -f        whole blocks of 8 bytes, from 16 to 800 bytes", transfer::aes_wrap_unwrap;
@@ -150,4 +142,4 @@ commands! {
                [-noheader]"
         "Writes a key into a file, wrapped by another one."
         MECHANISM, wrap::wrap;
-}
+};

@@ -11,17 +11,18 @@ use cryptoki_sys::*;
 use strongroom_client::Call as _;
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, generate_rsa, mechanism};
 use strongroom_files::{key, pem};
-use strongroom_wire::message::{Attribute, DestroyObject, GenerateKeyPair, Template};
+use strongroom_wire::message::{Attribute, DestroyObject};
 use strongroom_wire::vendor::CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD;
 use zeroize::Zeroizing;
 
-use super::{KeyMgmtUtil, files, generate, options};
-use crate::attributes::{KeyKind, attribute, ulong};
+use super::{KeyMgmtUtil, Options, files, generate, options};
+use crate::attributes::{KeyKind, attribute, class_and_type, ulong};
 use crate::commands::Session;
-use crate::commands::files::{public_key, read, small};
-use crate::commands::import::public_attributes;
-use crate::commands::wrapping::{plain, rsa_aes_mechanism};
+use crate::commands::files::{read, small};
+use crate::commands::import::{public_attributes, read_public};
+use crate::commands::wrapping::{plain, rsa_aes};
 use crate::error::Error;
+use crate::grammar::PublicKeyTypeClass;
 
 /// The size of the one-time transfer keys.
 const ONE_TIME_RSA_BITS: u32 = 3072;
@@ -53,7 +54,7 @@ impl Session {
         attributes.push(attribute(CKA_TOKEN, vec![0]));
         attributes.push(attribute(CKA_WRAP, vec![1]));
         let wrapping = self.create(attributes)?;
-        let mechanism = rsa_aes_mechanism(Hash::Sha256, Hash::Sha256)?;
+        let mechanism = rsa_aes(Hash::Sha256, Hash::Sha256)?;
         let wrapped = self.wrap(wrapping, mechanism, handle);
         self.destroy(wrapping)?;
         Ok((one_time, wrapped?.data))
@@ -72,12 +73,7 @@ impl Session {
             attribute(CKA_UNWRAP, vec![1]),
             attribute(CKA_EXTRACTABLE, vec![0]),
         ];
-        let generate = GenerateKeyPair {
-            mechanism: Some(plain(CKM_RSA_X9_31_KEY_PAIR_GEN)),
-            public_template: Some(Template { attributes: public }),
-            private_template: Some(Template { attributes: private }),
-        };
-        let pair = self.generate_key_pair(generate)?;
+        let pair = self.generate_pair(CKM_RSA_X9_31_KEY_PAIR_GEN, public, private)?;
         let key = self.read(pair.public_handle, vec![CKA_PUBLIC_KEY_INFO])?;
         let spki = key.value(CKA_PUBLIC_KEY_INFO).ok_or(Error::UnexpectedReply("GetAttributes"))?;
         let public = Key::from_spki(spki)
@@ -89,10 +85,7 @@ impl Session {
 impl KeyMgmtUtil {
     /// Fails if the command line's wrapping key is invalid.
     fn wraps(&mut self, function: &str, handle: u64, flag: u64) -> Result<(), Error> {
-        let key = match self.session.read(handle, vec![flag]) {
-            Ok(key) => key,
-            Err(error) => return self.step(function, |_| Err(error)),
-        };
+        let key = self.attempt(function, |session| session.read(handle, vec![flag]))?;
         match key.value(flag) {
             Some([1]) => Ok(()),
             _ => Err(Error::usage(format!(
@@ -102,8 +95,18 @@ impl KeyMgmtUtil {
         }
     }
 
-    /// Exports a key.
-    fn export(&mut self, key: u64, wrapping: u64) -> Result<SecretBytes, Error> {
+    /// Exports the key `-k`, which must have `class`; `noun` names that class in the error.
+    fn export(
+        &mut self,
+        options: &Options<'_>,
+        class: u64,
+        noun: &str,
+    ) -> Result<SecretBytes, Error> {
+        let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
+        let found = self.attempt("Cfm3WrapKey", |session| session.read(key, vec![CKA_CLASS]))?;
+        if found.class() != Some(class) {
+            return Err(Error::usage(format!("Key {key} is not a {noun} key")));
+        }
         self.wraps("Cfm3WrapKey", wrapping, CKA_WRAP)?;
         let (one_time, wrapped) =
             self.step("Cfm3WrapKey", |session| session.export_wrapped(key))?;
@@ -121,33 +124,27 @@ impl KeyMgmtUtil {
         attributes: Vec<Attribute>,
     ) -> Result<u64, Error> {
         self.wraps("Cfm3WrapHostKey", wrapping, CKA_UNWRAP)?;
-        let pair = self.session.generate_import_pair();
         let (public, public_handle, private_handle) =
-            pair.or_else(|error| self.step("Cfm3WrapHostKey", |_| Err(error)))?;
+            self.attempt("Cfm3WrapHostKey", Session::generate_import_pair)?;
         let wrapped = strongroom_crypto::wrap(&public, rsa_aes_wrap()?, &PARAMS, bytes)
             .map_err(crypto_error("Cannot wrap the key for import"))?;
         self.step("Cfm3WrapHostKey", |_| Ok(()))?;
         self.step("Cfm3CreateUnwrapTemplate", |_| Ok(()))?;
-        let mechanism = rsa_aes_mechanism(Hash::Sha256, Hash::Sha256)?;
-        let made = self.step("Cfm3UnWrapKey", |session| {
+        let mechanism = rsa_aes(Hash::Sha256, Hash::Sha256)?;
+        self.step("Cfm3UnWrapKey", |session| {
             let made = session.unwrap(private_handle, mechanism, wrapped, attributes);
             for handle in [public_handle, private_handle] {
                 session.destroy(handle)?;
             }
             made
-        })?;
-        Ok(made)
+        })
     }
 }
 
 pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("exSymKey", args)?;
     let path = Path::new(options.required("-out")?);
-    let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
-    if class(kmu, "Cfm3WrapKey", key)? != Some(CKO_SECRET_KEY) {
-        return Err(Error::usage(format!("Key {key} is not a symmetric key")));
-    }
-    let bytes = kmu.export(key, wrapping)?;
+    let bytes = kmu.export(&options, CKO_SECRET_KEY, "symmetric")?;
     files::write(path, bytes.as_bytes(), 0o600)?;
     writeln!(kmu.out, "\n\nSymmetric Key written to file \"{}\"\n", path.display())?;
     Ok(())
@@ -156,11 +153,7 @@ pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(
 pub(super) fn export_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("exportPrivateKey", args)?;
     let path = Path::new(options.required("-out")?);
-    let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
-    if class(kmu, "Cfm3WrapKey", key)? != Some(CKO_PRIVATE_KEY) {
-        return Err(Error::usage(format!("Key {key} is not a private key")));
-    }
-    let bytes = kmu.export(key, wrapping)?;
+    let bytes = kmu.export(&options, CKO_PRIVATE_KEY, "private")?;
     let pem = Zeroizing::new(pem::encode("PRIVATE KEY", bytes.as_bytes()));
     files::write(path, pem.as_bytes(), 0o600)?;
     writeln!(kmu.out, "\nPEM formatted private key is written to {}\n", path.display())?;
@@ -171,35 +164,23 @@ pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     let options = options("exportPubKey", args)?;
     let path = Path::new(options.required("-out")?);
     let handle = options.handle("-k")?;
-    let key = kmu.session.read(handle, vec![CKA_PUBLIC_KEY_INFO]);
-    let key = key.or_else(|error| kmu.step("Cfm3ExportPubKey", |_| Err(error)))?;
+    let kinds = vec![CKA_PUBLIC_KEY_INFO];
+    let key = kmu.attempt("Cfm3ExportPubKey", |session| session.read(handle, kinds))?;
     let spki = key.value(CKA_PUBLIC_KEY_INFO).filter(|spki| !spki.is_empty());
     let spki = spki.ok_or_else(|| {
         Error::usage(format!("Key {handle} has no public key: give the handle of a key pair"))
     })?;
     files::write(path, pem::encode("PUBLIC KEY", spki).as_bytes(), 0o644)?;
     writeln!(kmu.out, "\nPEM formatted public key is written to {}", path.display())?;
-    kmu.step("Cfm3ExportPubKey", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3ExportPubKey")
 }
 
 pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("imSymKey", args)?;
-    let (kind, key_type) = match options.required("-t")? {
-        "16" => (KeyKind::Generic, CKK_GENERIC_SECRET),
-        "21" => (KeyKind::Aes, CKK_DES3),
-        "31" => (KeyKind::Aes, CKK_AES),
-        other => {
-            return Err(Error::usage(format!(
-                "Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"
-            )));
-        }
-    };
+    let (kind, key_type, _) = generate::symmetric_type(&options)?;
     let bytes = small(Path::new(options.required("-f")?))?;
     let mut attributes = generate::new_key(kind, &options)?;
-    attributes.push(attribute(CKA_CLASS, ulong(CKO_SECRET_KEY)));
-    attributes.push(attribute(CKA_KEY_TYPE, ulong(key_type)));
+    attributes.extend(class_and_type(CKO_SECRET_KEY, key_type));
     let handle = kmu.import(&bytes, options.handle("-w")?, attributes)?;
     writeln!(kmu.out, "\n\tSymmetric Key Unwrapped.  Key Handle: {handle}")?;
     kmu.cluster_status()
@@ -217,8 +198,7 @@ pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(),
     if key_type != CKK_RSA {
         attributes.retain(|a| !matches!(a.kind, CKA_DECRYPT | CKA_UNWRAP));
     }
-    attributes.push(attribute(CKA_CLASS, ulong(CKO_PRIVATE_KEY)));
-    attributes.push(attribute(CKA_KEY_TYPE, ulong(key_type)));
+    attributes.extend(class_and_type(CKO_PRIVATE_KEY, key_type));
     writeln!(kmu.out, "BER encoded key length is {}", pkcs8.len())?;
     let handle = kmu.import(&pkcs8, options.handle("-w")?, attributes)?;
     writeln!(kmu.out, "\n\tPrivate Key Unwrapped.  Key Handle: {handle}")?;
@@ -228,25 +208,15 @@ pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(),
 pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("importPubKey", args)?;
     let path = Path::new(options.required("-f")?);
-    let unknown =
-        || Error::usage(format!("{} has a public key of an unsupported type", path.display()));
-    let key = Key::from_spki(&public_key(path)?).map_err(|_| unknown())?;
-    let (_, material) = public_attributes(&key).ok_or_else(unknown)?;
+    let (found, material) = read_public(path)?;
     let mut attributes = generate::new_key(KeyKind::Public, &options)?;
-    if key.kind().key_type() != CKK_RSA {
+    if found != PublicKeyTypeClass::RsaPublic {
         attributes.retain(|a| !matches!(a.kind, CKA_ENCRYPT | CKA_WRAP));
     }
     attributes.extend(material);
     let handle = kmu.step("Cfm3CreatePublicKey", |session| session.create(attributes))?;
     writeln!(kmu.out, "\n\tPublic Key Handle: {handle}")?;
     kmu.cluster_status()
-}
-
-fn class(kmu: &mut KeyMgmtUtil, function: &str, handle: u64) -> Result<Option<u64>, Error> {
-    match kmu.session.read(handle, vec![CKA_CLASS]) {
-        Ok(key) => Ok(key.class()),
-        Err(error) => kmu.step(function, |_| Err(error)),
-    }
 }
 
 /// AES key wrap works only on keys, so the file's bytes pass through a generic secret of this session, in both

@@ -5,6 +5,7 @@ use std::path::Path;
 use strongroom_client::Call as _;
 
 use super::{KeyMgmtUtil, files, options};
+use crate::attributes::parse_number;
 use crate::error::Error;
 use crate::grammar::Password;
 use crate::legacy::{HIDDEN_PASSWORD, certificates, errors, hsm, users};
@@ -50,9 +51,7 @@ pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
             users::yes(user.mfa)
         )?;
     }
-    kmu.step("Cfm3ListUsers", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3ListUsers")
 }
 
 pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
@@ -60,9 +59,7 @@ pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     for node in kmu.nodes.iter().filter(|node| node.connected) {
         write!(kmu.out, "\n{}", hsm::text(&info, &node.hsm_id))?;
     }
-    kmu.step("Cfm3GetHSMInfo", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3GetHSMInfo")
 }
 
 pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
@@ -73,19 +70,14 @@ pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Er
     let text = certificates::pem(kmu.config.as_ref(), node, kind)?;
     files::write(path, text.as_bytes(), 0o644)?;
     writeln!(kmu.out, "\n\tCertificate is written to {}", path.display())?;
-    kmu.step("Cfm3GetCert", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3GetCert")
 }
 
 pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("Error2String", args)?;
     let text = options.required("-r")?;
-    let number = match text.strip_prefix("0x") {
-        Some(digits) => u64::from_str_radix(digits, 16).ok(),
-        None => text.parse().ok(),
-    };
-    let number = number.ok_or_else(|| Error::usage(format!("{text} is not a number")))?;
+    let number =
+        parse_number(text).ok_or_else(|| Error::usage(format!("{text} is not a number")))?;
     match errors::explain(number) {
         Some(message) => writeln!(kmu.out, "\n\tError Code {number:x} maps to {message}\n")?,
         None => writeln!(

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use cryptoki_sys::*;
 use strongroom_crypto::Hash;
-use strongroom_wire::message::{GcmParameter, Mechanism, OaepParameter, Parameter};
+use strongroom_wire::message::{GcmParameter, Mechanism, Parameter};
 use strongroom_wire::vendor::{
     CKM_CLOUDHSM_AES_GCM, CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD, CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD,
     CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD,
@@ -15,9 +15,9 @@ use strongroom_wire::vendor::{
 
 use super::options::Options;
 use super::{KeyMgmtUtil, files, generate, options};
-use crate::attributes::{KeyKind, attribute, ulong};
+use crate::attributes::{KeyKind, class_and_type};
 use crate::commands::files::binary;
-use crate::commands::wrapping::{plain, rsa_aes_mechanism};
+use crate::commands::wrapping::{plain, rsa_aes, rsa_oaep};
 use crate::error::Error;
 
 const MAGIC: &[u8; 16] = b"STRONGROOM-WRAP1";
@@ -38,16 +38,8 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
         "4" => plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD),
         "5" => plain(CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD),
         "6" => plain(CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD),
-        "7" => rsa_aes_mechanism(hash, hash)?,
-        "8" => {
-            let mgf = hash.mgf().ok_or_else(|| {
-                Error::usage(
-                    "MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash",
-                )
-            })?;
-            let oaep = OaepParameter { hash: hash.mechanism(), mgf, label: Vec::new() };
-            Mechanism { kind: CKM_RSA_PKCS_OAEP, parameter: Some(Parameter::Oaep(oaep)) }
-        }
+        "7" => rsa_aes(hash, hash)?,
+        "8" => rsa_oaep(hash, hash)?,
         "11" => {
             let gcm = GcmParameter { iv: Vec::new(), aad: Vec::new(), tag_bits: 128 };
             Mechanism { kind: CKM_CLOUDHSM_AES_GCM, parameter: Some(Parameter::Gcm(gcm)) }
@@ -67,26 +59,21 @@ pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let (mechanism, path) = (mechanism(&options)?, Path::new(options.required("-out")?));
     let mut file = Vec::new();
     if !options.has("-noheader") {
-        let kind = kmu.session.read(key, vec![CKA_CLASS, CKA_KEY_TYPE]);
-        let kind = kind.or_else(|error| kmu.step("Cfm3WrapKey", |_| Err(error)))?;
+        let kinds = vec![CKA_CLASS, CKA_KEY_TYPE];
+        let kind = kmu.attempt("Cfm3WrapKey", |session| session.read(key, kinds))?;
         file.extend_from_slice(MAGIC);
         for part in [kind.class(), kind.key_type()] {
             let number = part.and_then(|number| u32::try_from(number).ok()).unwrap_or(u32::MAX);
             file.extend_from_slice(&number.to_be_bytes());
         }
     }
-    let wrapped = kmu
-        .session
-        .wrap(wrapping, mechanism, key)
-        .or_else(|error| kmu.step("Cfm3WrapKey", |_| Err(error)))?;
+    let wrapped = kmu.attempt("Cfm3WrapKey", |session| session.wrap(wrapping, mechanism, key))?;
     file.extend_from_slice(&wrapped.data);
     files::write(path, &file, 0o644)?;
     writeln!(kmu.out, "\n\tKey Wrapped.")?;
     let length = file.len();
     writeln!(kmu.out, "\n\tWrapped Key written to file \"{}\" length {length}", path.display())?;
-    kmu.step("Cfm3WrapKey", |_| Ok(()))?;
-    writeln!(kmu.out)?;
-    Ok(())
+    kmu.finish("Cfm3WrapKey")
 }
 
 pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
@@ -120,8 +107,7 @@ pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> 
     if key_type == CKK_EC {
         attributes.retain(|a| !matches!(a.kind, CKA_DECRYPT | CKA_UNWRAP));
     }
-    attributes.push(attribute(CKA_CLASS, ulong(class)));
-    attributes.push(attribute(CKA_KEY_TYPE, ulong(key_type)));
+    attributes.extend(class_and_type(class, key_type));
     let wrapped = wrapped.to_vec();
     let handle = kmu.step("Cfm3UnWrapKey", |session| {
         session.unwrap(wrapping, mechanism, wrapped, attributes)

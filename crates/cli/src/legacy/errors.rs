@@ -6,21 +6,15 @@ use cryptoki_sys::*;
 
 use crate::error::Error;
 
+const INVALID_HANDLE: &str = "HSM Error: Invalid object handle is passed to this operation";
+
 /// Published numbers: (CKR, number, message). A code without a CKR is only explained.
 static CODES: &[(Option<u64>, u64, &str)] = &[
     (Some(CKR_OK), 0x00, "HSM Return: SUCCESS"),
     (None, 0x9d, "HSM Error: user isn't initialized or user with this name doesn't exist"),
     (Some(CKR_PIN_INCORRECT), 0xa3, "HSM Error: RET_USER_LOGIN_FAILURE"),
-    (
-        Some(CKR_OBJECT_HANDLE_INVALID),
-        0xa8,
-        "HSM Error: Invalid object handle is passed to this operation",
-    ),
-    (
-        Some(CKR_KEY_HANDLE_INVALID),
-        0xa8,
-        "HSM Error: Invalid object handle is passed to this operation",
-    ),
+    (Some(CKR_OBJECT_HANDLE_INVALID), 0xa8, INVALID_HANDLE),
+    (Some(CKR_KEY_HANDLE_INVALID), 0xa8, INVALID_HANDLE),
     (None, 0xbb, "HSM Error: HSM is already busy"),
 ];
 

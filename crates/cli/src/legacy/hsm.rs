@@ -5,17 +5,14 @@ use strongroom_wire::message::HsmInfoReply;
 /// The text, for the HSM `serial_number`: all of a cluster run one program.
 pub(crate) fn text(hsm: &HsmInfoReply, serial_number: &str) -> String {
     let (major, minor, build) = (hsm.version_major, hsm.version_minor, hsm.version_build);
-    let fips = match hsm.fips_mode {
-        true => "2 [FIPS mode with single factor authentication]",
-        false => "0 [non-FIPS mode with single factor authentication]",
-    };
+
     let line = |name: &str, value: &str| format!("\t{name:<21}:{value}\n");
     [
         line("Label", &hsm.vendor),
         line("Model", &hsm.model),
         "\n".to_owned(),
         line("Serial Number", serial_number),
-        line("FIPS state", fips),
+        line("FIPS state", fips_state(hsm)),
         "\n".to_owned(),
         line("Manufacturer ID", &hsm.vendor),
         line("Hardware Major", "0"),
@@ -28,4 +25,12 @@ pub(crate) fn text(hsm: &HsmInfoReply, serial_number: &str) -> String {
         "\n".to_owned(),
     ]
     .concat()
+}
+
+/// The FIPS state, as all of AWS's tools print it.
+pub(crate) fn fips_state(hsm: &HsmInfoReply) -> &'static str {
+    match hsm.fips_mode {
+        true => "2 [FIPS mode with single factor authentication]",
+        false => "0 [non-FIPS mode with single factor authentication]",
+    }
 }

@@ -5,17 +5,13 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{KeyInfo, UserReply};
 
 use super::constants::{self, AttributeConstant, CONSTANTS};
+use crate::attributes::parse_number;
 use crate::commands::Session;
 use crate::error::Error;
-use crate::key::KeyAttributes;
 
 /// A handle as it is typed: decimal, or hexadecimal with its prefix.
 pub(crate) fn handle(text: &str) -> Result<u64, Error> {
-    let number = match text.strip_prefix("0x") {
-        Some(digits) => u64::from_str_radix(digits, 16),
-        None => text.parse(),
-    };
-    number.map_err(|_| Error::usage(format!("{text} is not a key handle")))
+    parse_number(text).ok_or_else(|| Error::usage(format!("{text} is not a key handle")))
 }
 
 /// Handles as a list.
@@ -81,11 +77,6 @@ impl KeyOwnership {
 }
 
 impl Session {
-    /// Some attributes of a key.
-    pub(crate) fn read(&mut self, handle: u64, kinds: Vec<u64>) -> Result<KeyAttributes, Error> {
-        KeyAttributes::read_some(self.backend_mut(), handle, kinds)
-    }
-
     /// The given keys that are shared with all of these users.
     pub(crate) fn shared_with(
         &mut self,

@@ -18,6 +18,7 @@ pub(crate) mod users;
 
 use std::io::Write;
 use std::os::fd::AsFd;
+use std::process::ExitCode;
 
 use zeroize::Zeroizing;
 
@@ -68,6 +69,12 @@ pub(crate) fn is_safe_for_history<T>(table: &[table::Command<T>], line: &str) ->
 pub(crate) fn completion<T>(table: &'static [table::Command<T>]) -> CompleteFn {
     let names: Vec<&str> = table.iter().map(|command| command.name).collect();
     Box::new(move |line| crate::completion::of_names(&names, line))
+}
+
+/// A tool's exit code. `result` says whether all its commands succeeded; an error is printed.
+pub(crate) fn exit_code(program: &str, result: Result<bool, Error>) -> ExitCode {
+    let result = result.inspect_err(|error| eprintln!("{program}: {error}"));
+    crate::program::exit(result.unwrap_or(false))
 }
 
 /// The option that asks for a password without echo.

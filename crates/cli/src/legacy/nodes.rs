@@ -1,7 +1,7 @@
 //! The HSMs as numbered servers.
 
 use strongroom_client::Call as _;
-use strongroom_client::config::{ClusterConfig, Config, ConnectTarget, ServerAddress};
+use strongroom_client::config::{Config, ConnectTarget, ServerAddress};
 
 use crate::commands::Session;
 use crate::error::Error;
@@ -45,19 +45,25 @@ pub(crate) fn of(
     Ok(nodes)
 }
 
+/// Connects to the cluster as `program`, and lists its HSMs.
+pub(crate) fn connect(config: &Config, program: &str) -> Result<(Session, Vec<HsmNode>), Error> {
+    let mut session = Session::new(Box::new(crate::backend::connect(config.clone(), program)?));
+    let nodes = of(&mut session, &|node| answers(config, node))?;
+    Ok((session, nodes))
+}
+
 /// The HSM on this machine that serves one user.
 fn local() -> HsmNode {
     HsmNode { address: "localhost".into(), port: 0, hsm_id: "hsm-local".into(), connected: false }
 }
 
 /// Whether an HSM answers as one of the configured cluster.
-pub(crate) fn answers(config: &Config, node: &HsmNode) -> bool {
+fn answers(config: &Config, node: &HsmNode) -> bool {
     match &config.target {
-        ConnectTarget::Cluster(cluster) => identify(cluster, node),
+        ConnectTarget::Cluster(cluster) => {
+            let server = ServerAddress::new(&node.address, node.port);
+            strongroom_client::identify(cluster, &server).is_ok()
+        }
         _ => true,
     }
-}
-
-fn identify(cluster: &ClusterConfig, node: &HsmNode) -> bool {
-    strongroom_client::identify(cluster, &ServerAddress::new(&node.address, node.port)).is_ok()
 }

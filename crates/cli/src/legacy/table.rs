@@ -57,6 +57,19 @@ pub(crate) fn overview<T>(table: &[Command<T>]) -> String {
     format!("\nCommands (help NAME explains one):\n\n{}", lines.collect::<String>())
 }
 
+/// The text of `help [NAME]`.
+pub(crate) fn help<T>(table: &[Command<T>], args: &[&str]) -> Result<String, Error> {
+    args.first().map_or_else(|| Ok(overview(table)), |name| find(table, name).map(Command::help))
+}
+
+/// A table of commands. Each row is a [`Command`]'s name, usage, summary, details and implementation.
+macro_rules! commands {
+    ($($name:literal $usage:literal $about:literal $details:expr, $run:path;)+) => {
+        &[$(Command { name: $name, usage: $usage, about: $about, details: $details, run: $run },)+]
+    };
+}
+pub(crate) use commands;
+
 #[cfg(test)]
 mod tests {
     use super::*;
