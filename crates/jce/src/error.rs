@@ -8,11 +8,13 @@ use jni::objects::{JString, JThrowable, JValue};
 use jni::{Env, jni_sig, jni_str};
 
 /// Why a native method has no result.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum NativeError {
     /// The HSM refuses, or there is no way to one.
-    Client(strongroom_client::Error),
+    #[error(transparent)]
+    Client(#[from] strongroom_client::Error),
     /// Java passed an invalid argument.
+    #[error("{message}")]
     Caller {
         /// CKR_…
         status: u64,
@@ -20,7 +22,8 @@ pub(crate) enum NativeError {
         message: &'static str,
     },
     /// The JVM failed, usually for lack of memory.
-    Java(jni::errors::Error),
+    #[error("a JNI call failed: {0}")]
+    Java(#[from] jni::errors::Error),
 }
 
 impl NativeError {
@@ -36,31 +39,11 @@ impl NativeError {
             Self::Java(_) => CKR_FUNCTION_FAILED,
         }
     }
-
-    fn message(&self) -> String {
-        match self {
-            Self::Client(error) => error.to_string(),
-            Self::Caller { message, .. } => (*message).to_owned(),
-            Self::Java(error) => format!("a JNI call failed: {error}"),
-        }
-    }
-}
-
-impl From<strongroom_client::Error> for NativeError {
-    fn from(error: strongroom_client::Error) -> Self {
-        Self::Client(error)
-    }
 }
 
 impl From<strongroom_client::UnexpectedReply> for NativeError {
     fn from(error: strongroom_client::UnexpectedReply) -> Self {
         Self::Client(error.into())
-    }
-}
-
-impl From<jni::errors::Error> for NativeError {
-    fn from(error: jni::errors::Error) -> Self {
-        Self::Java(error)
     }
 }
 
@@ -75,7 +58,7 @@ impl<T: Default> ErrorPolicy<T, NativeError> for ThrowHsmException {
         _: &mut (),
         error: NativeError,
     ) -> jni::errors::Result<T> {
-        throw(env, error.status(), &error.message())
+        throw(env, error.status(), &error.to_string())
     }
 
     /// The panic's payload may hold data, so it is not shown.

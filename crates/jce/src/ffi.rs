@@ -245,10 +245,7 @@ pub fn create<'a>(
 
 #[jni_mangle("strongroom.jce.Native")]
 pub fn destroy<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong, handle: jlong) {
-    enter(env, |_| {
-        let handle = handle.cast_unsigned();
-        Hsm(hsm).destroy_object(DestroyObject { handle })
-    });
+    enter(env, |_| Hsm(hsm).destroy_object(DestroyObject { handle: handle.cast_unsigned() }));
 }
 
 /// Null for each attribute that is not there or not to be read.
@@ -394,10 +391,9 @@ pub fn encrypt<'a>(
     plaintext: JByteArray<'a>,
 ) -> JByteArray<'a> {
     enter(env, |env| {
-        let (handle, mechanism) =
-            (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
-        let plaintext = bytes(env, &plaintext)?;
-        array(env, &Hsm(hsm).encrypt(Encrypt { handle, mechanism, data: plaintext })?.data)
+        let mechanism = MechanismArguments(kind, numbers, parts).read(env)?;
+        let (handle, data) = (key.cast_unsigned(), bytes(env, &plaintext)?);
+        array(env, &Hsm(hsm).encrypt(Encrypt { handle, mechanism, data })?.data)
     })
 }
 
@@ -413,10 +409,9 @@ pub fn decrypt<'a>(
     ciphertext: JByteArray<'a>,
 ) -> JByteArray<'a> {
     enter(env, |env| {
-        let (handle, mechanism) =
-            (key.cast_unsigned(), MechanismArguments(kind, numbers, parts).read(env)?);
-        let ciphertext = bytes(env, &ciphertext)?;
-        array(env, &Hsm(hsm).decrypt(Decrypt { handle, mechanism, data: ciphertext })?)
+        let mechanism = MechanismArguments(kind, numbers, parts).read(env)?;
+        let (handle, data) = (key.cast_unsigned(), bytes(env, &ciphertext)?);
+        array(env, &Hsm(hsm).decrypt(Decrypt { handle, mechanism, data })?)
     })
 }
 

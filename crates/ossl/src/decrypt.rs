@@ -141,18 +141,13 @@ impl Cipher {
     /// The plaintext.
     pub(crate) fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>> {
         let handle = self.key()?.private()?;
-        let parameter = match self.padding {
-            Padding::Oaep => Some(Parameter::Oaep(OaepParameter {
-                hash: self.hash.mechanism(),
-                mgf: self
-                    .mgf
-                    .unwrap_or(self.hash)
-                    .mgf()
-                    .ok_or("the MGF1 digest is not supported")?,
-                label: self.label.clone(),
-            })),
-            _ => None,
-        };
+        let mut parameter = None;
+        if self.padding == Padding::Oaep {
+            let mgf =
+                self.mgf.unwrap_or(self.hash).mgf().ok_or("the MGF1 digest is not supported")?;
+            let (hash, label) = (self.hash.mechanism(), self.label.clone());
+            parameter = Some(Parameter::Oaep(OaepParameter { hash, mgf, label }));
+        }
         let mechanism = Some(Mechanism { kind: self.kind(), parameter });
         let mut plaintext = Hsm.decrypt(Decrypt { handle, mechanism, data: data.to_vec() })?;
         if self.padding == Padding::Tls {

@@ -93,9 +93,7 @@ impl SignatureOperation {
         verifies: bool,
         given: InputParams<'_>,
     ) -> Result<()> {
-        if key.is_some() {
-            self.key = key;
-        }
+        self.key = key.or(self.key.take());
         if !verifies && !self.key()?.has_private() {
             return Err("cannot sign with a public key: give the private key".into());
         }

@@ -9,7 +9,7 @@ use strongroom_wire::message::Attribute;
 use zeroize::Zeroizing;
 
 use crate::error::Result;
-use crate::hsm::Hsm;
+use crate::hsm::{Hsm, number};
 
 /// The longest PIN that is read from a file, in bytes; the HSM has its own limit.
 const PIN_BYTES_MAX: usize = 1024;
@@ -34,36 +34,16 @@ impl Uri {
         let mut uri = Self::default();
         for (name, value) in pairs(path, ';') {
             let value = decoded(value?)?;
-            let kind = match name {
-                "object" => CKA_LABEL,
-                "id" => CKA_ID,
-                "type" => {
-                    let class = match &value[..] {
-                        b"private" => CKO_PRIVATE_KEY,
-                        b"public" => CKO_PUBLIC_KEY,
-                        b"cert" => CKO_CERTIFICATE,
-                        b"secret-key" => CKO_SECRET_KEY,
-                        _ => return Err(
-                            "type= in a pkcs11: URI must be private, public, secret-key or cert"
-                                .into(),
-                        ),
-                    };
-                    uri.attributes.push(attribute(CKA_CLASS, class.to_le_bytes().to_vec()));
-                    continue;
-                }
-                "token" => {
-                    uri.label = Some(value);
-                    continue;
-                }
-                "serial" => {
-                    uri.serial = Some(value);
-                    continue;
-                }
+            match name {
+                "object" => uri.attributes.push(Attribute { kind: CKA_LABEL, value }),
+                "id" => uri.attributes.push(Attribute { kind: CKA_ID, value }),
+                "type" => uri.attributes.push(number(CKA_CLASS, class(&value)?)),
+                "token" => uri.label = Some(value),
+                "serial" => uri.serial = Some(value),
                 // Ignore attributes of the library, slot and token model: there is only one. RFC 7512, 2.3, says not to
                 // refuse others either.
-                _ => continue,
-            };
-            uri.attributes.push(attribute(kind, value));
+                _ => {}
+            }
         }
         for (name, value) in pairs(query, '&') {
             match name {
@@ -88,15 +68,22 @@ impl Uri {
     }
 }
 
-fn attribute(kind: u64, value: Vec<u8>) -> Attribute {
-    Attribute { kind, value }
-}
-
 fn pairs(text: &str, separator: char) -> impl Iterator<Item = (&str, Result<&str>)> {
     text.split(separator).filter(|part| !part.is_empty()).map(|part| {
         let (name, value) = part.split_once('=').map_or((part, None), |(n, v)| (n, Some(v)));
         (name, value.ok_or_else(|| format!("{name} has no value in this pkcs11: URI").into()))
     })
+}
+
+/// The CKO_ class that `type=` names.
+fn class(name: &[u8]) -> Result<u64> {
+    match name {
+        b"private" => Ok(CKO_PRIVATE_KEY),
+        b"public" => Ok(CKO_PUBLIC_KEY),
+        b"cert" => Ok(CKO_CERTIFICATE),
+        b"secret-key" => Ok(CKO_SECRET_KEY),
+        _ => Err("type= in a pkcs11: URI must be private, public, secret-key or cert".into()),
+    }
 }
 
 /// Decodes percent-encoding (RFC 3986, 2.1).
@@ -123,16 +110,21 @@ fn pin_in(source: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let length = text.trim_ascii_end().len();
     text.truncate(length);
     if text.len() > PIN_BYTES_MAX {
-        Err(format!("pin-source {path} is too long for a PIN: the limit is {PIN_BYTES_MAX} bytes")
-            .into())
-    } else {
-        Ok(text)
+        return Err(format!(
+            "pin-source {path} is too long for a PIN: the limit is {PIN_BYTES_MAX} bytes"
+        )
+        .into());
     }
+    Ok(text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn attribute(kind: u64, value: Vec<u8>) -> Attribute {
+        Attribute { kind, value }
+    }
 
     #[test]
     fn a_uri_names_objects_by_label_id_and_type() {
