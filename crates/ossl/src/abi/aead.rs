@@ -3,21 +3,17 @@
 use std::ffi::{c_int, c_void};
 
 use super::param::{InputParams, Param, answer};
+use super::types::{
+    ContextParamListFn, FinalFn, FreeFn, GetParams, GettableParamsFn, NewContextFn, SetParams,
+};
 use super::{DispatchEntry, DispatchSlot, OutputBuffer, bytes, guarded};
 use crate::gcm::Gcm;
 
-type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 type InitFn =
     unsafe extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize, *const Param) -> c_int;
 type UpdateFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize, *const u8, usize) -> c_int;
-type FinalFn = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
-type FreeFn = unsafe extern "C" fn(*mut c_void);
 type GetConstants = unsafe extern "C" fn(*mut Param) -> c_int;
-type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type GettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
-type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 type Context = super::context::Context<Gcm>;
 

@@ -8,12 +8,11 @@ use std::ffi::{c_int, c_void};
 use strongroom_pki::KeyReference;
 
 use super::provider::core;
+use super::types::{FreeFn, NewContextFn};
 use super::{Callback, DispatchEntry, DispatchSlot, keymgmt, report_errors};
 use crate::hsm;
 use crate::key::Key;
 
-type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type FreeFn = unsafe extern "C" fn(*mut c_void);
 type DoesSelectionFn = unsafe extern "C" fn(*mut c_void, c_int) -> c_int;
 /// The last two, a passphrase's callback and its argument, are of no use here.
 type DecodeFn = unsafe extern "C" fn(

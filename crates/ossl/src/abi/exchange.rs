@@ -4,17 +4,12 @@ use std::ffi::{c_int, c_void};
 
 use super::keymgmt::KeyData;
 use super::param::{InputParams, Param};
+use super::types::{ContextParamListFn, FreeFn, GetParams, InitFn, NewContextFn, SetParams};
 use super::{DispatchEntry, DispatchSlot, OutputBuffer};
 use crate::ecdh::KeyAgreement;
 
-type NewContextFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type InitFn = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
 type DeriveFn = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
 type SetPeer = unsafe extern "C" fn(*mut c_void, *mut c_void) -> c_int;
-type FreeFn = unsafe extern "C" fn(*mut c_void);
-type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 type Context = super::context::Context<KeyAgreement>;
 

@@ -7,14 +7,12 @@ use std::ffi::{c_char, c_int, c_void};
 use std::sync::Arc;
 
 use super::param::{InputParams, Param, ParamValue, answer, with_values, with_values_and};
+use super::types::{FreeFn, GetParams, GettableParamsFn};
 use super::{Callback, DispatchEntry, DispatchSlot, guarded};
 use crate::key::{Key, KeyFamily};
 
 type NewKeyFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 type LoadKeyFn = unsafe extern "C" fn(*const c_void, usize) -> *mut c_void;
-type FreeFn = unsafe extern "C" fn(*mut c_void);
-type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type GettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
 type OperationName = unsafe extern "C" fn(c_int) -> *const c_char;
 type HasComponentsFn = unsafe extern "C" fn(*const c_void, c_int) -> c_int;
 type ValidateFn = unsafe extern "C" fn(*const c_void, c_int, c_int) -> c_int;

@@ -18,6 +18,7 @@ mod provider;
 mod random;
 mod signature;
 mod store;
+mod types;
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::marker::PhantomData;

@@ -4,6 +4,7 @@ use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 
 use super::core::CoreFunctions;
 use super::param::{Param, ParamValue, answer};
+use super::types::{GetParams, GettableParamsFn};
 use super::{
     DispatchEntry, DispatchSlot, aead, cipher, decoder, exchange, guarded, keymgmt, random,
     signature, store,
@@ -12,8 +13,6 @@ use crate::error::ErrorReason;
 use crate::hsm;
 
 type TeardownFn = unsafe extern "C" fn(*mut c_void);
-type GettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
-type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
 type QueryOperationFn = unsafe extern "C" fn(*mut c_void, c_int, *mut c_int) -> *const Algorithm;
 type ReasonStringsFn = unsafe extern "C" fn(*mut c_void) -> *const ReasonItem;
 

@@ -11,20 +11,18 @@ use strongroom_wire::message::Random;
 
 use super::param::{Param, ParamValue, answer};
 use super::provider::core;
+use super::types::{ContextParamListFn, FreeFn, GetParams};
 use super::{DispatchEntry, DispatchSlot, OutputBuffer, guarded, report_errors};
 use crate::error::unexpected_reply;
 use crate::hsm::Hsm;
 
 type NewContextFn =
     unsafe extern "C" fn(*mut c_void, *mut c_void, *const DispatchEntry) -> *mut c_void;
-type FreeFn = unsafe extern "C" fn(*mut c_void);
 type InstantiateFn =
     unsafe extern "C" fn(*mut c_void, c_uint, c_int, *const c_char, usize, *const Param) -> c_int;
 type ContextFn = unsafe extern "C" fn(*mut c_void) -> c_int;
 type GenerateFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, usize, c_uint, c_int, *const u8, usize) -> c_int;
-type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 pub(super) static HSM: [DispatchEntry; 11] = [
     DispatchSlot::<NewContextFn>::new(1).is(new),

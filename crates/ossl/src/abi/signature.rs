@@ -5,24 +5,19 @@ use std::ffi::{c_char, c_int, c_void};
 use super::keymgmt::KeyData;
 use super::param::{InputParams, Param};
 use super::provider::core;
+use super::types::{ContextParamListFn, FinalFn, FreeFn, GetParams, InitFn, SetParams};
 use super::{DispatchEntry, DispatchSlot, OutputBuffer, bytes, text};
 use crate::error::{ErrorReason, ProviderError};
 use crate::sign::SignatureOperation;
 
 type NewContextFn = unsafe extern "C" fn(*mut c_void, *const c_char) -> *mut c_void;
-type InitFn = unsafe extern "C" fn(*mut c_void, *mut c_void, *const Param) -> c_int;
 type DigestInit =
     unsafe extern "C" fn(*mut c_void, *const c_char, *mut c_void, *const Param) -> c_int;
 type SignFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize, *const u8, usize) -> c_int;
 type VerifyFn = unsafe extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize) -> c_int;
 type UpdateFn = unsafe extern "C" fn(*mut c_void, *const u8, usize) -> c_int;
-type FinalFn = unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize) -> c_int;
-type FreeFn = unsafe extern "C" fn(*mut c_void);
 type DuplicateFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
-type GetParams = unsafe extern "C" fn(*mut c_void, *mut Param) -> c_int;
-type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
-type ContextParamListFn = unsafe extern "C" fn(*mut c_void, *mut c_void) -> *const Param;
 
 /// For RSA and ECDSA: data is hashed here, piece by piece.
 pub(super) static HASHING: [DispatchEntry; 18] = [

@@ -7,6 +7,7 @@ use zeroize::Zeroizing;
 
 use super::core::CoreFunctions;
 use super::param::{Param, ParamValue, with_values};
+use super::types::SetParams;
 use super::{
     Callback, DispatchEntry, DispatchSlot, guarded, keymgmt, provider, report_errors, text,
 };
@@ -17,7 +18,6 @@ use crate::uri::Uri;
 
 type OpenFn = unsafe extern "C" fn(*mut c_void, *const c_char) -> *mut c_void;
 type SettableParamsFn = unsafe extern "C" fn(*mut c_void) -> *const Param;
-type SetParams = unsafe extern "C" fn(*mut c_void, *const Param) -> c_int;
 type LoadFn = unsafe extern "C" fn(
     *mut c_void,
     Callback,
