@@ -10,7 +10,7 @@ use strongroom_crypto::{Curve, Scheme};
 use strongroom_files::hex;
 use strongroom_wire::message::{Attribute, Template};
 
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 
 /// How an attribute's value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,10 +156,7 @@ pub(crate) static CURVES: &[(&str, Curve)] = &[
 pub(crate) fn find(name: &str) -> Result<&'static AttributeSpec, Error> {
     ROWS.iter().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<_> = ROWS.iter().map(|row| row.name).collect();
-        Error::usage(format!(
-            "Unknown key attribute '{name}'. Expected one of: {}",
-            names.join(", ")
-        ))
+        usage!("Unknown key attribute '{name}'. Expected one of: {}", names.join(", "))
     })
 }
 
@@ -190,8 +187,7 @@ pub(crate) fn rsa_parameters(modulus_bits: u64, public_exponent: u64) -> Vec<Att
 impl AttributeSpec {
     /// Parses a user's text into PKCS#11's form.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
-        let wrong =
-            |what: &str| Error::usage(format!("Attribute {}: '{text}' is not {what}", self.name));
+        let wrong = |what: &str| usage!("Attribute {}: '{text}' is not {what}", self.name);
         let named = |table: &[(&str, u64)]| {
             let names: Vec<_> = table.iter().map(|(name, _)| *name).collect();
             table
@@ -235,15 +231,11 @@ impl std::str::FromStr for AttributeAssignment {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let (name, value) = text.split_once('=').ok_or_else(|| {
-            Error::usage(format!(
-                "Invalid attribute '{text}': expected KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE"
-            ))
+            usage!("Invalid attribute '{text}': expected KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE")
         })?;
         let row = find(name)?;
         if !row.settable {
-            return Err(Error::usage(format!(
-                "Attribute {name} cannot be set when a key is created"
-            )));
+            bail!("Attribute {name} cannot be set when a key is created");
         }
         Ok(Self(attribute(row.cka, row.parse(value)?)))
     }

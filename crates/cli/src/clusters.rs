@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use crate::commands::{PasswordPrompt, Session, replicate};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::Command;
 
 /// Connects to a cluster by its id.
@@ -51,7 +51,7 @@ impl ClusterSessions {
         };
         let (from, to) = (&*between.source_cluster_id, &*between.destination_cluster_id);
         if from == to {
-            return Err(Error::usage("Source and destination are the same cluster"));
+            bail!("Source and destination are the same cluster");
         }
         // Connect both before borrowing one.
         self.session(Some(from))?;
@@ -67,9 +67,9 @@ impl ClusterSessions {
         }
         match (source, destination) {
             (Some(source), Some(destination)) => replicate::run(command, source, destination),
-            _ => Err(Error::usage(format!(
+            _ => Err(usage!(
                 "Cannot find both {from} and {to}: check the cluster ids in the client configuration"
-            ))),
+            )),
         }
     }
 

@@ -51,3 +51,15 @@ impl Error {
         move |source| Self::File { path, source }
     }
 }
+
+/// An [`Error::Usage`] with a formatted message.
+macro_rules! usage {
+    ($($message:tt)+) => { $crate::error::Error::Usage(format!($($message)+)) };
+}
+
+/// Returns an [`Error::Usage`] with a formatted message.
+macro_rules! bail {
+    ($($message:tt)+) => { return Err($crate::error::usage!($($message)+)) };
+}
+
+pub(crate) use {bail, usage};

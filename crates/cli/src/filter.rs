@@ -9,7 +9,7 @@ use strongroom_wire::message::Attribute;
 use strongroom_wire::vendor::{CKA_STRONGROOM_TAG, CKA_STRONGROOM_VERSION};
 
 use crate::attributes::{self, AttributeSpec, ValueFormat};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 
 /// One word of a filter.
 #[derive(Clone)]
@@ -36,16 +36,14 @@ impl std::str::FromStr for FilterCriterion {
             return match value {
                 "all" => Ok(Self::Version(None)),
                 number => number.parse().map(|number| Self::Version(Some(number))).map_err(|_| {
-                    Error::usage(format!(
-                        "Invalid key version '{number}': expected a number or 'all'"
-                    ))
+                    usage!("Invalid key version '{number}': expected a number or 'all'")
                 }),
             };
         }
         if name == "key-reference" {
             return reference(value)
                 .map(Self::Reference)
-                .ok_or_else(|| Error::usage(format!("'{value}' is not a key reference (0x…)")));
+                .ok_or_else(|| usage!("'{value}' is not a key reference (0x…)"));
         }
         let row = attributes::find(name.strip_prefix("attr.").ok_or_else(|| malformed(text))?)?;
         Ok(Self::Attribute(row, row.parse(value)?))
@@ -53,10 +51,10 @@ impl std::str::FromStr for FilterCriterion {
 }
 
 fn malformed(text: &str) -> Error {
-    Error::usage(format!(
+    usage!(
         "'{text}' is not a key filter: write key-reference=0x… or \
          attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE"
-    ))
+    )
 }
 
 fn reference(text: &str) -> Option<u64> {
@@ -84,9 +82,7 @@ impl KeyFilter {
             match criterion {
                 FilterCriterion::Reference(handle) => {
                     if filter.reference.replace(*handle).is_some_and(|other| other != *handle) {
-                        return Err(Error::usage(
-                            "The filter has more than one key-reference: give only one",
-                        ));
+                        bail!("The filter has more than one key-reference: give only one");
                     }
                     // Match any version.
                     filter.search.push(attributes::attribute(CKA_STRONGROOM_VERSION, Vec::new()));

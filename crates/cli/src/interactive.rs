@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, Parser as _};
 use crate::clusters::ClusterSessions;
 use crate::completion;
 use crate::editor::CompleteFn;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::grammar::{InteractiveLine, LineCommand};
 use crate::output;
 use crate::terminal::Terminal;
@@ -99,9 +99,9 @@ pub(crate) fn usage_error(error: &clap::Error) -> Error {
     match error.kind() {
         // Only a category was written: clap's text is its help.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            Error::usage("The command is not complete: see help")
+            usage!("The command is not complete: see help")
         }
-        _ => Error::usage(format!("{head} (see help)")),
+        _ => usage!("{head} (see help)"),
     }
 }
 

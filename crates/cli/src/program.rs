@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::clusters::ClusterSessions;
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::grammar::{Command, CommandLine, Password, Role, TopLevelCommand};
 use crate::terminal::Terminal;
 use crate::{interactive, output};
@@ -135,9 +135,9 @@ fn credentials(
         }
     };
     let role = Role::from_str(role, true)
-        .map_err(|_| Error::usage(format!("{prefix}_ROLE must be crypto-user or admin")))?;
+        .map_err(|_| usage!("{prefix}_ROLE must be crypto-user or admin"))?;
     // The first colon separates: user names have none.
-    let unclear = || Error::usage(format!("{prefix}_PIN must be user:password"));
+    let unclear = || usage!("{prefix}_PIN must be user:password");
     let (user, password) = pin.split_once(':').ok_or_else(unclear)?;
     Ok(Some((user.to_lowercase(), role, Password::new(password.as_bytes().to_vec()))))
 }

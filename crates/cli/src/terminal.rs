@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::commands::PasswordPrompt;
 use crate::editor::{CompleteFn, HistoryFilterFn, LineEditor};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::Password;
 
 /// The longest command line, in bytes.
@@ -96,9 +96,7 @@ impl<I: AsFd> Terminal<I> {
                 None if line.is_empty() => return Ok(None),
                 None | Some(b'\n') => break,
                 Some(_) if line.len() == max => {
-                    return Err(Error::usage(format!(
-                        "The input line is too long: the limit is {max} bytes"
-                    )));
+                    bail!("The input line is too long: the limit is {max} bytes")
                 }
                 Some(byte) => push(&mut line, byte),
             }
@@ -147,9 +145,7 @@ impl<I: AsFd> Terminal<I> {
                 }
                 Some(KILL) => line.clear(),
                 Some(_) if line.len() == PASSWORD_BYTES_MAX => {
-                    return Err(Error::usage(format!(
-                        "The password is too long: the limit is {PASSWORD_BYTES_MAX} bytes"
-                    )));
+                    bail!("The password is too long: the limit is {PASSWORD_BYTES_MAX} bytes")
                 }
                 Some(byte) => line.push(byte),
             }
@@ -164,15 +160,14 @@ impl<I: AsFd> PasswordPrompt for Terminal<I> {
             show(&mut io::stderr(), prompt)?;
         }
         let line = self.read_line(LINE_BYTES_MAX)?;
-        let line =
-            line.ok_or_else(|| Error::usage("The input ended before the prompt was answered"))?;
+        let line = line.ok_or_else(|| usage!("The input ended before the prompt was answered"))?;
         Ok(text(line)?.to_string())
     }
 
     fn password(&mut self, prompt: &str) -> Result<Password, Error> {
         if !self.is_interactive() {
             let line = self.read_line(PASSWORD_BYTES_MAX)?;
-            let mut line = line.ok_or_else(|| Error::usage("No password was given"))?;
+            let mut line = line.ok_or_else(|| usage!("No password was given"))?;
             return Ok(Password::new(std::mem::take(&mut *line)));
         }
         let result = {
@@ -226,13 +221,13 @@ fn show(out: &mut dyn io::Write, text: &str) -> io::Result<()> {
 }
 
 fn interrupted() -> Error {
-    Error::usage("Interrupted")
+    usage!("Interrupted")
 }
 
 fn text(mut line: Zeroizing<Vec<u8>>) -> Result<Zeroizing<String>, Error> {
     String::from_utf8(std::mem::take(&mut *line)).map(Zeroizing::new).map_err(|error| {
         drop(Zeroizing::new(error.into_bytes()));
-        Error::usage("The input line is not valid UTF-8")
+        usage!("The input line is not valid UTF-8")
     })
 }
 

@@ -3,7 +3,7 @@
 
 use zeroize::Zeroizing;
 
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 /// A line's tokens, wiped on drop, since one may be a password.
 pub(crate) type SplitLine = Vec<Zeroizing<String>>;
@@ -37,7 +37,7 @@ pub(crate) fn split(line: &str) -> Result<SplitLine, Error> {
         }
     }
     if quote.is_some() {
-        return Err(Error::usage("A quote is not closed"));
+        bail!("A quote is not closed");
     }
     tokens.extend(token);
     Ok(tokens)

@@ -16,7 +16,7 @@ use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
 use crate::abi::param::{InputParams, ParamValue};
 use crate::choices::{named, to_param};
 use crate::digest;
-use crate::error::Result;
+use crate::error::{Result, bail};
 use crate::hsm::Hsm;
 use crate::key::{Key, KeyFamily};
 
@@ -76,10 +76,10 @@ impl Cipher {
         self.key = key.or(self.key.take());
         let key = self.key()?;
         if key.family() != KeyFamily::Rsa {
-            return Err("encryption and decryption need an RSA key".into());
+            bail!("encryption and decryption need an RSA key");
         }
         if decrypts && !key.has_private() {
-            return Err("cannot decrypt with a public key: give the private key".into());
+            bail!("cannot decrypt with a public key: give the private key");
         }
         self.set(given)
     }

@@ -14,7 +14,7 @@ use strongroom_wire::message::{
 
 use crate::abi::param::{InputParams, ParamValue};
 use crate::digest;
-use crate::error::{Result, unexpected_reply};
+use crate::error::{Result, bail, unexpected_reply};
 use crate::hsm::{self, Hsm, flag, number};
 use crate::key::{Key, KeyFamily};
 
@@ -37,7 +37,7 @@ impl KeyAgreement {
         self.key = key.or(self.key.take());
         let key = self.key()?;
         if key.family() != KeyFamily::Ec || !key.has_private() {
-            return Err("ECDH needs an EC private key".into());
+            bail!("ECDH needs an EC private key");
         }
         self.set(given)
     }
@@ -50,7 +50,7 @@ impl KeyAgreement {
     pub(crate) fn set_peer(&mut self, peer: Option<Arc<Key>>) -> Result<()> {
         let peer = peer.ok_or("the ECDH peer key is empty")?;
         if !peer.matches(self.key()?, false) {
-            return Err("the ECDH peer key is on a different curve than the private key".into());
+            bail!("the ECDH peer key is on a different curve than the private key");
         }
         self.peer = Some(peer);
         Ok(())
@@ -62,12 +62,7 @@ impl KeyAgreement {
             self.derives = match kdf {
                 "" => false,
                 "X963KDF" => true,
-                _ => {
-                    return Err(format!(
-                        "unsupported kdf-type {kdf}: the HSM supports only X963KDF"
-                    )
-                    .into());
-                }
+                _ => bail!("unsupported kdf-type {kdf}: the HSM supports only X963KDF"),
             };
         }
         if let Some(name) = given.text(c"kdf-digest") {

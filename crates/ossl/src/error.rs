@@ -68,6 +68,12 @@ pub(crate) struct ProviderError {
 /// The result of the provider's functions.
 pub(crate) type Result<T> = std::result::Result<T, ProviderError>;
 
+/// Returns an error with a formatted message and the reason [`ErrorReason::Call`].
+macro_rules! bail {
+    ($($message:tt)+) => { return Err(format!($($message)+).into()) };
+}
+pub(crate) use bail;
+
 impl ProviderError {
     pub(crate) fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }

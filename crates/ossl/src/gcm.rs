@@ -10,7 +10,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{Decrypt, Encrypt, GcmParameter, Mechanism, Parameter};
 
 use crate::abi::param::{InputParams, ParamValue};
-use crate::error::{Result, unexpected_reply};
+use crate::error::{Result, bail, unexpected_reply};
 use crate::hsm::{self, Hsm};
 use crate::objects;
 use crate::uri::Uri;
@@ -41,9 +41,8 @@ impl Gcm {
         given: InputParams<'_>,
     ) -> Result<()> {
         if !key.is_empty() {
-            return Err(
+            bail!(
                 "cannot use raw key bytes: select a key in the HSM with the parameter cloudhsm-key"
-                    .into(),
             );
         }
         *self = Self { key: self.key, decrypts, iv: iv.to_vec(), ..Self::default() };
@@ -96,9 +95,7 @@ impl Gcm {
             return Ok(Vec::new());
         }
         if self.done {
-            return Err(
-                "the HSM's AES-GCM cannot stream: pass the whole message in one update call".into(),
-            );
+            bail!("the HSM's AES-GCM cannot stream: pass the whole message in one update call");
         }
         self.whole(data)
     }
@@ -140,7 +137,7 @@ impl Gcm {
     fn decrypt(&self, data: &[u8]) -> Result<Vec<u8>> {
         let handle = self.key()?;
         if self.tag.is_empty() {
-            return Err("the GCM tag is not set: set it before you pass the ciphertext".into());
+            bail!("the GCM tag is not set: set it before you pass the ciphertext");
         }
 
         let mechanism = self.mechanism(self.tag.len());

@@ -18,7 +18,7 @@ use crate::abi::param::{InputParams, ParamValue};
 use crate::algorithm::SignatureScheme;
 use crate::choices::{named, number, to_param};
 use crate::digest;
-use crate::error::Result;
+use crate::error::{Result, bail};
 use crate::hsm::Hsm;
 use crate::key::{Key, KeyFamily};
 
@@ -95,7 +95,7 @@ impl SignatureOperation {
     ) -> Result<()> {
         self.key = key.or(self.key.take());
         if !verifies && !self.key()?.has_private() {
-            return Err("cannot sign with a public key: give the private key".into());
+            bail!("cannot sign with a public key: give the private key");
         }
         self.verifies = verifies;
         self.hasher = None;
@@ -138,7 +138,7 @@ impl SignatureOperation {
         if let Some(name) = given.text(c"digest") {
             let hash = digest::known(name)?;
             if self.hasher.as_ref().is_some_and(|hasher| hasher.hash() != hash) {
-                return Err("cannot change the digest after hashing has started".into());
+                bail!("cannot change the digest after hashing has started");
             }
             self.hash = Some(hash);
         }
@@ -148,7 +148,7 @@ impl SignatureOperation {
         }
         if given.has(c"saltlen") {
             if self.padding != Padding::Pss {
-                return Err("a salt length needs PSS: set the padding to pss first".into());
+                bail!("a salt length needs PSS: set the padding to pss first");
             }
             let bytes = || usize::try_from(number(given, c"saltlen")?).ok();
             self.salt = named(&SALTS, given, c"saltlen")
@@ -157,7 +157,7 @@ impl SignatureOperation {
         }
         if let Some(name) = given.text(c"mgf1-digest") {
             if self.padding != Padding::Pss {
-                return Err("an MGF1 digest needs PSS: set the padding to pss first".into());
+                bail!("an MGF1 digest needs PSS: set the padding to pss first");
             }
             self.mgf = Some(digest::known(name)?);
         }
@@ -301,22 +301,17 @@ impl SignatureOperation {
     fn mechanism(&self, key: &Key, data: &[u8]) -> Result<&'static Mechanism> {
         let (kind, plain) = match (key.family(), self.padding) {
             (KeyFamily::Ed25519, _) if data.len() > DATA_BYTES_MAX => {
-                return Err(
-                    "the HSM signs at most 1 MiB with Ed25519: sign a digest of the data instead"
-                        .into(),
-                );
+                bail!("the HSM signs at most 1 MiB with Ed25519: sign a digest of the data instead")
             }
             (KeyFamily::Ed25519, _) => (MechanismKind::Eddsa, CKM_EDDSA),
             (KeyFamily::Ec, _) => (MechanismKind::Ecdsa, CKM_ECDSA),
             (KeyFamily::Rsa, Padding::Pkcs1) => (MechanismKind::RsaPkcs, CKM_RSA_PKCS),
             (KeyFamily::Rsa, Padding::None) if self.hash.is_some() => {
-                return Err(
-                    "RSA without padding cannot use a digest: remove it, or set a padding".into()
-                );
+                bail!("RSA without padding cannot use a digest: remove it, or set a padding")
             }
             (KeyFamily::Rsa, Padding::None) => (MechanismKind::RsaRaw, CKM_RSA_X_509),
             (KeyFamily::Rsa, Padding::Pss) if self.hash.is_none() => {
-                return Err("PSS padding needs a digest: set one, such as sha256".into());
+                bail!("PSS padding needs a digest: set one, such as sha256")
             }
             (KeyFamily::Rsa, Padding::Pss) => (MechanismKind::RsaPss, CKM_RSA_PKCS_PSS),
         };
@@ -324,12 +319,7 @@ impl SignatureOperation {
             return mechanism::find(plain).ok_or(UNKNOWN.into());
         };
         if data.len() != hash.len() {
-            return Err(format!(
-                "wrong digest length: expected {} bytes, but got {}",
-                hash.len(),
-                data.len()
-            )
-            .into());
+            bail!("wrong digest length: expected {} bytes, but got {}", hash.len(), data.len());
         }
         mechanism::hashing(kind, hash, CKF_SIGN).ok_or(UNKNOWN.into())
     }

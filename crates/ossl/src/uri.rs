@@ -8,7 +8,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::Attribute;
 use zeroize::Zeroizing;
 
-use crate::error::Result;
+use crate::error::{Result, bail};
 use crate::hsm::{Hsm, number};
 
 /// The longest PIN that is read from a file, in bytes; the HSM has its own limit.
@@ -92,7 +92,7 @@ fn decoded(text: &str) -> Result<Vec<u8>> {
     let mut decoded = Vec::with_capacity(text.len());
     decoded.extend(percent_decode_str(text));
     if decoded.len() + 2 * text.matches('%').count() != text.len() {
-        return Err("invalid pkcs11: URI: expected two hexadecimal digits after %".into());
+        bail!("invalid pkcs11: URI: expected two hexadecimal digits after %");
     }
     Ok(decoded)
 }
@@ -110,10 +110,7 @@ fn pin_in(source: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
     let length = text.trim_ascii_end().len();
     text.truncate(length);
     if text.len() > PIN_BYTES_MAX {
-        return Err(format!(
-            "pin-source {path} is too long for a PIN: the limit is {PIN_BYTES_MAX} bytes"
-        )
-        .into());
+        bail!("pin-source {path} is too long for a PIN: the limit is {PIN_BYTES_MAX} bytes");
     }
     Ok(text)
 }

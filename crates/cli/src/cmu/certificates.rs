@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use super::{CloudHsmMgmtUtil, usage_error};
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::key_file;
 use crate::legacy::certificates;
 
 pub(super) fn get(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
     let [file, kind] = *arguments else { return Err(usage_error("getCert")) };
     let Some(number) = cmu.only else {
-        return Err(Error::usage("getCert works only in server mode: run 'server 0' first"));
+        bail!("getCert works only in server mode: run 'server 0' first")
     };
     let text = certificates::pem(cmu.config.as_ref(), &cmu.nodes[number], kind)?;
     key_file::write(Path::new(file), &text, 0o644)?;

@@ -3,7 +3,7 @@
 use strongroom_client::Call as _;
 
 use super::{CloudHsmMgmtUtil, Login};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 
 impl CloudHsmMgmtUtil {
     /// The number of a server, as it is typed.
@@ -11,15 +11,15 @@ impl CloudHsmMgmtUtil {
         text.parse()
             .ok()
             .filter(|number| *number < self.nodes.len())
-            .ok_or_else(|| Error::usage(format!("There is no server {text}")))
+            .ok_or_else(|| usage!("There is no server {text}"))
     }
 }
 
 pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let [number] = *arguments else { return Err(Error::usage("Usage: server <number>")) };
+    let [number] = *arguments else { bail!("Usage: server <number>") };
     let number = cmu.server_number(number)?;
     if !cmu.nodes[number].connected {
-        return Err(Error::usage(format!("Server {number} is not connected")));
+        bail!("Server {number} is not connected");
     }
     cmu.only = Some(number);
     writeln!(cmu.out, "Server is in 'E2' mode...")?;
@@ -29,14 +29,12 @@ pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Re
 pub(super) fn leave_server(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     match cmu.only.take() {
         Some(_) => Ok(()),
-        None => Err(Error::usage("Not in server mode: use 'quit' to exit the program")),
+        None => Err(usage!("Not in server mode: use 'quit' to exit the program")),
     }
 }
 
 pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
-    let ["server", number] = *arguments else {
-        return Err(Error::usage("Usage: info server <number>"));
-    };
+    let ["server", number] = *arguments else { bail!("Usage: info server <number>") };
     let number = cmu.server_number(number)?;
     let node = &cmu.nodes[number];
     let state = if node.connected { "Connected" } else { "Disconnected" };

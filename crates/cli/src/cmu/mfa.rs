@@ -14,7 +14,7 @@ use strongroom_wire::message::{GenerateQuorumToken, QuorumService, SignerKey};
 
 use super::CloudHsmMgmtUtil;
 use crate::commands::files;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::legacy::InputSource;
 
 const VERSION: &str = "1.0";
@@ -50,7 +50,7 @@ pub(super) fn sign(
     let answer = input.answer("Enter filename:", out)?;
     let answer = answer.as_deref().map(|answer| answer.trim()).filter(|name| !name.is_empty());
     let path = answer.map_or_else(|| path.to_owned(), PathBuf::from);
-    let invalid = |why: &str| Error::usage(format!("{}: {why}", path.display()));
+    let invalid = |why: &str| usage!("{}: {why}", path.display());
     let file =
         files::object(&path, &["Version", "PublicKey", "Data"], &["HsmId", "Digest", "Signature"])?;
     let signed = &file["Data"][0];
@@ -73,7 +73,7 @@ impl CloudHsmMgmtUtil {
             sign(&mut *self.input, &mut *self.out, (path, hsm_id), &token.approval_data)?;
         let pem = file["PublicKey"].as_str().unwrap_or_default();
         let public_key = strongroom_files::key::public(pem.as_bytes())
-            .map_err(|why| Error::usage(format!("Invalid PublicKey in the 2FA file: {why}")))?;
+            .map_err(|why| usage!("Invalid PublicKey in the 2FA file: {why}"))?;
         Ok(SignerKey { public_key, approval_data: token.approval_data, signature })
     }
 }

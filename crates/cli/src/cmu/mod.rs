@@ -25,7 +25,7 @@ use strongroom_client::Config;
 use strongroom_client::config::{ConfigDocument, ConnectTarget, ServerAddress};
 
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::{self, InputSource, errors};
 use crate::terminal::Terminal;
@@ -97,9 +97,7 @@ fn configuration(path: Option<&Path>) -> Result<Config, Error> {
     };
     let config = Config::load()?;
     let (Some(source), ConnectTarget::Cluster(cluster)) = (&config.source, &config.target) else {
-        return Err(Error::usage(
-            "There is no client configuration: run 'configure -a HSM_ADDRESS' first",
-        ));
+        bail!("There is no client configuration: run 'configure -a HSM_ADDRESS' first")
     };
     let port = cluster.servers.first().map_or(strongroom_wire::PORT_CLIENTS, |server| server.port);
     let names = servers.iter().filter_map(|server| server.get("hostname")?.as_str());
@@ -225,7 +223,7 @@ impl CloudHsmMgmtUtil {
             Err(error) => {
                 writeln!(self.out, "{what} failed: {}", errors::message(&error))?;
                 self.on_each(&format!("{what} failed"))?;
-                Err(Error::usage(format!("{what} changed nothing on any server")))
+                Err(usage!("{what} changed nothing on any server"))
             }
         }
     }
@@ -250,7 +248,5 @@ fn usage_error(command: &str) -> Error {
 
 /// Reads a user's number.
 fn user_id(id: &str) -> Result<u32, Error> {
-    id.parse().map_err(|_| {
-        Error::usage(format!("Invalid user id {id}: expected a number from listUsers"))
-    })
+    id.parse().map_err(|_| usage!("Invalid user id {id}: expected a number from listUsers"))
 }

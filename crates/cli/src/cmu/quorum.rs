@@ -14,7 +14,7 @@ use strongroom_wire::message::{
 
 use super::{CloudHsmMgmtUtil, Login, usage_error};
 use crate::commands::files::{binary, public_key, read, small};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::legacy::keys::handle;
 use crate::legacy::users;
 
@@ -27,9 +27,9 @@ const SERVICES: [(&str, &str, QuorumService); 3] = [
 
 fn service(number: &str) -> Result<(&'static str, QuorumService), Error> {
     let found = SERVICES.iter().find(|(known, ..)| *known == number);
-    found.map(|(_, name, service)| (*name, *service)).ok_or_else(|| {
-        Error::usage(format!("Unknown service {number}: expected 3 (users) or 4 (quorum)"))
-    })
+    found
+        .map(|(_, name, service)| (*name, *service))
+        .ok_or_else(|| usage!("Unknown service {number}: expected 3 (users) or 4 (quorum)"))
 }
 
 fn number(service: QuorumService) -> &'static str {
@@ -46,7 +46,7 @@ pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
     let key = handle(key)?;
     let users = cmu.session.users()?;
     let user = users.iter().find(|user| user.id.to_string() == id);
-    let user = user.ok_or_else(|| Error::usage(format!("There is no user {id}")))?;
+    let user = user.ok_or_else(|| usage!("There is no user {id}"))?;
     if !cmu.confirm()? {
         return Ok(());
     }
@@ -86,9 +86,7 @@ pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
     let [number, user, file] = *arguments else { return Err(usage_error("getToken")) };
     let (_, service) = service(number)?;
     if !matches!(&cmu.login, Login::User(_, name) if name.eq_ignore_ascii_case(user)) {
-        return Err(Error::usage(format!(
-            "Cannot get a token for {user}: log in as that user first"
-        )));
+        bail!("Cannot get a token for {user}: log in as that user first");
     }
     let generate = GenerateQuorumToken { service: service.into(), handle: 0 };
     let token = cmu.session.generate_quorum_token(generate)?;
@@ -155,7 +153,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
     let mut approval = Approval::default();
     let mut name = String::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        let odd = || Error::usage(format!("The approval file has an invalid line: {line}"));
+        let odd = || usage!("The approval file has an invalid line: {line}");
         let (key, value) = line.trim_end_matches(';').split_once('=').ok_or_else(odd)?;
         let (key, value) = (key.trim(), value.trim());
         match key {
@@ -175,14 +173,10 @@ fn approval(text: &str) -> Result<Approval, Error> {
         }
     }
     if approval.approval_data.is_empty() || approval.signatures.is_empty() {
-        return Err(Error::usage(
-            "The approval file needs a 'Multi Token File Path' and at least one 'Approval File'",
-        ));
+        bail!("The approval file needs a 'Multi Token File Path' and at least one 'Approval File'");
     }
     if approval.signatures.len() > APPROVAL_SIGNATURES_MAX {
-        return Err(Error::usage(format!(
-            "The approval file has too many approvals: the limit is {APPROVAL_SIGNATURES_MAX}"
-        )));
+        bail!("The approval file has too many approvals: the limit is {APPROVAL_SIGNATURES_MAX}");
     }
     Ok(approval)
 }
@@ -193,9 +187,7 @@ pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
     };
     users::role(kind)?;
     if !matches!(&cmu.login, Login::User(_, mine) if mine.eq_ignore_ascii_case(name)) {
-        return Err(Error::usage(format!(
-            "Cannot register a key for {name}: log in as that user first"
-        )));
+        bail!("Cannot register a key for {name}: log in as that user first");
     }
     let key = SignerKey {
         public_key: public_key(Path::new(key))?,

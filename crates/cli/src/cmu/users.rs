@@ -8,7 +8,7 @@ use strongroom_wire::message::{
 
 use super::{CloudHsmMgmtUtil, Login, mfa, usage_error, user_id};
 use crate::commands::confirmed;
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::Password;
 use crate::legacy::users::yes;
 use crate::legacy::{HIDDEN_PASSWORD, errors, users};
@@ -77,7 +77,7 @@ pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
         Err(error) => {
             writeln!(cmu.out, "loginHSM failed: {}", errors::message(&error))?;
             cmu.on_each("loginHSM failed")?;
-            Err(Error::usage(format!("{} {} is not logged in", user.kind, user.name)))
+            Err(usage!("{} {} is not logged in", user.kind, user.name))
         }
     }
 }
@@ -100,7 +100,7 @@ fn login_unactivated(cmu: &mut CloudHsmMgmtUtil, user: &UserArguments) -> Result
 
 pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
     if std::mem::replace(&mut cmu.login, Login::Nobody) == Login::Nobody {
-        return Err(Error::usage("logoutHSM failed: nobody is logged in"));
+        bail!("logoutHSM failed: nobody is logged in");
     }
     cmu.session.close();
     cmu.on_each("logoutHSM success")
@@ -133,7 +133,7 @@ pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) ->
     let password = user.password.as_bytes().to_vec();
     if user.role == Role::UnactivatedAdmin {
         if cmu.login != Login::Unactivated || user.name != FIRST_OFFICER.0 {
-            return Err(Error::usage("Log in first: loginHSM PRECO admin password"));
+            bail!("Log in first: loginHSM PRECO admin password");
         }
         let activate = ActivateCluster { password };
         return cmu.change("changePswd", |session| session.activate_cluster(activate));
@@ -201,7 +201,7 @@ pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(),
     let [id, _] = *arguments else { return Err(usage_error("syncUser")) };
     let id = user_id(id)?;
     if !cmu.session.users()?.iter().any(|user| user.id == id) {
-        return Err(Error::usage(format!("There is no user {id}")));
+        bail!("There is no user {id}");
     }
     writeln!(cmu.out, "Nothing to synchronise: user {id} is on all servers of the cluster")?;
     Ok(())

@@ -10,7 +10,7 @@ use strongroom_wire::message::{
 };
 
 use super::{PasswordPrompt, Session, asked, files};
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::grammar::{
     AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
     JoinPolicy, JoinPolicyArgs, JoinPolicyCommand, RecoveryKeysCommand, SecurityGroupCommand,
@@ -106,9 +106,7 @@ fn set_policy(session: &mut Session, args: &JoinPolicyArgs) -> Result<Value, Err
     };
     let approvals = match args.policy {
         JoinPolicy::Quorum => args.approvals.unwrap_or_default(),
-        _ if args.approvals.is_some() => {
-            return Err(Error::usage("--approvals requires --policy quorum"));
-        }
+        _ if args.approvals.is_some() => bail!("--approvals requires --policy quorum"),
         _ => 0,
     };
     let set = SetJoinPolicy { policy: wire.into(), approvals };

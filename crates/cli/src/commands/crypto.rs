@@ -18,7 +18,7 @@ use strongroom_wire::message::{EddsaParameter, Mechanism, Parameter, PssParamete
 
 use super::wrapping::{mgf1, plain};
 use super::{Session, files};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::filter::FilterCriterion;
 use crate::grammar::{
     CryptoCommand, DataArgs, DataInput, DataType, MlDsaArgs, MlDsaData, PlainArgs, PssArgs,
@@ -121,7 +121,7 @@ fn verify(
     match session.verify(verify) {
         Ok(()) => Ok(json!({ "message": "Signature verified successfully" })),
         Err(Error::Hsm { ckr: CKR_SIGNATURE_INVALID | CKR_SIGNATURE_LEN_RANGE, .. }) => {
-            Err(Error::usage("Signature verification failed"))
+            Err(usage!("Signature verification failed"))
         }
         Err(other) => Err(other),
     }
@@ -132,7 +132,7 @@ impl SignatureScheme<'_> {
     fn mechanism(self, hash: Hash) -> Result<Mechanism, Error> {
         let operation = match self {
             Self::Ed25519ph if hash != Hash::Sha512 => {
-                return Err(Error::usage("ed25519ph requires --hash-function sha512"));
+                bail!("ed25519ph requires --hash-function sha512")
             }
             Self::Ed25519ph => {
                 let prehash = EddsaParameter { prehash: true, context: Vec::new() };
@@ -145,13 +145,11 @@ impl SignatureScheme<'_> {
         };
         let named = strongroom_crypto::mechanism::hashing(operation, hash, CKF_SIGN);
         let Some(row) = named else {
-            return Err(Error::usage(
-                "This signature scheme does not support the given --hash-function",
-            ));
+            bail!("This signature scheme does not support the given --hash-function")
         };
         let parameter = match self {
             Self::RsaPss(pss) if pss.mgf != hash => {
-                return Err(Error::usage("--mgf must use the same hash as --hash-function"));
+                bail!("--mgf must use the same hash as --hash-function")
             }
             Self::RsaPss(pss) => Some(Parameter::Pss(PssParameter {
                 hash: hash.mechanism(),
@@ -174,19 +172,19 @@ impl SignatureScheme<'_> {
             // The guide: "For RSA-PKCS, the data must be passed in DER encoded format as specified
             // in RFC 8017, Section 9.2".
             Self::RsaPkcs => given.strip_prefix(hash.digest_info_prefix()).ok_or_else(|| {
-                Error::usage(
+                usage!(
                     "With --data-type digest, rsa-pkcs takes the DER DigestInfo (RFC 8017, section \
-                     9.2) of the hash function",
+                     9.2) of the hash function"
                 )
             })?,
             Self::Ecdsa | Self::Ed25519ph | Self::RsaPss(_) => &given[..],
         };
         if digest.len() != hash.len() {
-            return Err(Error::usage(format!(
+            bail!(
                 "The digest has {} bytes, but this hash function produces {}",
                 digest.len(),
                 hash.len()
-            )));
+            );
         }
         Ok(digest.to_vec())
     }
@@ -204,12 +202,12 @@ fn whole(input: &DataInput) -> Result<Vec<u8>, Error> {
     let (given, path) = match (&input.data, &input.data_path) {
         (Some(data), _) => return Ok(data.0.clone()),
         (None, Some(path)) => (File::open(path).map_err(Error::file(path))?, path),
-        (None, None) => return Err(Error::usage("Give --data or --data-path")),
+        (None, None) => bail!("Give --data or --data-path"),
     };
     let mut data = Vec::new();
     given.take(DATA_BYTES_MAX as u64 + 1).read_to_end(&mut data).map_err(Error::file(path))?;
     if data.len() > DATA_BYTES_MAX {
-        return Err(Error::usage(format!("{} is too big: the limit is 1 MiB", path.display())));
+        bail!("{} is too big: the limit is 1 MiB", path.display());
     }
     Ok(data)
 }

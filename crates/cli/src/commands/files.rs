@@ -8,7 +8,7 @@ use strongroom_crypto::{Hash, Hasher};
 use strongroom_files::{ParseError, json, key, pem};
 use zeroize::Zeroizing;
 
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::Base64Bytes;
 
 /// Anything bigger is the wrong file.
@@ -27,7 +27,7 @@ pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
     let bytes = strongroom_files::read(path, |file| Ok(Zeroizing::new(file.to_vec())));
     let bytes = bytes.map_err(Error::file(path))?;
     if bytes.len() > SMALL_FILE_BYTES_MAX {
-        return Err(Error::usage(format!("{} is too big: the limit is 64 KiB", path.display())));
+        bail!("{} is too big: the limit is 64 KiB", path.display());
     }
     Ok(bytes)
 }
@@ -59,7 +59,7 @@ pub(super) fn bytes_or_base64(
     match (given, path) {
         (Some(given), _) => Ok(given.0.clone()),
         (None, Some(path)) => binary(path),
-        (None, None) => Err(Error::usage(format!("Give {option} or {option}-path"))),
+        (None, None) => Err(usage!("Give {option} or {option}-path")),
     }
 }
 

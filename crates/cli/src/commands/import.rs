@@ -11,7 +11,7 @@ use strongroom_wire::message::{Attribute, CreateObject, Template};
 use super::{Session, files};
 use crate::attributes::{KeyKind, attribute, class_and_type, template};
 use crate::ec_point;
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::{ImportCommand, PublicKeyTypeClass};
 
 pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Value, Error> {
@@ -19,10 +19,7 @@ pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Valu
     let mut wanted = template(KeyKind::Public, label, false, attributes);
     let (found, material) = read_public(path)?;
     if found != *key_type_class {
-        return Err(Error::usage(format!(
-            "The key in {} does not match --key-type-class",
-            path.display()
-        )));
+        bail!("The key in {} does not match --key-type-class", path.display());
     }
     wanted.extend(material);
     let handle = session.create(wanted)?;
@@ -33,9 +30,7 @@ pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Valu
 pub(crate) fn read_public(path: &Path) -> Result<(PublicKeyTypeClass, Vec<Attribute>), Error> {
     let key = Key::from_spki(&files::public_key(path)?).ok();
     let attributes = key.as_ref().and_then(public_attributes);
-    attributes.ok_or_else(|| {
-        Error::usage(format!("{} has a public key of an unsupported type", path.display()))
-    })
+    attributes.ok_or_else(|| usage!("{} has a public key of an unsupported type", path.display()))
 }
 
 /// A public key as C_CreateObject takes it.

@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 
 use super::{Session, attest, generate, import, rules, wrapping};
 use crate::attributes::{self, ulong};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::filter::{FilterCriterion, KeyFilter};
 use crate::grammar::{KeyCommand, KeyFileEncoding, Role, ShareArgs};
 use crate::key::KeyAttributes;
@@ -36,7 +36,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
             all,
         } => name_keys(session, path, filter, *all),
         KeyCommand::GenerateFile { all: true, .. } => {
-            Err(Error::usage("--all requires --encoding ksp-key-reference"))
+            Err(usage!("--all requires --encoding ksp-key-reference"))
         }
         KeyCommand::GenerateFile { encoding, path, filter, .. } => {
             let handle = session.find_one(filter)?;
@@ -62,7 +62,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
         KeyCommand::Rotate(args) => rules::rotate(session, args),
         KeyCommand::SetRotation(args) => rules::set_rotation(session, args),
         KeyCommand::Replicate { .. } => {
-            Err(Error::usage("replicate requires --source-cluster-id and --destination-cluster-id"))
+            Err(usage!("replicate requires --source-cluster-id and --destination-cluster-id"))
         }
         KeyCommand::GenerateSymmetric(command) => generate::symmetric(session, command),
         KeyCommand::GenerateAsymmetricPair(command) => generate::pair(session, command),
@@ -128,15 +128,13 @@ fn name_keys(
         let key = session.read(handle, vec![CKA_CLASS, CKA_LABEL])?;
         let label = key.label();
         if key.class() != Some(CKO_PRIVATE_KEY) || label.is_empty() {
-            return Err(Error::usage(format!(
+            bail!(
                 "Key {} is not a private key with a label, which ksp-key-reference requires",
                 key.reference()
-            )));
+            );
         }
         if named.insert(label.clone(), handle).is_some() {
-            return Err(Error::usage(format!(
-                "Several keys have the label {label}: choose one with --filter"
-            )));
+            bail!("Several keys have the label {label}: choose one with --filter");
         }
     }
     std::fs::create_dir_all(folder).map_err(Error::file(folder))?;
@@ -173,15 +171,12 @@ impl Session {
     pub(crate) fn reference_pem(&mut self, handle: u64) -> Result<String, Error> {
         let key = self.read_all(handle)?;
         if key.class() != Some(CKO_PRIVATE_KEY) {
-            return Err(Error::usage(format!(
-                "Key {} is not a private key, which reference-pem requires",
-                key.reference()
-            )));
+            bail!("Key {} is not a private key, which reference-pem requires", key.reference());
         }
         let reference = self
             .public_part(&key)?
             .reference(handle)
-            .ok_or_else(|| Error::usage("reference-pem supports only RSA, EC and Ed25519 keys"))?;
+            .ok_or_else(|| usage!("reference-pem supports only RSA, EC and Ed25519 keys"))?;
         Ok(pem::encode("PRIVATE KEY", &reference))
     }
 
@@ -244,10 +239,10 @@ impl Session {
             return Ok(public);
         }
         let none = || {
-            Error::usage(format!(
+            usage!(
                 "Cannot read a public key for key {}: select the public key of a key pair",
                 key.reference()
-            ))
+            )
         };
         let (Some(params), Some(check_value)) =
             (key.value(CKA_EC_PARAMS), key.value(CKA_CHECK_VALUE))

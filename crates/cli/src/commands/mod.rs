@@ -28,7 +28,7 @@ use strongroom_wire::message as wire;
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome};
 
 use crate::backend::{Backend, ChallengeSigner};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::{Command, MfaFactor, Password, PasswordArg, QuorumCommand, Role};
 
 /// A source of passwords.
@@ -66,9 +66,9 @@ impl Session {
     pub(crate) fn check_cluster(&self, wanted: Option<&str>) -> Result<(), Error> {
         let here = self.backend.cluster_id();
         match wanted {
-            Some(id) if id != here => Err(Error::usage(format!(
-                "Cluster {id} is not configured; the configured one is {here}"
-            ))),
+            Some(id) if id != here => {
+                Err(usage!("Cluster {id} is not configured; the configured one is {here}"))
+            }
             _ => Ok(()),
         }
     }
@@ -145,10 +145,10 @@ impl Session {
         prompt: &mut dyn PasswordPrompt,
     ) -> Result<Value, Error> {
         if command.needs_login() && self.role.is_none() {
-            return Err(Error::usage(
+            bail!(
                 "Not logged in. Use login in an interactive session, or set CLOUDHSM_ROLE and \
-                 CLOUDHSM_PIN=user:password",
-            ));
+                 CLOUDHSM_PIN=user:password"
+            );
         }
         let approvals = command.approvals();
         let approvals = approvals.iter().map(|path| tokens::read_approval(path));
@@ -214,8 +214,8 @@ fn role_of(role: wire::Role) -> Result<Role, Error> {
     match role {
         wire::Role::CryptoUser => Ok(Role::CryptoUser),
         wire::Role::Admin => Ok(Role::Admin),
-        _ => Err(Error::usage(
-            "Cannot log in with this role: log in as an admin (CO) or a crypto user (CU)",
+        _ => Err(usage!(
+            "Cannot log in with this role: log in as an admin (CO) or a crypto user (CU)"
         )),
     }
 }
@@ -238,7 +238,7 @@ pub(crate) fn confirmed(prompt: &mut dyn PasswordPrompt, again: &str) -> Result<
     let first = prompt.password("Enter password: ")?;
     // Both come from the same person: nothing can be learnt from how long this takes.
     if first.as_bytes() != prompt.password(again)?.as_bytes() {
-        return Err(Error::usage("The passwords differ"));
+        bail!("The passwords differ");
     }
     Ok(first)
 }

@@ -11,7 +11,7 @@ use strongroom_wire::message::{
 };
 
 use super::{PasswordPrompt, Session, files, tokens, users};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::{ChangeMfaArgs, RegisterCommand, TimeoutArgs, TokenCommand, TokenScope};
 use crate::key::KeyAttributes;
 
@@ -22,17 +22,11 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
             let of_key = matches!(service, QuorumService::KeyUsage | QuorumService::KeyManagement);
             let key = match (of_key, filter.is_empty()) {
                 (true, false) => Some(session.find_one(filter)?),
-                (true, true) => {
-                    return Err(Error::usage(
-                        "--service key-usage and key-management require --filter to select the key",
-                    ));
-                }
+                (true, true) => bail!(
+                    "--service key-usage and key-management require --filter to select the key"
+                ),
                 (false, true) => None,
-                (false, false) => {
-                    return Err(Error::usage(
-                        "--filter requires --service key-usage or key-management",
-                    ));
-                }
+                (false, false) => bail!("--filter requires --service key-usage or key-management"),
             };
             let data = session.token(service, key)?;
             match service {
@@ -106,7 +100,7 @@ pub(super) fn register(session: &mut Session, command: &RegisterCommand) -> Resu
     let RegisterCommand::Register { public_key, signed_token } = command;
     let key = tokens::read_registration(signed_token, files::public_key(public_key)?)?;
     session.register_quorum_key(RegisterQuorumKey { key: Some(key) })?;
-    let (name, role) = session.user().ok_or_else(|| Error::usage("Not logged in"))?;
+    let (name, role) = session.user().ok_or_else(|| usage!("Not logged in"))?;
     Ok(json!({ "username": name, "role": users::role_name(role.wire()) }))
 }
 
@@ -153,7 +147,7 @@ pub(super) fn sign_factor(
 /// Checks that the user exists before anyone signs.
 fn check_user_exists(session: &mut Session, name: &str) -> Result<(), Error> {
     let exists = session.list_users()?.users.iter().any(|user| user.user == name);
-    if exists { Ok(()) } else { Err(Error::usage(format!("There is no user {name}"))) }
+    if exists { Ok(()) } else { Err(usage!("There is no user {name}")) }
 }
 
 /// Asks for a path. An empty answer means `default`.

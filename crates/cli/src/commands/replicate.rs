@@ -5,7 +5,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{ExtractMasked, InsertMasked, MaskingKeysReply};
 
 use super::{Session, users};
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::grammar::{Command, KeyCommand, UserCommand};
 
 /// Runs a command between two clusters. It needs a login on both.
@@ -17,11 +17,11 @@ pub(crate) fn run(
     for session in [&*source, &*destination] {
         if session.user().is_none() {
             let cluster = session.cluster_id();
-            return Err(Error::usage(format!(
+            bail!(
                 "Not logged in to {cluster}. Log in with --cluster-id {cluster}; a single command takes \
                  CLOUDHSM_ROLE and CLOUDHSM_PIN for the source, DESTINATION_CLOUDHSM_ROLE and \
                  DESTINATION_CLOUDHSM_PIN for the destination"
-            )));
+            );
         }
     }
     let what = match command {
@@ -33,11 +33,7 @@ pub(crate) fn run(
             role: user.role.wire().into(),
             ..ExtractMasked::default()
         },
-        _ => {
-            return Err(Error::usage(
-                "Internal error: expected a replicate command. Please report it",
-            ));
-        }
+        _ => bail!("Internal error: expected a replicate command. Please report it"),
     };
     let name = what.user.clone();
     let keys = destination.masking_keys()?;

@@ -11,7 +11,7 @@ use strongroom_wire::message::{
 };
 
 use super::Session;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::filter::FilterCriterion;
 use crate::grammar::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use crate::times;
@@ -86,9 +86,10 @@ fn mechanism_of(name: &str) -> Result<u64, Error> {
     let by_name = mechanism::MECHANISMS.iter().find(|row| row.name.eq_ignore_ascii_case(name));
     let by_number =
         || name.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    by_name.map(|row| row.number).or_else(by_number).ok_or_else(|| {
-        Error::usage(format!("'{name}' is not a mechanism: expected a name such as CKM_AES_GCM"))
-    })
+    by_name
+        .map(|row| row.number)
+        .or_else(by_number)
+        .ok_or_else(|| usage!("'{name}' is not a mechanism: expected a name such as CKM_AES_GCM"))
 }
 
 /// A key's rules for its long form; empty if it has none.

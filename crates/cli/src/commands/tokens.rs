@@ -12,7 +12,7 @@ use strongroom_crypto::Hash;
 use strongroom_wire::limits::APPROVAL_SIGNATURES_MAX;
 use strongroom_wire::message::{Approval, ApprovalSignature, QuorumService, SignerKey};
 
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::key::KeyAttributes;
 
 const VERSION: &str = "2.0";
@@ -146,7 +146,7 @@ fn bytes(path: &Path, object: &Value, name: &str) -> Result<Vec<u8>, Error> {
 }
 
 fn wrong(path: &Path, what: &str) -> Error {
-    Error::usage(format!("{} is not a valid token file: {what}", path.display()))
+    usage!("{} is not a valid token file: {what}", path.display())
 }
 
 #[cfg(test)]

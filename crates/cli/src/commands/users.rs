@@ -5,7 +5,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role};
 
 use super::{PasswordPrompt, Session, asked, quorum};
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
 
 /// `user …`
@@ -41,7 +41,7 @@ pub(super) fn run(
             Ok(shown(user))
         }
         UserCommand::Replicate { .. } => {
-            Err(Error::usage("replicate requires --source-cluster-id and --destination-cluster-id"))
+            Err(usage!("replicate requires --source-cluster-id and --destination-cluster-id"))
         }
         UserCommand::ChangeMfa(ChangeMfaCommand::TokenSign(args)) => {
             quorum::change_mfa(session, args, prompt)
@@ -71,7 +71,7 @@ pub(super) fn shown(user: &UserArg) -> Value {
 /// One user, as the guide shows one that was replicated: with an empty list if it has no key.
 pub(super) fn find(session: &mut Session, name: &str) -> Result<Value, Error> {
     let user = all(session, true)?.into_iter().find(|user| user["username"] == *name);
-    user.ok_or_else(|| Error::usage(format!("There is no user {name}")))
+    user.ok_or_else(|| usage!("There is no user {name}"))
 }
 
 /// All users. The list shows `quorum` for those who approve.

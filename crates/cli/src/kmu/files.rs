@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::attributes::from_hex;
 use crate::commands::files::small;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::key_file;
 
 /// Writes a file; `mode` holds if it is new, and for a secret (0600) in any case.
@@ -38,7 +38,7 @@ pub(super) fn modulus(path: &Path) -> Result<Vec<u8>, Error> {
     // A number from DER has a leading sign byte.
     let zeros = value.iter().take_while(|byte| **byte == 0).count();
     match &value[zeros..] {
-        [] => Err(Error::usage(format!("{} holds no modulus", path.display()))),
+        [] => Err(usage!("{} holds no modulus", path.display())),
         modulus => Ok(modulus.to_vec()),
     }
 }

@@ -8,7 +8,7 @@ use super::options::Options;
 use super::{KeyMgmtUtil, options};
 use crate::attributes::{AttributeAssignment, KeyKind, attribute, rsa_parameters, template, ulong};
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, usage};
 
 /// The curves that CloudHSM's HSMs have, by the tool's numbers.
 const CURVES: [(&str, Curve); 5] = [
@@ -49,9 +49,9 @@ pub(super) fn symmetric_type(options: &Options<'_>) -> Result<(KeyKind, u64, u64
         "16" => Ok((KeyKind::Generic, CKK_GENERIC_SECRET, CKM_GENERIC_SECRET_KEY_GEN)),
         "21" => Ok((KeyKind::Aes, CKK_DES3, CKM_DES3_KEY_GEN)),
         "31" => Ok((KeyKind::Aes, CKK_AES, CKM_AES_KEY_GEN)),
-        other => Err(Error::usage(format!(
-            "Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"
-        ))),
+        other => {
+            Err(usage!("Invalid -t {other}: expected 16 (generic secret), 21 (3DES) or 31 (AES)"))
+        }
     }
 }
 
@@ -63,7 +63,7 @@ impl KeyMgmtUtil {
         let name = |number: &str| {
             let user = users.iter().find(|user| user.id.to_string() == number.trim());
             user.map(|user| user.user.clone())
-                .ok_or_else(|| Error::usage(format!("-u: there is no user {number}")))
+                .ok_or_else(|| usage!("-u: there is no user {number}"))
         };
         numbers.split(',').map(name).collect()
     }
@@ -82,9 +82,9 @@ impl KeyMgmtUtil {
     fn enough_servers(&self, options: &Options<'_>) -> Result<(), Error> {
         let there = self.nodes.iter().filter(|node| node.connected).count();
         match options.number("-min_srv")? {
-            Some(wanted) if wanted > there as u64 => Err(Error::usage(format!(
-                "Cannot satisfy -min_srv {wanted}: there are {there} servers connected"
-            ))),
+            Some(wanted) if wanted > there as u64 => {
+                Err(usage!("Cannot satisfy -min_srv {wanted}: there are {there} servers connected"))
+            }
             _ => Ok(()),
         }
     }
@@ -140,9 +140,8 @@ pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("genECCKeyPair", args)?;
     let number = options.required("-i")?;
     let curve = CURVES.iter().find(|(known, _)| *known == number);
-    let (_, curve) = curve.ok_or_else(|| {
-        Error::usage(format!("Unsupported curve -i {number}: expected 2, 13, 14, 15 or 16"))
-    })?;
+    let (_, curve) = curve
+        .ok_or_else(|| usage!("Unsupported curve -i {number}: expected 2, 13, 14, 15 or 16"))?;
     let specific = vec![attribute(CKA_EC_PARAMS, curve.params().to_vec())];
     // Keys on curves neither encipher nor wrap.
     let not_theirs = [CKA_ENCRYPT, CKA_DECRYPT, CKA_WRAP, CKA_UNWRAP];

@@ -10,7 +10,7 @@ use strongroom_wire::message::{DestroyObject, SetAttributes, Template};
 use super::{KeyMgmtUtil, files, options};
 use crate::attributes::{self, attribute, ulong};
 use crate::commands::files::read;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::filter::FilterCriterion;
 use crate::legacy::constants;
 use crate::legacy::keys::{dump, join};
@@ -35,7 +35,7 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
             let token = vec![u8::from(on == "0")];
             criteria.push(FilterCriterion::Attribute(attributes::find("token")?, token));
         }
-        Some(other) => return Err(Error::usage(format!("Invalid -sess {other}: expected 0 or 1"))),
+        Some(other) => bail!("Invalid -sess {other}: expected 0 or 1"),
     }
     if let Some(path) = options.value("-m") {
         let modulus = files::modulus(Path::new(path))?;
@@ -115,7 +115,7 @@ pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     let options = options("setAttribute", args)?;
     let handle = options.handle("-o")?;
     if options.required("-a")? != "1" {
-        return Err(Error::usage("setAttribute supports only -a 1 (OBJ_ATTR_TOKEN)"));
+        bail!("setAttribute supports only -a 1 (OBJ_ATTR_TOKEN)");
     }
     let template = Some(Template { attributes: vec![attribute(CKA_TOKEN, vec![1])] });
     let change = SetAttributes { handle, template };

@@ -25,7 +25,7 @@ use strongroom_client::Config;
 use zeroize::Zeroizing;
 
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::table::{find, overview};
 use crate::legacy::{self, InputSource, errors};
@@ -61,7 +61,7 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
             print!("{HEAD}{}", overview(COMMANDS));
             return ExitCode::SUCCESS;
         }
-        Some(_) => Err(Error::usage("Usage: key_mgmt_util [singlecmd [loginHSM …] COMMAND …]")),
+        Some(_) => Err(usage!("Usage: key_mgmt_util [singlecmd [loginHSM …] COMMAND …]")),
     };
     legacy::exit_code("key_mgmt_util", result)
 }
@@ -202,7 +202,7 @@ impl KeyMgmtUtil {
 fn options<'a>(command: &str, args: &[&'a str]) -> Result<Options<'a>, Error> {
     let command = find(COMMANDS, command)?;
     Options::parse(command.usage, args)
-        .map_err(|error| Error::usage(format!("{error}. {}", command.usage_error())))
+        .map_err(|error| usage!("{error}. {}", command.usage_error()))
 }
 
 /// `exit`

@@ -3,7 +3,7 @@
 //! A usage is `-k <key-handle> [-m <mechanism>] [-sess]`: an option takes a value if one in angle brackets follows it,
 //! and may be left out if it is in square ones.
 
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::legacy::keys::handle;
 
 /// The options that were typed.
@@ -18,15 +18,13 @@ impl<'a> Options<'a> {
         let mut rest = args.iter();
         while let Some(word) = rest.next() {
             let takes_value = option(usage, word)
-                .ok_or_else(|| Error::usage(format!("{word} is not an option of this command")))?;
+                .ok_or_else(|| usage!("{word} is not an option of this command"))?;
             let value = match takes_value {
-                true => {
-                    *rest.next().ok_or_else(|| Error::usage(format!("{word} needs a value")))?
-                }
+                true => *rest.next().ok_or_else(|| usage!("{word} needs a value"))?,
                 false => "",
             };
             if given.iter().any(|(name, _)| name == word) {
-                return Err(Error::usage(format!("{word} is given twice")));
+                bail!("{word} is given twice");
             }
             given.push((*word, value));
         }
@@ -49,7 +47,7 @@ impl<'a> Options<'a> {
 
     /// The value of an option that must be there.
     pub(crate) fn required(&self, name: &str) -> Result<&'a str, Error> {
-        self.value(name).ok_or_else(|| Error::usage(format!("{name} is missing")))
+        self.value(name).ok_or_else(|| usage!("{name} is missing"))
     }
 
     /// A key handle.
@@ -60,9 +58,7 @@ impl<'a> Options<'a> {
     /// A number.
     pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Error> {
         self.value(name)
-            .map(|text| {
-                text.parse().map_err(|_| Error::usage(format!("{name}: {text} is not a number")))
-            })
+            .map(|text| text.parse().map_err(|_| usage!("{name}: {text} is not a number")))
             .transpose()
     }
 }

@@ -9,7 +9,7 @@ use strongroom_wire::message::{Mechanism, Parameter, PssParameter, Sign, Verify}
 
 use super::{KeyMgmtUtil, files, options};
 use crate::commands::files::{binary, digest};
-use crate::error::Error;
+use crate::error::{Error, usage};
 
 const HASHES: [Hash; 5] = [Hash::Sha1, Hash::Sha256, Hash::Sha384, Hash::Sha512, Hash::Sha224];
 /// ECDSA's numbers go by another order.
@@ -18,8 +18,7 @@ const HASHES_OF_ECDSA: [Hash; 5] =
 
 /// The mechanism of a number of `-m`, and its hash.
 fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
-    let unknown =
-        || Error::usage(format!("Unknown mechanism -m {number}: expected 0 to 9 or 15 to 19"));
+    let unknown = || usage!("Unknown mechanism -m {number}: expected 0 to 9 or 15 to 19");
     let at: usize = number.parse().map_err(|_| unknown())?;
     let (kind, hash) = match at {
         0..=4 => (MechanismKind::RsaPkcs, HASHES[at]),

@@ -21,7 +21,7 @@ use crate::commands::Session;
 use crate::commands::files::{read, small};
 use crate::commands::import::{public_attributes, read_public};
 use crate::commands::wrapping::{plain, rsa_aes};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 use crate::grammar::PublicKeyTypeClass;
 
 /// The size of the one-time transfer keys.
@@ -32,12 +32,11 @@ const PARAMS: Params<'static> =
     Params::RsaAes { aes_bits: 256, hash: Hash::Sha256, mgf: Hash::Sha256, label: &[] };
 
 fn crypto_error(what: &'static str) -> impl FnOnce(strongroom_crypto::Error) -> Error {
-    move |error| Error::usage(format!("{what}: {error}"))
+    move |error| usage!("{what}: {error}")
 }
 
 fn rsa_aes_wrap() -> Result<&'static mechanism::Mechanism, Error> {
-    mechanism::find(CKM_RSA_AES_KEY_WRAP)
-        .ok_or_else(|| Error::usage("This build lacks RSA AES key wrap"))
+    mechanism::find(CKM_RSA_AES_KEY_WRAP).ok_or_else(|| usage!("This build lacks RSA AES key wrap"))
 }
 
 impl Session {
@@ -88,10 +87,10 @@ impl KeyMgmtUtil {
         let key = self.attempt(function, |session| session.read(handle, vec![flag]))?;
         match key.value(flag) {
             Some([1]) => Ok(()),
-            _ => Err(Error::usage(format!(
+            _ => Err(usage!(
                 "Key {handle} (-w) lacks the {} attribute",
                 if flag == CKA_WRAP { "wrap" } else { "unwrap" }
-            ))),
+            )),
         }
     }
 
@@ -105,7 +104,7 @@ impl KeyMgmtUtil {
         let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
         let found = self.attempt("Cfm3WrapKey", |session| session.read(key, vec![CKA_CLASS]))?;
         if found.class() != Some(class) {
-            return Err(Error::usage(format!("Key {key} is not a {noun} key")));
+            bail!("Key {key} is not a {noun} key");
         }
         self.wraps("Cfm3WrapKey", wrapping, CKA_WRAP)?;
         let (one_time, wrapped) =
@@ -167,9 +166,8 @@ pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     let kinds = vec![CKA_PUBLIC_KEY_INFO];
     let key = kmu.attempt("Cfm3ExportPubKey", |session| session.read(handle, kinds))?;
     let spki = key.value(CKA_PUBLIC_KEY_INFO).filter(|spki| !spki.is_empty());
-    let spki = spki.ok_or_else(|| {
-        Error::usage(format!("Key {handle} has no public key: give the handle of a key pair"))
-    })?;
+    let spki = spki
+        .ok_or_else(|| usage!("Key {handle} has no public key: give the handle of a key pair"))?;
     files::write(path, pem::encode("PUBLIC KEY", spki).as_bytes(), 0o644)?;
     writeln!(kmu.out, "\nPEM formatted public key is written to {}", path.display())?;
     kmu.finish("Cfm3ExportPubKey")
@@ -190,9 +188,8 @@ pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(),
     let options = options("importPrivateKey", args)?;
     let path = Path::new(options.required("-f")?);
     let pkcs8 = read(path, key::private)?;
-    let key = Key::from_pkcs8(&pkcs8).map_err(|_| {
-        Error::usage(format!("{} has a key of an unsupported type", path.display()))
-    })?;
+    let key = Key::from_pkcs8(&pkcs8)
+        .map_err(|_| usage!("{} has a key of an unsupported type", path.display()))?;
     let mut attributes = generate::new_key(KeyKind::Private, &options)?;
     let key_type = key.kind().key_type();
     if key_type != CKK_RSA {
@@ -228,11 +225,7 @@ pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()
     let wraps = match options.required("-m")? {
         "1" => true,
         "0" => false,
-        other => {
-            return Err(Error::usage(format!(
-                "Invalid -m {other}: expected 1 (wrap) or 0 (unwrap)"
-            )));
-        }
+        other => bail!("Invalid -m {other}: expected 1 (wrap) or 0 (unwrap)"),
     };
     let given = if wraps { small(Path::new(path))? } else { read(Path::new(path), pem::binary)? };
     let secret = || {

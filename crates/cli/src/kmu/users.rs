@@ -6,7 +6,7 @@ use strongroom_client::Call as _;
 
 use super::{KeyMgmtUtil, files, options};
 use crate::attributes::parse_number;
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::grammar::Password;
 use crate::legacy::{HIDDEN_PASSWORD, certificates, errors, hsm, users};
 
@@ -66,7 +66,7 @@ pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Er
     let options = options("getCert", args)?;
     let (path, kind) = (Path::new(options.required("-f")?), options.required("-t")?);
     let node = kmu.nodes.iter().find(|node| node.connected);
-    let node = node.ok_or_else(|| Error::usage("No server is connected"))?;
+    let node = node.ok_or_else(|| usage!("No server is connected"))?;
     let text = certificates::pem(kmu.config.as_ref(), node, kind)?;
     files::write(path, text.as_bytes(), 0o644)?;
     writeln!(kmu.out, "\n\tCertificate is written to {}", path.display())?;
@@ -76,8 +76,7 @@ pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Er
 pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     let options = options("Error2String", args)?;
     let text = options.required("-r")?;
-    let number =
-        parse_number(text).ok_or_else(|| Error::usage(format!("{text} is not a number")))?;
+    let number = parse_number(text).ok_or_else(|| usage!("{text} is not a number"))?;
     match errors::explain(number) {
         Some(message) => writeln!(kmu.out, "\n\tError Code {number:x} maps to {message}\n")?,
         None => writeln!(

@@ -18,7 +18,7 @@ use super::{KeyMgmtUtil, files, generate, options};
 use crate::attributes::{KeyKind, class_and_type};
 use crate::commands::files::binary;
 use crate::commands::wrapping::{plain, rsa_aes, rsa_oaep};
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 
 const MAGIC: &[u8; 16] = b"STRONGROOM-WRAP1";
 
@@ -30,9 +30,7 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
         "4" => Hash::Sha384,
         "5" => Hash::Sha512,
         "6" => Hash::Sha224,
-        other => {
-            return Err(Error::usage(format!("Unknown hash function -t {other}: expected 2 to 6")));
-        }
+        other => bail!("Unknown hash function -t {other}: expected 2 to 6"),
     };
     Ok(match options.value("-m").unwrap_or("4") {
         "4" => plain(CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD),
@@ -45,11 +43,7 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
             Mechanism { kind: CKM_CLOUDHSM_AES_GCM, parameter: Some(Parameter::Gcm(gcm)) }
         }
         "12" => plain(CKM_RSA_PKCS),
-        other => {
-            return Err(Error::usage(format!(
-                "Unknown mechanism -m {other}: expected 4 to 8, 11 or 12"
-            )));
-        }
+        other => bail!("Unknown mechanism -m {other}: expected 4 to 8, 11 or 12"),
     })
 }
 
@@ -84,16 +78,11 @@ pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> 
     let file = binary(path)?;
     let (class, key_type, wrapped) = match (options.has("-noheader"), header(&file)) {
         (false, Some(read)) => read,
-        (false, None) => {
-            return Err(Error::usage(format!(
-                "{} has no header: give -noheader, -kc and -kt",
-                path.display()
-            )));
-        }
+        (false, None) => bail!("{} has no header: give -noheader, -kc and -kt", path.display()),
         (true, _) => {
             let number = |name| {
                 let number = options.number(name)?;
-                number.ok_or_else(|| Error::usage(format!("-noheader needs {name}")))
+                number.ok_or_else(|| usage!("-noheader needs {name}"))
             };
             (number("-kc")?, number("-kt")?, &file[..])
         }

@@ -5,12 +5,12 @@ use strongroom_client::config::{ConnectTarget, ServerAddress};
 
 use super::nodes::HsmNode;
 use crate::commands::files;
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 
 /// A certificate as PEM.
 pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result<String, Error> {
     let Some(ConnectTarget::Cluster(cluster)) = config.map(|config| &config.target) else {
-        return Err(Error::usage("A local HSM has no certificates: configure a cluster first"));
+        bail!("A local HSM has no certificates: configure a cluster first")
     };
     match kind {
         "4" => files::certificates(&cluster.hsm_ca_file),
@@ -20,9 +20,7 @@ pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result
             let identity = strongroom_client::identify(cluster, &server)?;
             Ok(strongroom_files::pem::encode("CERTIFICATE", &identity.cluster_certificate))
         }
-        "1" | "2" | "16" => Err(Error::usage("A software HSM has no manufacturer's certificate")),
-        _ => Err(Error::usage(format!(
-            "Unknown certificate type {kind}: expected 4 (customerCA) or 8 (cluster)"
-        ))),
+        "1" | "2" | "16" => Err(usage!("A software HSM has no manufacturer's certificate")),
+        _ => Err(usage!("Unknown certificate type {kind}: expected 4 (customerCA) or 8 (cluster)")),
     }
 }

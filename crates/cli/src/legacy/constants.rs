@@ -4,7 +4,7 @@
 use cryptoki_sys::*;
 
 use crate::attributes::{to_hex, ulong};
-use crate::error::Error;
+use crate::error::{Error, usage};
 use crate::key::KeyAttributes;
 
 /// All attributes of a key, in one word.
@@ -77,14 +77,15 @@ impl AttributeConstant {
     /// The row of a number, as it is typed.
     pub(crate) fn find(number: &str) -> Result<&'static Self, Error> {
         let known = number.parse().ok();
-        CONSTANTS.iter().find(|row| Some(row.number) == known).ok_or_else(|| {
-            Error::usage(format!("{number} is not an attribute's number: see listAttributes"))
-        })
+        CONSTANTS
+            .iter()
+            .find(|row| Some(row.number) == known)
+            .ok_or_else(|| usage!("{number} is not an attribute's number: see listAttributes"))
     }
 
     /// Parses typed text into PKCS#11's form.
     pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
-        let wrong = || Error::usage(format!("{}: '{text}' is not a valid value", self.name));
+        let wrong = || usage!("{}: '{text}' is not a valid value", self.name);
         match self.form {
             DisplayFormat::Flag => match text {
                 "0" => Ok(vec![0]),

@@ -7,11 +7,11 @@ use strongroom_wire::message::{KeyInfo, UserReply};
 use super::constants::{self, AttributeConstant, CONSTANTS};
 use crate::attributes::parse_number;
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, bail, usage};
 
 /// A handle as it is typed: decimal, or hexadecimal with its prefix.
 pub(crate) fn handle(text: &str) -> Result<u64, Error> {
-    parse_number(text).ok_or_else(|| Error::usage(format!("{text} is not a key handle")))
+    parse_number(text).ok_or_else(|| usage!("{text} is not a key handle"))
 }
 
 /// Handles as a list.
@@ -40,7 +40,7 @@ pub(crate) fn dump(
         }
     }
     if count == 0 {
-        return Err(Error::usage(format!("Key {handle} has no attribute {attribute}")));
+        bail!("Key {handle} has no attribute {attribute}");
     }
     Ok((text, size, count))
 }

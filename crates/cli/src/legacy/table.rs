@@ -1,6 +1,6 @@
 //! A tool's commands in one table: dispatch, help and the manual follow from it.
 
-use crate::error::Error;
+use crate::error::{Error, usage};
 
 /// One command of the tool `T`.
 pub(crate) struct Command<T> {
@@ -28,7 +28,7 @@ impl<T> Command<T> {
 
     /// A usage error for this command.
     pub(crate) fn usage_error(&self) -> Error {
-        Error::usage(format!("Usage: {}", [self.name, self.usage].join(" ").trim_end()))
+        usage!("Usage: {}", [self.name, self.usage].join(" ").trim_end())
     }
 }
 
@@ -43,10 +43,10 @@ pub(crate) fn find<'a, T>(table: &'a [Command<T>], word: &str) -> Result<&'a Com
     let found: Vec<&Command<T>> = table.iter().filter(begins).collect();
     match found.as_slice() {
         [only] => Ok(*only),
-        [] => Err(Error::usage(format!("{word}: no such command. Type help"))),
+        [] => Err(usage!("{word}: no such command. Type help")),
         many => {
             let names: Vec<&str> = many.iter().map(|command| command.name).collect();
-            Err(Error::usage(format!("{word} is ambiguous: it matches {}", names.join(", "))))
+            Err(usage!("{word} is ambiguous: it matches {}", names.join(", ")))
         }
     }
 }

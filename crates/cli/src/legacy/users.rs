@@ -4,7 +4,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{Role, UserReply};
 
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, usage};
 
 /// The name of a role. The first admin is the primary officer, with the rights of any other.
 pub(crate) fn type_name(user: &UserReply) -> &'static str {
@@ -30,9 +30,7 @@ pub(crate) fn role(name: &str) -> Result<Role, Error> {
         "PCO" | "CO" => Ok(Role::Admin),
         "CU" => Ok(Role::CryptoUser),
         "AU" => Ok(Role::ApplianceUser),
-        _ => Err(Error::usage(format!(
-            "{name} is not a user type: expected CO, PCO, PRECO, CU or AU"
-        ))),
+        _ => Err(usage!("{name} is not a user type: expected CO, PCO, PRECO, CU or AU")),
     }
 }
 
