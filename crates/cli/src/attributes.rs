@@ -10,7 +10,7 @@ use strongroom_crypto::{Curve, Scheme};
 use strongroom_files::hex;
 use strongroom_wire::message::{Attribute, Template};
 
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 
 /// How an attribute's value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +153,7 @@ pub(crate) static CURVES: &[(&str, Curve)] = &[
 ];
 
 /// The row of a name.
-pub(crate) fn find(name: &str) -> Result<&'static AttributeSpec, Error> {
+pub(crate) fn find(name: &str) -> Result<&'static AttributeSpec> {
     ROWS.iter().find(|row| row.name == name).ok_or_else(|| {
         let names: Vec<_> = ROWS.iter().map(|row| row.name).collect();
         usage!("Unknown key attribute '{name}'. Expected one of: {}", names.join(", "))
@@ -186,7 +186,7 @@ pub(crate) fn rsa_parameters(modulus_bits: u64, public_exponent: u64) -> Vec<Att
 
 impl AttributeSpec {
     /// Parses a user's text into PKCS#11's form.
-    pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
+    pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>> {
         let wrong = |what: &str| usage!("Attribute {}: '{text}' is not {what}", self.name);
         let named = |table: &[(&str, u64)]| {
             let names: Vec<_> = table.iter().map(|(name, _)| *name).collect();
@@ -229,7 +229,7 @@ pub(crate) struct AttributeAssignment(Attribute);
 impl std::str::FromStr for AttributeAssignment {
     type Err = Error;
 
-    fn from_str(text: &str) -> Result<Self, Error> {
+    fn from_str(text: &str) -> Result<Self> {
         let (name, value) = text.split_once('=').ok_or_else(|| {
             usage!("Invalid attribute '{text}': expected KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE")
         })?;
@@ -243,7 +243,7 @@ impl std::str::FromStr for AttributeAssignment {
 
 /// Parses a change for `key set-attribute`: any attribute by its name (the HSM says which may change), and the
 /// templates of wrapping keys, whose value is a list of assignments.
-pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
+pub(crate) fn change(name: &str, value: &str) -> Result<Attribute> {
     let template = match name {
         "wrap-template" => CKA_WRAP_TEMPLATE,
         "unwrap-template" => CKA_UNWRAP_TEMPLATE,
@@ -253,7 +253,7 @@ pub(crate) fn change(name: &str, value: &str) -> Result<Attribute, Error> {
         }
     };
     let parts = value.split_whitespace().map(str::parse::<AttributeAssignment>);
-    let attributes = parts.map(|part| Ok(part?.0)).collect::<Result<_, Error>>()?;
+    let attributes = parts.map(|part| Ok(part?.0)).collect::<Result<_>>()?;
     Ok(attribute(template, Template { attributes }.encode_to_vec()))
 }
 

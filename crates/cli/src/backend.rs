@@ -6,10 +6,10 @@ use strongroom_client::config::ConnectTarget;
 use strongroom_client::{Call, CallOptions, Client, UnexpectedReply};
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome, Role};
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// Connects. The tools have no log, so the configuration's warnings go to standard error.
-pub(crate) fn connect(config: strongroom_client::Config, program: &str) -> Result<Client, Error> {
+pub(crate) fn connect(config: strongroom_client::Config, program: &str) -> Result<Client> {
     config.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
     Ok(Client::open(config, program)?)
 }
@@ -18,22 +18,18 @@ pub(crate) fn connect(config: strongroom_client::Config, program: &str) -> Resul
 const SESSION: u64 = 1;
 
 /// Signs a login's challenge.
-pub(crate) type ChallengeSigner<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>, Error>;
+pub(crate) type ChallengeSigner<'a> = &'a mut dyn FnMut(&[u8]) -> Result<Vec<u8>>;
 
 /// A cluster, as far as commands see it.
 pub(crate) trait Backend {
     /// `cluster-…`.
     fn cluster_id(&self) -> String;
     /// How far its set-up has come.
-    fn phase(&mut self) -> Result<ClusterPhase, Error>;
+    fn phase(&mut self) -> Result<ClusterPhase>;
     /// Sends an operation, with approvals or key access.
-    fn call_with(
-        &mut self,
-        operation: Operation,
-        options: CallOptions,
-    ) -> Result<Option<Outcome>, Error>;
+    fn call_with(&mut self, operation: Operation, options: CallOptions) -> Result<Option<Outcome>>;
     /// Proves `password`; later calls act as this user.
-    fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<(), Error>;
+    fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<()>;
     /// As `login`, for a user with a second factor: `sign` signs the challenge.
     fn login_signed(
         &mut self,
@@ -41,15 +37,15 @@ pub(crate) trait Backend {
         role: Role,
         password: &[u8],
         sign: ChallengeSigner<'_>,
-    ) -> Result<(), Error>;
+    ) -> Result<()>;
     /// Ends the login.
-    fn logout(&mut self) -> Result<(), Error>;
+    fn logout(&mut self) -> Result<()>;
 }
 
 impl Call for &mut (dyn Backend + '_) {
     type Error = Error;
 
-    fn call(self, operation: Operation) -> Result<Option<Outcome>, Error> {
+    fn call(self, operation: Operation) -> Result<Option<Outcome>> {
         self.call_with(operation, CallOptions::default())
     }
 }
@@ -64,19 +60,15 @@ impl Backend for Client {
         configured.unwrap_or_else(|| self.info().cluster_id)
     }
 
-    fn phase(&mut self) -> Result<ClusterPhase, Error> {
+    fn phase(&mut self) -> Result<ClusterPhase> {
         Ok(self.refresh()?.phase)
     }
 
-    fn call_with(
-        &mut self,
-        operation: Operation,
-        options: CallOptions,
-    ) -> Result<Option<Outcome>, Error> {
+    fn call_with(&mut self, operation: Operation, options: CallOptions) -> Result<Option<Outcome>> {
         Ok(Client::call_with(self, SESSION, operation, options)?)
     }
 
-    fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<(), Error> {
+    fn login(&mut self, user: &str, role: Role, password: &[u8]) -> Result<()> {
         Ok(Client::login(self, user, role, password)?)
     }
 
@@ -86,11 +78,11 @@ impl Backend for Client {
         role: Role,
         password: &[u8],
         sign: ChallengeSigner<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         Client::login_signed(self, user, role, password, sign)
     }
 
-    fn logout(&mut self) -> Result<(), Error> {
+    fn logout(&mut self) -> Result<()> {
         Ok(Client::logout(self)?)
     }
 }

@@ -4,11 +4,11 @@
 use serde_json::Value;
 
 use crate::commands::{PasswordPrompt, Session, replicate};
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 use crate::grammar::Command;
 
 /// Connects to a cluster by its id.
-type ClusterConnector = Box<dyn Fn(&str) -> Result<Session, Error>>;
+type ClusterConnector = Box<dyn Fn(&str) -> Result<Session>>;
 
 /// The sessions; there is always one.
 pub(crate) struct ClusterSessions {
@@ -24,7 +24,7 @@ impl ClusterSessions {
     }
 
     /// The session with a cluster, connected if it is not yet; without an id, the first one's.
-    pub(crate) fn session(&mut self, wanted: Option<&str>) -> Result<&mut Session, Error> {
+    pub(crate) fn session(&mut self, wanted: Option<&str>) -> Result<&mut Session> {
         let Some(id) = wanted.filter(|id| **id != self.first.cluster_id()) else {
             return Ok(&mut self.first);
         };
@@ -45,7 +45,7 @@ impl ClusterSessions {
         command: &Command,
         cluster: Option<&str>,
         prompt: &mut dyn PasswordPrompt,
-    ) -> Result<Value, Error> {
+    ) -> Result<Value> {
         let Some(between) = command.between() else {
             return self.session(cluster)?.run(command, prompt);
         };

@@ -13,7 +13,7 @@ use rustyline::{CompletionType, Config, Context, Helper};
 use zeroize::Zeroizing;
 
 use crate::completion::Completions;
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 /// How many lines are remembered.
 const HISTORY_LINES_MAX: usize = 500;
@@ -31,10 +31,7 @@ pub(crate) struct LineEditor {
 
 impl LineEditor {
     /// An editor on this process's terminal.
-    pub(crate) fn new(
-        complete: CompleteFn,
-        is_safe_for_history: HistoryFilterFn,
-    ) -> Result<Self, Error> {
+    pub(crate) fn new(complete: CompleteFn, is_safe_for_history: HistoryFilterFn) -> Result<Self> {
         let config = Config::builder()
             .completion_type(CompletionType::List)
             .max_history_size(HISTORY_LINES_MAX)
@@ -51,7 +48,7 @@ impl LineEditor {
         &mut self,
         prompt: &str,
         remember: bool,
-    ) -> Result<Option<Zeroizing<String>>, Error> {
+    ) -> Result<Option<Zeroizing<String>>> {
         match self.editor.readline(prompt) {
             Ok(line) => {
                 let line = Zeroizing::new(line);

@@ -39,6 +39,9 @@ pub(crate) enum Error {
     Terminal(#[from] std::io::Error),
 }
 
+/// The result of the CLI's functions.
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
 impl Error {
     /// A usage error.
     pub(crate) fn usage(message: impl Into<String>) -> Self {

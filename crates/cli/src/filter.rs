@@ -9,7 +9,7 @@ use strongroom_wire::message::Attribute;
 use strongroom_wire::vendor::{CKA_STRONGROOM_TAG, CKA_STRONGROOM_VERSION};
 
 use crate::attributes::{self, AttributeSpec, ValueFormat};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 
 /// One word of a filter.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub(crate) enum FilterCriterion {
 impl std::str::FromStr for FilterCriterion {
     type Err = Error;
 
-    fn from_str(text: &str) -> Result<Self, Error> {
+    fn from_str(text: &str) -> Result<Self> {
         if let Some(tag) = text.strip_prefix("tag.") {
             return Ok(Self::Tag(tag.to_owned()));
         }
@@ -76,7 +76,7 @@ pub(crate) struct KeyFilter {
 
 impl KeyFilter {
     /// Sorts the words of a filter. Two different references match nothing, which is an error.
-    pub(crate) fn new(criteria: &[FilterCriterion]) -> Result<Self, Error> {
+    pub(crate) fn new(criteria: &[FilterCriterion]) -> Result<Self> {
         let mut filter = Self::default();
         for criterion in criteria {
             match criterion {

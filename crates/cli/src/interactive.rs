@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, Parser as _};
 use crate::clusters::ClusterSessions;
 use crate::completion;
 use crate::editor::CompleteFn;
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 use crate::grammar::{InteractiveLine, LineCommand};
 use crate::output;
 use crate::terminal::Terminal;
@@ -58,7 +58,7 @@ pub(crate) fn run<I: AsFd>(
 fn read_args<I: AsFd>(
     terminal: &mut Terminal<I>,
     prompt: &str,
-) -> Result<Option<tokenizer::SplitLine>, Error> {
+) -> Result<Option<tokenizer::SplitLine>> {
     let Some(mut line) = terminal.line(prompt)? else { return Ok(None) };
     let mut args = tokenizer::SplitLine::new();
     while tokenizer::continues(&line) {

@@ -9,7 +9,7 @@ use strongroom_wire::message::KeyInfoReply;
 use crate::attributes::{self, AttributeSpec, ROWS, ValueFormat};
 use crate::commands::{Session, rules};
 use crate::ec_point;
-use crate::error::Error;
+use crate::error::Result;
 use crate::key_file::PublicKeyParts;
 
 /// The readable attributes of one key.
@@ -21,7 +21,7 @@ pub(crate) struct KeyAttributes {
 
 impl Session {
     /// Reads all attributes of the table, in one request.
-    pub(crate) fn read_all(&mut self, handle: u64) -> Result<KeyAttributes, Error> {
+    pub(crate) fn read_all(&mut self, handle: u64) -> Result<KeyAttributes> {
         let stored = ROWS.iter().filter(|row| row.shape != ValueFormat::Computed);
         self.read(
             handle,
@@ -30,7 +30,7 @@ impl Session {
     }
 
     /// Reads some attributes, in one request. Omits missing and unreadable ones.
-    pub(crate) fn read(&mut self, handle: u64, kinds: Vec<u64>) -> Result<KeyAttributes, Error> {
+    pub(crate) fn read(&mut self, handle: u64, kinds: Vec<u64>) -> Result<KeyAttributes> {
         // Straight to the backend: reading attributes must not carry the command's approvals.
         let replies = self.backend.get_attributes(handle, kinds)?;
         let present = replies.iter().filter(|reply| reply.status == CKR_OK);

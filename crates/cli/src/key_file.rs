@@ -14,7 +14,7 @@ use pkcs8::{AlgorithmIdentifierRef, PrivateKeyInfoRef, SubjectPublicKeyInfoRef};
 use strongroom_crypto::{Curve, Key};
 use strongroom_pki::KeyReference;
 
-use crate::error::Error;
+use crate::error::{Error, Result};
 
 const RSA: AlgorithmIdentifierRef<'_> = AlgorithmIdentifierRef {
     oid: ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1"),
@@ -110,7 +110,7 @@ fn integers(numbers: &[&[u8]]) -> Option<Vec<u8>> {
 }
 
 /// Writes a key file. `mode` holds if the file is new.
-pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
+pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
     create(path, mode)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(Error::file(path))

@@ -5,11 +5,11 @@
 
 use serde_json::{Value, json};
 
-use crate::error::Error;
+use crate::error::Result;
 
 /// The object's text, without a final newline.
 #[must_use]
-pub(crate) fn render(result: &Result<Value, Error>) -> String {
+pub(crate) fn render(result: &Result<Value>) -> String {
     let object = match result {
         Ok(data) => json!({ "error_code": 0, "data": data }),
         Err(error) => json!({ "error_code": 1, "data": error.to_string() }),
@@ -20,6 +20,7 @@ pub(crate) fn render(result: &Result<Value, Error>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Error;
 
     #[test]
     fn success_and_failure_look_as_cloudhsm_prints_them() {

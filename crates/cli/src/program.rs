@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::clusters::ClusterSessions;
 use crate::commands::Session;
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 use crate::grammar::{Command, CommandLine, Password, Role, TopLevelCommand};
 use crate::terminal::Terminal;
 use crate::{interactive, output};
@@ -42,7 +42,7 @@ pub(crate) fn main(argv: Vec<OsString>) -> ExitCode {
 }
 
 /// An interactive session. Returns whether the exit code is 0.
-fn run_interactive(cluster: Option<&str>) -> Result<bool, Error> {
+fn run_interactive(cluster: Option<&str>) -> Result<bool> {
     let mut terminal =
         Terminal::with_editor(interactive::completion(), interactive::is_safe_for_history)?;
     let mut clusters = ClusterSessions::new(connect(cluster)?, Box::new(|id| connect(Some(id))));
@@ -57,7 +57,7 @@ fn single(
     command: &Command,
     cluster: Option<&str>,
     terminal: &mut Terminal<std::io::Stdin>,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     let between = command.between();
     let first = between.map_or(cluster, |between| Some(&*between.source_cluster_id));
     let login = if command.needs_login() { of_environment("CLOUDHSM")? } else { None };
@@ -81,7 +81,7 @@ fn log_in(
     clusters: &mut ClusterSessions,
     cluster: Option<&str>,
     login: Option<Login>,
-) -> Result<(), Error> {
+) -> Result<()> {
     match login {
         Some((user, role, password)) => clusters.session(cluster)?.login(&user, role, &password),
         None => Ok(()),
@@ -101,7 +101,7 @@ pub fn environment_login() -> Result<Option<EnvironmentLogin>, String> {
 }
 
 /// The login in `PREFIX_ROLE` and `PREFIX_PIN`.
-fn of_environment(prefix: &str) -> Result<Option<Login>, Error> {
+fn of_environment(prefix: &str) -> Result<Option<Login>> {
     credentials(
         prefix,
         std::env::var(format!("{prefix}_ROLE")).ok().as_deref(),
@@ -109,7 +109,7 @@ fn of_environment(prefix: &str) -> Result<Option<Login>, Error> {
     )
 }
 
-fn connect(cluster: Option<&str>) -> Result<Session, Error> {
+fn connect(cluster: Option<&str>) -> Result<Session> {
     let mut environment = Environment::current();
     if let Some(cluster) = cluster {
         environment.cluster = Some(cluster.to_owned());
@@ -125,7 +125,7 @@ fn credentials(
     prefix: &str,
     role: Option<&str>,
     pin: Option<Zeroizing<String>>,
-) -> Result<Option<Login>, Error> {
+) -> Result<Option<Login>> {
     let (role, pin) = match (role, pin) {
         (None, None) => return Ok(None),
         (Some(role), Some(pin)) => (role, pin),
@@ -142,7 +142,7 @@ fn credentials(
     Ok(Some((user.to_lowercase(), role, Password::new(password.as_bytes().to_vec()))))
 }
 
-fn finish(result: &Result<Value, Error>) -> ExitCode {
+fn finish(result: &Result<Value>) -> ExitCode {
     let written = writeln!(std::io::stdout(), "{}", output::render(result));
     exit(result.is_ok() && written.is_ok())
 }

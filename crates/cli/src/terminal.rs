@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::commands::PasswordPrompt;
 use crate::editor::{CompleteFn, HistoryFilterFn, LineEditor};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::grammar::Password;
 
 /// The longest command line, in bytes.
@@ -43,7 +43,7 @@ impl Terminal<io::Stdin> {
     pub(crate) fn with_editor(
         complete: CompleteFn,
         is_safe_for_history: HistoryFilterFn,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let mut terminal = Self::stdin();
         if terminal.is_interactive() && isatty(io::stdout()) {
             terminal.editor = Some(LineEditor::new(complete, is_safe_for_history)?);
@@ -64,20 +64,16 @@ impl<I: AsFd> Terminal<I> {
     }
 
     /// The next line without its end, `None` when there is none. On a terminal, after `prompt`.
-    pub(crate) fn line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error> {
+    pub(crate) fn line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>> {
         self.next_line(prompt, true)
     }
 
     /// The same for a line that is not remembered: an answer, or a continuation line.
-    pub(crate) fn answer(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error> {
+    pub(crate) fn answer(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>> {
         self.next_line(prompt, false)
     }
 
-    fn next_line(
-        &mut self,
-        prompt: &str,
-        remember: bool,
-    ) -> Result<Option<Zeroizing<String>>, Error> {
+    fn next_line(&mut self, prompt: &str, remember: bool) -> Result<Option<Zeroizing<String>>> {
         // Input typed together with a password is already in the buffer.
         let nothing_waits = self.start == self.end;
         if let Some(editor) = self.editor.as_mut().filter(|_| nothing_waits) {
@@ -89,7 +85,7 @@ impl<I: AsFd> Terminal<I> {
         self.read_line(LINE_BYTES_MAX)?.map(text).transpose()
     }
 
-    fn read_line(&mut self, max: usize) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
+    fn read_line(&mut self, max: usize) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let mut line = Zeroizing::new(Vec::with_capacity(READ_BYTES));
         loop {
             match self.next_byte()? {
@@ -107,7 +103,7 @@ impl<I: AsFd> Terminal<I> {
         Ok(Some(line))
     }
 
-    fn next_byte(&mut self) -> Result<Option<u8>, Error> {
+    fn next_byte(&mut self) -> Result<Option<u8>> {
         if self.start == self.end {
             self.buffer.fill(0);
             self.start = 0;
@@ -126,7 +122,7 @@ impl<I: AsFd> Terminal<I> {
     }
 
     /// Reads a line without echo or signals, so that no key press keeps the terminal from being restored.
-    fn read_hidden(&mut self) -> Result<Zeroizing<Vec<u8>>, Error> {
+    fn read_hidden(&mut self) -> Result<Zeroizing<Vec<u8>>> {
         const INTERRUPT: u8 = 0x03;
         const END: u8 = 0x04;
         const BACKSPACE: u8 = 0x08;
@@ -154,7 +150,7 @@ impl<I: AsFd> Terminal<I> {
 }
 
 impl<I: AsFd> PasswordPrompt for Terminal<I> {
-    fn line(&mut self, prompt: &str) -> Result<String, Error> {
+    fn line(&mut self, prompt: &str) -> Result<String> {
         // Not to standard output, which carries the command's JSON.
         if self.is_interactive() {
             show(&mut io::stderr(), prompt)?;
@@ -164,7 +160,7 @@ impl<I: AsFd> PasswordPrompt for Terminal<I> {
         Ok(text(line)?.to_string())
     }
 
-    fn password(&mut self, prompt: &str) -> Result<Password, Error> {
+    fn password(&mut self, prompt: &str) -> Result<Password> {
         if !self.is_interactive() {
             let line = self.read_line(PASSWORD_BYTES_MAX)?;
             let mut line = line.ok_or_else(|| usage!("No password was given"))?;
@@ -192,7 +188,7 @@ struct NoEchoGuard {
 }
 
 impl NoEchoGuard {
-    fn new(terminal: std::os::fd::OwnedFd) -> Result<Self, Error> {
+    fn new(terminal: std::os::fd::OwnedFd) -> Result<Self> {
         let before = tcgetattr(&terminal).map_err(io::Error::from)?;
         let mut quiet = before.clone();
         quiet.local_modes -=
@@ -211,7 +207,7 @@ impl Drop for NoEchoGuard {
 }
 
 /// Keep pending input: it may be the password.
-fn set(terminal: BorrowedFd<'_>, modes: &Termios) -> Result<(), Error> {
+fn set(terminal: BorrowedFd<'_>, modes: &Termios) -> Result<()> {
     Ok(tcsetattr(terminal, OptionalActions::Drain, modes).map_err(io::Error::from)?)
 }
 
@@ -224,7 +220,7 @@ fn interrupted() -> Error {
     usage!("Interrupted")
 }
 
-fn text(mut line: Zeroizing<Vec<u8>>) -> Result<Zeroizing<String>, Error> {
+fn text(mut line: Zeroizing<Vec<u8>>) -> Result<Zeroizing<String>> {
     String::from_utf8(std::mem::take(&mut *line)).map(Zeroizing::new).map_err(|error| {
         drop(Zeroizing::new(error.into_bytes()));
         usage!("The input line is not valid UTF-8")

@@ -3,7 +3,7 @@
 
 use zeroize::Zeroizing;
 
-use crate::error::{Error, bail};
+use crate::error::{Result, bail};
 
 /// A line's tokens, wiped on drop, since one may be a password.
 pub(crate) type SplitLine = Vec<Zeroizing<String>>;
@@ -14,7 +14,7 @@ pub(crate) fn continues(line: &str) -> bool {
 }
 
 /// Splits a line into tokens. A quote that is not closed is an error.
-pub(crate) fn split(line: &str) -> Result<SplitLine, Error> {
+pub(crate) fn split(line: &str) -> Result<SplitLine> {
     let mut tokens = SplitLine::new();
     let mut token: Option<Zeroizing<String>> = None;
     let mut quote: Option<char> = None;

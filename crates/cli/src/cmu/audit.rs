@@ -9,10 +9,10 @@ use strongroom_wire::message::{AuditStatus, ReadAudit};
 
 use super::{CloudHsmMgmtUtil, usage_error};
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::key_file;
 
-pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [folder] = *arguments else { return Err(usage_error("getAuditLogs")) };
     let folder = Path::new(folder);
     std::fs::create_dir_all(folder).map_err(Error::file(folder))?;
@@ -27,7 +27,7 @@ pub(super) fn get_logs(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
 }
 
 /// Writes an HSM's management records, and returns their number.
-fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64, Error> {
+fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64> {
     let hsm_id = hsm_id.to_owned();
     let status = AuditStatus { hsm_id: hsm_id.clone(), ..AuditStatus::default() };
     let status = session.audit_status(status)?;

@@ -3,11 +3,11 @@
 use strongroom_client::Call as _;
 
 use super::{CloudHsmMgmtUtil, Login};
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 
 impl CloudHsmMgmtUtil {
     /// The number of a server, as it is typed.
-    fn server_number(&self, text: &str) -> Result<usize, Error> {
+    fn server_number(&self, text: &str) -> Result<usize> {
         text.parse()
             .ok()
             .filter(|number| *number < self.nodes.len())
@@ -15,7 +15,7 @@ impl CloudHsmMgmtUtil {
     }
 }
 
-pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [number] = *arguments else { bail!("Usage: server <number>") };
     let number = cmu.server_number(number)?;
     if !cmu.nodes[number].connected {
@@ -26,14 +26,14 @@ pub(super) fn enter_server(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Re
     Ok(())
 }
 
-pub(super) fn leave_server(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn leave_server(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     match cmu.only.take() {
         Some(_) => Ok(()),
         None => Err(usage!("Not in server mode: use 'quit' to exit the program")),
     }
 }
 
-pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let ["server", number] = *arguments else { bail!("Usage: info server <number>") };
     let number = cmu.server_number(number)?;
     let node = &cmu.nodes[number];
@@ -49,7 +49,7 @@ pub(super) fn server_info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Res
     Ok(())
 }
 
-pub(super) fn hsm_info(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn hsm_info(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     let hsm = cmu.session.hsm_info()?;
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Getting HSM Info on server {number}({}) ...", node.address)?;

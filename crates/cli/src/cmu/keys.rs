@@ -6,11 +6,11 @@ use strongroom_wire::message::{SetAttributes, Template};
 
 use super::{CloudHsmMgmtUtil, usage_error, user_id};
 use crate::attributes::{attribute, to_hex};
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::legacy::constants::{self, AttributeConstant};
 use crate::legacy::keys::{dump, handle};
 
-pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let (id, hash, file) = match *arguments {
         [id, hash] => (id, hash, None),
         [id, hash, file] => (id, hash, Some(file)),
@@ -53,7 +53,7 @@ pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
 }
 
 /// A hash of the key data that an officer may see.
-fn digest(cmu: &mut CloudHsmMgmtUtil, keys: &[(String, u64)]) -> Result<String, Error> {
+fn digest(cmu: &mut CloudHsmMgmtUtil, keys: &[(String, u64)]) -> Result<String> {
     let mut known = String::new();
     for (shown, handle) in keys {
         known += shown;
@@ -63,7 +63,7 @@ fn digest(cmu: &mut CloudHsmMgmtUtil, keys: &[(String, u64)]) -> Result<String, 
     Ok(to_hex(&Hash::Sha256.digest(known.as_bytes())))
 }
 
-pub(super) fn info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [key] = *arguments else { return Err(usage_error("getKeyInfo")) };
     let ownership = cmu.session.ownership(handle(key)?)?;
     for (number, node) in cmu.servers() {
@@ -73,7 +73,7 @@ pub(super) fn info(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(),
     Ok(())
 }
 
-pub(super) fn get_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [key, number] = *arguments else { return Err(usage_error("getAttribute")) };
     let (text, ..) = dump(&mut cmu.session, handle(key)?, number)?;
     for (number, node) in cmu.servers() {
@@ -82,7 +82,7 @@ pub(super) fn get_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> R
     Ok(())
 }
 
-pub(super) fn set_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn set_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [key, number, value] = *arguments else { return Err(usage_error("setAttribute")) };
     let (handle, row) = (handle(key)?, AttributeConstant::find(number)?);
     let attributes = vec![attribute(row.cka, row.parse(value)?)];
@@ -94,12 +94,12 @@ pub(super) fn set_attribute(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> R
     cmu.change("setAttribute", |session| session.set_attributes(change).map(drop))
 }
 
-pub(super) fn list_attributes(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list_attributes(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     write!(cmu.out, "{}", constants::list())?;
     Ok(())
 }
 
-pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [key, _] = *arguments else { return Err(usage_error("syncKey")) };
     let handle = handle(key)?;
     // An error if there is no such key.

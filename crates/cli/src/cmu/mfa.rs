@@ -14,7 +14,7 @@ use strongroom_wire::message::{GenerateQuorumToken, QuorumService, SignerKey};
 
 use super::CloudHsmMgmtUtil;
 use crate::commands::files;
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 use crate::legacy::InputSource;
 
 const VERSION: &str = "1.0";
@@ -34,7 +34,7 @@ pub(super) fn sign(
     out: &mut dyn Write,
     (path, hsm_id): (&Path, &str),
     data: &[u8],
-) -> Result<(Vec<u8>, Value), Error> {
+) -> Result<(Vec<u8>, Value)> {
     let digest = BASE64_STANDARD.encode(Hash::Sha256.digest(data).as_slice());
     let asked = json!({ "HsmId": hsm_id, "Digest": digest, "Signature": "" });
     let file = json!({ "Version": VERSION, "PublicKey": "", "Data": [asked] });
@@ -64,7 +64,7 @@ pub(super) fn sign(
 
 impl CloudHsmMgmtUtil {
     /// A user's new second factor.
-    pub(super) fn new_factor(&mut self, path: &Path) -> Result<SignerKey, Error> {
+    pub(super) fn new_factor(&mut self, path: &Path) -> Result<SignerKey> {
         let service = QuorumService::Registration.into();
         let generate = GenerateQuorumToken { service, handle: 0 };
         let token = self.session.generate_quorum_token(generate)?;

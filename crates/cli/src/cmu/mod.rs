@@ -25,7 +25,7 @@ use strongroom_client::Config;
 use strongroom_client::config::{ConfigDocument, ConnectTarget, ServerAddress};
 
 use crate::commands::Session;
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::{self, InputSource, errors};
 use crate::terminal::Terminal;
@@ -70,7 +70,7 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
 }
 
 /// A session. Returns whether the exit code is 0.
-fn run_interactive(path: Option<&Path>) -> Result<bool, Error> {
+fn run_interactive(path: Option<&Path>) -> Result<bool> {
     let is_safe_for_history = |line: &str| legacy::is_safe_for_history(COMMANDS, line);
     let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_safe_for_history)?;
     let person = terminal.is_interactive();
@@ -89,7 +89,7 @@ fn run_interactive(path: Option<&Path>) -> Result<bool, Error> {
 
 /// Loads the usual client configuration, or the one in `path`. A file in CloudHSM's form only names the servers to try
 /// first; trust still comes from the usual one.
-fn configuration(path: Option<&Path>) -> Result<Config, Error> {
+fn configuration(path: Option<&Path>) -> Result<Config> {
     let Some(path) = path else { return Ok(Config::load()?) };
     let json = crate::commands::files::read(path, strongroom_files::json::value)?;
     let Some(servers) = json.get("servers").and_then(Value::as_array) else {
@@ -115,7 +115,7 @@ impl CloudHsmMgmtUtil {
         nodes: Vec<HsmNode>,
         input: Box<dyn InputSource>,
         mut out: Box<dyn Write>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         for node in &nodes {
             let HsmNode { address, port, connected, .. } = node;
             let place = format!("server '{address}': hostname '{address}', port {port}");
@@ -160,7 +160,7 @@ impl CloudHsmMgmtUtil {
         Ok(all_good)
     }
 
-    fn command(&mut self, args: &[&str]) -> Result<(), Error> {
+    fn command(&mut self, args: &[&str]) -> Result<()> {
         let Some((name, arguments)) = args.split_first() else { return Ok(()) };
         let command = legacy::table::find(COMMANDS, name)?;
         (command.run)(self, arguments)
@@ -178,7 +178,7 @@ impl CloudHsmMgmtUtil {
     }
 
     /// Prints a line for each server: `DONE on server 0(127.0.1.10)`.
-    fn on_each(&mut self, done: &str) -> Result<(), Error> {
+    fn on_each(&mut self, done: &str) -> Result<()> {
         for (number, node) in self.servers() {
             writeln!(self.out, "{done} on server {number}({})", node.address)?;
         }
@@ -186,7 +186,7 @@ impl CloudHsmMgmtUtil {
     }
 
     /// The caution before a change, and the question. `Ok(false)` if the answer is no.
-    fn confirm(&mut self) -> Result<bool, Error> {
+    fn confirm(&mut self) -> Result<bool> {
         writeln!(
             self.out,
             "*************************CAUTION********************************\n\
@@ -214,8 +214,8 @@ impl CloudHsmMgmtUtil {
     fn change(
         &mut self,
         what: &str,
-        change: impl FnOnce(&mut Session) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        change: impl FnOnce(&mut Session) -> Result<()>,
+    ) -> Result<()> {
         let result = change(&mut self.session);
         self.session.clear_approvals();
         match result {
@@ -230,13 +230,13 @@ impl CloudHsmMgmtUtil {
 }
 
 /// `quit`
-fn quit(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+fn quit(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     cmu.quitting = true;
     Ok(())
 }
 
 /// `help`
-fn help(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+fn help(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     write!(cmu.out, "{}", legacy::table::help(COMMANDS, arguments)?)?;
     Ok(())
 }
@@ -247,6 +247,6 @@ fn usage_error(command: &str) -> Error {
 }
 
 /// Reads a user's number.
-fn user_id(id: &str) -> Result<u32, Error> {
+fn user_id(id: &str) -> Result<u32> {
     id.parse().map_err(|_| usage!("Invalid user id {id}: expected a number from listUsers"))
 }

@@ -14,7 +14,7 @@ use strongroom_wire::message::{
 
 use super::{CloudHsmMgmtUtil, Login, usage_error};
 use crate::commands::files::{binary, public_key, read, small};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::legacy::keys::handle;
 use crate::legacy::users;
 
@@ -25,7 +25,7 @@ const SERVICES: [(&str, &str, QuorumService); 3] = [
     ("8", "REGISTRATION", QuorumService::Registration),
 ];
 
-fn service(number: &str) -> Result<(&'static str, QuorumService), Error> {
+fn service(number: &str) -> Result<(&'static str, QuorumService)> {
     let found = SERVICES.iter().find(|(known, ..)| *known == number);
     found
         .map(|(_, name, service)| (*name, *service))
@@ -36,7 +36,7 @@ fn number(service: QuorumService) -> &'static str {
     SERVICES.iter().find(|(.., known)| *known == service).map_or("-", |(number, ..)| *number)
 }
 
-pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [key, id, share] = *arguments else { return Err(usage_error("shareKey")) };
     let share = match share {
         "1" => true,
@@ -54,7 +54,7 @@ pub(super) fn share(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
     cmu.change("shareKey", |session| session.share_key(request))
 }
 
-pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [number] = *arguments else { return Err(usage_error("getMValue")) };
     let (name, service) = service(number)?;
     let values = cmu.session.quorum_values()?;
@@ -69,7 +69,7 @@ pub(super) fn get_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
     Ok(())
 }
 
-pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [number, value] = *arguments else { return Err(usage_error("setMValue")) };
     let (_, service) = service(number)?;
     let value = value.parse().map_err(|_| usage_error("setMValue"))?;
@@ -82,7 +82,7 @@ pub(super) fn set_value(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Resul
     cmu.change("setMValue", |session| session.set_quorum_value(set))
 }
 
-pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn get_token(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [number, user, file] = *arguments else { return Err(usage_error("getToken")) };
     let (_, service) = service(number)?;
     if !matches!(&cmu.login, Login::User(_, name) if name.eq_ignore_ascii_case(user)) {
@@ -115,7 +115,7 @@ fn describe(token: &QuorumTokenInfo) -> String {
     )
 }
 
-pub(super) fn list_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     let tokens = cmu.session.list_quorum_tokens()?.tokens;
     for (server, node) in cmu.servers() {
         let line = "=".repeat(21);
@@ -131,7 +131,7 @@ pub(super) fn list_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     if !cmu.confirm()? {
         return Ok(());
     }
@@ -139,7 +139,7 @@ pub(super) fn delete_tokens(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()
     cmu.change("deleteToken", |session| session.delete_quorum_tokens(delete))
 }
 
-pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [file] = *arguments else { return Err(usage_error("approveToken")) };
     let approval = approval(&read(Path::new(file), strongroom_files::text::decode)?)?;
     let count = approval.signatures.len();
@@ -149,7 +149,7 @@ pub(super) fn approve(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<
 }
 
 /// An approval file: `NAME = VALUE;` a line, and three lines for each approver.
-fn approval(text: &str) -> Result<Approval, Error> {
+fn approval(text: &str) -> Result<Approval> {
     let mut approval = Approval::default();
     let mut name = String::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -181,7 +181,7 @@ fn approval(text: &str) -> Result<Approval, Error> {
     Ok(approval)
 }
 
-pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn register(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [kind, name, token, signature, key] = *arguments else {
         return Err(usage_error("registerQuorumPubKey"));
     };

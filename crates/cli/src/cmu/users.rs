@@ -8,7 +8,7 @@ use strongroom_wire::message::{
 
 use super::{CloudHsmMgmtUtil, Login, mfa, usage_error, user_id};
 use crate::commands::confirmed;
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::grammar::Password;
 use crate::legacy::users::yes;
 use crate::legacy::{HIDDEN_PASSWORD, errors, users};
@@ -26,12 +26,7 @@ struct UserArguments {
 
 impl CloudHsmMgmtUtil {
     /// The arguments of `command`; a password that was not given is asked for, twice if it is new.
-    fn named(
-        &mut self,
-        command: &str,
-        arguments: &[&str],
-        new: bool,
-    ) -> Result<UserArguments, Error> {
+    fn named(&mut self, command: &str, arguments: &[&str], new: bool) -> Result<UserArguments> {
         let (kind, name, given) = match *arguments {
             [kind, name] => (kind, name, HIDDEN_PASSWORD),
             [kind, name, password] => (kind, name, password),
@@ -51,7 +46,7 @@ impl CloudHsmMgmtUtil {
     }
 }
 
-pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("loginHSM", arguments, false)?;
     if user.role == Role::UnactivatedAdmin {
@@ -84,7 +79,7 @@ pub(super) fn login(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()
 
 /// Before activation the first officer has no password: the first caller sets it. The tool asks for the guide's
 /// default, so that the guide's steps work.
-fn login_unactivated(cmu: &mut CloudHsmMgmtUtil, user: &UserArguments) -> Result<(), Error> {
+fn login_unactivated(cmu: &mut CloudHsmMgmtUtil, user: &UserArguments) -> Result<()> {
     let fresh = cmu.session.phase()? == ClusterPhase::Initialized;
     if fresh && (user.name.as_str(), user.password.as_bytes()) == FIRST_OFFICER {
         cmu.login = Login::Unactivated;
@@ -98,7 +93,7 @@ fn login_unactivated(cmu: &mut CloudHsmMgmtUtil, user: &UserArguments) -> Result
     }))
 }
 
-pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     if std::mem::replace(&mut cmu.login, Login::Nobody) == Login::Nobody {
         bail!("logoutHSM failed: nobody is logged in");
     }
@@ -106,7 +101,7 @@ pub(super) fn logout(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error
     cmu.on_each("logoutHSM success")
 }
 
-pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("createUser", arguments, true)?;
     if !cmu.confirm()? {
@@ -122,7 +117,7 @@ pub(super) fn create(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
     })
 }
 
-pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let (arguments, path) = mfa::split(arguments);
     let user = cmu.named("changePswd", arguments, true)?;
     if !cmu.confirm()? {
@@ -154,7 +149,7 @@ pub(super) fn change_password(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) ->
     cmu.change("changePswd", |session| session.change_password(change))
 }
 
-pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [kind, name] = *arguments else { return Err(usage_error("deleteUser")) };
     let role = users::role(kind)?;
     let name = name.to_lowercase();
@@ -167,7 +162,7 @@ pub(super) fn delete(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(
     cmu.change("deleteUser", |session| session.delete_user(delete))
 }
 
-pub(super) fn list(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
     let users = cmu.session.users()?;
     for (number, node) in cmu.servers() {
         writeln!(cmu.out, "Users on server {number}({}):", node.address)?;
@@ -197,7 +192,7 @@ fn row(user: &UserReply) -> String {
     )
 }
 
-pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<(), Error> {
+pub(super) fn sync(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
     let [id, _] = *arguments else { return Err(usage_error("syncUser")) };
     let id = user_id(id)?;
     if !cmu.session.users()?.iter().any(|user| user.id == id) {

@@ -7,11 +7,11 @@ use strongroom_files::pem;
 use strongroom_wire::message::AttestKey;
 
 use super::Session;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::grammar::AttestArgs;
 use crate::key::KeyAttributes;
 
-pub(super) fn run(session: &mut Session, args: &AttestArgs) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, args: &AttestArgs) -> Result<Value> {
     let handle = session.find_one(&args.filter)?;
     let request = AttestKey { handle, nonce: args.nonce.0.clone() };
     let evidence = session.attest_key(request)?;

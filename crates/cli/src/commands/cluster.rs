@@ -10,7 +10,7 @@ use strongroom_wire::message::{
 };
 
 use super::{PasswordPrompt, Session, asked, files};
-use crate::error::{Error, bail};
+use crate::error::{Error, Result, bail};
 use crate::grammar::{
     AuditPolicyCommand, CertificateCommand, ClusterCommand, CutOffPolicyCommand, JoinCommand,
     JoinPolicy, JoinPolicyArgs, JoinPolicyCommand, RecoveryKeysCommand, SecurityGroupCommand,
@@ -21,7 +21,7 @@ pub(super) fn run(
     session: &mut Session,
     command: &ClusterCommand,
     prompt: &mut dyn PasswordPrompt,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     match command {
         ClusterCommand::Activate { password } => {
             let password = asked(password, prompt, true)?;
@@ -68,7 +68,7 @@ pub(super) fn run(
 
 /// CloudHSM's list of HSMs. All run one program, so one HSM's answer describes all. Witnesses hold no keys and are left
 /// out.
-fn hsm_info(session: &mut Session) -> Result<Value, Error> {
+fn hsm_info(session: &mut Session) -> Result<Value> {
     let hsm = session.hsm_info()?;
     let members = session.cluster_info()?.members.into_iter().filter(|member| !member.witness);
     let mut ids: Vec<String> = members.map(|member| member.hsm_id).collect();
@@ -98,7 +98,7 @@ fn hsm_info(session: &mut Session) -> Result<Value, Error> {
     Ok(json!({ "hsms": hsms }))
 }
 
-fn set_policy(session: &mut Session, args: &JoinPolicyArgs) -> Result<Value, Error> {
+fn set_policy(session: &mut Session, args: &JoinPolicyArgs) -> Result<Value> {
     let wire = match args.policy {
         JoinPolicy::Automatic => WirePolicy::Automatic,
         JoinPolicy::Owner => WirePolicy::Owner,
@@ -126,7 +126,7 @@ fn policy(set: &SetJoinPolicy) -> Value {
     }
 }
 
-fn waiting(session: &mut Session) -> Result<Value, Error> {
+fn waiting(session: &mut Session) -> Result<Value> {
     let info = session.cluster_info()?;
     let waiting: Vec<Value> = info
         .waiting
@@ -151,7 +151,7 @@ fn cut_off(seconds: u64) -> Value {
     }
 }
 
-fn recovery_keys(session: &mut Session, command: &RecoveryKeysCommand) -> Result<Value, Error> {
+fn recovery_keys(session: &mut Session, command: &RecoveryKeysCommand) -> Result<Value> {
     let set = match command {
         RecoveryKeysCommand::Show => session.cluster_info()?.recovery_keys.unwrap_or_default(),
         RecoveryKeysCommand::Set { public_key, threshold, .. } => {
@@ -171,7 +171,7 @@ fn recovery_keys(session: &mut Session, command: &RecoveryKeysCommand) -> Result
     Ok(json!({ "recovery-keys": keys, "threshold": set.threshold }))
 }
 
-fn certificate(session: &mut Session, command: &CertificateCommand) -> Result<Value, Error> {
+fn certificate(session: &mut Session, command: &CertificateCommand) -> Result<Value> {
     match command {
         CertificateCommand::Csr { path } => {
             let reply = session.cluster_csr()?;

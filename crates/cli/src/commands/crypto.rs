@@ -18,7 +18,7 @@ use strongroom_wire::message::{EddsaParameter, Mechanism, Parameter, PssParamete
 
 use super::wrapping::{mgf1, plain};
 use super::{Session, files};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::filter::FilterCriterion;
 use crate::grammar::{
     CryptoCommand, DataArgs, DataInput, DataType, MlDsaArgs, MlDsaData, PlainArgs, PssArgs,
@@ -43,7 +43,7 @@ struct SignatureRequest<'a> {
     prehashed: bool,
 }
 
-pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Value> {
     use SignatureScheme::{Ecdsa, Ed25519ph, RsaPkcs, RsaPss};
     match command {
         CryptoCommand::Sign(command) => {
@@ -75,29 +75,26 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
     }
 }
 
-fn hashing<'a>(
-    scheme: SignatureScheme<'_>,
-    args: &'a DataArgs,
-) -> Result<SignatureRequest<'a>, Error> {
+fn hashing<'a>(scheme: SignatureScheme<'_>, args: &'a DataArgs) -> Result<SignatureRequest<'a>> {
     let mechanism = scheme.mechanism(args.hash_function)?;
     let data = scheme.digest(args)?;
     Ok(SignatureRequest { filter: &args.key_filter, mechanism, data, prehashed: true })
 }
 
 /// A request for a scheme that takes all the data instead of a digest.
-fn pure(kind: u64, args: &PlainArgs) -> Result<SignatureRequest<'_>, Error> {
+fn pure(kind: u64, args: &PlainArgs) -> Result<SignatureRequest<'_>> {
     let (mechanism, data) = (plain(kind), whole(&args.input)?);
     Ok(SignatureRequest { filter: &args.key_filter, mechanism, data, prehashed: false })
 }
 
-fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>, Error> {
+fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>> {
     match args.data_type {
         MlDsaData::Raw => pure(CKM_ML_DSA, &args.plain),
         MlDsaData::ExternalMu => pure(CKM_CLOUDHSM_EXT_MU_ML_DSA, &args.plain),
     }
 }
 
-fn sign(session: &mut Session, request: SignatureRequest<'_>) -> Result<Value, Error> {
+fn sign(session: &mut Session, request: SignatureRequest<'_>) -> Result<Value> {
     let SignatureRequest { filter, mechanism, data, prehashed } = request;
     let handle = session.find_one(filter)?;
     let signature = session.sign(Sign { handle, mechanism: Some(mechanism), data, prehashed })?;
@@ -111,7 +108,7 @@ fn verify(
     session: &mut Session,
     request: SignatureRequest<'_>,
     signature: &SignatureArgs,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     let SignatureRequest { filter, mechanism, data, prehashed } = request;
     let signature =
         files::bytes_or_base64(&signature.signature, &signature.signature_path, "--signature")?;
@@ -129,7 +126,7 @@ fn verify(
 
 impl SignatureScheme<'_> {
     /// The mechanism that hashes with `hash`, for a digest of it.
-    fn mechanism(self, hash: Hash) -> Result<Mechanism, Error> {
+    fn mechanism(self, hash: Hash) -> Result<Mechanism> {
         let operation = match self {
             Self::Ed25519ph if hash != Hash::Sha512 => {
                 bail!("ed25519ph requires --hash-function sha512")
@@ -162,7 +159,7 @@ impl SignatureScheme<'_> {
     }
 
     /// The digest that is signed.
-    fn digest(self, args: &DataArgs) -> Result<Vec<u8>, Error> {
+    fn digest(self, args: &DataArgs) -> Result<Vec<u8>> {
         let hash = args.hash_function;
         if args.data_type == DataType::Raw {
             return hashed(&args.input, hash);
@@ -190,7 +187,7 @@ impl SignatureScheme<'_> {
     }
 }
 
-fn hashed(input: &DataInput, hash: Hash) -> Result<Vec<u8>, Error> {
+fn hashed(input: &DataInput, hash: Hash) -> Result<Vec<u8>> {
     match (&input.data, &input.data_path) {
         (None, Some(path)) => files::digest(path, hash),
         _ => Ok(hash.digest(&whole(input)?)),
@@ -198,7 +195,7 @@ fn hashed(input: &DataInput, hash: Hash) -> Result<Vec<u8>, Error> {
 }
 
 /// All the data, which goes to the HSM.
-fn whole(input: &DataInput) -> Result<Vec<u8>, Error> {
+fn whole(input: &DataInput) -> Result<Vec<u8>> {
     let (given, path) = match (&input.data, &input.data_path) {
         (Some(data), _) => return Ok(data.0.clone()),
         (None, Some(path)) => (File::open(path).map_err(Error::file(path))?, path),

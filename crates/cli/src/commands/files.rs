@@ -8,7 +8,7 @@ use strongroom_crypto::{Hash, Hasher};
 use strongroom_files::{ParseError, json, key, pem};
 use zeroize::Zeroizing;
 
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::grammar::Base64Bytes;
 
 /// Anything bigger is the wrong file.
@@ -18,12 +18,12 @@ const SMALL_FILE_BYTES_MAX: usize = 64 * 1024;
 pub(crate) fn read<T>(
     path: &Path,
     reader: impl FnOnce(&[u8]) -> Result<T, ParseError>,
-) -> Result<T, Error> {
+) -> Result<T> {
     reader(&small(path)?).map_err(|why| Error::file(path)(why.into()))
 }
 
 /// A small file, byte for byte.
-pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
+pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     let bytes = strongroom_files::read(path, |file| Ok(Zeroizing::new(file.to_vec())));
     let bytes = bytes.map_err(Error::file(path))?;
     if bytes.len() > SMALL_FILE_BYTES_MAX {
@@ -33,12 +33,12 @@ pub(crate) fn small(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
 }
 
 /// A signature or a wrapped key, as bytes or in Base64.
-pub(crate) fn binary(path: &Path) -> Result<Vec<u8>, Error> {
+pub(crate) fn binary(path: &Path) -> Result<Vec<u8>> {
     Ok(read(path, pem::binary)?.to_vec())
 }
 
 /// The digest of a file of any size.
-pub(crate) fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>, Error> {
+pub(crate) fn digest(path: &Path, hash: Hash) -> Result<Vec<u8>> {
     let mut hasher = Hasher::new(hash);
     let mut file = std::fs::File::open(path).map_err(Error::file(path))?;
     let mut block = vec![0; 64 * 1024];
@@ -55,7 +55,7 @@ pub(super) fn bytes_or_base64(
     given: &Option<Base64Bytes>,
     path: &Option<PathBuf>,
     option: &str,
-) -> Result<Vec<u8>, Error> {
+) -> Result<Vec<u8>> {
     match (given, path) {
         (Some(given), _) => Ok(given.0.clone()),
         (None, Some(path)) => binary(path),
@@ -64,17 +64,17 @@ pub(super) fn bytes_or_base64(
 }
 
 /// A public key, as SubjectPublicKeyInfo.
-pub(crate) fn public_key(path: &Path) -> Result<Vec<u8>, Error> {
+pub(crate) fn public_key(path: &Path) -> Result<Vec<u8>> {
     read(path, key::public)
 }
 
 /// Certificates, in the form that an HSM takes.
-pub(crate) fn certificates(path: &Path) -> Result<String, Error> {
+pub(crate) fn certificates(path: &Path) -> Result<String> {
     read(path, pem::strict_certificates)
 }
 
 /// A JSON object with the members `outer`, whose lists hold objects with the members `inner`. Warns of others.
-pub(crate) fn object(path: &Path, outer: &[&str], inner: &[&str]) -> Result<Value, Error> {
+pub(crate) fn object(path: &Path, outer: &[&str], inner: &[&str]) -> Result<Value> {
     let (object, ignored) = read(path, |file| {
         let (object, _) = json::parse::<Value>(file)?;
         let mut ignored = json::unknown(&object, "", outer)?;

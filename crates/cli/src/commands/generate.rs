@@ -8,10 +8,10 @@ use strongroom_wire::message::{Attribute, GenerateKey, GenerateKeyPair, PairRepl
 use super::Session;
 use super::wrapping::plain;
 use crate::attributes::{KeyKind, attribute, rsa_parameters, template, ulong};
-use crate::error::Error;
+use crate::error::Result;
 use crate::grammar::{PairCommand, SymmetricCommand};
 
-pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Result<Value, Error> {
+pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Result<Value> {
     let (kind, mechanism, args) = match command {
         SymmetricCommand::Aes(args) => (KeyKind::Aes, CKM_AES_KEY_GEN, args),
         SymmetricCommand::GenericSecret(args) => {
@@ -24,7 +24,7 @@ pub(super) fn symmetric(session: &mut Session, command: &SymmetricCommand) -> Re
     Ok(json!({ "key": session.show(handle)? }))
 }
 
-pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value, Error> {
+pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value> {
     let (mechanism, args, specific) = match command {
         PairCommand::Rsa { pair, modulus_size_bits, public_exponent } => {
             // CloudHSM makes its RSA keys by X9.31, the generation that FIPS 186 asks for.
@@ -52,7 +52,7 @@ pub(super) fn pair(session: &mut Session, command: &PairCommand) -> Result<Value
 
 impl Session {
     /// Generates a symmetric key.
-    pub(crate) fn generate(&mut self, kind: u64, attributes: Vec<Attribute>) -> Result<u64, Error> {
+    pub(crate) fn generate(&mut self, kind: u64, attributes: Vec<Attribute>) -> Result<u64> {
         let (mechanism, template) = (Some(plain(kind)), Some(Template { attributes }));
         self.generate_key(GenerateKey { mechanism, template })
     }
@@ -63,7 +63,7 @@ impl Session {
         kind: u64,
         public: Vec<Attribute>,
         private: Vec<Attribute>,
-    ) -> Result<PairReply, Error> {
+    ) -> Result<PairReply> {
         self.generate_key_pair(GenerateKeyPair {
             mechanism: Some(plain(kind)),
             public_template: Some(Template { attributes: public }),

@@ -11,10 +11,10 @@ use strongroom_wire::message::{Attribute, CreateObject, Template};
 use super::{Session, files};
 use crate::attributes::{KeyKind, attribute, class_and_type, template};
 use crate::ec_point;
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 use crate::grammar::{ImportCommand, PublicKeyTypeClass};
 
-pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Value> {
     let ImportCommand::Pem { path, label, key_type_class, attributes } = command;
     let mut wanted = template(KeyKind::Public, label, false, attributes);
     let (found, material) = read_public(path)?;
@@ -27,7 +27,7 @@ pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Valu
 }
 
 /// The file's public key: its type, and its attributes.
-pub(crate) fn read_public(path: &Path) -> Result<(PublicKeyTypeClass, Vec<Attribute>), Error> {
+pub(crate) fn read_public(path: &Path) -> Result<(PublicKeyTypeClass, Vec<Attribute>)> {
     let key = Key::from_spki(&files::public_key(path)?).ok();
     let attributes = key.as_ref().and_then(public_attributes);
     attributes.ok_or_else(|| usage!("{} has a public key of an unsupported type", path.display()))
@@ -59,7 +59,7 @@ pub(crate) fn public_attributes(key: &Key) -> Option<(PublicKeyTypeClass, Vec<At
 
 impl Session {
     /// C_CreateObject.
-    pub(crate) fn create(&mut self, attributes: Vec<Attribute>) -> Result<u64, Error> {
+    pub(crate) fn create(&mut self, attributes: Vec<Attribute>) -> Result<u64> {
         self.create_object(CreateObject { template: Some(Template { attributes }) })
     }
 }

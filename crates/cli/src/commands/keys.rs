@@ -13,13 +13,13 @@ use strongroom_wire::message::{
 
 use super::{Session, attest, generate, import, rules, wrapping};
 use crate::attributes::{self, ulong};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::filter::{FilterCriterion, KeyFilter};
 use crate::grammar::{KeyCommand, KeyFileEncoding, Role, ShareArgs};
 use crate::key::KeyAttributes;
 use crate::key_file::{self, PublicKeyParts};
 
-pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> {
     match command {
         KeyCommand::List { filter, max_items, starting_token, verbose } => {
             list(session, filter, starting_token.unwrap_or(0), *max_items, *verbose)
@@ -72,7 +72,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value, 
     }
 }
 
-fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<Value, Error> {
+fn share(session: &mut Session, args: &ShareArgs, share: bool) -> Result<Value> {
     let handle = session.find_one(&args.filter)?;
     let (user, role) = (args.user.username.clone(), args.user.role.wire().into());
     session.share_key(ShareKey { handle, user, role, share })?;
@@ -86,7 +86,7 @@ fn list(
     start: usize,
     max_items: usize,
     verbose: bool,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     let handles = session.find(criteria)?;
     let page: Vec<u64> = handles.iter().copied().skip(start).take(max_items).collect();
     // The guide: "This flag when used by Admins has no effect".
@@ -117,7 +117,7 @@ fn name_keys(
     folder: &Path,
     criteria: &[FilterCriterion],
     all: bool,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     let private = ulong(CKO_PRIVATE_KEY);
     let handles = match all {
         true => session.find(&[FilterCriterion::Attribute(attributes::find("class")?, private)])?,
@@ -147,13 +147,13 @@ fn name_keys(
 
 impl Session {
     /// A key in its long form.
-    pub(super) fn show(&mut self, handle: u64) -> Result<Value, Error> {
+    pub(super) fn show(&mut self, handle: u64) -> Result<Value> {
         let key = self.read_all(handle)?;
         Ok(key.full(&self.key_info(KeyInfo { handle })?))
     }
 
     /// The one key that the filter names.
-    pub(super) fn find_one(&mut self, criteria: &[FilterCriterion]) -> Result<u64, Error> {
+    pub(super) fn find_one(&mut self, criteria: &[FilterCriterion]) -> Result<u64> {
         match self.find(criteria)?.as_slice() {
             [handle] => Ok(*handle),
             many => Err(Error::Selection { matched: many.len() }),
@@ -161,14 +161,14 @@ impl Session {
     }
 
     /// The file of a key's public half.
-    fn public_pem(&mut self, handle: u64) -> Result<String, Error> {
+    fn public_pem(&mut self, handle: u64) -> Result<String> {
         let key = self.read_all(handle)?;
         let spki = self.public_part(&key)?.spki().ok_or(Error::UnexpectedReply("GetAttributes"))?;
         Ok(pem::encode("PUBLIC KEY", &spki))
     }
 
     /// A private key's file that names it instead of holding it.
-    pub(crate) fn reference_pem(&mut self, handle: u64) -> Result<String, Error> {
+    pub(crate) fn reference_pem(&mut self, handle: u64) -> Result<String> {
         let key = self.read_all(handle)?;
         if key.class() != Some(CKO_PRIVATE_KEY) {
             bail!("Key {} is not a private key, which reference-pem requires", key.reference());
@@ -181,7 +181,7 @@ impl Session {
     }
 
     /// All keys that the filter names, by rising handle.
-    pub(crate) fn find(&mut self, criteria: &[FilterCriterion]) -> Result<Vec<u64>, Error> {
+    pub(crate) fn find(&mut self, criteria: &[FilterCriterion]) -> Result<Vec<u64>> {
         let filter = KeyFilter::new(criteria)?;
         let mut handles = Vec::new();
         // A search without a class would find certificates and data objects too.
@@ -214,7 +214,7 @@ impl Session {
         filter: &KeyFilter,
         class: Option<u64>,
         handles: &mut Vec<u64>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut attributes = filter.search.clone();
         attributes.extend(class.map(|class| attributes::attribute(CKA_CLASS, ulong(class))));
         let template = Template { attributes };
@@ -234,7 +234,7 @@ impl Session {
 
     /// The public half of a key of a pair. A private EC key of PKCS#11 does not carry its point:
     /// the public key that was made with it (same curve, same check value) does.
-    fn public_part(&mut self, key: &KeyAttributes) -> Result<PublicKeyParts, Error> {
+    fn public_part(&mut self, key: &KeyAttributes) -> Result<PublicKeyParts> {
         if let Some(public) = key.public_part() {
             return Ok(public);
         }

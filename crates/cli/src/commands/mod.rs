@@ -28,15 +28,15 @@ use strongroom_wire::message as wire;
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome};
 
 use crate::backend::{Backend, ChallengeSigner};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::grammar::{Command, MfaFactor, Password, PasswordArg, QuorumCommand, Role};
 
 /// A source of passwords.
 pub(crate) trait PasswordPrompt {
     /// Asks for one line, which is not shown.
-    fn password(&mut self, prompt: &str) -> Result<Password, Error>;
+    fn password(&mut self, prompt: &str) -> Result<Password>;
     /// Asks for one line that is not a secret.
-    fn line(&mut self, prompt: &str) -> Result<String, Error>;
+    fn line(&mut self, prompt: &str) -> Result<String>;
 }
 
 /// A cluster and the login to it.
@@ -63,7 +63,7 @@ impl Session {
     }
 
     /// An error if `wanted` is another cluster than this one.
-    pub(crate) fn check_cluster(&self, wanted: Option<&str>) -> Result<(), Error> {
+    pub(crate) fn check_cluster(&self, wanted: Option<&str>) -> Result<()> {
         let here = self.backend.cluster_id();
         match wanted {
             Some(id) if id != here => {
@@ -74,12 +74,7 @@ impl Session {
     }
 
     /// Logs in, ending any earlier login.
-    pub(crate) fn login(
-        &mut self,
-        user: &str,
-        role: Role,
-        password: &Password,
-    ) -> Result<(), Error> {
+    pub(crate) fn login(&mut self, user: &str, role: Role, password: &Password) -> Result<()> {
         self.close();
         self.backend.login(user, role.wire(), password.as_bytes())?;
         self.role = Some(role);
@@ -94,7 +89,7 @@ impl Session {
         role: wire::Role,
         password: &Password,
         sign: ChallengeSigner<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let shown = role_of(role)?;
         self.close();
         self.backend.login_signed(user, role, password.as_bytes(), sign)?;
@@ -114,7 +109,7 @@ impl Session {
         user: &str,
         role: wire::Role,
         password: &Password,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.login(user, role_of(role)?, password)
     }
 
@@ -134,7 +129,7 @@ impl Session {
     }
 
     /// How far the cluster's set-up has come.
-    pub(crate) fn phase(&mut self) -> Result<ClusterPhase, Error> {
+    pub(crate) fn phase(&mut self) -> Result<ClusterPhase> {
         self.backend.phase()
     }
 
@@ -143,7 +138,7 @@ impl Session {
         &mut self,
         command: &Command,
         prompt: &mut dyn PasswordPrompt,
-    ) -> Result<Value, Error> {
+    ) -> Result<Value> {
         if command.needs_login() && self.role.is_none() {
             bail!(
                 "Not logged in. Use login in an interactive session, or set CLOUDHSM_ROLE and \
@@ -162,11 +157,7 @@ impl Session {
         result
     }
 
-    fn run_command(
-        &mut self,
-        command: &Command,
-        prompt: &mut dyn PasswordPrompt,
-    ) -> Result<Value, Error> {
+    fn run_command(&mut self, command: &Command, prompt: &mut dyn PasswordPrompt) -> Result<Value> {
         match command {
             Command::Login { credentials, factor } => {
                 let password = asked(&credentials.password, prompt, false)?;
@@ -205,12 +196,12 @@ impl Session {
 impl Call for &mut Session {
     type Error = Error;
 
-    fn call(self, operation: Operation) -> Result<Option<Outcome>, Error> {
+    fn call(self, operation: Operation) -> Result<Option<Outcome>> {
         self.backend.call_with(operation, self.options.clone())
     }
 }
 
-fn role_of(role: wire::Role) -> Result<Role, Error> {
+fn role_of(role: wire::Role) -> Result<Role> {
     match role {
         wire::Role::CryptoUser => Ok(Role::CryptoUser),
         wire::Role::Admin => Ok(Role::Admin),
@@ -221,11 +212,7 @@ fn role_of(role: wire::Role) -> Result<Role, Error> {
 }
 
 /// The password given on the command line, or asked for.
-fn asked(
-    given: &PasswordArg,
-    prompt: &mut dyn PasswordPrompt,
-    new: bool,
-) -> Result<Password, Error> {
+fn asked(given: &PasswordArg, prompt: &mut dyn PasswordPrompt, new: bool) -> Result<Password> {
     match &given.password {
         Some(given) => Ok(given.clone()),
         None if new => confirmed(prompt, "Confirm password: "),
@@ -234,7 +221,7 @@ fn asked(
 }
 
 /// A new password, asked for twice; `again` is the second prompt.
-pub(crate) fn confirmed(prompt: &mut dyn PasswordPrompt, again: &str) -> Result<Password, Error> {
+pub(crate) fn confirmed(prompt: &mut dyn PasswordPrompt, again: &str) -> Result<Password> {
     let first = prompt.password("Enter password: ")?;
     // Both come from the same person: nothing can be learnt from how long this takes.
     if first.as_bytes() != prompt.password(again)?.as_bytes() {

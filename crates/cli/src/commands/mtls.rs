@@ -7,10 +7,10 @@ use strongroom_wire::message::{
 };
 
 use super::Session;
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::grammar::{MtlsCommand, MtlsLevel};
 
-pub(super) fn run(session: &mut Session, command: &MtlsCommand) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, command: &MtlsCommand) -> Result<Value> {
     match command {
         MtlsCommand::RegisterTrustAnchor { path, .. } => {
             let certificate = super::files::certificates(path)?;

@@ -11,11 +11,11 @@ use strongroom_wire::message::{
 };
 
 use super::{PasswordPrompt, Session, files, tokens, users};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::grammar::{ChangeMfaArgs, RegisterCommand, TimeoutArgs, TokenCommand, TokenScope};
 use crate::key::KeyAttributes;
 
-pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value> {
     match command {
         TokenCommand::Generate { service, token, filter } => {
             let service = service.wire();
@@ -64,7 +64,7 @@ pub(super) fn run(session: &mut Session, command: &TokenCommand) -> Result<Value
 }
 
 /// Lists admin tokens one by one, and counts key tokens.
-fn list(session: &mut Session) -> Result<Value, Error> {
+fn list(session: &mut Session) -> Result<Value> {
     let reply = session.list_quorum_tokens()?;
     let mut shown = Vec::new();
     let mut of_keys: BTreeMap<(String, &str, u64), u64> = BTreeMap::new();
@@ -96,7 +96,7 @@ fn list(session: &mut Session) -> Result<Value, Error> {
 }
 
 /// `user change-quorum token-sign register`
-pub(super) fn register(session: &mut Session, command: &RegisterCommand) -> Result<Value, Error> {
+pub(super) fn register(session: &mut Session, command: &RegisterCommand) -> Result<Value> {
     let RegisterCommand::Register { public_key, signed_token } = command;
     let key = tokens::read_registration(signed_token, files::public_key(public_key)?)?;
     session.register_quorum_key(RegisterQuorumKey { key: Some(key) })?;
@@ -109,7 +109,7 @@ pub(super) fn change_mfa(
     session: &mut Session,
     args: &ChangeMfaArgs,
     prompt: &mut dyn PasswordPrompt,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     // MFA registers its key for quorum in any case.
     let ChangeMfaArgs { user, token, change_password, change_quorum: _, .. } = args;
     check_user_exists(session, &user.username)?;
@@ -138,24 +138,20 @@ pub(super) fn sign_factor(
     prompt: &mut dyn PasswordPrompt,
     token: &Path,
     data: &[u8],
-) -> Result<Vec<u8>, Error> {
+) -> Result<Vec<u8>> {
     tokens::write_factor(token, data)?;
     let question = "Enter signed token file path (press enter if same as the unsigned token file):";
     tokens::read_factor(&asked_path(prompt, question, token)?, data)
 }
 
 /// Checks that the user exists before anyone signs.
-fn check_user_exists(session: &mut Session, name: &str) -> Result<(), Error> {
+fn check_user_exists(session: &mut Session, name: &str) -> Result<()> {
     let exists = session.list_users()?.users.iter().any(|user| user.user == name);
     if exists { Ok(()) } else { Err(usage!("There is no user {name}")) }
 }
 
 /// Asks for a path. An empty answer means `default`.
-fn asked_path(
-    prompt: &mut dyn PasswordPrompt,
-    question: &str,
-    default: &Path,
-) -> Result<PathBuf, Error> {
+fn asked_path(prompt: &mut dyn PasswordPrompt, question: &str, default: &Path) -> Result<PathBuf> {
     let answer = prompt.line(&format!("{question} "))?;
     let answer = answer.trim();
     Ok(if answer.is_empty() { default.to_owned() } else { PathBuf::from(answer) })
@@ -163,7 +159,7 @@ fn asked_path(
 
 impl Session {
     /// A new token's approval data.
-    fn token(&mut self, service: QuorumService, key: Option<u64>) -> Result<Vec<u8>, Error> {
+    fn token(&mut self, service: QuorumService, key: Option<u64>) -> Result<Vec<u8>> {
         let generate =
             GenerateQuorumToken { service: service.into(), handle: key.unwrap_or_default() };
         Ok(self.generate_quorum_token(generate)?.approval_data)

@@ -5,7 +5,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{ExtractMasked, InsertMasked, MaskingKeysReply};
 
 use super::{Session, users};
-use crate::error::{Error, bail};
+use crate::error::{Result, bail};
 use crate::grammar::{Command, KeyCommand, UserCommand};
 
 /// Runs a command between two clusters. It needs a login on both.
@@ -13,7 +13,7 @@ pub(crate) fn run(
     command: &Command,
     source: &mut Session,
     destination: &mut Session,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     for session in [&*source, &*destination] {
         if session.user().is_none() {
             let cluster = session.cluster_id();

@@ -11,12 +11,12 @@ use strongroom_wire::message::{
 };
 
 use super::Session;
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 use crate::filter::FilterCriterion;
 use crate::grammar::{PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use crate::times;
 
-pub(super) fn set_policy(session: &mut Session, args: &PolicyArgs) -> Result<Value, Error> {
+pub(super) fn set_policy(session: &mut Session, args: &PolicyArgs) -> Result<Value> {
     let named = |list: &[String]| (!list.is_empty()).then(|| unless_any(list));
     let mechanisms = named(&args.mechanisms)
         .map(|names| names.iter().map(|name| mechanism_of(name)).collect::<Result<_, _>>())
@@ -40,25 +40,25 @@ pub(super) fn unless_any(list: &[String]) -> Vec<String> {
     if list == ["any"] { Vec::new() } else { list.to_vec() }
 }
 
-pub(super) fn tag(session: &mut Session, args: &TagArgs) -> Result<Value, Error> {
+pub(super) fn tag(session: &mut Session, args: &TagArgs) -> Result<Value> {
     let tags: BTreeMap<String, String> = args.tags.iter().cloned().collect();
     set(session, &args.filter, SetKeyRules { tags, ..SetKeyRules::default() })?;
     Ok(json!({ "message": "Key tagged successfully" }))
 }
 
-pub(super) fn untag(session: &mut Session, args: &UntagArgs) -> Result<Value, Error> {
+pub(super) fn untag(session: &mut Session, args: &UntagArgs) -> Result<Value> {
     let untag = args.tag_names.clone();
     set(session, &args.filter, SetKeyRules { untag, ..SetKeyRules::default() })?;
     Ok(json!({ "message": "Key untagged successfully" }))
 }
 
-pub(super) fn set_rotation(session: &mut Session, args: &RotationArgs) -> Result<Value, Error> {
+pub(super) fn set_rotation(session: &mut Session, args: &RotationArgs) -> Result<Value> {
     let rotate_every_s = Some(args.every);
     set(session, &args.filter, SetKeyRules { rotate_every_s, ..SetKeyRules::default() })?;
     Ok(json!({ "message": "Key rotation set successfully" }))
 }
 
-pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value, Error> {
+pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value> {
     let handle = session.find_one(&args.filter)?;
     let message = "Successfully rotated key";
     match session.rotate_key(RotateKey { handle })? {
@@ -71,18 +71,14 @@ pub(super) fn rotate(session: &mut Session, args: &RotateArgs) -> Result<Value, 
     }
 }
 
-fn set(
-    session: &mut Session,
-    filter: &[FilterCriterion],
-    change: SetKeyRules,
-) -> Result<(), Error> {
+fn set(session: &mut Session, filter: &[FilterCriterion], change: SetKeyRules) -> Result<()> {
     let handle = session.find_one(filter)?;
     session.set_key_rules(SetKeyRules { handle, ..change })?;
     Ok(())
 }
 
 /// A mechanism by its name, or as `0x…`.
-fn mechanism_of(name: &str) -> Result<u64, Error> {
+fn mechanism_of(name: &str) -> Result<u64> {
     let by_name = mechanism::MECHANISMS.iter().find(|row| row.name.eq_ignore_ascii_case(name));
     let by_number =
         || name.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());

@@ -9,10 +9,10 @@ use strongroom_files::hex;
 use strongroom_wire::message::{SecurityDomainReply, SetSecurityDomain};
 
 use super::{Session, files};
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::grammar::SecurityDomainCommand;
 
-pub(super) fn run(session: &mut Session, command: &SecurityDomainCommand) -> Result<Value, Error> {
+pub(super) fn run(session: &mut Session, command: &SecurityDomainCommand) -> Result<Value> {
     match command {
         SecurityDomainCommand::Create { key_holder, threshold, .. } => {
             let holders = key_holder.iter().map(|path| files::public_key(path));
@@ -51,7 +51,7 @@ fn shown(domain: &SecurityDomainReply) -> Value {
 }
 
 /// The shares in the order of their holders, from 1.
-fn write(domain: &SecurityDomainReply, folder: &Path) -> Result<(), Error> {
+fn write(domain: &SecurityDomainReply, folder: &Path) -> Result<()> {
     std::fs::create_dir_all(folder).map_err(Error::file(folder))?;
     for (number, holder) in (1..).zip(&domain.holders) {
         let path = folder.join(format!("share-{number}.sealed"));

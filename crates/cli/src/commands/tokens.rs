@@ -12,7 +12,7 @@ use strongroom_crypto::Hash;
 use strongroom_wire::limits::APPROVAL_SIGNATURES_MAX;
 use strongroom_wire::message::{Approval, ApprovalSignature, QuorumService, SignerKey};
 
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 use crate::key::KeyAttributes;
 
 const VERSION: &str = "2.0";
@@ -41,7 +41,7 @@ pub(super) fn write_approval(
     service: QuorumService,
     key: Option<u64>,
     approval_data: &[u8],
-) -> Result<(), Error> {
+) -> Result<()> {
     let mut file = Map::new();
     file.insert("version".into(), json!(VERSION));
     if let Some(handle) = key {
@@ -55,7 +55,7 @@ pub(super) fn write_approval(
 }
 
 /// The file of a token that proves a key.
-pub(super) fn write_registration(path: &Path, approval_data: &[u8]) -> Result<(), Error> {
+pub(super) fn write_registration(path: &Path, approval_data: &[u8]) -> Result<()> {
     let token = json!({
         "approval_data": BASE64_STANDARD.encode(approval_data),
         "unsigned": token_of(approval_data),
@@ -65,17 +65,17 @@ pub(super) fn write_registration(path: &Path, approval_data: &[u8]) -> Result<()
 }
 
 /// The file of a second factor. One for the cluster, whereas CloudHSM has one for each HSM.
-pub(super) fn write_factor(path: &Path, approval_data: &[u8]) -> Result<(), Error> {
+pub(super) fn write_factor(path: &Path, approval_data: &[u8]) -> Result<()> {
     let token = json!({ "unsigned": token_of(approval_data), "signed": "" });
     write(path, &json!({ "version": VERSION, "tokens": [token] }))
 }
 
-fn write(path: &Path, file: &Value) -> Result<(), Error> {
+fn write(path: &Path, file: &Value) -> Result<()> {
     std::fs::write(path, format!("{file:#}\n")).map_err(Error::file(path))
 }
 
 /// Reads the approvers' signatures.
-pub(super) fn read_approval(path: &Path) -> Result<Approval, Error> {
+pub(super) fn read_approval(path: &Path) -> Result<Approval> {
     let file = read(path)?;
     let approval_data = bytes(path, &file, "approval_data")?;
     if file["token"].as_str() != Some(&token_of(&approval_data)) {
@@ -93,11 +93,11 @@ pub(super) fn read_approval(path: &Path) -> Result<Approval, Error> {
         let signature = bytes(path, signed, "signature")?;
         Ok(ApprovalSignature { user: user.to_owned(), signature })
     });
-    Ok(Approval { signatures: signatures.collect::<Result<_, Error>>()?, approval_data })
+    Ok(Approval { signatures: signatures.collect::<Result<_>>()?, approval_data })
 }
 
 /// A key with the registration token that it signed.
-pub(super) fn read_registration(path: &Path, public_key: Vec<u8>) -> Result<SignerKey, Error> {
+pub(super) fn read_registration(path: &Path, public_key: Vec<u8>) -> Result<SignerKey> {
     let file = read(path)?;
     let token = only_token(path, &file)?;
     Ok(SignerKey {
@@ -108,7 +108,7 @@ pub(super) fn read_registration(path: &Path, public_key: Vec<u8>) -> Result<Sign
 }
 
 /// The signature of a second factor; an error if the file belongs to another token.
-pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, Error> {
+pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>> {
     let file = read(path)?;
     let token = only_token(path, &file)?;
     if token["unsigned"].as_str() != Some(&token_of(approval_data)) {
@@ -120,14 +120,14 @@ pub(super) fn read_factor(path: &Path, approval_data: &[u8]) -> Result<Vec<u8>, 
     bytes(path, token, "signed")
 }
 
-fn only_token<'a>(path: &Path, file: &'a Value) -> Result<&'a Value, Error> {
+fn only_token<'a>(path: &Path, file: &'a Value) -> Result<&'a Value> {
     match file["tokens"].as_array().map(Vec::as_slice) {
         Some([token]) => Ok(token),
         _ => Err(wrong(path, "it must have exactly one token")),
     }
 }
 
-fn read(path: &Path) -> Result<Value, Error> {
+fn read(path: &Path) -> Result<Value> {
     let outer =
         ["version", "service", "key_reference", "approval_data", "token", "signatures", "tokens"];
     let inner = ["username", "role", "signature", "approval_data", "unsigned", "signed"];
@@ -138,7 +138,7 @@ fn read(path: &Path) -> Result<Value, Error> {
     Ok(file)
 }
 
-fn bytes(path: &Path, object: &Value, name: &str) -> Result<Vec<u8>, Error> {
+fn bytes(path: &Path, object: &Value, name: &str) -> Result<Vec<u8>> {
     let text = object[name].as_str().filter(|text| !text.is_empty());
     text.and_then(strongroom_files::pem::base64)
         .map(|bytes| bytes.to_vec())

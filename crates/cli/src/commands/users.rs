@@ -5,7 +5,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role};
 
 use super::{PasswordPrompt, Session, asked, quorum};
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
 
 /// `user …`
@@ -13,7 +13,7 @@ pub(super) fn run(
     session: &mut Session,
     command: &UserCommand,
     prompt: &mut dyn PasswordPrompt,
-) -> Result<Value, Error> {
+) -> Result<Value> {
     match command {
         UserCommand::List => Ok(json!({ "users": all(session, false)? })),
         UserCommand::Create { credentials: Credentials { user, password }, .. } => {
@@ -69,13 +69,13 @@ pub(super) fn shown(user: &UserArg) -> Value {
 }
 
 /// One user, as the guide shows one that was replicated: with an empty list if it has no key.
-pub(super) fn find(session: &mut Session, name: &str) -> Result<Value, Error> {
+pub(super) fn find(session: &mut Session, name: &str) -> Result<Value> {
     let user = all(session, true)?.into_iter().find(|user| user["username"] == *name);
     user.ok_or_else(|| usage!("There is no user {name}"))
 }
 
 /// All users. The list shows `quorum` for those who approve.
-fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>, Error> {
+fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>> {
     let reply = session.list_users()?;
     let users = reply.users.iter().map(|user| {
         let enabled = || json!([{ "strategy": "token-sign", "status": "enabled" }]);

@@ -19,14 +19,14 @@ use strongroom_wire::vendor::{
 
 use super::{Session, files};
 use crate::attributes::{self, KeyKind, class_and_type, template};
-use crate::error::Error;
+use crate::error::{Error, Result};
 use crate::grammar::{GcmArgs, KeyTypeClass, UnwrapCommand, WrapCommand};
 use crate::key::KeyAttributes;
 
 /// The one-time key of CKM_RSA_AES_KEY_WRAP, in bits.
 const ONE_TIME_KEY_BITS: u32 = 256;
 
-pub(super) fn wrap(session: &mut Session, command: &WrapCommand) -> Result<Value, Error> {
+pub(super) fn wrap(session: &mut Session, command: &WrapCommand) -> Result<Value> {
     let args = command.args();
     let mechanism = match command {
         WrapCommand::AesGcm { gcm, .. } => aes_gcm(gcm, Vec::new()),
@@ -58,7 +58,7 @@ pub(super) fn wrap(session: &mut Session, command: &WrapCommand) -> Result<Value
     Ok(data)
 }
 
-pub(super) fn unwrap(session: &mut Session, command: &UnwrapCommand) -> Result<Value, Error> {
+pub(super) fn unwrap(session: &mut Session, command: &UnwrapCommand) -> Result<Value> {
     let args = command.args();
     let mechanism = match command {
         UnwrapCommand::AesGcm { gcm, iv, .. } => aes_gcm(gcm, iv.0.clone()),
@@ -92,7 +92,7 @@ impl Session {
         wrapping_handle: u64,
         mechanism: Mechanism,
         handle: u64,
-    ) -> Result<WrappedKey, Error> {
+    ) -> Result<WrappedKey> {
         self.wrap_key(WrapKey { wrapping_handle, mechanism: Some(mechanism), handle })
     }
 
@@ -103,7 +103,7 @@ impl Session {
         mechanism: Mechanism,
         wrapped: Vec<u8>,
         attributes: Vec<Attribute>,
-    ) -> Result<u64, Error> {
+    ) -> Result<u64> {
         let (mechanism, template) = (Some(mechanism), Some(Template { attributes }));
         self.unwrap_key(UnwrapKey { wrapping_handle, mechanism, wrapped, template })
     }
@@ -127,24 +127,24 @@ fn gcm_parameter(gcm: &GcmArgs, iv: Vec<u8>) -> Parameter {
     Parameter::Gcm(GcmParameter { iv, aad, tag_bits: gcm.tag_length_bits })
 }
 
-pub(crate) fn rsa_oaep(hash: Hash, mgf: Hash) -> Result<Mechanism, Error> {
+pub(crate) fn rsa_oaep(hash: Hash, mgf: Hash) -> Result<Mechanism> {
     let parameter = Parameter::Oaep(oaep_parameter(hash, mgf)?);
     Ok(Mechanism { kind: CKM_RSA_PKCS_OAEP, parameter: Some(parameter) })
 }
 
 /// CKM_RSA_AES_KEY_WRAP with a one-time key of 256 bits.
-pub(crate) fn rsa_aes(hash: Hash, mgf: Hash) -> Result<Mechanism, Error> {
+pub(crate) fn rsa_aes(hash: Hash, mgf: Hash) -> Result<Mechanism> {
     let oaep = Some(oaep_parameter(hash, mgf)?);
     let parameter = Parameter::RsaAes(RsaAesParameter { aes_bits: ONE_TIME_KEY_BITS, oaep });
     Ok(Mechanism { kind: CKM_RSA_AES_KEY_WRAP, parameter: Some(parameter) })
 }
 
-fn oaep_parameter(hash: Hash, mgf: Hash) -> Result<OaepParameter, Error> {
+fn oaep_parameter(hash: Hash, mgf: Hash) -> Result<OaepParameter> {
     Ok(OaepParameter { hash: hash.mechanism(), mgf: mgf1(mgf)?, label: Vec::new() })
 }
 
 /// The CKG_ number of MGF1 with a hash function.
-pub(super) fn mgf1(hash: Hash) -> Result<u64, Error> {
+pub(super) fn mgf1(hash: Hash) -> Result<u64> {
     let message = "MGF1 does not support this hash function: choose SHA-1 or a SHA-2 hash";
     hash.mgf().ok_or_else(|| Error::usage(message))
 }

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use crate::attributes::from_hex;
 use crate::commands::files::small;
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 use crate::key_file;
 
 /// Writes a file; `mode` holds if it is new, and for a secret (0600) in any case.
-pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Error> {
+pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     key_file::create(path, mode)
         .and_then(|mut file| {
             if mode == 0o600 {
@@ -24,7 +24,7 @@ pub(super) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Error> {
 
 /// The RSA modulus in a file: in hexadecimal digits, as `getAttribute -a 288` and `openssl rsa -modulus` write it, or
 /// as it is.
-pub(super) fn modulus(path: &Path) -> Result<Vec<u8>, Error> {
+pub(super) fn modulus(path: &Path) -> Result<Vec<u8>> {
     let bytes = small(path)?;
     let decoded = strongroom_files::text::decode(&bytes);
     let text: String = decoded.iter().flat_map(|text| text.split_whitespace()).collect();

@@ -8,7 +8,7 @@ use super::options::Options;
 use super::{KeyMgmtUtil, options};
 use crate::attributes::{AttributeAssignment, KeyKind, attribute, rsa_parameters, template, ulong};
 use crate::commands::Session;
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 
 /// The curves that CloudHSM's HSMs have, by the tool's numbers.
 const CURVES: [(&str, Curve); 5] = [
@@ -20,7 +20,7 @@ const CURVES: [(&str, Curve); 5] = [
 ];
 
 /// The attributes of a new key, by the options `-l -id -nex -sess`.
-pub(super) fn new_key(kind: KeyKind, options: &Options<'_>) -> Result<Vec<Attribute>, Error> {
+pub(super) fn new_key(kind: KeyKind, options: &Options<'_>) -> Result<Vec<Attribute>> {
     let mut wanted: Vec<String> = uses(kind).iter().map(|name| format!("{name}=true")).collect();
     if let Some(id) = options.value("-id") {
         wanted.push(format!("id={id}"));
@@ -44,7 +44,7 @@ fn uses(kind: KeyKind) -> &'static [&'static str] {
 }
 
 /// The symmetric key that `-t` names: its defaults, its CKK_ type, and the mechanism that generates it.
-pub(super) fn symmetric_type(options: &Options<'_>) -> Result<(KeyKind, u64, u64), Error> {
+pub(super) fn symmetric_type(options: &Options<'_>) -> Result<(KeyKind, u64, u64)> {
     match options.required("-t")? {
         "16" => Ok((KeyKind::Generic, CKK_GENERIC_SECRET, CKM_GENERIC_SECRET_KEY_GEN)),
         "21" => Ok((KeyKind::Aes, CKK_DES3, CKM_DES3_KEY_GEN)),
@@ -57,7 +57,7 @@ pub(super) fn symmetric_type(options: &Options<'_>) -> Result<(KeyKind, u64, u64
 
 impl KeyMgmtUtil {
     /// The names of the users whose numbers `-u` gives.
-    pub(super) fn users(&mut self, options: &Options<'_>) -> Result<Vec<String>, Error> {
+    pub(super) fn users(&mut self, options: &Options<'_>) -> Result<Vec<String>> {
         let Some(numbers) = options.value("-u") else { return Ok(Vec::new()) };
         let users = self.session.users()?;
         let name = |number: &str| {
@@ -69,7 +69,7 @@ impl KeyMgmtUtil {
     }
 
     /// The users who share a new key, and its quorum values.
-    fn share(&mut self, options: &Options<'_>) -> Result<(), Error> {
+    fn share(&mut self, options: &Options<'_>) -> Result<()> {
         let shared_users = self.users(options)?;
         let approvals = options.number("-m_value")?.unwrap_or(0);
         let use_quorum = u32::try_from(approvals).unwrap_or(u32::MAX);
@@ -79,7 +79,7 @@ impl KeyMgmtUtil {
     }
 
     /// Checks `-min_srv` against the number of servers.
-    fn enough_servers(&self, options: &Options<'_>) -> Result<(), Error> {
+    fn enough_servers(&self, options: &Options<'_>) -> Result<()> {
         let there = self.nodes.iter().filter(|node| node.connected).count();
         match options.number("-min_srv")? {
             Some(wanted) if wanted > there as u64 => {
@@ -95,7 +95,7 @@ impl KeyMgmtUtil {
         options: &Options<'_>,
         specific: Vec<Attribute>,
         drop: &[u64],
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.enough_servers(options)?;
         self.share(options)?;
         let mut public = new_key(KeyKind::Public, options)?;
@@ -115,7 +115,7 @@ impl KeyMgmtUtil {
     }
 }
 
-pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("genSymKey", args)?;
     let (kind, _, mechanism) = symmetric_type(&options)?;
     let size = options.number("-s")?.unwrap_or_default();
@@ -129,14 +129,14 @@ pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Erro
     kmu.cluster_status()
 }
 
-pub(super) fn rsa(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn rsa(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("genRSAKeyPair", args)?;
     let bits = options.number("-m")?.unwrap_or_default();
     let exponent = options.number("-e")?.unwrap_or_default();
     kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, &options, rsa_parameters(bits, exponent), &[])
 }
 
-pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("genECCKeyPair", args)?;
     let number = options.required("-i")?;
     let curve = CURVES.iter().find(|(known, _)| *known == number);

@@ -10,12 +10,12 @@ use strongroom_wire::message::{DestroyObject, SetAttributes, Template};
 use super::{KeyMgmtUtil, files, options};
 use crate::attributes::{self, attribute, ulong};
 use crate::commands::files::read;
-use crate::error::{Error, bail};
+use crate::error::{Result, bail};
 use crate::filter::FilterCriterion;
 use crate::legacy::constants;
 use crate::legacy::keys::{dump, join};
 
-pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("findKey", args)?;
     let mut criteria = Vec::new();
     for (option, name) in [("-c", "class"), ("-t", "key-type")] {
@@ -55,7 +55,7 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
 }
 
 /// `getCaviumPrivKey`
-pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("getCaviumPrivKey", args)?;
     let (handle, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let pem = kmu.attempt("getCaviumPrivKey", |session| session.reference_pem(handle))?;
@@ -65,7 +65,7 @@ pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()
 }
 
 /// `IsValidKeyHandlefile`
-pub(super) fn check_file(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn check_file(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("IsValidKeyHandlefile", args)?;
     let path = Path::new(options.required("-f")?);
     match KeyReference::from_der(&read(path, strongroom_files::key::private)?) {
@@ -77,20 +77,20 @@ pub(super) fn check_file(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Err
     Ok(())
 }
 
-pub(super) fn find_single(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn find_single(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let handle = options("findSingleKey", args)?.handle("-k")?;
     kmu.step("Cfm3FindKey", |session| session.ownership(handle))?;
     kmu.cluster_status()
 }
 
-pub(super) fn info(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn info(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let handle = options("getKeyInfo", args)?.handle("-k")?;
     let ownership = kmu.step("Cfm3GetKey", |session| session.ownership(handle))?;
     writeln!(kmu.out, "\n{}", ownership.text())?;
     Ok(())
 }
 
-pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("getAttribute", args)?;
     let (handle, number) = (options.handle("-o")?, options.required("-a")?);
     let path = Path::new(options.required("-out")?);
@@ -111,7 +111,7 @@ pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     kmu.finish("Cfm3GetAttribute")
 }
 
-pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("setAttribute", args)?;
     let handle = options.handle("-o")?;
     if options.required("-a")? != "1" {
@@ -126,12 +126,12 @@ pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     kmu.cluster_status()
 }
 
-pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     write!(kmu.out, "{}", constants::list())?;
     Ok(())
 }
 
-pub(super) fn delete(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn delete(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let handle = options("deleteKey", args)?.handle("-k")?;
     let destroy = DestroyObject { handle };
     kmu.step("Cfm3DeleteKey", |session| session.destroy_object(destroy))?;

@@ -25,7 +25,7 @@ use strongroom_client::Config;
 use zeroize::Zeroizing;
 
 use crate::commands::Session;
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 use crate::legacy::nodes::{self, HsmNode};
 use crate::legacy::table::{find, overview};
 use crate::legacy::{self, InputSource, errors};
@@ -67,7 +67,7 @@ pub(crate) fn main(argv: &[OsString]) -> ExitCode {
 }
 
 /// A session at the prompt. Returns whether the exit code is 0.
-fn run_interactive() -> Result<bool, Error> {
+fn run_interactive() -> Result<bool> {
     let is_safe_for_history = |line: &str| legacy::is_safe_for_history(COMMANDS, line);
     let terminal = Terminal::with_editor(legacy::completion(COMMANDS), is_safe_for_history)?;
     let person = terminal.is_interactive();
@@ -75,7 +75,7 @@ fn run_interactive() -> Result<bool, Error> {
     Ok(connect(terminal)?.interactive()? || person)
 }
 
-fn connect(terminal: Terminal<std::io::Stdin>) -> Result<KeyMgmtUtil, Error> {
+fn connect(terminal: Terminal<std::io::Stdin>) -> Result<KeyMgmtUtil> {
     let config = Config::load()?;
     let (session, nodes) = nodes::connect(&config, CLIENT_NAME)?;
     let (input, out) = (Box::new(terminal), Box::new(std::io::stdout()));
@@ -95,7 +95,7 @@ impl KeyMgmtUtil {
     }
 
     /// Commands until `exit` or the end of the input. Returns whether all of them succeeded.
-    pub(crate) fn interactive(&mut self) -> Result<bool, Error> {
+    pub(crate) fn interactive(&mut self) -> Result<bool> {
         let mut all_good = true;
         while !self.quitting {
             let Some(line) = self.input.next_line(PROMPT)? else { break };
@@ -107,7 +107,7 @@ impl KeyMgmtUtil {
     }
 
     /// Runs one command, after an optional login.
-    pub(crate) fn single(&mut self, args: &[&str]) -> Result<bool, Error> {
+    pub(crate) fn single(&mut self, args: &[&str]) -> Result<bool> {
         let args: Vec<_> = args.iter().map(|word| Zeroizing::new((*word).to_owned())).collect();
         // The login's options end at the next command's name.
         let next = match args.split_first() {
@@ -129,7 +129,7 @@ impl KeyMgmtUtil {
     }
 
     /// Prints an error that is not printed yet. Returns whether the command succeeded.
-    fn report(&mut self, result: Result<(), Error>) -> Result<bool, Error> {
+    fn report(&mut self, result: Result<()>) -> Result<bool> {
         let good = result.is_ok();
         match result {
             // The HSM's refusal was printed with the request.
@@ -141,7 +141,7 @@ impl KeyMgmtUtil {
         Ok(good)
     }
 
-    fn command(&mut self, args: &[Zeroizing<String>]) -> Result<(), Error> {
+    fn command(&mut self, args: &[Zeroizing<String>]) -> Result<()> {
         let args: Vec<&str> = args.iter().map(|word| word.as_str()).collect();
         let Some((name, rest)) = args.split_first() else { return Ok(()) };
         let command = find(COMMANDS, name)?;
@@ -159,8 +159,8 @@ impl KeyMgmtUtil {
     fn step<T>(
         &mut self,
         function: &str,
-        ask: impl FnOnce(&mut Session) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        ask: impl FnOnce(&mut Session) -> Result<T>,
+    ) -> Result<T> {
         let answer = self.attempt(function, ask)?;
         writeln!(self.out, "\n\t{function} returned: 0x00 : HSM Return: SUCCESS")?;
         Ok(answer)
@@ -170,8 +170,8 @@ impl KeyMgmtUtil {
     fn attempt<T>(
         &mut self,
         function: &str,
-        ask: impl FnOnce(&mut Session) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        ask: impl FnOnce(&mut Session) -> Result<T>,
+    ) -> Result<T> {
         let result = ask(&mut self.session);
         if let Err(error @ Error::Hsm { .. }) = &result {
             let (number, message) = errors::code(error);
@@ -181,13 +181,13 @@ impl KeyMgmtUtil {
     }
 
     /// Ends a command's output with the success of `function`.
-    fn finish(&mut self, function: &str) -> Result<(), Error> {
+    fn finish(&mut self, function: &str) -> Result<()> {
         self.step(function, |_| Ok(()))?;
         Ok(writeln!(self.out)?)
     }
 
     /// The state of each node after a change: the change is on all of them.
-    fn cluster_status(&mut self) -> Result<(), Error> {
+    fn cluster_status(&mut self) -> Result<()> {
         writeln!(self.out, "\n\tCluster Error Status")?;
         for (number, _) in self.nodes.iter().enumerate().filter(|(_, node)| node.connected) {
             let state = "err state 0x00000000 : HSM Return: SUCCESS";
@@ -199,20 +199,20 @@ impl KeyMgmtUtil {
 }
 
 /// The options of a command that was typed.
-fn options<'a>(command: &str, args: &[&'a str]) -> Result<Options<'a>, Error> {
+fn options<'a>(command: &str, args: &[&'a str]) -> Result<Options<'a>> {
     let command = find(COMMANDS, command)?;
     Options::parse(command.usage, args)
         .map_err(|error| usage!("{error}. {}", command.usage_error()))
 }
 
 /// `exit`
-fn exit(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
+fn exit(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     kmu.quitting = true;
     Ok(())
 }
 
 /// `help`
-fn help(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+fn help(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     write!(kmu.out, "{}", legacy::table::help(COMMANDS, args)?)?;
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! A usage is `-k <key-handle> [-m <mechanism>] [-sess]`: an option takes a value if one in angle brackets follows it,
 //! and may be left out if it is in square ones.
 
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 use crate::legacy::keys::handle;
 
 /// The options that were typed.
@@ -13,7 +13,7 @@ pub(crate) struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Reads words by a usage.
-    pub(crate) fn parse(usage: &str, args: &[&'a str]) -> Result<Self, Error> {
+    pub(crate) fn parse(usage: &str, args: &[&'a str]) -> Result<Self> {
         let mut given = Vec::new();
         let mut rest = args.iter();
         while let Some(word) = rest.next() {
@@ -46,17 +46,17 @@ impl<'a> Options<'a> {
     }
 
     /// The value of an option that must be there.
-    pub(crate) fn required(&self, name: &str) -> Result<&'a str, Error> {
+    pub(crate) fn required(&self, name: &str) -> Result<&'a str> {
         self.value(name).ok_or_else(|| usage!("{name} is missing"))
     }
 
     /// A key handle.
-    pub(crate) fn handle(&self, name: &str) -> Result<u64, Error> {
+    pub(crate) fn handle(&self, name: &str) -> Result<u64> {
         handle(self.required(name)?)
     }
 
     /// A number.
-    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Error> {
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>> {
         self.value(name)
             .map(|text| text.parse().map_err(|_| usage!("{name}: {text} is not a number")))
             .transpose()

@@ -9,7 +9,7 @@ use strongroom_wire::message::{Mechanism, Parameter, PssParameter, Sign, Verify}
 
 use super::{KeyMgmtUtil, files, options};
 use crate::commands::files::{binary, digest};
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 
 const HASHES: [Hash; 5] = [Hash::Sha1, Hash::Sha256, Hash::Sha384, Hash::Sha512, Hash::Sha224];
 /// ECDSA's numbers go by another order.
@@ -17,7 +17,7 @@ const HASHES_OF_ECDSA: [Hash; 5] =
     [Hash::Sha1, Hash::Sha224, Hash::Sha256, Hash::Sha384, Hash::Sha512];
 
 /// The mechanism of a number of `-m`, and its hash.
-fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
+fn of(number: &str) -> Result<(Mechanism, Hash)> {
     let unknown = || usage!("Unknown mechanism -m {number}: expected 0 to 9 or 15 to 19");
     let at: usize = number.parse().map_err(|_| unknown())?;
     let (kind, hash) = match at {
@@ -38,7 +38,7 @@ fn of(number: &str) -> Result<(Mechanism, Hash), Error> {
     Ok((Mechanism { kind, parameter }, hash))
 }
 
-pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("sign", args)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
     let (key, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
@@ -50,7 +50,7 @@ pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn verify(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn verify(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("verify", args)?;
     let (mechanism, hash) = of(options.required("-m")?)?;
     let handle = options.handle("-k")?;

@@ -21,7 +21,7 @@ use crate::commands::Session;
 use crate::commands::files::{read, small};
 use crate::commands::import::{public_attributes, read_public};
 use crate::commands::wrapping::{plain, rsa_aes};
-use crate::error::{Error, bail, usage};
+use crate::error::{Error, Result, bail, usage};
 use crate::grammar::PublicKeyTypeClass;
 
 /// The size of the one-time transfer keys.
@@ -35,17 +35,17 @@ fn crypto_error(what: &'static str) -> impl FnOnce(strongroom_crypto::Error) -> 
     move |error| usage!("{what}: {error}")
 }
 
-fn rsa_aes_wrap() -> Result<&'static mechanism::Mechanism, Error> {
+fn rsa_aes_wrap() -> Result<&'static mechanism::Mechanism> {
     mechanism::find(CKM_RSA_AES_KEY_WRAP).ok_or_else(|| usage!("This build lacks RSA AES key wrap"))
 }
 
 impl Session {
-    fn destroy(&mut self, handle: u64) -> Result<(), Error> {
+    fn destroy(&mut self, handle: u64) -> Result<()> {
         self.destroy_object(DestroyObject { handle })
     }
 
     /// A key's bytes, wrapped by the HSM under a public key of this process.
-    fn export_wrapped(&mut self, handle: u64) -> Result<(Key, Vec<u8>), Error> {
+    fn export_wrapped(&mut self, handle: u64) -> Result<(Key, Vec<u8>)> {
         let one_time = generate_rsa(ONE_TIME_RSA_BITS, &F4)
             .map_err(crypto_error("Cannot generate a temporary RSA key"))?;
         let public = one_time.public_key().as_ref().and_then(public_attributes);
@@ -61,7 +61,7 @@ impl Session {
 
     /// The public half, and the handle of the private one, of a pair that is in the HSM for one
     /// transfer.
-    fn generate_import_pair(&mut self) -> Result<(Key, u64, u64), Error> {
+    fn generate_import_pair(&mut self) -> Result<(Key, u64, u64)> {
         let public = vec![
             attribute(CKA_TOKEN, vec![0]),
             attribute(CKA_MODULUS_BITS, ulong(ONE_TIME_RSA_BITS.into())),
@@ -83,7 +83,7 @@ impl Session {
 
 impl KeyMgmtUtil {
     /// Fails if the command line's wrapping key is invalid.
-    fn wraps(&mut self, function: &str, handle: u64, flag: u64) -> Result<(), Error> {
+    fn wraps(&mut self, function: &str, handle: u64, flag: u64) -> Result<()> {
         let key = self.attempt(function, |session| session.read(handle, vec![flag]))?;
         match key.value(flag) {
             Some([1]) => Ok(()),
@@ -95,12 +95,7 @@ impl KeyMgmtUtil {
     }
 
     /// Exports the key `-k`, which must have `class`; `noun` names that class in the error.
-    fn export(
-        &mut self,
-        options: &Options<'_>,
-        class: u64,
-        noun: &str,
-    ) -> Result<SecretBytes, Error> {
+    fn export(&mut self, options: &Options<'_>, class: u64, noun: &str) -> Result<SecretBytes> {
         let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
         let found = self.attempt("Cfm3WrapKey", |session| session.read(key, vec![CKA_CLASS]))?;
         if found.class() != Some(class) {
@@ -116,12 +111,7 @@ impl KeyMgmtUtil {
     }
 
     /// Imports a key.
-    fn import(
-        &mut self,
-        bytes: &[u8],
-        wrapping: u64,
-        attributes: Vec<Attribute>,
-    ) -> Result<u64, Error> {
+    fn import(&mut self, bytes: &[u8], wrapping: u64, attributes: Vec<Attribute>) -> Result<u64> {
         self.wraps("Cfm3WrapHostKey", wrapping, CKA_UNWRAP)?;
         let (public, public_handle, private_handle) =
             self.attempt("Cfm3WrapHostKey", Session::generate_import_pair)?;
@@ -140,7 +130,7 @@ impl KeyMgmtUtil {
     }
 }
 
-pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("exSymKey", args)?;
     let path = Path::new(options.required("-out")?);
     let bytes = kmu.export(&options, CKO_SECRET_KEY, "symmetric")?;
@@ -149,7 +139,7 @@ pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(
     Ok(())
 }
 
-pub(super) fn export_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn export_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("exportPrivateKey", args)?;
     let path = Path::new(options.required("-out")?);
     let bytes = kmu.export(&options, CKO_PRIVATE_KEY, "private")?;
@@ -159,7 +149,7 @@ pub(super) fn export_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(),
     Ok(())
 }
 
-pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("exportPubKey", args)?;
     let path = Path::new(options.required("-out")?);
     let handle = options.handle("-k")?;
@@ -173,7 +163,7 @@ pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
     kmu.finish("Cfm3ExportPubKey")
 }
 
-pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("imSymKey", args)?;
     let (kind, key_type, _) = generate::symmetric_type(&options)?;
     let bytes = small(Path::new(options.required("-f")?))?;
@@ -184,7 +174,7 @@ pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(
     kmu.cluster_status()
 }
 
-pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("importPrivateKey", args)?;
     let path = Path::new(options.required("-f")?);
     let pkcs8 = read(path, key::private)?;
@@ -202,7 +192,7 @@ pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(),
     kmu.cluster_status()
 }
 
-pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("importPubKey", args)?;
     let path = Path::new(options.required("-f")?);
     let (found, material) = read_public(path)?;
@@ -218,7 +208,7 @@ pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), 
 
 /// AES key wrap works only on keys, so the file's bytes pass through a generic secret of this session, in both
 /// directions.
-pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("aesWrapUnwrap", args)?;
     let wrapping = options.handle("-w")?;
     let path = options.required("-f")?;

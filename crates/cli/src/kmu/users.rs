@@ -6,11 +6,11 @@ use strongroom_client::Call as _;
 
 use super::{KeyMgmtUtil, files, options};
 use crate::attributes::parse_number;
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 use crate::grammar::Password;
 use crate::legacy::{HIDDEN_PASSWORD, certificates, errors, hsm, users};
 
-pub(super) fn login(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn login(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("loginHSM", args)?;
     let role = users::role(options.required("-u")?)?;
     let name = options.required("-s")?.to_lowercase();
@@ -22,7 +22,7 @@ pub(super) fn login(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     kmu.step("Cfm3LogoutHSM", |session| {
         session.close();
         Ok(())
@@ -30,7 +30,7 @@ pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     kmu.cluster_status()
 }
 
-pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     let found = kmu.session.users()?;
     writeln!(kmu.out, "\n\tNumber Of Users found {}\n", found.len())?;
     writeln!(
@@ -54,7 +54,7 @@ pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     kmu.finish("Cfm3ListUsers")
 }
 
-pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
+pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     let info = kmu.session.hsm_info()?;
     for node in kmu.nodes.iter().filter(|node| node.connected) {
         write!(kmu.out, "\n{}", hsm::text(&info, &node.hsm_id))?;
@@ -62,7 +62,7 @@ pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<(), Error> {
     kmu.finish("Cfm3GetHSMInfo")
 }
 
-pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("getCert", args)?;
     let (path, kind) = (Path::new(options.required("-f")?), options.required("-t")?);
     let node = kmu.nodes.iter().find(|node| node.connected);
@@ -73,7 +73,7 @@ pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Er
     kmu.finish("Cfm3GetCert")
 }
 
-pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("Error2String", args)?;
     let text = options.required("-r")?;
     let number = parse_number(text).ok_or_else(|| usage!("{text} is not a number"))?;

@@ -18,12 +18,12 @@ use super::{KeyMgmtUtil, files, generate, options};
 use crate::attributes::{KeyKind, class_and_type};
 use crate::commands::files::binary;
 use crate::commands::wrapping::{plain, rsa_aes, rsa_oaep};
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 
 const MAGIC: &[u8; 16] = b"STRONGROOM-WRAP1";
 
 /// The mechanism of `-m` and `-t`.
-fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
+fn mechanism(options: &Options<'_>) -> Result<Mechanism> {
     let hash = match options.value("-t").unwrap_or("3") {
         "2" => Hash::Sha1,
         "3" => Hash::Sha256,
@@ -47,7 +47,7 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism, Error> {
     })
 }
 
-pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("wrapKey", args)?;
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
     let (mechanism, path) = (mechanism(&options)?, Path::new(options.required("-out")?));
@@ -70,7 +70,7 @@ pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
     kmu.finish("Cfm3WrapKey")
 }
 
-pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<(), Error> {
+pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let options = options("unWrapKey", args)?;
     let wrapping = options.handle("-w")?;
     let mechanism = mechanism(&options)?;

@@ -5,10 +5,10 @@ use strongroom_client::config::{ConnectTarget, ServerAddress};
 
 use super::nodes::HsmNode;
 use crate::commands::files;
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 
 /// A certificate as PEM.
-pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result<String, Error> {
+pub(crate) fn pem(config: Option<&Config>, node: &HsmNode, kind: &str) -> Result<String> {
     let Some(ConnectTarget::Cluster(cluster)) = config.map(|config| &config.target) else {
         bail!("A local HSM has no certificates: configure a cluster first")
     };

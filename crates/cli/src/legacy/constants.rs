@@ -4,7 +4,7 @@
 use cryptoki_sys::*;
 
 use crate::attributes::{to_hex, ulong};
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 use crate::key::KeyAttributes;
 
 /// All attributes of a key, in one word.
@@ -75,7 +75,7 @@ pub(crate) static CONSTANTS: &[AttributeConstant] = &[
 
 impl AttributeConstant {
     /// The row of a number, as it is typed.
-    pub(crate) fn find(number: &str) -> Result<&'static Self, Error> {
+    pub(crate) fn find(number: &str) -> Result<&'static Self> {
         let known = number.parse().ok();
         CONSTANTS
             .iter()
@@ -84,7 +84,7 @@ impl AttributeConstant {
     }
 
     /// Parses typed text into PKCS#11's form.
-    pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>, Error> {
+    pub(crate) fn parse(&self, text: &str) -> Result<Vec<u8>> {
         let wrong = || usage!("{}: '{text}' is not a valid value", self.name);
         match self.form {
             DisplayFormat::Flag => match text {

@@ -7,10 +7,10 @@ use strongroom_wire::message::{KeyInfo, UserReply};
 use super::constants::{self, AttributeConstant, CONSTANTS};
 use crate::attributes::parse_number;
 use crate::commands::Session;
-use crate::error::{Error, bail, usage};
+use crate::error::{Result, bail, usage};
 
 /// A handle as it is typed: decimal, or hexadecimal with its prefix.
-pub(crate) fn handle(text: &str) -> Result<u64, Error> {
+pub(crate) fn handle(text: &str) -> Result<u64> {
     parse_number(text).ok_or_else(|| usage!("{text} is not a key handle"))
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn dump(
     session: &mut Session,
     handle: u64,
     attribute: &str,
-) -> Result<(String, usize, usize), Error> {
+) -> Result<(String, usize, usize)> {
     let wanted: Vec<&AttributeConstant> = match attribute {
         all if all == constants::ALL.to_string() => CONSTANTS.iter().collect(),
         one => vec![AttributeConstant::find(one)?],
@@ -78,11 +78,7 @@ impl KeyOwnership {
 
 impl Session {
     /// The given keys that are shared with all of these users.
-    pub(crate) fn shared_with(
-        &mut self,
-        handles: Vec<u64>,
-        names: &[String],
-    ) -> Result<Vec<u64>, Error> {
+    pub(crate) fn shared_with(&mut self, handles: Vec<u64>, names: &[String]) -> Result<Vec<u64>> {
         if names.is_empty() {
             return Ok(handles);
         }
@@ -98,7 +94,7 @@ impl Session {
     }
 
     /// A key's owner and sharers.
-    pub(crate) fn ownership(&mut self, handle: u64) -> Result<KeyOwnership, Error> {
+    pub(crate) fn ownership(&mut self, handle: u64) -> Result<KeyOwnership> {
         let users = self.users()?;
         self.ownership_among(handle, &users)
     }
@@ -108,7 +104,7 @@ impl Session {
         &mut self,
         handle: u64,
         users: &[UserReply],
-    ) -> Result<KeyOwnership, Error> {
+    ) -> Result<KeyOwnership> {
         let key = self.read(handle, vec![CKA_TOKEN])?;
         let info = self.key_info(KeyInfo { handle })?;
         let access = info.access.unwrap_or_default();

@@ -24,32 +24,24 @@ use zeroize::Zeroizing;
 
 use crate::commands::PasswordPrompt;
 use crate::editor::CompleteFn;
-use crate::error::Error;
+use crate::error::Result;
 use crate::terminal::Terminal;
 
 /// Somebody who types lines and passwords, or a pipe.
 pub(crate) trait InputSource: PasswordPrompt {
     /// The next line, after `prompt` if a person reads it; `None` at the end.
-    fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error>;
+    fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>>;
 
     /// Reads an answer. The question is printed even without a terminal.
-    fn answer(
-        &mut self,
-        question: &str,
-        out: &mut dyn Write,
-    ) -> Result<Option<Zeroizing<String>>, Error>;
+    fn answer(&mut self, question: &str, out: &mut dyn Write) -> Result<Option<Zeroizing<String>>>;
 }
 
 impl<I: AsFd> InputSource for Terminal<I> {
-    fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>, Error> {
+    fn next_line(&mut self, prompt: &str) -> Result<Option<Zeroizing<String>>> {
         self.line(prompt)
     }
 
-    fn answer(
-        &mut self,
-        question: &str,
-        out: &mut dyn Write,
-    ) -> Result<Option<Zeroizing<String>>, Error> {
+    fn answer(&mut self, question: &str, out: &mut dyn Write) -> Result<Option<Zeroizing<String>>> {
         if !self.is_interactive() {
             write!(out, "{question}")?;
         }
@@ -72,7 +64,7 @@ pub(crate) fn completion<T>(table: &'static [table::Command<T>]) -> CompleteFn {
 }
 
 /// A tool's exit code. `result` says whether all its commands succeeded; an error is printed.
-pub(crate) fn exit_code(program: &str, result: Result<bool, Error>) -> ExitCode {
+pub(crate) fn exit_code(program: &str, result: Result<bool>) -> ExitCode {
     let result = result.inspect_err(|error| eprintln!("{program}: {error}"));
     crate::program::exit(result.unwrap_or(false))
 }

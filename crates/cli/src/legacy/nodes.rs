@@ -4,7 +4,7 @@ use strongroom_client::Call as _;
 use strongroom_client::config::{Config, ConnectTarget, ServerAddress};
 
 use crate::commands::Session;
-use crate::error::Error;
+use crate::error::Result;
 
 /// One HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,10 +20,7 @@ pub(crate) struct HsmNode {
 }
 
 /// The cluster's HSMs in order of creation, without witnesses. `probe` says whether each is reachable.
-pub(crate) fn of(
-    session: &mut Session,
-    probe: &dyn Fn(&HsmNode) -> bool,
-) -> Result<Vec<HsmNode>, Error> {
+pub(crate) fn of(session: &mut Session, probe: &dyn Fn(&HsmNode) -> bool) -> Result<Vec<HsmNode>> {
     let info = session.cluster_info()?;
     let mut nodes: Vec<HsmNode> = info
         .members
@@ -46,7 +43,7 @@ pub(crate) fn of(
 }
 
 /// Connects to the cluster as `program`, and lists its HSMs.
-pub(crate) fn connect(config: &Config, program: &str) -> Result<(Session, Vec<HsmNode>), Error> {
+pub(crate) fn connect(config: &Config, program: &str) -> Result<(Session, Vec<HsmNode>)> {
     let mut session = Session::new(Box::new(crate::backend::connect(config.clone(), program)?));
     let nodes = of(&mut session, &|node| answers(config, node))?;
     Ok((session, nodes))

@@ -1,6 +1,6 @@
 //! A tool's commands in one table: dispatch, help and the manual follow from it.
 
-use crate::error::{Error, usage};
+use crate::error::{Error, Result, usage};
 
 /// One command of the tool `T`.
 pub(crate) struct Command<T> {
@@ -12,7 +12,7 @@ pub(crate) struct Command<T> {
     /// Its arguments, one a line; may be empty.
     pub(crate) details: &'static str,
     /// Its implementation.
-    pub(crate) run: fn(&mut T, &[&str]) -> Result<(), Error>,
+    pub(crate) run: fn(&mut T, &[&str]) -> Result<()>,
 }
 
 impl<T> Command<T> {
@@ -33,7 +33,7 @@ impl<T> Command<T> {
 }
 
 /// The command that a word names: its name, whatever the case, or a beginning that no other has.
-pub(crate) fn find<'a, T>(table: &'a [Command<T>], word: &str) -> Result<&'a Command<T>, Error> {
+pub(crate) fn find<'a, T>(table: &'a [Command<T>], word: &str) -> Result<&'a Command<T>> {
     let word = word.to_lowercase();
     let begins = |command: &&Command<T>| command.name.to_lowercase().starts_with(&word);
     let exact = |command: &&Command<T>| command.name.to_lowercase() == word;
@@ -58,7 +58,7 @@ pub(crate) fn overview<T>(table: &[Command<T>]) -> String {
 }
 
 /// The text of `help [NAME]`.
-pub(crate) fn help<T>(table: &[Command<T>], args: &[&str]) -> Result<String, Error> {
+pub(crate) fn help<T>(table: &[Command<T>], args: &[&str]) -> Result<String> {
     args.first().map_or_else(|| Ok(overview(table)), |name| find(table, name).map(Command::help))
 }
 

@@ -4,7 +4,7 @@ use strongroom_client::Call as _;
 use strongroom_wire::message::{Role, UserReply};
 
 use crate::commands::Session;
-use crate::error::{Error, usage};
+use crate::error::{Result, usage};
 
 /// The name of a role. The first admin is the primary officer, with the rights of any other.
 pub(crate) fn type_name(user: &UserReply) -> &'static str {
@@ -24,7 +24,7 @@ pub(crate) fn yes(is_so: bool) -> &'static str {
 }
 
 /// The role of a name.
-pub(crate) fn role(name: &str) -> Result<Role, Error> {
+pub(crate) fn role(name: &str) -> Result<Role> {
     match name.to_uppercase().as_str() {
         "PRECO" => Ok(Role::UnactivatedAdmin),
         "PCO" | "CO" => Ok(Role::Admin),
@@ -36,7 +36,7 @@ pub(crate) fn role(name: &str) -> Result<Role, Error> {
 
 impl Session {
     /// All users.
-    pub(crate) fn users(&mut self) -> Result<Vec<UserReply>, Error> {
+    pub(crate) fn users(&mut self) -> Result<Vec<UserReply>> {
         Ok(self.list_users()?.users)
     }
 }
