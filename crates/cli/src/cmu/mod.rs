@@ -237,7 +237,7 @@ fn quit(cmu: &mut CloudHsmMgmtUtil, _: &[&str]) -> Result<()> {
 
 /// `help`
 fn help(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result<()> {
-    write!(cmu.out, "{}", legacy::table::help(COMMANDS, arguments)?)?;
+    write!(cmu.out, "{}", legacy::table::help(COMMANDS, arguments.first().copied())?)?;
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! The commands of `cloudhsm_mgmt_util`.
 
 use super::{CloudHsmMgmtUtil, audit, certificates, help, info, keys, quit, quorum, users};
+use crate::error::Result;
 use crate::legacy::table::{Command, commands};
 
 /// The head of the tool's help.
@@ -33,8 +34,10 @@ const ATTRIBUTE: &str = "\
 
 const SERVICE: &str = "    service     3 users (USER_MGMT), 4 quorum (MISC_CO)";
 
+type Handler = fn(&mut CloudHsmMgmtUtil, &[&str]) -> Result<()>;
+
 /// In the order of their names.
-pub(crate) static COMMANDS: &[Command<CloudHsmMgmtUtil>] = commands! {
+pub(crate) static COMMANDS: &[Command<Handler>] = commands! {
     "approveToken" "<approval-file>"
         "Attaches other officers' signatures to your next change. For officers."
         "    approval-file  lines of NAME = VALUE; as in AWS's guide: Multi Token File Path, Number of \

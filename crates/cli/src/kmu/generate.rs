@@ -4,8 +4,7 @@ use cryptoki_sys::*;
 use strongroom_crypto::Curve;
 use strongroom_wire::message::{Attribute, KeyAccess};
 
-use super::options::Options;
-use super::{KeyMgmtUtil, options};
+use super::{KeyMgmtUtil, Options};
 use crate::attributes::{AttributeAssignment, KeyKind, attribute, rsa_parameters, template, ulong};
 use crate::commands::Session;
 use crate::error::{Result, usage};
@@ -115,13 +114,12 @@ impl KeyMgmtUtil {
     }
 }
 
-pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("genSymKey", args)?;
-    let (kind, _, mechanism) = symmetric_type(&options)?;
+pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
+    let (kind, _, mechanism) = symmetric_type(options)?;
     let size = options.number("-s")?.unwrap_or_default();
-    kmu.enough_servers(&options)?;
-    kmu.share(&options)?;
-    let mut attributes = new_key(kind, &options)?;
+    kmu.enough_servers(options)?;
+    kmu.share(options)?;
+    let mut attributes = new_key(kind, options)?;
     attributes.push(attribute(CKA_VALUE_LEN, ulong(size)));
     let handle =
         kmu.step("Cfm3GenerateSymmetricKey", |session| session.generate(mechanism, attributes))?;
@@ -129,15 +127,13 @@ pub(super) fn symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     kmu.cluster_status()
 }
 
-pub(super) fn rsa(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("genRSAKeyPair", args)?;
+pub(super) fn rsa(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let bits = options.number("-m")?.unwrap_or_default();
     let exponent = options.number("-e")?.unwrap_or_default();
-    kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, &options, rsa_parameters(bits, exponent), &[])
+    kmu.pair(CKM_RSA_X9_31_KEY_PAIR_GEN, options, rsa_parameters(bits, exponent), &[])
 }
 
-pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("genECCKeyPair", args)?;
+pub(super) fn ec(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let number = options.required("-i")?;
     let curve = CURVES.iter().find(|(known, _)| *known == number);
     let (_, curve) = curve
@@ -145,5 +141,5 @@ pub(super) fn ec(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     let specific = vec![attribute(CKA_EC_PARAMS, curve.params().to_vec())];
     // Keys on curves neither encipher nor wrap.
     let not_theirs = [CKA_ENCRYPT, CKA_DECRYPT, CKA_WRAP, CKA_UNWRAP];
-    kmu.pair(CKM_EC_KEY_PAIR_GEN, &options, specific, &not_theirs)
+    kmu.pair(CKM_EC_KEY_PAIR_GEN, options, specific, &not_theirs)
 }

@@ -7,7 +7,7 @@ use strongroom_client::Call as _;
 use strongroom_pki::KeyReference;
 use strongroom_wire::message::{DestroyObject, SetAttributes, Template};
 
-use super::{KeyMgmtUtil, files, options};
+use super::{KeyMgmtUtil, Options, files};
 use crate::attributes::{self, attribute, ulong};
 use crate::commands::files::read;
 use crate::error::{Result, bail};
@@ -15,8 +15,7 @@ use crate::filter::FilterCriterion;
 use crate::legacy::constants;
 use crate::legacy::keys::{dump, join};
 
-pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("findKey", args)?;
+pub(super) fn find(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let mut criteria = Vec::new();
     for (option, name) in [("-c", "class"), ("-t", "key-type")] {
         if let Some(number) = options.number(option)? {
@@ -41,7 +40,7 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
         let modulus = files::modulus(Path::new(path))?;
         criteria.push(FilterCriterion::Attribute(attributes::find("modulus")?, modulus));
     }
-    let sharers = kmu.users(&options)?;
+    let sharers = kmu.users(options)?;
     let found = kmu.attempt("Cfm3FindKey", |session| {
         let found = session.find(&criteria)?;
         session.shared_with(found, &sharers)
@@ -55,8 +54,7 @@ pub(super) fn find(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
 }
 
 /// `getCaviumPrivKey`
-pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("getCaviumPrivKey", args)?;
+pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let (handle, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let pem = kmu.attempt("getCaviumPrivKey", |session| session.reference_pem(handle))?;
     files::write(path, pem.as_bytes(), 0o600)?;
@@ -65,8 +63,7 @@ pub(super) fn write_reference(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()
 }
 
 /// `IsValidKeyHandlefile`
-pub(super) fn check_file(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("IsValidKeyHandlefile", args)?;
+pub(super) fn check_file(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let path = Path::new(options.required("-f")?);
     match KeyReference::from_der(&read(path, strongroom_files::key::private)?) {
         Some(KeyReference { handle, .. }) => {
@@ -77,21 +74,20 @@ pub(super) fn check_file(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn find_single(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let handle = options("findSingleKey", args)?.handle("-k")?;
+pub(super) fn find_single(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
+    let handle = options.handle("-k")?;
     kmu.step("Cfm3FindKey", |session| session.ownership(handle))?;
     kmu.cluster_status()
 }
 
-pub(super) fn info(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let handle = options("getKeyInfo", args)?.handle("-k")?;
+pub(super) fn info(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
+    let handle = options.handle("-k")?;
     let ownership = kmu.step("Cfm3GetKey", |session| session.ownership(handle))?;
     writeln!(kmu.out, "\n{}", ownership.text())?;
     Ok(())
 }
 
-pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("getAttribute", args)?;
+pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let (handle, number) = (options.handle("-o")?, options.required("-a")?);
     let path = Path::new(options.required("-out")?);
     let (text, size, count) =
@@ -111,8 +107,7 @@ pub(super) fn get_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> 
     kmu.finish("Cfm3GetAttribute")
 }
 
-pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("setAttribute", args)?;
+pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let handle = options.handle("-o")?;
     if options.required("-a")? != "1" {
         bail!("setAttribute supports only -a 1 (OBJ_ATTR_TOKEN)");
@@ -126,13 +121,13 @@ pub(super) fn set_attribute(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> 
     kmu.cluster_status()
 }
 
-pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
+pub(super) fn list_attributes(kmu: &mut KeyMgmtUtil, _: &Options<'_>) -> Result<()> {
     write!(kmu.out, "{}", constants::list())?;
     Ok(())
 }
 
-pub(super) fn delete(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let handle = options("deleteKey", args)?.handle("-k")?;
+pub(super) fn delete(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
+    let handle = options.handle("-k")?;
     let destroy = DestroyObject { handle };
     kmu.step("Cfm3DeleteKey", |session| session.destroy_object(destroy))?;
     kmu.cluster_status()

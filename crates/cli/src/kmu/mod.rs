@@ -152,7 +152,12 @@ impl KeyMgmtUtil {
         }
         // One command's sharing options must not carry over.
         self.session.share_next(None);
-        (command.run)(self, rest)
+        let options = match command.usage.contains('-') {
+            true => Options::parse(command.usage, rest)
+                .map_err(|error| usage!("{error}. {}", command.usage_error()))?,
+            false => Options::operand_only(rest),
+        };
+        (command.run)(self, &options)
     }
 
     /// Calls the HSM, and prints the result under the function name of AWS's tool.
@@ -198,21 +203,14 @@ impl KeyMgmtUtil {
     }
 }
 
-/// The options of a command that was typed.
-fn options<'a>(command: &str, args: &[&'a str]) -> Result<Options<'a>> {
-    let command = find(COMMANDS, command)?;
-    Options::parse(command.usage, args)
-        .map_err(|error| usage!("{error}. {}", command.usage_error()))
-}
-
 /// `exit`
-fn exit(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
+fn exit(kmu: &mut KeyMgmtUtil, _: &Options<'_>) -> Result<()> {
     kmu.quitting = true;
     Ok(())
 }
 
 /// `help`
-fn help(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    write!(kmu.out, "{}", legacy::table::help(COMMANDS, args)?)?;
+fn help(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
+    write!(kmu.out, "{}", legacy::table::help(COMMANDS, options.operand)?)?;
     Ok(())
 }

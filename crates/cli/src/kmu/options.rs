@@ -9,6 +9,8 @@ use crate::legacy::keys::handle;
 /// The options that were typed.
 pub(crate) struct Options<'a> {
     given: Vec<(&'a str, &'a str)>,
+    /// The first argument of a command that has no options, as in `help NAME`.
+    pub(crate) operand: Option<&'a str>,
 }
 
 impl<'a> Options<'a> {
@@ -28,11 +30,16 @@ impl<'a> Options<'a> {
             }
             given.push((*word, value));
         }
-        let options = Self { given };
+        let options = Self { given, operand: None };
         for name in required(usage) {
             options.required(name)?;
         }
         Ok(options)
+    }
+
+    /// For a command that has no options: it refuses no argument.
+    pub(crate) fn operand_only(args: &[&'a str]) -> Self {
+        Self { given: Vec::new(), operand: args.first().copied() }
     }
 
     /// An option's value, or an empty one if it takes none.
@@ -57,9 +64,8 @@ impl<'a> Options<'a> {
 
     /// A number.
     pub(crate) fn number(&self, name: &str) -> Result<Option<u64>> {
-        self.value(name)
-            .map(|text| text.parse().map_err(|_| usage!("{name}: {text} is not a number")))
-            .transpose()
+        let parse = |text: &str| text.parse().map_err(|_| usage!("{name}: {text} is not a number"));
+        self.value(name).map(parse).transpose()
     }
 }
 

@@ -7,7 +7,7 @@ use strongroom_client::Call as _;
 use strongroom_crypto::{Hash, MechanismKind, mechanism};
 use strongroom_wire::message::{Mechanism, Parameter, PssParameter, Sign, Verify};
 
-use super::{KeyMgmtUtil, files, options};
+use super::{KeyMgmtUtil, Options, files};
 use crate::commands::files::{binary, digest};
 use crate::error::{Result, usage};
 
@@ -38,8 +38,7 @@ fn of(number: &str) -> Result<(Mechanism, Hash)> {
     Ok((Mechanism { kind, parameter }, hash))
 }
 
-pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("sign", args)?;
+pub(super) fn sign(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let (mechanism, hash) = of(options.required("-m")?)?;
     let (key, path) = (options.handle("-k")?, Path::new(options.required("-out")?));
     let digest = digest(Path::new(options.required("-f")?), hash)?;
@@ -50,20 +49,17 @@ pub(super) fn sign(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     kmu.cluster_status()
 }
 
-pub(super) fn verify(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("verify", args)?;
+pub(super) fn verify(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let (mechanism, hash) = of(options.required("-m")?)?;
     let handle = options.handle("-k")?;
     let data = digest(Path::new(options.required("-f")?), hash)?;
     let signature = binary(Path::new(options.required("-s")?))?;
     let mechanism = Some(mechanism);
     let verify = Verify { handle, mechanism, data, prehashed: true, signature };
-    match kmu.session.verify(verify) {
-        Ok(()) => writeln!(kmu.out, "\n\tSignature verification successful")?,
-        Err(error) => {
-            writeln!(kmu.out, "\n\tSignature verification failed")?;
-            return kmu.step("Cfm3Verify", |_| Err(error));
-        }
+    if let Err(error) = kmu.session.verify(verify) {
+        writeln!(kmu.out, "\n\tSignature verification failed")?;
+        return kmu.step("Cfm3Verify", |_| Err(error));
     }
+    writeln!(kmu.out, "\n\tSignature verification successful")?;
     kmu.finish("Cfm3Verify")
 }

@@ -1,6 +1,7 @@
 //! The commands of `key_mgmt_util`. Their usages are their grammar.
 
-use super::{KeyMgmtUtil, exit, generate, help, keys, sign, transfer, users, wrap};
+use super::{KeyMgmtUtil, Options, exit, generate, help, keys, sign, transfer, users, wrap};
+use crate::error::Result;
 use crate::legacy::table::{Command, commands};
 
 /// The head of the tool's help.
@@ -38,8 +39,10 @@ const HOST: &str = "\
     -w        a key with the wrap (export) or unwrap (import) attribute, as in AWS's tool. It is only
               checked: the transfer uses a temporary key.";
 
+type Handler = fn(&mut KeyMgmtUtil, &Options<'_>) -> Result<()>;
+
 /// In the order of their names.
-pub(crate) static COMMANDS: &[Command<KeyMgmtUtil>] = commands! {
+pub(crate) static COMMANDS: &[Command<Handler>] = commands! {
     "aesWrapUnwrap" "-m <mode> -f <file> -w <wrapping-key-handle> [-out <file>]"
         "Wraps a file by AES key wrap without padding (mode 1), or unwraps it (mode 0)."
         "    -f        whole blocks of 8 bytes, from 16 to 800 bytes", transfer::aes_wrap_unwrap;

@@ -15,7 +15,7 @@ use strongroom_wire::message::{Attribute, DestroyObject};
 use strongroom_wire::vendor::CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD;
 use zeroize::Zeroizing;
 
-use super::{KeyMgmtUtil, Options, files, generate, options};
+use super::{KeyMgmtUtil, Options, files, generate};
 use crate::attributes::{KeyKind, attribute, class_and_type, ulong};
 use crate::commands::Session;
 use crate::commands::files::{read, small};
@@ -130,27 +130,24 @@ impl KeyMgmtUtil {
     }
 }
 
-pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("exSymKey", args)?;
+pub(super) fn export_symmetric(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let path = Path::new(options.required("-out")?);
-    let bytes = kmu.export(&options, CKO_SECRET_KEY, "symmetric")?;
+    let bytes = kmu.export(options, CKO_SECRET_KEY, "symmetric")?;
     files::write(path, bytes.as_bytes(), 0o600)?;
     writeln!(kmu.out, "\n\nSymmetric Key written to file \"{}\"\n", path.display())?;
     Ok(())
 }
 
-pub(super) fn export_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("exportPrivateKey", args)?;
+pub(super) fn export_private(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let path = Path::new(options.required("-out")?);
-    let bytes = kmu.export(&options, CKO_PRIVATE_KEY, "private")?;
+    let bytes = kmu.export(options, CKO_PRIVATE_KEY, "private")?;
     let pem = Zeroizing::new(pem::encode("PRIVATE KEY", bytes.as_bytes()));
     files::write(path, pem.as_bytes(), 0o600)?;
     writeln!(kmu.out, "\nPEM formatted private key is written to {}\n", path.display())?;
     Ok(())
 }
 
-pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("exportPubKey", args)?;
+pub(super) fn export_public(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let path = Path::new(options.required("-out")?);
     let handle = options.handle("-k")?;
     let kinds = vec![CKA_PUBLIC_KEY_INFO];
@@ -163,24 +160,22 @@ pub(super) fn export_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> 
     kmu.finish("Cfm3ExportPubKey")
 }
 
-pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("imSymKey", args)?;
-    let (kind, key_type, _) = generate::symmetric_type(&options)?;
+pub(super) fn import_symmetric(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
+    let (kind, key_type, _) = generate::symmetric_type(options)?;
     let bytes = small(Path::new(options.required("-f")?))?;
-    let mut attributes = generate::new_key(kind, &options)?;
+    let mut attributes = generate::new_key(kind, options)?;
     attributes.extend(class_and_type(CKO_SECRET_KEY, key_type));
     let handle = kmu.import(&bytes, options.handle("-w")?, attributes)?;
     writeln!(kmu.out, "\n\tSymmetric Key Unwrapped.  Key Handle: {handle}")?;
     kmu.cluster_status()
 }
 
-pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("importPrivateKey", args)?;
+pub(super) fn import_private(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let path = Path::new(options.required("-f")?);
     let pkcs8 = read(path, key::private)?;
     let key = Key::from_pkcs8(&pkcs8)
         .map_err(|_| usage!("{} has a key of an unsupported type", path.display()))?;
-    let mut attributes = generate::new_key(KeyKind::Private, &options)?;
+    let mut attributes = generate::new_key(KeyKind::Private, options)?;
     let key_type = key.kind().key_type();
     if key_type != CKK_RSA {
         attributes.retain(|a| !matches!(a.kind, CKA_DECRYPT | CKA_UNWRAP));
@@ -192,11 +187,10 @@ pub(super) fn import_private(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()>
     kmu.cluster_status()
 }
 
-pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("importPubKey", args)?;
+pub(super) fn import_public(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let path = Path::new(options.required("-f")?);
     let (found, material) = read_public(path)?;
-    let mut attributes = generate::new_key(KeyKind::Public, &options)?;
+    let mut attributes = generate::new_key(KeyKind::Public, options)?;
     if found != PublicKeyTypeClass::RsaPublic {
         attributes.retain(|a| !matches!(a.kind, CKA_ENCRYPT | CKA_WRAP));
     }
@@ -208,8 +202,7 @@ pub(super) fn import_public(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> 
 
 /// AES key wrap works only on keys, so the file's bytes pass through a generic secret of this session, in both
 /// directions.
-pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("aesWrapUnwrap", args)?;
+pub(super) fn aes_wrap_unwrap(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let wrapping = options.handle("-w")?;
     let path = options.required("-f")?;
     let wraps = match options.required("-m")? {

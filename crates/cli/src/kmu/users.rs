@@ -4,14 +4,13 @@ use std::path::Path;
 
 use strongroom_client::Call as _;
 
-use super::{KeyMgmtUtil, files, options};
+use super::{KeyMgmtUtil, Options, files};
 use crate::attributes::parse_number;
 use crate::error::{Result, usage};
 use crate::grammar::Password;
 use crate::legacy::{HIDDEN_PASSWORD, certificates, errors, hsm, users};
 
-pub(super) fn login(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("loginHSM", args)?;
+pub(super) fn login(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let role = users::role(options.required("-u")?)?;
     let name = options.required("-s")?.to_lowercase();
     let password = match options.value("-p") {
@@ -22,7 +21,7 @@ pub(super) fn login(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     kmu.cluster_status()
 }
 
-pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
+pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &Options<'_>) -> Result<()> {
     kmu.step("Cfm3LogoutHSM", |session| {
         session.close();
         Ok(())
@@ -30,7 +29,7 @@ pub(super) fn logout(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     kmu.cluster_status()
 }
 
-pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
+pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &Options<'_>) -> Result<()> {
     let found = kmu.session.users()?;
     writeln!(kmu.out, "\n\tNumber Of Users found {}\n", found.len())?;
     writeln!(
@@ -54,7 +53,7 @@ pub(super) fn list(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     kmu.finish("Cfm3ListUsers")
 }
 
-pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
+pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &Options<'_>) -> Result<()> {
     let info = kmu.session.hsm_info()?;
     for node in kmu.nodes.iter().filter(|node| node.connected) {
         write!(kmu.out, "\n{}", hsm::text(&info, &node.hsm_id))?;
@@ -62,8 +61,7 @@ pub(super) fn hsm_info(kmu: &mut KeyMgmtUtil, _: &[&str]) -> Result<()> {
     kmu.finish("Cfm3GetHSMInfo")
 }
 
-pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("getCert", args)?;
+pub(super) fn certificate(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let (path, kind) = (Path::new(options.required("-f")?), options.required("-t")?);
     let node = kmu.nodes.iter().find(|node| node.connected);
     let node = node.ok_or_else(|| usage!("No server is connected"))?;
@@ -73,8 +71,7 @@ pub(super) fn certificate(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     kmu.finish("Cfm3GetCert")
 }
 
-pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("Error2String", args)?;
+pub(super) fn error_to_string(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let text = options.required("-r")?;
     let number = parse_number(text).ok_or_else(|| usage!("{text} is not a number"))?;
     match errors::explain(number) {

@@ -13,8 +13,7 @@ use strongroom_wire::vendor::{
     CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD,
 };
 
-use super::options::Options;
-use super::{KeyMgmtUtil, files, generate, options};
+use super::{KeyMgmtUtil, Options, files, generate};
 use crate::attributes::{KeyKind, class_and_type};
 use crate::commands::files::binary;
 use crate::commands::wrapping::{plain, rsa_aes, rsa_oaep};
@@ -47,10 +46,9 @@ fn mechanism(options: &Options<'_>) -> Result<Mechanism> {
     })
 }
 
-pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("wrapKey", args)?;
+pub(super) fn wrap(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let (key, wrapping) = (options.handle("-k")?, options.handle("-w")?);
-    let (mechanism, path) = (mechanism(&options)?, Path::new(options.required("-out")?));
+    let (mechanism, path) = (mechanism(options)?, Path::new(options.required("-out")?));
     let mut file = Vec::new();
     if !options.has("-noheader") {
         let kinds = vec![CKA_CLASS, CKA_KEY_TYPE];
@@ -70,10 +68,9 @@ pub(super) fn wrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
     kmu.finish("Cfm3WrapKey")
 }
 
-pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
-    let options = options("unWrapKey", args)?;
+pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, options: &Options<'_>) -> Result<()> {
     let wrapping = options.handle("-w")?;
-    let mechanism = mechanism(&options)?;
+    let mechanism = mechanism(options)?;
     let path = Path::new(options.required("-f")?);
     let file = binary(path)?;
     let (class, key_type, wrapped) = match (options.has("-noheader"), header(&file)) {
@@ -92,7 +89,7 @@ pub(super) fn unwrap(kmu: &mut KeyMgmtUtil, args: &[&str]) -> Result<()> {
         (_, CKK_GENERIC_SECRET) => KeyKind::Generic,
         _ => KeyKind::Aes,
     };
-    let mut attributes = generate::new_key(kind, &options)?;
+    let mut attributes = generate::new_key(kind, options)?;
     if key_type == CKK_EC {
         attributes.retain(|a| !matches!(a.kind, CKA_DECRYPT | CKA_UNWRAP));
     }

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result, usage};
 
-/// One command of the tool `T`.
+/// One command of a tool, whose implementations have the type `T`.
 pub(crate) struct Command<T> {
     pub(crate) name: &'static str,
     /// The syntax of its arguments.
@@ -12,7 +12,7 @@ pub(crate) struct Command<T> {
     /// Its arguments, one a line; may be empty.
     pub(crate) details: &'static str,
     /// Its implementation.
-    pub(crate) run: fn(&mut T, &[&str]) -> Result<()>,
+    pub(crate) run: T,
 }
 
 impl<T> Command<T> {
@@ -58,8 +58,8 @@ pub(crate) fn overview<T>(table: &[Command<T>]) -> String {
 }
 
 /// The text of `help [NAME]`.
-pub(crate) fn help<T>(table: &[Command<T>], args: &[&str]) -> Result<String> {
-    args.first().map_or_else(|| Ok(overview(table)), |name| find(table, name).map(Command::help))
+pub(crate) fn help<T>(table: &[Command<T>], name: Option<&str>) -> Result<String> {
+    name.map_or_else(|| Ok(overview(table)), |name| find(table, name).map(Command::help))
 }
 
 /// A table of commands. Each row is a [`Command`]'s name, usage, summary, details and implementation.
@@ -74,12 +74,8 @@ pub(crate) use commands;
 mod tests {
     use super::*;
 
-    fn nothing(_: &mut (), _: &[&str]) -> Result<(), Error> {
-        Ok(())
-    }
-
     fn command(name: &'static str) -> Command<()> {
-        Command { name, usage: "", about: "", details: "", run: nothing }
+        Command { name, usage: "", about: "", details: "", run: () }
     }
 
     #[test]
