@@ -29,13 +29,10 @@ impl ClusterSessions {
             return Ok(&mut self.first);
         };
         let known = self.others.iter().position(|session| session.cluster_id() == id);
-        let at = match known {
-            Some(at) => at,
-            None => {
-                self.others.push((self.connect)(id)?);
-                self.others.len() - 1
-            }
-        };
+        let at = known.unwrap_or(self.others.len());
+        if known.is_none() {
+            self.others.push((self.connect)(id)?);
+        }
         Ok(&mut self.others[at])
     }
 
@@ -56,9 +53,9 @@ impl ClusterSessions {
         // Connect both before borrowing one.
         self.session(Some(from))?;
         self.session(Some(to))?;
-        let mut all = std::iter::once(&mut self.first).chain(&mut self.others);
+
         let (mut source, mut destination) = (None, None);
-        for session in &mut all {
+        for session in std::iter::once(&mut self.first).chain(&mut self.others) {
             match session.cluster_id() {
                 id if id == from => source = Some(session),
                 id if id == to => destination = Some(session),

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::clusters::ClusterSessions;
 use crate::commands::Session;
-use crate::error::{Error, Result, usage};
+use crate::error::{Result, bail, usage};
 use crate::grammar::{Command, CommandLine, Password, Role, TopLevelCommand};
 use crate::terminal::Terminal;
 use crate::{interactive, output};
@@ -62,12 +62,10 @@ fn single(
     let first = between.map_or(cluster, |between| Some(&*between.source_cluster_id));
     let login = if command.needs_login() { of_environment("CLOUDHSM")? } else { None };
     let mut clusters = ClusterSessions::new(connect(first)?, Box::new(|id| connect(Some(id))));
-    let logged_in = log_in(&mut clusters, first, login).and_then(|()| match between {
-        Some(between) => {
-            let destination = Some(&*between.destination_cluster_id);
-            log_in(&mut clusters, destination, of_environment("DESTINATION_CLOUDHSM")?)
-        }
-        None => Ok(()),
+    let logged_in = log_in(&mut clusters, first, login).and_then(|()| {
+        let Some(between) = between else { return Ok(()) };
+        let destination = Some(&*between.destination_cluster_id);
+        log_in(&mut clusters, destination, of_environment("DESTINATION_CLOUDHSM")?)
     });
     let result = logged_in.and_then(|()| clusters.run(command, first, terminal));
     clusters.close();
@@ -82,10 +80,8 @@ fn log_in(
     cluster: Option<&str>,
     login: Option<Login>,
 ) -> Result<()> {
-    match login {
-        Some((user, role, password)) => clusters.session(cluster)?.login(&user, role, &password),
-        None => Ok(()),
-    }
+    let Some((user, role, password)) = login else { return Ok(()) };
+    clusters.session(cluster)?.login(&user, role, &password)
 }
 
 /// User, role and password, as `CLOUDHSM_ROLE` and `CLOUDHSM_PIN` give them.
@@ -129,10 +125,7 @@ fn credentials(
     let (role, pin) = match (role, pin) {
         (None, None) => return Ok(None),
         (Some(role), Some(pin)) => (role, pin),
-        _ => {
-            let both = format!("Set both {prefix}_ROLE and {prefix}_PIN, or neither");
-            return Err(Error::usage(both));
-        }
+        _ => bail!("Set both {prefix}_ROLE and {prefix}_PIN, or neither"),
     };
     let role = Role::from_str(role, true)
         .map_err(|_| usage!("{prefix}_ROLE must be crypto-user or admin"))?;
@@ -154,6 +147,7 @@ pub(crate) fn exit(good: bool) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Error;
 
     fn read(role: Option<&str>, pin: Option<&str>) -> Result<Option<Login>, Error> {
         credentials("CLOUDHSM", role, pin.map(|pin| Zeroizing::new(pin.to_owned())))

@@ -50,12 +50,8 @@ impl TargetCluster<'_> {
         let pair = self.session().generate_key_pair(generate)?;
         let public = Key::from_spki(&self.attribute(pair.public_handle, CKA_PUBLIC_KEY_INFO)?)?;
         let params = Params::Oaep { hash: Hash::Sha256, mgf: Hash::Sha256, label: &[] };
-        let wrapped = strongroom_crypto::wrap(
-            &public,
-            mechanism(CKM_RSA_PKCS_OAEP)?,
-            &params,
-            transport_key,
-        )?;
+        let row = mechanism(CKM_RSA_PKCS_OAEP)?;
+        let wrapped = strongroom_crypto::wrap(&public, row, &params, transport_key)?;
         let oaep = Mechanism { kind: CKM_RSA_PKCS_OAEP, parameter: Some(Parameter::Oaep(OAEP)) };
         let aes = [
             Attribute::number(CKA_CLASS, CKO_SECRET_KEY),
@@ -129,14 +125,8 @@ impl TargetCluster<'_> {
             _ => return Ok("public key"),
         };
         let signature = self.sign(handle, kind)?;
-        strongroom_crypto::verify(
-            public,
-            mechanism(kind)?,
-            &Params::None,
-            &self.challenge,
-            false,
-            &signature,
-        )?;
+        let row = mechanism(kind)?;
+        strongroom_crypto::verify(public, row, &Params::None, &self.challenge, false, &signature)?;
         Ok("signature")
     }
 

@@ -71,10 +71,8 @@ pub(crate) fn name_certificates(
         let (spki, own_label) = (object.spki(), name(&object).0);
         let of_key = spki.as_ref().and_then(|spki| keys.get(spki));
         if !is_from_file {
-            object.set(
-                CKA_ID,
-                of_key.and_then(BTreeSet::last).map(|it| it.1.clone()).unwrap_or_default(),
-            );
+            let id = of_key.and_then(BTreeSet::last).map(|(_, id)| id.clone());
+            object.set(CKA_ID, id.unwrap_or_default());
             objects.push(object);
             continue;
         }

@@ -78,10 +78,8 @@ impl Object {
     /// The public key that the attributes describe.
     pub(crate) fn parse_public(&self) -> Result<Key> {
         if self.number(CKA_KEY_TYPE) == Some(CKK_RSA) {
-            return Ok(Key::from_rsa_public(
-                self.bytes(CKA_MODULUS),
-                self.bytes(CKA_PUBLIC_EXPONENT),
-            )?);
+            let (modulus, exponent) = (self.bytes(CKA_MODULUS), self.bytes(CKA_PUBLIC_EXPONENT));
+            return Ok(Key::from_rsa_public(modulus, exponent)?);
         }
         let (params, point) = (self.bytes(CKA_EC_PARAMS), self.bytes(CKA_EC_POINT));
         let parse = |point| match Curve::from_params(params) {

@@ -92,10 +92,8 @@ impl<'a> ImportPlan<'a> {
         name_certificates(&cluster, &mut objects)?;
         note_mismatches(&mut objects);
         objects.sort_by_cached_key(|object| (!object.is(CKO_PRIVATE_KEY), name(object)));
-        let mut steps: Vec<_> = objects
-            .into_iter()
-            .map(|object| ImportStep { object, ..ImportStep::default() })
-            .collect();
+        let step = |object| ImportStep { object, ..ImportStep::default() };
+        let mut steps: Vec<_> = objects.into_iter().map(step).collect();
         for step in steps.iter_mut().filter(|step| step.status() == ImportStatus::New) {
             match template::fit(&mut step.object, &client.info()) {
                 Ok(template) => step.template = template,
@@ -124,22 +122,17 @@ impl<'a> ImportPlan<'a> {
             none => none.insert(self.cluster.send_transport_key(self.transport_key.as_bytes())?),
         };
         let private_keys = self.steps.partition_point(|step| step.object.is(CKO_PRIVATE_KEY));
-        self.steps[..private_keys]
-            .iter_mut()
-            .try_for_each(|step| step.apply(&self.cluster, unwrapper))?;
+        let apply = |step: &mut ImportStep| step.apply(&self.cluster, unwrapper);
+        self.steps[..private_keys].iter_mut().try_for_each(apply)?;
         refuse_orphans(&mut self.steps);
-        self.steps[private_keys..]
-            .iter_mut()
-            .try_for_each(|step| step.apply(&self.cluster, unwrapper))
+        self.steps[private_keys..].iter_mut().try_for_each(apply)
     }
 
     /// A line for each object, by source and label.
     #[must_use]
     pub fn report(&self) -> Vec<ReportLine> {
-        let ignored = self
-            .ignored
-            .iter()
-            .map(|file| ReportLine { source: file.clone(), ..ReportLine::default() });
+        let line = |file: &String| ReportLine { source: file.clone(), ..ReportLine::default() };
+        let ignored = self.ignored.iter().map(line);
         let mut lines: Vec<_> = self.steps.iter().map(ImportStep::line).chain(ignored).collect();
         lines.sort_by(|a, b| (&a.source, &a.label, &a.id).cmp(&(&b.source, &b.label, &b.id)));
         lines

@@ -59,9 +59,7 @@ pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attr
 }
 
 fn is_weak(object: &Object) -> bool {
-    let is_short = object
-        .public
-        .as_ref()
-        .is_some_and(|key| key.kind() == KeyKind::RsaPublic && key.size_bits() < RSA_BITS_MIN);
+    let rsa = object.public.as_ref().filter(|key| key.kind() == KeyKind::RsaPublic);
+    let is_short = rsa.is_some_and(|key| key.size_bits() < RSA_BITS_MIN);
     is_short && !object.is(CKO_CERTIFICATE) || object.number(CKA_KEY_TYPE) == Some(CKK_DES2)
 }

@@ -99,20 +99,16 @@ impl KeyAgreement {
     /// The secret, or the key that is derived from it.
     pub(crate) fn derive(&self) -> Result<Vec<u8>> {
         let handle = self.key()?.private()?;
-        let peer = self
-            .peer
-            .as_ref()
-            .ok_or("the ECDH peer key is not set: call EVP_PKEY_derive_set_peer first")?;
-        let parameter = EcdhParameter {
-            kdf: if self.derives {
-                kdf(self.hash).ok_or("X963KDF needs kdf-digest set to SHA-1 or a SHA-2 hash")?
-            } else {
-                CKD_NULL
-            },
-            shared_data: if self.derives { self.shared.clone() } else { Vec::new() },
-            public_data: peer.public().ec_point().ok_or_else(unexpected_reply)?,
+        let Some(peer) = &self.peer else {
+            bail!("the ECDH peer key is not set: call EVP_PKEY_derive_set_peer first")
         };
-        let parameter = Some(Parameter::Ecdh(parameter));
+        let (kdf, shared_data) = match (self.derives, kdf(self.hash)) {
+            (false, _) => (CKD_NULL, Vec::new()),
+            (true, Some(kdf)) => (kdf, self.shared.clone()),
+            (true, None) => bail!("X963KDF needs kdf-digest set to SHA-1 or a SHA-2 hash"),
+        };
+        let public_data = peer.public().ec_point().ok_or_else(unexpected_reply)?;
+        let parameter = Some(Parameter::Ecdh(EcdhParameter { kdf, shared_data, public_data }));
         let mechanism = Some(Mechanism { kind: CKM_ECDH1_DERIVE, parameter });
         let template = Some(open_secret(self.bytes()? as u64));
         let secret = Hsm.derive_key(DeriveKey { handle, mechanism, template })?;

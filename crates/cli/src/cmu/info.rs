@@ -8,10 +8,8 @@ use crate::error::{Result, bail, usage};
 impl CloudHsmMgmtUtil {
     /// The number of a server, as it is typed.
     fn server_number(&self, text: &str) -> Result<usize> {
-        text.parse()
-            .ok()
-            .filter(|number| *number < self.nodes.len())
-            .ok_or_else(|| usage!("There is no server {text}"))
+        let number = text.parse().ok().filter(|number| *number < self.nodes.len());
+        number.ok_or_else(|| usage!("There is no server {text}"))
     }
 }
 

@@ -43,13 +43,8 @@ pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
         writeln!(cmu.out, "{list}")?;
         writeln!(cmu.out, "findAllKeys success on server {number}({})\n", node.address)?;
     }
-    match file {
-        Some(file) => {
-            let path = std::path::Path::new(file);
-            std::fs::write(path, format!("{list}\n")).map_err(Error::file(path))
-        }
-        None => Ok(()),
-    }
+    let Some(path) = file.map(std::path::Path::new) else { return Ok(()) };
+    std::fs::write(path, format!("{list}\n")).map_err(Error::file(path))
 }
 
 /// A hash of the key data that an officer may see.

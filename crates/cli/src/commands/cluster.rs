@@ -77,25 +77,22 @@ fn hsm_info(session: &mut Session) -> Result<Value> {
         ids.push(hsm.serial_number.clone());
     }
     let (major, minor, build) = (hsm.version_major, hsm.version_minor, hsm.version_build);
-    let hsms: Vec<Value> = ids
-        .iter()
-        .map(|id| {
-            json!({
-                "vendor": hsm.vendor,
-                "model": hsm.model,
-                "serial-number": id,
-                // There is no hardware.
-                "hardware-version-major": "0",
-                "hardware-version-minor": "0",
-                "firmware-version-major": major.to_string(),
-                "firmware-version-minor": minor.to_string(),
-                "firmware-build-number": build.to_string(),
-                "firmware-id": format!("STRONGROOM-{major}.{minor:02}-{build:02}"),
-                "fips-state": fips_state(&hsm)
-            })
+    let hsms = ids.iter().map(|id| {
+        json!({
+            "vendor": hsm.vendor,
+            "model": hsm.model,
+            "serial-number": id,
+            // There is no hardware.
+            "hardware-version-major": "0",
+            "hardware-version-minor": "0",
+            "firmware-version-major": major.to_string(),
+            "firmware-version-minor": minor.to_string(),
+            "firmware-build-number": build.to_string(),
+            "firmware-id": format!("STRONGROOM-{major}.{minor:02}-{build:02}"),
+            "fips-state": fips_state(&hsm)
         })
-        .collect();
-    Ok(json!({ "hsms": hsms }))
+    });
+    Ok(json!({ "hsms": hsms.collect::<Value>() }))
 }
 
 fn set_policy(session: &mut Session, args: &JoinPolicyArgs) -> Result<Value> {
@@ -128,19 +125,15 @@ fn policy(set: &SetJoinPolicy) -> Value {
 
 fn waiting(session: &mut Session) -> Result<Value> {
     let info = session.cluster_info()?;
-    let waiting: Vec<Value> = info
-        .waiting
-        .iter()
-        .map(|request| {
-            json!({
-                "serial-number": request.hsm_id,
-                "address": request.address,
-                "fingerprint": hex(&request.fingerprint),
-                "approved-by": request.approved_by,
-            })
+    let waiting = info.waiting.iter().map(|request| {
+        json!({
+            "serial-number": request.hsm_id,
+            "address": request.address,
+            "fingerprint": hex(&request.fingerprint),
+            "approved-by": request.approved_by,
         })
-        .collect();
-    Ok(json!({ "waiting": waiting }))
+    });
+    Ok(json!({ "waiting": waiting.collect::<Value>() }))
 }
 
 fn cut_off(seconds: u64) -> Value {

@@ -103,13 +103,10 @@ pub(crate) struct RotationArgs {
 }
 
 fn uses(text: &str) -> Result<u64, String> {
-    match text {
-        "none" => Ok(0),
-        number => number
-            .parse()
-            .ok()
-            .filter(|number| *number > 0)
-            .ok_or_else(|| "expected a positive number or `none`".to_owned()),
+    match (text, text.parse()) {
+        ("none", _) => Ok(0),
+        (_, Ok(number @ 1..)) => Ok(number),
+        _ => Err("expected a positive number or `none`".to_owned()),
     }
 }
 

@@ -45,8 +45,5 @@ pub(crate) fn explain(number: u64) -> Option<&'static str> {
 /// The message alone, as `cloudhsm_mgmt_util` prints them.
 pub(crate) fn message(error: &Error) -> String {
     let (_, message) = code(error);
-    match message.strip_prefix("HSM Error: ") {
-        Some(message) => message.to_owned(),
-        None => message,
-    }
+    message.strip_prefix("HSM Error: ").unwrap_or(&message).to_owned()
 }

@@ -47,12 +47,10 @@ pub(super) fn decrypt(
     };
     let plain = match algorithm.identifier()?.as_str() {
         PBES2 => pbes2(parameters.child(0)?, parameters.child(1)?, data, password)?,
-        SHA1_3DES => decrypt_cbc(
-            CKK_DES3,
-            legacy(Purpose::EncryptionKey, 24)?.as_bytes(),
-            legacy(Purpose::Iv, 8)?.as_bytes(),
-            data,
-        ),
+        SHA1_3DES => {
+            let (key, iv) = (legacy(Purpose::EncryptionKey, 24)?, legacy(Purpose::Iv, 8)?);
+            decrypt_cbc(CKK_DES3, key.as_bytes(), iv.as_bytes(), data)
+        }
         SHA1_RC2_128 => rc2(&legacy(Purpose::EncryptionKey, 16)?, &legacy(Purpose::Iv, 8)?, data),
         SHA1_RC2_40 => rc2(&legacy(Purpose::EncryptionKey, 5)?, &legacy(Purpose::Iv, 8)?, data),
         other => return Err(unsupported(other)),
@@ -76,12 +74,8 @@ pub(super) fn mac_matches(mac: BerElement<'_>, data: &[u8], password: &[u8]) -> 
     };
     let count = mac.child(2).map_or(Ok(NonZeroU32::MIN), iterations)?;
     let key = derive(kdf, password, salt, count, Purpose::Mac, algorithm.tag_len())?;
-    Ok(hmac::verify(
-        &hmac::Key::new(algorithm, key.as_bytes()),
-        data,
-        digest_info.child(1)?.content,
-    )
-    .is_ok())
+    let key = hmac::Key::new(algorithm, key.as_bytes());
+    Ok(hmac::verify(&key, data, digest_info.child(1)?.content).is_ok())
 }
 
 fn pbes2(
@@ -110,13 +104,8 @@ fn pbes2(
         other => return Err(unsupported(other)),
     };
     let mut key = SecretBytes::zeroed(key_bytes);
-    pbkdf2::derive(
-        prf,
-        iterations(parameters.child(1)?)?,
-        parameters.child(0)?.content,
-        password,
-        key.as_mut_bytes(),
-    );
+    let (count, salt) = (iterations(parameters.child(1)?)?, parameters.child(0)?.content);
+    pbkdf2::derive(prf, count, salt, password, key.as_mut_bytes());
     Ok(decrypt_cbc(key_type, key.as_bytes(), cipher.child(1)?.content, data))
 }
 

@@ -65,10 +65,8 @@ pub fn read(store: &Path, labels: &[String], passwords: &mut Passwords) -> Resul
 fn token_folders(store: &Path) -> Result<Vec<PathBuf>> {
     // A folder that we may not enter counts, so that the report names it.
     let is_token = |folder: &Path| {
-        folder.is_dir()
-            && [TOKEN_FILE, DATABASE_FILE]
-                .iter()
-                .any(|file| folder.join(file).try_exists().unwrap_or(true))
+        let has = |file| folder.join(file).try_exists().unwrap_or(true);
+        folder.is_dir() && (has(TOKEN_FILE) || has(DATABASE_FILE))
     };
     let mut folders = entries(store)?;
     folders.push(store.to_owned());
@@ -94,10 +92,8 @@ impl Token {
         }
         let records = records(&folder.join(TOKEN_FILE))?;
         let value = |kind| {
-            records
-                .iter()
-                .find(|record| record.attribute.kind == kind)
-                .map(|record| record.attribute.value.clone())
+            let record = records.iter().find(|record| record.attribute.kind == kind)?;
+            Some(record.attribute.value.clone())
         };
         let label = value(TOKEN_LABEL).ok_or(DAMAGED)?;
         Ok(Self {
@@ -116,10 +112,8 @@ impl Token {
             for _ in 1..ROUNDS_MIN + usize::from(salt[7]) {
                 key = Hash::Sha256.digest(key.as_bytes()).into();
             }
-            decrypt(key.as_bytes(), encrypted)?
-                .as_bytes()
-                .strip_prefix(MASTER_KEY_MAGIC)
-                .map(LockedBytes::copied)
+            let plain = decrypt(key.as_bytes(), encrypted)?;
+            plain.as_bytes().strip_prefix(MASTER_KEY_MAGIC).map(LockedBytes::copied)
         };
         Ok(self.blobs.iter().find_map(open).transpose()?)
     }
@@ -148,12 +142,10 @@ fn read_objects(
 
 /// Each with the time of its last change.
 fn object_files(folder: &Path) -> Result<Vec<(PathBuf, Option<SystemTime>)>> {
-    let files = entries(folder)?
-        .into_iter()
-        .filter(|path| has_extension(path, "object") && !path.ends_with(TOKEN_FILE));
-    Ok(files
-        .map(|path| (path.clone(), path.metadata().and_then(|file| file.modified()).ok()))
-        .collect())
+    let is_object = |path: &PathBuf| has_extension(path, "object") && !path.ends_with(TOKEN_FILE);
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    let files = entries(folder)?.into_iter().filter(is_object);
+    Ok(files.map(|path| (path.clone(), modified(&path))).collect())
 }
 
 fn records(path: &Path) -> Result<Vec<AttributeRecord>> {
@@ -179,10 +171,8 @@ fn open_object(path: &Path, source: &str, master_key: &LockedBytes) -> Result<Ob
         for AttributeRecord { attribute, .. } in
             records.iter().filter(|record| record.is_bytes && record.attribute.value.len() > 16)
         {
-            object.set(
-                attribute.kind,
-                decrypt(master_key.as_bytes(), &attribute.value).ok_or(DAMAGED)?.into_plain(),
-            );
+            let plain = decrypt(master_key.as_bytes(), &attribute.value).ok_or(DAMAGED)?;
+            object.set(attribute.kind, plain.into_plain());
         }
     }
     Ok(object)
