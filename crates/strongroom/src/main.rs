@@ -9,61 +9,117 @@
 
 #![forbid(unsafe_code)]
 
+#[path = "../../provisioner/src/admin/mod.rs"]
 mod administration;
+#[path = "../../region/src/api.rs"]
 mod api;
+#[path = "commands/mod.rs"]
 mod arguments;
+#[path = "commands/attest.rs"]
 mod attest;
+#[path = "commands/audit/mod.rs"]
 mod audit;
+#[path = "commands/backup.rs"]
 mod backup;
+#[path = "../../provisioner/src/reconcile/client_config.rs"]
 mod client_config;
+#[path = "../../provisioner/src/directory/clusters.rs"]
 mod clusters;
+#[path = "../../provisioner/src/operations/confirm_clock.rs"]
 mod confirm_clock;
+#[path = "commands/console.rs"]
 mod console;
+#[path = "../../region/src/control.rs"]
 mod control;
+#[path = "../../diagnosis/src/doctor/mod.rs"]
 mod doctor;
+#[path = "../../region/src/down.rs"]
 mod down;
+#[path = "../../region/src/env.rs"]
 mod env;
+#[path = "../../provisioner/src/error.rs"]
 mod error;
+#[path = "../../region/src/first_use/mod.rs"]
 mod first_use;
+#[path = "../../provisioner/src/reconcile/users.rs"]
 mod first_users;
+#[path = "../../provisioner/src/driver/supervisor.rs"]
 mod fleet;
+#[path = "../../region/src/foreground.rs"]
 mod foreground;
+#[path = "../../diagnosis/src/health.rs"]
 mod health;
+#[path = "commands/host.rs"]
 mod host;
+#[path = "commands/hsm.rs"]
 mod hsm;
+#[path = "commands/import.rs"]
 mod import;
+#[path = "commands/kms/mod.rs"]
 mod kms;
+#[path = "../../provisioner/src/operations/leave.rs"]
 mod leave;
+#[path = "../../region/src/libraries.rs"]
 mod libraries;
+#[path = "commands/log.rs"]
 mod log;
+#[path = "../../provisioner/src/control_plane/mod.rs"]
 mod machine;
+#[path = "../../provisioner/src/reconcile/members.rs"]
 mod members;
+#[path = "../../provisioner/src/directory/relocation.rs"]
 mod moving;
+#[path = "../../provisioner/src/control_plane/observer.rs"]
 mod observing;
+#[path = "commands/status.rs"]
 mod overview;
+#[path = "../../provisioner/src/certificates/mod.rs"]
 mod owner;
+#[path = "../../provisioner/src/certificates/pinned_tls.rs"]
 mod pinned;
+#[path = "../../provisioner/src/directory/addresses.rs"]
 mod places;
+#[path = "../../provisioner/src/directory/files.rs"]
 mod private_folder;
+#[path = "../../provisioner/src/driver/process.rs"]
 mod process;
+#[path = "../../provisioner/src/operations/recover.rs"]
 mod recover;
+#[path = "../../provisioner/src/directory/mod.rs"]
 mod region;
+#[path = "../../provisioner/src/directory/markers.rs"]
 mod remembered;
+#[path = "../../region/src/removal.rs"]
 mod removal;
+#[path = "../../provisioner/src/operations/renew.rs"]
 mod renew;
+#[path = "../../provisioner/src/operations/replace.rs"]
 mod replace;
+#[path = "../../audit-tools/src/report/mod.rs"]
 mod report;
+#[path = "../../provisioner/src/reconcile/mod.rs"]
 mod running;
+#[path = "commands/salvage.rs"]
 mod salvage;
+#[path = "../../provisioner/src/seal/mod.rs"]
 mod seal;
+#[path = "../../region/src/first_use/public_key.rs"]
 mod signature;
+#[path = "../../diagnosis/src/status.rs"]
 mod status;
+#[path = "../../provisioner/src/progress.rs"]
 mod steps;
+#[path = "../../provisioner/src/directory/stored_secret.rs"]
 mod stored_secret;
+#[path = "../../provisioner/src/admin/status.rs"]
 mod trouble;
+#[path = "commands/unlock.rs"]
 mod unlock;
+#[path = "../../region/src/up.rs"]
 mod up;
+#[path = "../../provisioner/src/operations/upgrade.rs"]
 mod upgrade;
+#[path = "../../provisioner/src/operations/zeroise.rs"]
 mod zeroise;
 
 use std::ffi::OsString;

@@ -3,11 +3,17 @@
 //! Each such machine runs an [`agent`]. In the control plane, [`hosts`] lists them, [`watch`] polls them and places
 //! HSMs, and [`errands`] sends them orders. Everything else goes directly to the HSM's port 2224.
 
+#[path = "../../../host-agent/src/server.rs"]
 mod agent;
+#[path = "../../../provisioner/src/driver/agent_client.rs"]
 pub(crate) mod errands;
+#[path = "../../../provisioner/src/driver/hosts.rs"]
 mod hosts;
+#[path = "../../../provisioner/src/driver/agent_protocol.rs"]
 mod messages;
+#[path = "../../../host-agent/src/token.rs"]
 mod token;
+#[path = "../../../provisioner/src/control_plane/host_watch.rs"]
 mod watch;
 
 use std::net::{IpAddr, SocketAddr};

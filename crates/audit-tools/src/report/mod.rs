@@ -3,9 +3,13 @@
 //! `facts` reads and verifies the logs. `holdings` (from an inventory) and `activity` (from the period's records) turn
 //! the facts into [`Section`]s, which are printed as JSON or by `html`. Every row names the record behind it.
 
+#[path = "activity.rs"]
 mod activity;
+#[path = "facts.rs"]
 mod facts;
+#[path = "holdings.rs"]
 mod holdings;
+#[path = "html.rs"]
 mod html;
 
 use std::io::Write as _;

@@ -10,10 +10,15 @@
 //!
 //! It changes nothing; a login that fails counts like any other. It never shows a password.
 
+#[path = "hsms.rs"]
 mod hsms;
+#[path = "keys.rs"]
 mod keys;
+#[path = "ports.rs"]
 mod ports;
+#[path = "region.rs"]
 mod region;
+#[path = "report.rs"]
 mod report;
 
 use std::net::ToSocketAddrs;

@@ -1,5 +1,6 @@
 //! `strongroom console`: prints a link that signs you in. The control plane serves the pages.
 
+#[path = "../../../diagnosis/src/inspector.rs"]
 mod inspector;
 
 use clap::Args;

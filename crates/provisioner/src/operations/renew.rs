@@ -4,6 +4,7 @@
 //! they were initialised with, and use only its name and key: renewing it means replacing files. A cluster's
 //! certificate goes in through port 2224, which still works when clients refuse the expired one.
 
+#[path = "../certificates/resign.rs"]
 mod resign;
 
 use std::collections::BTreeSet;

@@ -1,7 +1,10 @@
 //! `strongroom kms`: a KMS gateway in this process, or one of its owner's commands.
 
+#[path = "arguments.rs"]
 mod arguments;
+#[path = "../../../../region/src/gateway.rs"]
 pub(crate) mod beside;
+#[path = "account.rs"]
 mod commands;
 
 use std::io::Read as _;

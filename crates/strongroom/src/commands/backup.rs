@@ -3,8 +3,11 @@
 //! Each works on the folder of `up` or of `strongroom control`, or on one cluster's
 //! (`DIR/control/clusters/cluster-…`).
 
+#[path = "../../../provisioner/src/operations/drill.rs"]
 mod drill;
+#[path = "../../../provisioner/src/control_plane/backups.rs"]
 mod provisioning;
+#[path = "../../../provisioner/src/admin/backup.rs"]
 mod transfer;
 
 use std::path::{Path, PathBuf};

@@ -7,11 +7,17 @@
 //! prune    a file that verifies ── its HSM forgets what the file has
 //! ```
 
+#[path = "../../../../audit-tools/src/archive.rs"]
 mod archive;
+#[path = "arguments.rs"]
 mod arguments;
+#[path = "../../../../audit-tools/src/export.rs"]
 mod export;
+#[path = "../../../../audit-tools/src/query.rs"]
 mod query;
+#[path = "../../../../audit-tools/src/source.rs"]
 mod source;
+#[path = "../../../../audit-tools/src/verify.rs"]
 pub(crate) mod verify;
 
 use strongroom_client::{Client, Config};

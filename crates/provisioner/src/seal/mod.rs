@@ -1,6 +1,8 @@
 //! The option `--seal`, and the helper process for a seal in another PKCS#11 token.
 
+#[path = "helper.rs"]
 pub(crate) mod helper;
+#[path = "uri.rs"]
 mod uri;
 
 use std::str::FromStr;

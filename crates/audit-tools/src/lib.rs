@@ -1,0 +1,3 @@
+//! Exports, archives, verifies and reports on HSMs' audit logs.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! A whole Strongroom region on one machine.
+
+#![forbid(unsafe_code)]
