@@ -7,34 +7,48 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use strongroom_audit::{TrustAnchors, VerifyReport};
+use strongroom_aws::s3::Bucket;
 use strongroom_client::Client;
-use strongroom_control::Bucket;
 use strongroom_files::hex;
 use strongroom_pki::calendar::{self, DAY_SECONDS};
+use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::{Error, Progress};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
-use super::arguments::ExportOptions;
-use super::{connect, export, verify};
-use crate::error::Error;
-use crate::private_folder;
-use crate::steps::say;
+use crate::{export, verify};
 
 /// A file's name has this many bytes of the chain's id and of its last hash.
 const NAME_BYTES: usize = 4;
 
-pub(super) fn run(options: &ExportOptions, place: &str) -> Result<(), Error> {
-    let bucket =
-        place.contains("://").then(|| Bucket::at(place)).transpose().map_err(Error::io(place))?;
-    let mut archive = Archive {
-        place,
-        bucket,
-        trust: verify::trust(&options.trust)?,
-        options,
-        inventory_day: None,
-    };
+/// What to archive, and where.
+pub struct ArchiveSettings<'a> {
+    /// A directory, or `s3://BUCKET/PREFIX`.
+    pub destination: &'a str,
+    /// Only these HSMs' logs; all if empty.
+    pub hsms: &'a [String],
+    /// Keep running, and export this often.
+    pub interval_seconds: Option<u64>,
+    /// Delete the archived records from the HSMs.
+    pub prune: bool,
+}
+
+/// Archives once or on a schedule. Each round logs in by `connect`.
+pub fn run(
+    settings: &ArchiveSettings<'_>,
+    trust: TrustAnchors,
+    connect: impl Fn() -> Result<Client, Error>,
+    progress: &Progress,
+) -> Result<(), Error> {
+    let destination = settings.destination;
+    let bucket = destination
+        .contains("://")
+        .then(|| Bucket::at(destination))
+        .transpose()
+        .map_err(Error::io(destination))?;
+    let mut archive = Archive { settings, bucket, trust, progress, inventory_day: None };
     loop {
-        let began = Instant::now();
-        let result = match connect(&options.trust.region.region()) {
+        let started = Instant::now();
+        let result = match connect() {
             Ok(client) => {
                 let result = archive.round(&client);
                 client.log_out_at_once();
@@ -48,19 +62,21 @@ pub(super) fn run(options: &ExportOptions, place: &str) -> Result<(), Error> {
             }
             Err(error) => return Err(error),
         };
-        let Some(seconds) = options.every.filter(|&seconds| seconds > 0) else { return result };
+        let Some(seconds) = settings.interval_seconds.filter(|&seconds| seconds > 0) else {
+            return result;
+        };
         if let Err(error) = result {
             tracing::error!("{error}; the next export tries again");
         }
-        std::thread::sleep(Duration::from_secs(seconds).saturating_sub(began.elapsed()));
+        std::thread::sleep(Duration::from_secs(seconds).saturating_sub(started.elapsed()));
     }
 }
 
 struct Archive<'a> {
-    place: &'a str,
+    settings: &'a ArchiveSettings<'a>,
     bucket: Option<Bucket>,
     trust: TrustAnchors,
-    options: &'a ExportOptions,
+    progress: &'a Progress,
     /// The day on which this process last had the keys listed.
     inventory_day: Option<u64>,
 }
@@ -69,7 +85,7 @@ impl Archive<'_> {
     fn round(&mut self, client: &Client) -> Result<(), Error> {
         let cluster = client.info().cluster_id;
         let names = self.names(&cluster)?;
-        let hsms = export::hsms(client, &self.options.hsms)?;
+        let hsms = export::hsms(client, self.settings.hsms)?;
         let today = Some(calendar::now() / DAY_SECONDS);
         if self.inventory_day != today {
             // Each HSM describes itself, and one lists the keys. One that is down is reported below.
@@ -86,7 +102,7 @@ impl Archive<'_> {
                 failed.push(format!("{hsm}: {error}"));
             }
         }
-        if failed.is_empty() { Ok(()) } else { Err(Error::Broken(failed)) }
+        Error::if_any(failed)
     }
 
     fn names(&self, cluster: &str) -> Result<Vec<String>, Error> {
@@ -95,7 +111,7 @@ impl Archive<'_> {
                 bucket.list(cluster).map(|files| files.into_iter().map(|(name, _)| name).collect())
             }
             None => {
-                let folder = Path::new(self.place).join(cluster);
+                let folder = Path::new(self.settings.destination).join(cluster);
                 fs::create_dir_all(&folder).and_then(|()| {
                     folder
                         .read_dir()?
@@ -104,7 +120,7 @@ impl Archive<'_> {
                 })
             }
         };
-        let mut names = names.map_err(Error::io(self.place))?;
+        let mut names = names.map_err(Error::io(self.settings.destination))?;
         names.sort();
         Ok(names)
     }
@@ -122,16 +138,16 @@ impl Archive<'_> {
             names.iter().filter_map(|name| name.strip_prefix(&prefix)),
             &mut status,
         )?;
-        let scratch = Scratch::below(&if self.bucket.is_some() {
+        let scratch = ScratchDir::below(&if self.bucket.is_some() {
             std::env::temp_dir()
         } else {
-            self.place.into()
+            self.settings.destination.into()
         })?;
         let (file, status) = export::export(client, status, &scratch.0)?;
         if status.last < status.first {
             return Ok(());
         }
-        let report = verify::part(&self.trust, &file, |_| {})?;
+        let report = verify::verify_part(&self.trust, &file, |_| {})?;
         let name = format!(
             "{cluster}/{prefix}{:012}_{:012}_{}.audit",
             report.first,
@@ -139,8 +155,11 @@ impl Archive<'_> {
             short(&report.end.hash)
         );
         self.store(&file, &name, &report)?;
-        say(format_args!("{}/{name}: verified", self.place.trim_end_matches('/')));
-        if self.options.prune {
+        self.progress.line(format_args!(
+            "{}/{name}: verified",
+            self.settings.destination.trim_end_matches('/')
+        ));
+        if self.settings.prune {
             let VerifyReport { hsm_id, chain_id, end, .. } = report;
             client.prune_audit(PruneAudit {
                 hsm_id,
@@ -153,7 +172,7 @@ impl Archive<'_> {
     }
 
     fn store(&self, file: &Path, name: &str, report: &VerifyReport) -> Result<(), Error> {
-        let path = Path::new(self.place).join(name);
+        let path = Path::new(self.settings.destination).join(name);
         let Some(bucket) = &self.bucket else {
             let sync_folders = |()| {
                 path.ancestors()
@@ -164,7 +183,7 @@ impl Archive<'_> {
             return fs::rename(file, &path).and_then(sync_folders).map_err(Error::file(&path));
         };
         bucket.put(name, file).and_then(|()| bucket.get(name, file)).map_err(Error::file(&path))?;
-        match verify::part(&self.trust, file, |_| {}) {
+        match verify::verify_part(&self.trust, file, |_| {}) {
             Ok(stored) if stored == *report => Ok(()),
             _ => Err(Error::file(&path)(
                 "the bucket returns other bytes than it got: delete this object",
@@ -205,16 +224,16 @@ fn short(bytes: &[u8]) -> String {
 }
 
 /// A hidden folder for a file that is not verified yet.
-struct Scratch(PathBuf);
+struct ScratchDir(PathBuf);
 
-impl Scratch {
+impl ScratchDir {
     fn below(parent: &Path) -> Result<Self, Error> {
         let path = parent.join(format!(".strongroom-audit-{}", std::process::id()));
-        private_folder::make(&path).map(|()| Self(path))
+        create_private_dir(&path).map(|()| Self(path))
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

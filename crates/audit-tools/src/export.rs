@@ -1,74 +1,38 @@
-//! The export, status and prune commands.
+//! Exports logs from the HSMs into files, and prunes what was exported.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
-use strongroom_audit::RecordKind;
+use strongroom_audit::{RecordKind, TrustAnchors};
 use strongroom_client::Client;
-use strongroom_wire::message::{
-    AuditStatusReply, AuditUses, Operation, PruneAudit, SetAuditPolicy,
-};
+use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::{Error, Progress};
+use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
-use super::arguments::{ExportOptions, PolicyOptions, PruneOptions, StatusOptions, UsesArgument};
-use super::{connect, source, verify};
-use crate::error::Error;
-use crate::private_folder;
-use crate::steps::say;
+use crate::{source, verify};
 
 /// How often an export asks an HSM again. Each publishes the end of its log only every ten seconds.
 const ROUNDS_MAX: usize = 64;
 
-/// Prints each HSM's log status as a JSON object.
-///
-/// # Errors
-/// If an HSM does not answer.
-pub(crate) fn status(options: &StatusOptions) -> Result<(), Error> {
-    let client = connect(&options.region.region())?;
-    for hsm_id in hsms(&client, &options.hsms)? {
-        let status = client.audit_status(&hsm_id, false)?;
-        let heads = status.heads.iter().map(
-            |head| json!({ "hsm_id": head.hsm_id, "record": head.sequence, "full": head.full }),
-        );
-        let uses = match AuditUses::try_from(status.uses) {
-            Ok(AuditUses::Counted) => "counted",
-            _ => "each",
-        };
-        say(json!({
-            "hsm_id": status.hsm_id,
-            "first": status.first,
-            "last": status.last,
-            "bytes": status.bytes,
-            "bytes_max": status.bytes_max,
-            "full": status.full,
-            "uses": uses,
-            "key_sha256": verify::sha256_hex(&status.key),
-            "agreed": heads.collect::<Vec<_>>(),
-        }));
-    }
-    Ok(())
-}
-
-/// Writes the files.
+/// Writes a file for each of the named HSMs, or for all, into `out`.
 ///
 /// # Errors
 /// If an HSM does not answer, or a file cannot be written.
-pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
-    let region = options.trust.region.region();
-    let client = connect(&region)?;
-    let out = match &options.out {
-        Some(out) => out.clone(),
-        None => region.dir().join("audit"),
-    };
-    private_folder::make(&out)?;
+pub fn run(
+    client: &Client,
+    named: &[String],
+    out: &Path,
+    progress: &Progress,
+) -> Result<(), Error> {
+    create_private_dir(out)?;
     let mut failed = Vec::new();
-    let hsms = hsms(&client, &options.hsms)?;
-    for (hsm_id, status) in hsms.iter().zip(signed_together(&client, &hsms)) {
+    let hsms = hsms(client, named)?;
+    for (hsm_id, status) in hsms.iter().zip(signed_together(client, &hsms)) {
         // A dead HSM must not keep the others' logs from being saved.
-        match status.and_then(|status| export(&client, status, &out)) {
-            Ok((file, status)) => say(format_args!(
+        match status.and_then(|status| export(client, status, out)) {
+            Ok((file, status)) => progress.line(format_args!(
                 "{}: records {} to {} of {}",
                 file.display(),
                 status.first,
@@ -78,12 +42,12 @@ pub(crate) fn run(options: &ExportOptions) -> Result<(), Error> {
             Err(e) => failed.push(format!("{hsm_id}: {e}")),
         }
     }
-    if failed.is_empty() { Ok(()) } else { Err(Error::Broken(failed)) }
+    Error::if_any(failed)
 }
 
 /// Tells all HSMs to sign their logs. Asks again if one knows of a later end of another's log than that one has named:
 /// `verify` would take the difference for missing records.
-pub(super) fn signed_together(
+pub(crate) fn signed_together(
     client: &Client,
     hsms: &[String],
 ) -> Vec<Result<AuditStatusReply, Error>> {
@@ -105,18 +69,18 @@ pub(super) fn signed_together(
 }
 
 /// Writes the signed records from `status.first` on. The returned status names the last of them.
-pub(super) fn export(
+pub fn export(
     client: &Client,
     mut status: AuditStatusReply,
     out: &Path,
 ) -> Result<(PathBuf, AuditStatusReply), Error> {
     let path = out.join(format!("{}.audit", status.hsm_id));
-    let half = path.with_extension("audit.new");
-    let mut file = create(&half)?;
+    let partial = path.with_extension("audit.new");
+    let mut file = create(&partial)?;
     let mut bytes = 0;
     let mut line = |line: String| {
         bytes += line.len() as u64 + 1;
-        writeln!(file, "{line}").map(|()| bytes).map_err(Error::file(&half))
+        writeln!(file, "{line}").map(|()| bytes).map_err(Error::file(&partial))
     };
     let mut signed_bytes = line(source::header(&status)?.to_line())?;
     let end = std::mem::replace(&mut status.last, status.first.saturating_sub(1));
@@ -127,10 +91,10 @@ pub(super) fn export(
         }
         Ok(())
     })?;
-    let file = file.into_inner().map_err(|e| Error::file(&half)(e.error()))?;
+    let file = file.into_inner().map_err(|e| Error::file(&partial)(e.error()))?;
     // Nothing signs the records after the last checkpoint yet. They are the next export's.
-    file.set_len(signed_bytes).and_then(|()| file.sync_all()).map_err(Error::file(&half))?;
-    std::fs::rename(&half, &path).map_err(Error::file(&path))?;
+    file.set_len(signed_bytes).and_then(|()| file.sync_all()).map_err(Error::file(&partial))?;
+    std::fs::rename(&partial, &path).map_err(Error::file(&path))?;
     Ok((path, status))
 }
 
@@ -140,29 +104,18 @@ fn create(path: &Path) -> Result<BufWriter<File>, Error> {
     Ok(BufWriter::new(options.open(path).map_err(Error::file(path))?))
 }
 
-/// Sets how key uses are recorded.
-///
-/// # Errors
-/// If the cluster refuses.
-pub(crate) fn policy(options: &PolicyOptions) -> Result<(), Error> {
-    let client = connect(&options.region.region())?;
-    let uses = match options.uses {
-        UsesArgument::Each => AuditUses::Each,
-        UsesArgument::Counted => AuditUses::Counted,
-    };
-    client.call(0, Operation::SetAuditPolicy(SetAuditPolicy { uses: uses.into() }))?;
-    Ok(())
-}
-
 /// Verifies the files, then prunes their records from the HSMs.
 ///
 /// # Errors
 /// If a file does not verify, or its HSM refuses.
-pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
-    let client = connect(&options.trust.region.region())?;
-    let trust = verify::trust(&options.trust)?;
-    for path in &options.files {
-        let report = verify::part(&trust, path, |_| {})?;
+pub fn prune(
+    client: &Client,
+    trust: &TrustAnchors,
+    files: &[PathBuf],
+    progress: &Progress,
+) -> Result<(), Error> {
+    for path in files {
+        let report = verify::verify_part(trust, path, |_| {})?;
         verify::check_beginning(&report, path)?;
         let last = report.end;
         client.prune_audit(PruneAudit {
@@ -171,7 +124,7 @@ pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
             sequence: last.sequence,
             hash: last.hash.to_vec(),
         })?;
-        say(format_args!(
+        progress.line(format_args!(
             "{} has forgotten its records up to {}; {} is the only place that has them: keep it",
             report.hsm_id,
             last.sequence,
@@ -182,7 +135,7 @@ pub(crate) fn prune(options: &PruneOptions) -> Result<(), Error> {
 }
 
 /// The named HSMs, else all of the cluster, or the local one.
-pub(super) fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>, Error> {
+pub fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>, Error> {
     if !named.is_empty() {
         return Ok(named.to_vec());
     }

@@ -1,117 +1,78 @@
-//! Query and tail: matching records, as JSON lines or in CloudHSM's text form.
+//! Finds the records that match a filter, in files or on an HSM.
 
-use std::io::Write as _;
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
-use strongroom_audit::{Record, show, text};
-use strongroom_files::escape;
+use strongroom_audit::{Record, show};
+use strongroom_client::Client;
+use strongroom_provisioner::Error;
 
-use super::arguments::{FilterOptions, QueryOptions, TailOptions};
-use super::{connect, source};
-use crate::error::Error;
+use crate::source;
 
 /// How often `tail --follow` asks.
-const FOLLOW: Duration = Duration::from_secs(1);
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Prints the matching records.
-///
-/// # Errors
-/// If a file does not read, or the HSM refuses.
-pub(crate) fn run(options: &QueryOptions) -> Result<(), Error> {
-    let filter = Filter::new(&options.filter)?;
-    let print = |record: &Record| print(record, &filter, options.text);
-    for path in &options.files {
-        let mut first = true;
-        source::each_line(path, |line| {
-            if !std::mem::take(&mut first) {
-                print(&Record::from_line(line).map_err(Error::file(path))?)?;
-            }
-            Ok(())
-        })?;
-    }
-    if options.files.is_empty() {
-        let client = connect(&options.region.region())?;
-        let status = client.audit_status(&options.hsm, false)?;
-        let hsm_id = status.hsm_id.clone();
-        source::each_record(&client, &hsm_id, status.first, status.last, |record| print(&record))?;
-    }
-    Ok(())
+/// A record must match all that is set. The values are those of the records' JSON form.
+#[derive(Default)]
+pub struct RecordFilter {
+    /// Its number.
+    pub record: Option<u64>,
+    /// A key's handle.
+    pub key: Option<u64>,
+    /// The acting or affected user's name or number.
+    pub user: Option<String>,
+    /// A command, opcode or key function.
+    pub command: Option<String>,
+    /// The record's kind.
+    pub kind: Option<String>,
+    /// The earliest time: RFC 3339, or its beginning.
+    pub since: Option<String>,
+    /// The first time that is too late.
+    pub until: Option<String>,
+    /// Only refusals.
+    pub refused: bool,
 }
 
-/// Prints the last records, and optionally follows the log.
-///
-/// # Errors
-/// If the HSM refuses.
-pub(crate) fn tail(options: &TailOptions) -> Result<(), Error> {
-    let client = connect(&options.region.region())?;
-    let filter = Filter::new(&FilterOptions::default())?;
-    let mut status = client.audit_status(&options.hsm, false)?;
+/// Calls `each` with the records of an exported file.
+pub fn in_file(
+    path: &Path,
+    mut each: impl FnMut(Record) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut is_header = true;
+    source::each_line(path, |line| match std::mem::take(&mut is_header) {
+        true => Ok(()),
+        false => each(Record::from_line(line).map_err(Error::file(path))?),
+    })
+}
+
+/// Calls `each` with an HSM's records: all, or the `last` ones. With `follow`, it goes on with new ones.
+pub fn on_hsm(
+    client: &Client,
+    hsm_id: &str,
+    last: Option<u64>,
+    follow: bool,
+    mut each: impl FnMut(Record) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut status = client.audit_status(hsm_id, false)?;
     let hsm_id = status.hsm_id.clone();
-    let mut next = status.last.saturating_sub(options.records).saturating_add(1).max(status.first);
+    let start = last.map_or(0, |count| status.last.saturating_sub(count).saturating_add(1));
+    let mut next = start.max(status.first);
     loop {
-        source::each_record(&client, &hsm_id, next, status.last, |record| {
-            print(&record, &filter, options.text)
-        })?;
-        if !options.follow {
+        source::each_record(client, &hsm_id, next, status.last, &mut each)?;
+        if !follow {
             return Ok(());
         }
         next = status.last + 1;
-        std::thread::sleep(FOLLOW);
+        std::thread::sleep(FOLLOW_INTERVAL);
         status = client.audit_status(&hsm_id, false)?;
     }
 }
 
-fn print(record: &Record, filter: &Filter, as_text: bool) -> Result<(), Error> {
-    let mut out = std::io::stdout().lock();
-    let fitting: Vec<Value> =
-        show::of_record(record).into_iter().filter(|value| filter.fits(value)).collect();
-    let written = if as_text {
-        let text = text::of_record(record).filter(|_| !fitting.is_empty());
-        text.map_or(Ok(()), |text| out.write_all(text.as_bytes()))
-    } else {
-        fitting.iter().try_for_each(|value| writeln!(out, "{}", escape::line(&value.to_string())))
-    };
-    match written {
-        // The reader has closed the pipe.
-        Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-        written => written.map_err(Error::io("writing")),
-    }
-}
-
-/// The filters, in the records' JSON form.
-struct Filter {
-    record: Option<u64>,
-    key: Option<String>,
-    user: Option<String>,
-    command: Option<String>,
-    kind: Option<String>,
-    since: Option<String>,
-    until: Option<String>,
-    refused: bool,
-}
-
-impl Filter {
-    fn new(options: &FilterOptions) -> Result<Self, Error> {
-        let key = options.key.as_ref().map(|key| {
-            let number = match key.strip_prefix("0x") {
-                Some(digits) => u64::from_str_radix(digits, 16),
-                None => key.parse(),
-            };
-            number
-                .map(|number| format!("{number:#018x}"))
-                .map_err(|_| Error::Usage("--key takes a handle, 0x… or decimal".to_owned()))
-        });
-        Ok(Self {
-            record: options.record,
-            key: key.transpose()?,
-            user: options.user.clone(),
-            command: options.command.clone(),
-            kind: options.kind.clone(),
-            since: options.since.clone(),
-            until: options.until.clone(),
-            refused: options.refused,
-        })
+impl RecordFilter {
+    /// The lines of a record that match, as JSON. A record of key uses has many.
+    pub fn matching(&self, record: &Record) -> Vec<Value> {
+        show::of_record(record).into_iter().filter(|value| self.fits(value)).collect()
     }
 
     fn fits(&self, value: &Value) -> bool {
@@ -123,13 +84,14 @@ impl Filter {
         let any = |names: &[&str], wanted: &Option<String>| {
             wanted.as_ref().is_none_or(|wanted| names.iter().any(|name| is(name, wanted)))
         };
-        let has_key = |wanted: &String| {
+        let has_key = |handle: u64| {
+            let wanted = &format!("{handle:#018x}");
             let keys = value["keys"].as_array();
             is("key", wanted) || keys.is_some_and(|keys| keys.iter().any(|key| key == wanted))
         };
         // Times of this form sort as text does.
         let time = value["time"].as_str().unwrap_or_default();
-        self.key.as_ref().is_none_or(has_key)
+        self.key.is_none_or(has_key)
             && self.record.is_none_or(|number| value["record"] == number)
             && any(&["user", "user_name", "target_user"], &self.user)
             && any(&["command", "opcode", "function"], &self.command)
@@ -147,29 +109,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_takes_what_fits_all_that_is_asked() {
+    fn record_must_match_every_filter() {
         let one = json!({
             "kind": "uses", "function": "sign", "key": "0x0000000000680001", "user": 3,
             "time": "2026-11-24T15:00:00.000Z", "result": "0x0",
         });
-        let fits = |options: FilterOptions| Filter::new(&options).unwrap().fits(&one);
+        let fits = |filter: RecordFilter| filter.fits(&one);
         let text = |text: &str| Some(text.to_owned());
-        assert!(fits(FilterOptions::default()));
-        assert!(fits(FilterOptions {
-            key: text("0x680001"),
-            user: text("3"),
-            ..Default::default()
-        }));
-        assert!(fits(FilterOptions { since: text("2026-11-24"), ..Default::default() }));
+        assert!(fits(RecordFilter::default()));
+        assert!(fits(RecordFilter { key: Some(0x680001), user: text("3"), ..Default::default() }));
+        assert!(fits(RecordFilter { since: text("2026-11-24"), ..Default::default() }));
         for not in [
-            FilterOptions { key: text("1"), ..Default::default() },
-            FilterOptions { user: text("4"), ..Default::default() },
-            FilterOptions { command: text("verify"), ..Default::default() },
-            FilterOptions { until: text("2026-11-24T15"), ..Default::default() },
-            FilterOptions { refused: true, ..Default::default() },
+            RecordFilter { key: Some(1), ..Default::default() },
+            RecordFilter { user: text("4"), ..Default::default() },
+            RecordFilter { command: text("verify"), ..Default::default() },
+            RecordFilter { until: text("2026-11-24T15"), ..Default::default() },
+            RecordFilter { refused: true, ..Default::default() },
         ] {
             assert!(!fits(not));
         }
-        assert!(Filter::new(&FilterOptions { key: text("x"), ..Default::default() }).is_err());
     }
 }

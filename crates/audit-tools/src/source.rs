@@ -7,14 +7,10 @@ use std::path::Path;
 use strongroom_audit::file::{CertificatePair, FileHeader, LINE_BYTES_MAX, SignedHead};
 use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
 use strongroom_client::Client;
+use strongroom_provisioner::Error;
 use strongroom_wire::message::{AuditCertificates, AuditRecord, AuditStatusReply};
 
-use crate::error::Error;
-
 /// Calls `with` for each line of a file, the first one included.
-///
-/// # Errors
-/// If the file or the closure fails.
 pub(crate) fn each_line(
     path: &Path,
     mut with: impl FnMut(&str) -> Result<(), Error>,
@@ -89,9 +85,6 @@ fn record_of(record: AuditRecord) -> Option<Record> {
 }
 
 /// The first line of an export.
-///
-/// # Errors
-/// If the answer is not understood.
 pub(crate) fn header(status: &AuditStatusReply) -> Result<FileHeader, Error> {
     let hash = status.before_hash.as_slice().try_into();
     let chain_id = status.chain_id.as_slice().try_into();

@@ -1,4 +1,4 @@
-//! Verify: files and the owner's certificate, and nothing else.
+//! Verifies exported files. It needs only them and the owner's certificate.
 
 use std::path::{Path, PathBuf};
 
@@ -7,27 +7,29 @@ use strongroom_audit::{
     Finding, LogVerifier, Record, TrustAnchors, VerifyError, VerifyReport, compare, join,
 };
 use strongroom_files::escape;
+use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::{Error, Progress, certificates};
 
-use super::arguments::{TrustOptions, VerifyOptions};
-use super::source;
-use crate::error::Error;
-use crate::region::Region;
-use crate::steps::say;
+use crate::source;
 
 /// Checks the files, one by one and against one another, and says what they prove.
 ///
 /// # Errors
 /// If one is not its HSM's log, or records are missing that the cluster knows of.
-pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
+pub fn run(
+    trust: &TrustAnchors,
+    files: &[PathBuf],
+    allow_missing: &[String],
+    progress: &Progress,
+) -> Result<(), Error> {
     let mut reports = Vec::new();
-    let trust = trust(&options.trust)?;
-    for (path, _) in &in_order(&options.files)? {
-        let report = part(&trust, path, |_| {})?;
+    for (path, _) in &in_order(files)? {
+        let report = verify_part(trust, path, |_| {})?;
         // After an earlier file of the chain, `compare` names exactly what is missing.
         if reports.last().is_none_or(|run: &VerifyReport| run.chain_id != report.chain_id) {
             check_beginning(&report, path)?;
         }
-        say(format_args!(
+        progress.line(format_args!(
             "{}: good: {} of {}, records {} to {}, {} changes, {} uses of keys, signed by {} \
              checkpoints up to {}",
             path.display(),
@@ -41,33 +43,31 @@ pub(crate) fn run(options: &VerifyOptions) -> Result<(), Error> {
             strongroom_audit::show::time(report.signed_ms),
         ));
         for finding in &report.findings {
-            say(format_args!("  {finding}"));
+            progress.line(format_args!("  {finding}"));
         }
         join(&mut reports, report).map_err(Error::file(path))?;
     }
-    let found = compare(&reports).map_err(|fault| Error::Broken(vec![fault.to_string()]))?;
+    let found = compare(&reports).map_err(|fault| Error::Multiple(vec![fault.to_string()]))?;
     // The files of one HSM can be checked alone. A folder, or the files of several HSMs, stand for the cluster.
-    let is_archive = options.files.iter().any(|path| path.is_dir())
+    let is_archive = files.iter().any(|path| path.is_dir())
         || reports.windows(2).any(|pair| pair[0].hsm_id != pair[1].hsm_id);
     let mut missing = Vec::new();
     for finding in &found {
         match finding {
             Finding::TailMissing { .. } => missing.push(finding.to_string()),
-            Finding::NoFile { hsm_id, .. }
-                if is_archive && !options.allow_missing.contains(hsm_id) =>
-            {
+            Finding::NoFile { hsm_id, .. } if is_archive && !allow_missing.contains(hsm_id) => {
                 missing.push(format!(
                     "{finding}: add its files, or if they are lost, --allow-missing {hsm_id}"
                 ));
             }
-            Finding::NoFile { .. } => say(finding),
+            Finding::NoFile { .. } => progress.line(finding),
             // Already reported with its file.
             _ => {}
         }
     }
     missing.sort();
     missing.dedup();
-    if missing.is_empty() { Ok(()) } else { Err(Error::Broken(missing)) }
+    Error::if_any(missing)
 }
 
 /// These files and the `.audit` files below these folders, by HSM, chain and first record. A pipe can be read
@@ -105,11 +105,11 @@ pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHea
 }
 
 /// Checks that a file is a log of this cluster, under its customerCA.
-pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport, Error> {
+pub fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport, Error> {
     let ca = region.customer_ca().certificate;
     let trust =
-        TrustAnchors::under(&crate::owner::read_certificate(&ca)?).map_err(Error::file(&ca))?;
-    let report = part(&trust, path, |_| {})?;
+        TrustAnchors::under(&certificates::read_certificate(&ca)?).map_err(Error::file(&ca))?;
+    let report = verify_part(&trust, path, |_| {})?;
     check_beginning(&report, path)?;
     if report.cluster_id != region.description()?.cluster_id {
         return Err(Error::file(path)(format!("it is a log of {}", report.cluster_id)));
@@ -124,7 +124,7 @@ pub(crate) fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport
 ///
 /// # Errors
 /// The first fault, with its position. Discard what `each` has seen.
-pub(crate) fn part(
+pub(crate) fn verify_part(
     trust: &TrustAnchors,
     path: &Path,
     mut each: impl FnMut(&Record),
@@ -141,7 +141,7 @@ pub(crate) fn part(
     verifier.ok_or_else(|| Error::file(path)("it is empty"))?.finish_part().map_err(fault)
 }
 
-pub(super) fn check_beginning(report: &VerifyReport, path: &Path) -> Result<(), Error> {
+pub(crate) fn check_beginning(report: &VerifyReport, path: &Path) -> Result<(), Error> {
     if report.has_beginning {
         return Ok(());
     }
@@ -151,28 +151,7 @@ pub(super) fn check_beginning(report: &VerifyReport, path: &Path) -> Result<(), 
     )))
 }
 
-pub(crate) fn trust(options: &TrustOptions) -> Result<TrustAnchors, Error> {
-    let mut trust = TrustAnchors::default();
-    let region = options.region.region();
-    let ca = options.ca.clone().or_else(|| {
-        let certificate = region.customer_ca().certificate;
-        (options.key.is_empty() && certificate.exists()).then_some(certificate)
-    });
-    if let Some(ca) = &ca {
-        let der = crate::owner::read_certificate(ca)?;
-        trust = TrustAnchors::under(&der).map_err(Error::file(ca))?;
-    } else if options.key.is_empty() {
-        return Err(Error::Usage("no trust anchor: give --ca customerCA.crt, or --key".to_owned()));
-    }
-    for key in &options.key {
-        let sha256 = strongroom_files::from_hex(key)
-            .ok_or_else(|| Error::Usage("--key takes 64 hexadecimal digits".to_owned()))?;
-        trust = trust.and_key(sha256);
-    }
-    Ok(trust)
-}
-
 /// An audit key's hash, as `--key` takes it.
-pub(crate) fn sha256_hex(key: &[u8]) -> String {
+pub fn sha256_hex(key: &[u8]) -> String {
     strongroom_files::hex(&strongroom_audit::key_sha256(key))
 }

@@ -72,9 +72,10 @@ impl ControlPlane {
     ///
     /// # Errors
     /// If a file does not read, or the port is taken.
-    pub fn start<P: Provisioner + ClusterInspector + 'static>(
+    pub fn start<P: Provisioner + 'static>(
         config: &Config,
         provisioner: impl FnOnce(HsmSettings) -> Arc<P>,
+        inspector: Arc<impl ClusterInspector + 'static>,
     ) -> Result<Self, Error> {
         let lock = lock(&config.folder.join(LOCK))?;
         let file = Arc::new(RegionFile::read(&config.region_file)?);
@@ -116,7 +117,6 @@ impl ControlPlane {
         let port = runtime.block_on(ConsoleListener::open(&file.console, config.listen));
         let port = port.inspect_err(|why| tracing::error!("cannot start the console: {why}"));
         let console = port.as_ref().map(ConsoleListener::sessions).map_err(Clone::clone);
-        let inspector = Arc::clone(&provisioner);
         let api =
             Api { state, file: Arc::clone(&file), identity, provisioner, store, wake, console };
         let last_backup_ms = api.state.read(Backup::last_created_ms)?;

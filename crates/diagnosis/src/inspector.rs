@@ -1,31 +1,29 @@
 //! The console's view of clusters: their HSMs over port 2224, their hosts and their folders.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use strongroom_audit_tools::verify;
 use strongroom_console::{
-    AuditExport, ClusterFolder, ClusterInspector, Diagnostics, HostReport, HsmSample, HsmSampler,
-    SampleError, VerifiedRange,
+    AuditExport, ClusterFolder, ClusterInspector, Diagnostics, HsmSample, HsmSampler, SampleError,
+    VerifiedRange,
 };
+use strongroom_provisioner::admin::{AdminClient, impairment};
+use strongroom_provisioner::directory::{HsmDescription, Region, clusters, read_json, shell_quote};
+use strongroom_provisioner::{Error, certificates, driver};
 use strongroom_wire::admin::LoadReply;
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::host::errands;
-use crate::machine::Machine;
-use crate::region::{HsmDescription, Region, read_json};
-use crate::{audit, clusters, doctor, env, health, owner, trouble};
+use crate::{doctor, health};
 
-/// Even with every byte escaped, this fits into an agent's answer.
-const LOG_TAIL_BYTES: u64 = 8 * 1024;
+/// Shows the console the clusters of this region.
+pub struct RegionInspector(pub Region);
 
-impl ClusterInspector for Machine {
+impl ClusterInspector for RegionInspector {
     fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn HsmSampler> {
-        Box::new(HsmProbe {
-            region: self.any_folder(cluster_id),
+        Box::new(AdminSampler {
+            region: self.0.cluster(cluster_id),
             hsm_id: hsm_id.to_owned(),
             connection: None,
             fingerprint: [0; 32],
@@ -33,7 +31,7 @@ impl ClusterInspector for Machine {
     }
 
     fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Diagnostics {
-        let region = self.any_folder(cluster_id);
+        let region = self.0.cluster(cluster_id);
         let hsm = match find(&region, hsm_id) {
             Ok(hsm) => hsm,
             Err(e) => {
@@ -44,10 +42,7 @@ impl ClusterInspector for Machine {
                 };
             }
         };
-        let report = match &hsm.host {
-            Some(host) => errands::report(&region, &hsm, host),
-            None => host_report(&region, &hsm),
-        };
+        let report = driver::of(&region, &hsm).report();
         Diagnostics {
             findings: doctor::check_hsm(&region, &hsm),
             host: hsm.host,
@@ -56,13 +51,13 @@ impl ClusterInspector for Machine {
     }
 
     fn folder(&self, cluster_id: &str) -> ClusterFolder {
-        let region = self.any_folder(cluster_id);
+        let region = self.0.cluster(cluster_id);
         let entries = fs::read_dir(region.shared_audit()).into_iter().flatten().flatten();
         let mut exports: Vec<_> = entries.filter_map(|entry| export(&entry)).collect();
         exports.sort_by(|a, b| a.name.cmp(&b.name));
         ClusterFolder {
             dir: quoted(region.dir()),
-            is_managed_by_up: !clusters::is_made_by_api(&region),
+            is_managed_by_up: !clusters::is_api_managed(&region),
             customer_ca: region.customer_ca().certificate,
             drill: read_json(&region.last_drill()).ok().flatten(),
             exports_dir: quoted(&region.shared_audit()),
@@ -72,7 +67,7 @@ impl ClusterInspector for Machine {
 
     fn verify(&self, cluster_id: &str, export: &Path) -> Result<VerifiedRange, String> {
         let report =
-            audit::verify_export(&self.any_folder(cluster_id), export).map_err(|e| match e {
+            verify::verify_export(&self.0.cluster(cluster_id), export).map_err(|e| match e {
                 Error::File { file, problem } if file == export => problem,
                 other => other.to_string(),
             })?;
@@ -81,38 +76,26 @@ impl ClusterInspector for Machine {
     }
 }
 
-/// The disk and log of an HSM on this machine.
-pub(crate) fn host_report(region: &Region, hsm: &HsmDescription) -> Result<HostReport, Error> {
-    let (folder, log) = (region.hsm_folder(hsm), region.hsm_log(hsm));
-    let disk = rustix::fs::statvfs(&folder).map_err(Error::file(&folder))?;
-    Ok(HostReport {
-        disk_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
-        disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
-        log_file: quoted(&log),
-        log_tail: if log.exists() { tail(&log).map_err(Error::file(&log))? } else { String::new() },
-    })
-}
-
-struct HsmProbe {
+struct AdminSampler {
     region: Region,
     hsm_id: String,
-    connection: Option<Administration>,
+    connection: Option<AdminClient>,
     /// Of the device key that the connection has pinned.
     fingerprint: [u8; 32],
 }
 
-impl HsmSampler for HsmProbe {
+impl HsmSampler for AdminSampler {
     fn sample(&mut self) -> Result<HsmSample, SampleError> {
         // Only a new connection shows whether the HSM behind a broken one has stopped.
-        self.ask().or_else(|_| self.ask()).map_err(|error| match error {
+        self.try_sample().or_else(|_| self.try_sample()).map_err(|error| match error {
             Error::NotRunning(_) => SampleError::Stopped,
             _ => SampleError::NoAnswer,
         })
     }
 }
 
-impl HsmProbe {
-    fn ask(&mut self) -> Result<HsmSample, Error> {
+impl AdminSampler {
+    fn try_sample(&mut self) -> Result<HsmSample, Error> {
         let mut hsm = self.connection.take().map_or_else(|| self.connect(), Ok)?;
         let (status, load) = match hsm.load() {
             // A witness has no load, nor has an HSM that waits to join.
@@ -121,7 +104,7 @@ impl HsmProbe {
         };
         self.connection = Some(hsm);
         Ok(HsmSample {
-            trouble: trouble::of(&self.region, &status),
+            trouble: impairment(&self.region, &status),
             problems: health::of_hsm(&self.region, &status),
             service_problems: health::of_services(&self.region),
             status,
@@ -130,11 +113,11 @@ impl HsmProbe {
         })
     }
 
-    fn connect(&mut self) -> Result<Administration, Error> {
+    fn connect(&mut self) -> Result<AdminClient, Error> {
         let hsm = find(&self.region, &self.hsm_id)?;
-        self.fingerprint =
-            owner::parse_certificate(&self.region.device_certificate(&hsm))?.public_key_sha256();
-        Administration::connect(&self.region, &hsm)
+        self.fingerprint = certificates::parse_certificate(&self.region.device_certificate(&hsm))?
+            .public_key_sha256();
+        driver::connect(&self.region, &hsm)
     }
 }
 
@@ -155,15 +138,6 @@ fn export(entry: &fs::DirEntry) -> Option<AuditExport> {
     Some(AuditExport { name, path: entry.path(), bytes: file.len(), version })
 }
 
-/// The last whole lines of a file.
-fn tail(path: &Path) -> io::Result<String> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    let start =
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
-    file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip(usize::from(start > 0)).collect())
-}
-
 fn quoted(path: &Path) -> String {
-    env::quoted(&path.display().to_string())
+    shell_quote(&path.display().to_string())
 }

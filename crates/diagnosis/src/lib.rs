@@ -1,3 +1,10 @@
-//! The health of a Strongroom region: status, doctor and the console.
+//! Finds out what is wrong with a region, and says how to fix it. It changes nothing.
+//!
+//! `health` is the one model of problems. [`status`], [`doctor`] and the console's [`inspector`] show it.
 
 #![forbid(unsafe_code)]
+
+pub mod doctor;
+mod health;
+pub mod inspector;
+pub mod status;

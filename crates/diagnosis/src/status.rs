@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use strongroom_files::hex;
 use strongroom_hsm::mode_name;
+use strongroom_provisioner::admin::state_text;
+use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region};
+use strongroom_provisioner::driver::in_parallel;
+use strongroom_provisioner::{Error, Progress, driver};
+use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::Problem;
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::fleet::side_by_side;
-use crate::health::{self, ClientView};
-use crate::members::word;
-use crate::region::{Description, HsmDescription, Region};
-use crate::steps::say;
+use crate::health;
+use crate::health::ClientView;
 
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
@@ -25,7 +25,7 @@ const OTHER_SEAL: &str = "the folder alone gives no keys; root on a running HSM'
                           read them";
 
 /// One HSM's status.
-struct Found {
+struct HsmStatus {
     hsm: HsmDescription,
     status: Result<StatusReply, Error>,
     client: ClientView,
@@ -33,25 +33,26 @@ struct Found {
 }
 
 /// The status of all HSMs.
-struct Cluster<'a> {
-    found: &'a [Found],
+struct ClusterStatus<'a> {
+    found: &'a [HsmStatus],
     /// The leader's status, or any HSM's if there is no leader.
     best: Option<&'a StatusReply>,
     /// The problems of the APIs beside it.
     services: Vec<Problem>,
 }
 
-/// One cluster's state as JSON, and whether every HSM answers and nothing has an outage. With `print`, prints it for people too.
-pub(crate) fn report(
+/// One cluster's state as JSON, and whether every HSM answers and nothing has an outage. `output` gets it as text too.
+pub fn report(
     region: &Region,
-    description: &Description,
-    print: bool,
+    description: &ClusterDescription,
+    output: Option<&Progress>,
     digest: bool,
 ) -> (Value, bool) {
-    let found = look(region, &description.hsms, digest);
-    let cluster = Cluster { services: health::of_services(region), ..Cluster::of(&found) };
-    if print {
-        cluster.print(region, description);
+    let found = fetch(region, &description.hsms, digest);
+    let cluster =
+        ClusterStatus { services: health::of_services(region), ..ClusterStatus::of(&found) };
+    if let Some(output) = output {
+        cluster.print(region, description, output);
     }
     (
         cluster.to_json(region, description),
@@ -60,19 +61,19 @@ pub(crate) fn report(
     )
 }
 
-fn look(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<Found> {
-    let statuses = side_by_side(hsms, |hsm| {
-        let status = Administration::connect(region, hsm)?.look(digest)?;
+fn fetch(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<HsmStatus> {
+    let statuses = in_parallel(hsms, |hsm| {
+        let status = driver::connect(region, hsm)?.status_with_digest(digest)?;
         Ok((ClientView::of(region, hsm, &status), status))
     });
     let found = |(hsm, answer): (&HsmDescription, _)| match answer {
-        Ok((client, status)) => Found::new(region, hsm.clone(), Ok(status), client),
-        Err(error) => Found::new(region, hsm.clone(), Err(error), ClientView::default()),
+        Ok((client, status)) => HsmStatus::new(region, hsm.clone(), Ok(status), client),
+        Err(error) => HsmStatus::new(region, hsm.clone(), Err(error), ClientView::default()),
     };
     hsms.iter().zip(statuses).map(found).collect()
 }
 
-impl Found {
+impl HsmStatus {
     fn new(
         region: &Region,
         hsm: HsmDescription,
@@ -84,8 +85,8 @@ impl Found {
     }
 }
 
-impl<'a> Cluster<'a> {
-    fn of(found: &'a [Found]) -> Self {
+impl<'a> ClusterStatus<'a> {
+    fn of(found: &'a [HsmStatus]) -> Self {
         let running = || found.iter().filter_map(|found| found.status.as_ref().ok());
         let leads = |status: &&StatusReply| leads(status) && status.cut_off_ms == 0;
         let best = running().filter(leads).max_by_key(|status| status.term);
@@ -182,7 +183,7 @@ impl<'a> Cluster<'a> {
         warnings.into_iter().collect()
     }
 
-    fn to_json(&self, region: &Region, description: &Description) -> Value {
+    fn to_json(&self, region: &Region, description: &ClusterDescription) -> Value {
         let best = self.best;
         let waiting = best.map(|best| &best.waiting).into_iter().flatten();
         json!({
@@ -207,11 +208,11 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    fn hsm_to_json(&self, found: &Found) -> Value {
+    fn hsm_to_json(&self, found: &HsmStatus) -> Value {
         let id = found.hsm.hsm_id.as_str();
         let mut object = json!({
             "hsm-id": id,
-            "address": found.hsm.clients().to_string(),
+            "address": found.hsm.client_address().to_string(),
             "zone": found.hsm.zone,
             "running": found.status.is_ok(),
             "refused-by-clients": found.client.refused,
@@ -259,15 +260,15 @@ impl<'a> Cluster<'a> {
         object
     }
 
-    fn print(&self, region: &Region, description: &Description) {
-        say(format_args!("{} in {}", description.cluster_id, region.dir().display()));
+    fn print(&self, region: &Region, description: &ClusterDescription, output: &Progress) {
+        output.line(format_args!("{} in {}", description.cluster_id, region.dir().display()));
         if let Some(best) = self.best {
             // The HSMs themselves warn about `automatic`.
             let policy = best
                 .join_policy
                 .filter(|rule| rule.policy() != JoinPolicy::Automatic)
                 .map_or_else(String::new, |rule| format!("; join policy {}", policy(rule)));
-            say(format_args!(
+            output.line(format_args!(
                 "  {}, {} objects, {} users, leader {}{policy}",
                 phase(best),
                 best.objects,
@@ -276,33 +277,40 @@ impl<'a> Cluster<'a> {
             ));
         }
         for found in self.found {
-            self.print_hsm(region, found);
+            self.print_hsm(region, found, output);
         }
-        say(format_args!("  cluster mode {}{}", mode_name(description.fips), self.modules()));
-        say(format_args!("  {SOFTWARE}"));
+        output.line(format_args!(
+            "  cluster mode {}{}",
+            mode_name(description.fips),
+            self.modules()
+        ));
+        output.line(format_args!("  {SOFTWARE}"));
         for warning in self.warnings() {
-            say(format_args!("  ! {warning}"));
+            output.line(format_args!("  ! {warning}"));
         }
     }
 
-    fn print_hsm(&self, region: &Region, found: &Found) {
-        let Found { hsm, status, .. } = found;
-        let place = format!("{} on {} {}", hsm.hsm_id, hsm.clients(), hsm.zone);
+    fn print_hsm(&self, region: &Region, found: &HsmStatus, output: &Progress) {
+        let HsmStatus { hsm, status, .. } = found;
+        let place = format!("{} on {} {}", hsm.hsm_id, hsm.client_address(), hsm.zone);
         match status {
-            Err(Error::NotRunning(_)) => say(format_args!(
+            Err(Error::NotRunning(_)) => output.line(format_args!(
                 "  {}: does not run; {}",
                 place.trim_end(),
-                crate::control::how_to_start(region)
+                control::how_to_start(region)
             )),
-            Err(e) => say(format_args!("  {}: {e}", place.trim_end())),
+            Err(e) => output.line(format_args!("  {}: {e}", place.trim_end())),
             Ok(status) => {
                 let lag = self
                     .lag(&hsm.hsm_id)
                     .map_or_else(|| "lag unknown".to_owned(), |lag| format!("lag {lag}"));
                 let state = status.state();
-                let state =
-                    if state == HsmState::Serving { "" } else { &format!(", {}", word(state)) };
-                say(format_args!(
+                let state = if state == HsmState::Serving {
+                    ""
+                } else {
+                    &format!(", {}", state_text(state))
+                };
+                output.line(format_args!(
                     "  {}: {}{state}, {lag}, applied {}, {} connections, {} MiB, up {} s, version {}",
                     place.trim_end(),
                     self.role(&hsm.hsm_id),
@@ -359,29 +367,24 @@ mod tests {
 
     use super::*;
 
-    fn found(number: u8, status: Option<StatusReply>) -> Found {
+    fn found(number: u8, status: Option<StatusReply>) -> HsmStatus {
         let hsm_id = format!("hsm-{number}");
-        let hsm = HsmDescription {
-            hsm_id: hsm_id.clone(),
-            address: IpAddr::from([127, 0, number, 10]),
-            address_v6: None,
-            port_offset: 0,
-            zone: "strongroom-1a".to_owned(),
-            joins: number > 1,
-            witness: false,
-            host: None,
-            leaving: None,
-        };
+        let hsm = HsmDescription::new(
+            hsm_id.clone(),
+            IpAddr::from([127, 0, number, 10]),
+            0,
+            "strongroom-1a",
+        );
         let status = status.map(|status| StatusReply { hsm_id: hsm_id.clone(), ..status });
         let (region, status) =
             (Region::at("/region".as_ref()), status.ok_or(Error::NotRunning(hsm_id)));
-        Found::new(&region, hsm, status, ClientView::default())
+        HsmStatus::new(&region, hsm, status, ClientView::default())
     }
 
     /// After a test has changed their statuses.
-    fn judged_again(found: Vec<Found>) -> Vec<Found> {
+    fn reevaluate(found: Vec<HsmStatus>) -> Vec<HsmStatus> {
         let region = Region::at("/region".as_ref());
-        found.into_iter().map(|it| Found::new(&region, it.hsm, it.status, it.client)).collect()
+        found.into_iter().map(|it| HsmStatus::new(&region, it.hsm, it.status, it.client)).collect()
     }
 
     fn member(number: u8, role: MemberRole, lag: Option<u64>) -> MemberStatus {
@@ -390,7 +393,7 @@ mod tests {
     }
 
     /// Three members: the first leads, the second lags, the third does not run.
-    fn cluster() -> Vec<Found> {
+    fn cluster() -> Vec<HsmStatus> {
         let members = vec![
             member(1, MemberRole::Leader, None),
             member(2, MemberRole::Voter, Some(7)),
@@ -404,7 +407,7 @@ mod tests {
     #[test]
     fn the_leader_says_who_is_what_and_how_far_behind() {
         let found = cluster();
-        let cluster = Cluster::of(&found);
+        let cluster = ClusterStatus::of(&found);
         assert_eq!(cluster.leader(), Some("hsm-1"));
         let roles = ["hsm-1", "hsm-2", "hsm-3", "hsm-4"].map(|id| cluster.role(id));
         assert_eq!(roles, ["leader", "voter", "learner", "none"]);
@@ -422,23 +425,23 @@ mod tests {
                 status.leader.clear();
             }
         }
-        let found = judged_again(found);
-        let cluster = Cluster::of(&found);
+        let found = reevaluate(found);
+        let cluster = ClusterStatus::of(&found);
         assert_eq!(cluster.leader(), None);
         let warnings = cluster.warnings().join("\n");
-        for said in ["no HSM leads", "hsm-3 does not run", "hsm-1 is cut off"] {
-            assert!(warnings.contains(said), "{said} is not in: {warnings}");
+        for expected in ["no HSM leads", "hsm-3 does not run", "hsm-1 is cut off"] {
+            assert!(warnings.contains(expected), "{expected} is not in: {warnings}");
         }
     }
 
     #[test]
     fn hsms_with_different_modules_are_named() {
         let mut found = cluster();
-        assert_eq!(Cluster::of(&found).modules(), "; module AWS-LC, not in FIPS mode");
+        assert_eq!(ClusterStatus::of(&found).modules(), "; module AWS-LC, not in FIPS mode");
         let Ok(status) = &mut found[1].status else { panic!() };
         (status.module, status.module_fips_mode) = ("AWS-LC FIPS 3.1.0".to_owned(), true);
         assert_eq!(
-            Cluster::of(&found).modules(),
+            ClusterStatus::of(&found).modules(),
             "; module AWS-LC FIPS 3.1.0, in FIPS mode (hsm-2); module AWS-LC, not in FIPS mode (hsm-1)"
         );
     }
@@ -446,8 +449,9 @@ mod tests {
     #[test]
     fn newer_software_is_used_when_somebody_says_so() {
         let mut found = cluster();
-        let says =
-            |found: &[Found]| Cluster::of(found).warnings().concat().contains("upgrade --raise");
+        let says = |found: &[HsmStatus]| {
+            ClusterStatus::of(found).warnings().concat().contains("upgrade --raise")
+        };
         for (at, expected) in [(0, false), (1, true)] {
             let Ok(status) = &mut found[at].status else { panic!() };
             status.level_known = 1;
@@ -464,14 +468,16 @@ mod tests {
             status.seal = "file".to_owned();
             status.warnings = vec!["one HSM only".to_owned()];
         }
-        let found = judged_again(found);
-        let cluster = Cluster::of(&found);
+        let found = reevaluate(found);
+        let cluster = ClusterStatus::of(&found);
         let warnings = cluster.warnings();
         assert!(warnings.contains(&"one HSM only".to_owned()));
         assert!(warnings.contains(&FILE_SEAL.to_owned()));
         let region = Region::at(std::path::Path::new("/tmp"));
-        let description =
-            Description { cluster_id: "cluster-1".to_owned(), ..Description::default() };
+        let description = ClusterDescription {
+            cluster_id: "cluster-1".to_owned(),
+            ..ClusterDescription::default()
+        };
         let json = cluster.to_json(&region, &description);
         assert_eq!(json["join-policy"], "automatic");
         assert_eq!(json["hsms"][1]["lag"], 7);

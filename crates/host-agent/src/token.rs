@@ -3,27 +3,27 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use strongroom_files::hex;
+use strongroom_pki::calendar::now;
+use strongroom_provisioner::certificates::pinned_tls;
+use strongroom_provisioner::directory::{KeyFiles, read_json, write_json};
+use strongroom_provisioner::driver::agent_protocol::EnrolmentSecret;
+use strongroom_provisioner::{Error, certificates};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::agent::{LISTEN, identity};
-use super::messages::Secret;
-use crate::error::Error;
-use crate::region::{read_json, write_json};
-use crate::{owner, pinned};
-
+pub(crate) const LISTEN: &str = "listen.json";
 const FILE: &str = "token.json";
 const SECRET_BYTES: usize = 32;
-const COUNTS: Duration = Duration::from_secs(15 * 60);
+const LIFETIME: Duration = Duration::from_secs(15 * 60);
 
 /// The agent's record of a token.
 #[derive(Serialize, Deserialize)]
-struct Issued {
+struct TokenRecord {
     /// SHA-256 of the secret.
     hash: Vec<u8>,
     /// Seconds since 1970.
@@ -32,31 +32,30 @@ struct Issued {
 
 /// A token that was read.
 #[derive(Zeroize, ZeroizeOnDrop)]
-pub(super) struct Token {
+pub(crate) struct EnrolmentToken {
     #[zeroize(skip)]
-    pub(super) address: SocketAddr,
-    pub(super) fingerprint: String,
-    pub(super) secret: String,
+    pub address: SocketAddr,
+    pub fingerprint: String,
+    pub secret: String,
 }
 
 /// Issues a token for the agent in this folder, replacing any earlier one.
 ///
 /// # Errors
 /// If no agent has run there.
-pub(super) fn issue(folder: &Path) -> Result<Zeroizing<String>, Error> {
-    let address: Option<SocketAddr> = read_json(&folder.join(LISTEN))?;
+pub fn issue(dir: &Path) -> Result<Zeroizing<String>, Error> {
+    let address: Option<SocketAddr> = read_json(&dir.join(LISTEN))?;
     let address = address.ok_or_else(|| {
-        let folder = folder.display();
-        Error::Usage(format!("no agent has run in {folder}: `strongroom host run` first"))
+        let dir = dir.display();
+        Error::Usage(format!("no agent has run in {dir}: `strongroom host run` first"))
     })?;
     let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
-    aws_lc_rs::rand::fill(&mut *bytes)
-        .map_err(|_| Error::Usage("the system gives no random bytes".to_owned()))?;
+    strongroom_crypto::random(&mut *bytes).map_err(Error::other)?;
     let secret = Zeroizing::new(hex(&*bytes));
-    let issued = Issued { hash: hash(&secret), until: now() + COUNTS.as_secs() };
-    write_json(&folder.join(FILE), &issued)?;
-    let certificate = owner::read_certificate(&identity(folder).certificate)?;
-    let fingerprint = pinned::fingerprint(&certificate);
+    let issued = TokenRecord { hash: hash(&secret), until: now() + LIFETIME.as_secs() };
+    write_json(&dir.join(FILE), &issued)?;
+    let certificate = certificates::read_certificate(&identity(dir).certificate)?;
+    let fingerprint = pinned_tls::fingerprint(&certificate);
     Ok(Zeroizing::new(format!("{address}/{fingerprint}/{}", &*secret)))
 }
 
@@ -64,9 +63,9 @@ pub(super) fn issue(folder: &Path) -> Result<Zeroizing<String>, Error> {
 ///
 /// # Errors
 /// If the agent's folder can't be changed.
-pub(super) fn redeem(folder: &Path, secret: &Secret) -> Result<bool, Error> {
-    let file = folder.join(FILE);
-    let Some(issued) = read_json::<Issued>(&file)? else { return Ok(false) };
+pub(crate) fn redeem(dir: &Path, secret: &EnrolmentSecret) -> Result<bool, Error> {
+    let file = dir.join(FILE);
+    let Some(issued) = read_json::<TokenRecord>(&file)? else { return Ok(false) };
     let is_right = verify_slices_are_equal(&hash(&secret.0), &issued.hash).is_ok();
     if !is_right || issued.until < now() {
         return Ok(false);
@@ -79,10 +78,8 @@ pub(super) fn redeem(folder: &Path, secret: &Secret) -> Result<bool, Error> {
     }
 }
 
-impl Token {
-    /// # Errors
-    /// If it is malformed.
-    pub(super) fn parse(text: &str) -> Result<Self, Error> {
+impl EnrolmentToken {
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let mut parts = text.trim().split('/');
         let mut next = || parts.next().unwrap_or_default().to_owned();
         let (address, fingerprint, secret) = (next(), next(), next());
@@ -101,8 +98,9 @@ fn hash(secret: &str) -> Vec<u8> {
     digest(&SHA256, secret.as_bytes()).as_ref().to_vec()
 }
 
-fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+/// The agent's key and certificate.
+pub(crate) fn identity(dir: &Path) -> KeyFiles {
+    KeyFiles::new(dir, "agent")
 }
 
 #[cfg(test)]
@@ -110,26 +108,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_counts_once_for_some_minutes_and_only_the_newest() {
+    fn only_the_newest_token_is_valid_once_until_it_expires() {
         let dir = tempfile::tempdir().unwrap();
         assert!(issue(dir.path()).is_err(), "there is no agent");
-        owner::make_identity(&identity(dir.path()), "agent").unwrap();
+        certificates::create_identity(&identity(dir.path()), "agent").unwrap();
         let address: SocketAddr = "10.0.1.9:2226".parse().unwrap();
         write_json(&dir.path().join(LISTEN), &address).unwrap();
 
-        let older = Token::parse(&issue(dir.path()).unwrap()).unwrap();
-        let newer = Token::parse(&issue(dir.path()).unwrap()).unwrap();
+        let older = EnrolmentToken::parse(&issue(dir.path()).unwrap()).unwrap();
+        let newer = EnrolmentToken::parse(&issue(dir.path()).unwrap()).unwrap();
         assert_eq!(newer.address, address);
-        let redeems = |token: &Token| redeem(dir.path(), &Secret(token.secret.clone())).unwrap();
+        let redeems = |token: &EnrolmentToken| {
+            redeem(dir.path(), &EnrolmentSecret(token.secret.clone())).unwrap()
+        };
         assert!(!redeems(&older));
         assert!(redeems(&newer));
         assert!(!redeems(&newer), "it has counted");
 
-        let late = Token::parse(&issue(dir.path()).unwrap()).unwrap();
+        let late = EnrolmentToken::parse(&issue(dir.path()).unwrap()).unwrap();
         let file = dir.path().join(FILE);
-        let issued: Issued = read_json(&file).unwrap().unwrap();
-        write_json(&file, &Issued { until: now() - 1, ..issued }).unwrap();
+        let issued: TokenRecord = read_json(&file).unwrap().unwrap();
+        write_json(&file, &TokenRecord { until: now() - 1, ..issued }).unwrap();
         assert!(!redeems(&late));
-        assert!(Token::parse("10.0.1.9:2226/abc/def").is_err());
+        assert!(EnrolmentToken::parse("10.0.1.9:2226/abc/def").is_err());
     }
 }

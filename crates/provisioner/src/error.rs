@@ -1,12 +1,12 @@
-//! A region's errors, grouped by who is at fault.
+//! The errors of the provisioner, and of the crates and commands that build on it.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Each says what to do, if that is not plain.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub(crate) enum Error {
+#[allow(missing_docs, reason = "each message explains its fields")]
+pub enum Error {
     /// The caller's fault: an invalid option.
     #[error("{0}")]
     Usage(String),
@@ -15,11 +15,7 @@ pub(crate) enum Error {
     NoRegion(PathBuf),
     /// A file of the region does not read.
     #[error("{}: {problem}", file.display())]
-    File {
-        file: PathBuf,
-        /// The problem.
-        problem: String,
-    },
+    File { file: PathBuf, problem: String },
     /// A file of the region cannot be written.
     #[error(transparent)]
     Write(#[from] strongroom_seal::Error),
@@ -29,9 +25,6 @@ pub(crate) enum Error {
     /// The control plane's process.
     #[error(transparent)]
     Control(#[from] strongroom_control::Error),
-    /// The KMS gateway.
-    #[error(transparent)]
-    Kms(#[from] strongroom_kms::Error),
     /// The cluster refuses the KMS gateway's PIN.
     #[error("the KMS user's login: {0}")]
     KmsPin(strongroom_client::Error),
@@ -56,70 +49,42 @@ pub(crate) enum Error {
     NotRunning(String),
     /// Port 2224 of an HSM does not answer, or is not the HSM's.
     #[error("{hsm} does not answer on {address}: {problem}")]
-    Unreachable {
-        /// `hsm-…`
-        hsm: String,
-        address: String,
-        problem: String,
-    },
+    Unreachable { hsm: String, address: String, problem: String },
     /// The agent of an enrolled host does not answer.
     #[error("the host {host} does not answer: {problem}")]
-    HostAway {
-        /// Its name.
-        host: String,
-        problem: String,
-    },
+    HostUnreachable { host: String, problem: String },
     /// The agent of an enrolled host refused or failed a request.
     #[error("the host {host}: {problem}")]
-    Host {
-        /// Its name.
-        host: String,
-        /// Its message.
-        problem: String,
-    },
-    /// Some HSMs of the region do not run, or are no members.
+    Host { host: String, problem: String },
+    /// One message for each part that failed.
     #[error("{}", .0.join("\n"))]
-    Broken(Vec<String>),
-    /// No HSM that answers is a member of the cluster that can speak for it.
+    Multiple(Vec<String>),
+    /// No HSM that responds knows a leader.
     #[error("{0}")]
-    NoMember(String),
+    NoLeader(String),
     /// The client: port 2223.
     #[error(transparent)]
     Client(#[from] strongroom_client::Error),
-    /// An import.
+    /// The error of a crate that this one does not know.
     #[error(transparent)]
-    Import(#[from] strongroom_import::Error),
+    Other(Box<dyn std::error::Error + Send + Sync>),
     /// The PKCS#11 module.
     #[error("PKCS#11: {what}: {problem}")]
-    Pkcs11 {
-        /// The failed action.
-        what: String,
-        /// The module's answer.
-        problem: String,
-    },
+    Pkcs11 { what: String, problem: String },
     /// A certificate of the owner or the provisioner could not be made.
     #[error("{what}: {problem}")]
     Certificate { what: &'static str, problem: String },
     /// A program that we started failed.
     #[error("{program} failed: {problem}")]
-    Program {
-        program: &'static str,
-        /// Its last output.
-        problem: String,
-    },
+    Program { program: &'static str, problem: String },
     /// A file or the system.
     #[error("{what}: {source}")]
-    Io {
-        /// The failed action.
-        what: String,
-        /// Why it failed.
-        source: io::Error,
-    },
+    Io { what: String, source: io::Error },
 }
 
 impl Error {
     /// The process's exit code.
-    pub(crate) fn exit_code(&self) -> u8 {
+    pub fn exit_code(&self) -> u8 {
         match self {
             Self::Hsm(strongroom_hsm::Error::Zeroised { .. }) => strongroom_hsm::EXIT_ZEROISED,
             Self::Hsm(strongroom_hsm::Error::PinRefused(_))
@@ -129,8 +94,23 @@ impl Error {
         }
     }
 
-    /// For `map_err`: a service that is no HSM has failed to start.
-    pub(crate) fn starting(service: &'static str) -> impl FnOnce(Self) -> Self {
+    /// For `map_err`: another crate's error.
+    pub fn other(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self::Other(Box::new(error))
+    }
+
+    /// Fails with these messages, if there are any.
+    pub fn if_any(messages: Vec<String>) -> Result<(), Self> {
+        if messages.is_empty() { Ok(()) } else { Err(Self::Multiple(messages)) }
+    }
+
+    /// The region has no such HSM.
+    pub fn unknown_hsm(hsm_id: &str) -> Self {
+        Self::Usage(format!("the region has no HSM {hsm_id}"))
+    }
+
+    /// For `map_err`: the control plane or a gateway has failed to start.
+    pub fn starting(service: &'static str) -> impl FnOnce(Self) -> Self {
         move |error| {
             let problem = match error {
                 Self::Hsm(strongroom_hsm::Error::Start(problem)) => problem,
@@ -141,13 +121,13 @@ impl Error {
     }
 
     /// For `map_err`: the system's error with what was tried.
-    pub(crate) fn io<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
+    pub fn io<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source: source.into() }
     }
 
     /// For `map_err`: a file that can't be read.
-    pub(crate) fn file<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> Self {
+    pub fn file<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> Self {
         let file = file.to_owned();
         move |problem| Self::File { file, problem: problem.to_string() }
     }

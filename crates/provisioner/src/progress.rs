@@ -1,42 +1,35 @@
-//! Prints each finished step and its time.
+//! How long operations report what they have done. The caller decides where the lines go.
 
 use std::fmt::Display;
-use std::io::Write;
 use std::time::Instant;
 
-/// Prints a line, without the control characters that users' text may have. Nobody may be there to read it (`strongroom up | head`): that stops nothing.
-pub(crate) fn say(line: impl Display) {
-    let _ = writeln!(std::io::stdout(), "{}", strongroom_files::escape::lines(&line.to_string()));
+/// Receives the lines of one command, and times its steps.
+pub struct Progress {
+    output: fn(&dyn Display),
+    started: Instant,
+    step_started: Instant,
 }
 
-/// The steps of one command.
-pub(crate) struct Steps {
-    began: Instant,
-    step: Instant,
-    silent: bool,
-}
-
-impl Steps {
-    pub(crate) fn begin() -> Self {
+impl Progress {
+    /// Passes each line to `output`.
+    pub fn new(output: fn(&dyn Display)) -> Self {
         let now = Instant::now();
-        Self { began: now, step: now, silent: false }
+        Self { output, started: now, step_started: now }
     }
 
-    /// Prints nothing.
-    pub(crate) fn silent() -> Self {
-        Self { silent: true, ..Self::begin() }
+    /// Reports a finished step, with its duration.
+    pub fn step(&mut self, what: impl Display) {
+        self.line(format_args!("  {:>6} ms  {what}", self.step_started.elapsed().as_millis()));
+        self.step_started = Instant::now();
     }
 
-    /// Prints that a step is done, with its time.
-    pub(crate) fn done(&mut self, what: impl Display) {
-        if !self.silent {
-            say(format_args!("  {:>6} ms  {what}", self.step.elapsed().as_millis()));
-        }
-        self.step = Instant::now();
+    /// Reports a line that is not a step.
+    pub fn line(&self, line: impl Display) {
+        (self.output)(&line);
     }
 
-    /// The time of all steps, in milliseconds.
-    pub(crate) fn total_ms(&self) -> u128 {
-        self.began.elapsed().as_millis()
+    /// The duration of all steps, in milliseconds.
+    pub fn total_ms(&self) -> u128 {
+        self.started.elapsed().as_millis()
     }
 }

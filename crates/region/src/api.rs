@@ -5,12 +5,11 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strongroom_aws::s3::ENV_CALLER;
 use strongroom_cli::ControlPlane;
-use strongroom_control::{ENV_CALLER, RegionAccess};
-
-use crate::error::Error;
-use crate::region::{Region, read_json, write_json};
-use crate::{clusters, control};
+use strongroom_control::RegionAccess;
+use strongroom_provisioner::Error;
+use strongroom_provisioner::directory::{Region, clusters, read_json, write_json};
 
 /// The variables that send AWS's tools to the API.
 const ENDPOINTS: [&str; 5] = [
@@ -23,38 +22,40 @@ const ENDPOINTS: [&str; 5] = [
 
 /// `DIR/control/api.json`: how the control plane was last started.
 #[derive(Serialize, Deserialize, PartialEq, Eq)]
-pub(crate) struct Api {
-    pub(crate) listen: SocketAddr,
-    /// Absolute. The note has it relative to the region's folder if it is inside, so that the folder can move.
-    pub(crate) region_file: PathBuf,
+pub struct RegionApi {
+    /// Its address.
+    pub listen: SocketAddr,
+    /// Absolute. The file has it relative to the region's folder if it is inside, so that the folder can move.
+    pub region_file: PathBuf,
     /// The console's URL, if it has started.
-    pub(crate) console: Option<String>,
+    pub console: Option<String>,
 }
 
-impl Api {
+impl RegionApi {
     /// The API of a region's folder, or of the folder of one of its clusters.
-    pub(crate) fn of(folder: &Region) -> Result<Option<Self>, Error> {
+    pub fn of(folder: &Region) -> Result<Option<Self>, Error> {
         let region = clusters::region_of(folder);
-        let noted = read_json(&note(&region))?
+        let saved = read_json(&file(&region))?
             .map(|api: Self| Self { region_file: region.dir().join(api.region_file), ..api });
         let of_up = region.find()?.and_then(|description| description.control);
         let of_up =
-            of_up.map(|listen| Self { listen, region_file: control::file(&region), console: None });
-        Ok(noted.or(of_up.filter(|api| api.region_file.exists())))
+            of_up.map(|listen| Self { listen, region_file: region.region_file(), console: None });
+        Ok(saved.or(of_up.filter(|api| api.region_file.exists())))
     }
 
-    /// Leaves the note that [`Api::of`] reads.
-    pub(crate) fn note(mut self, region: &Region) -> Result<(), Error> {
+    /// Writes the file that [`RegionApi::of`] reads.
+    pub(crate) fn save(mut self, region: &Region) -> Result<(), Error> {
         if let Ok(inside) = self.region_file.strip_prefix(region.dir()) {
             self.region_file = inside.to_owned();
         }
-        match read_json::<Self>(&note(region)) {
-            Ok(Some(noted)) if noted == self => Ok(()),
-            _ => write_json(&note(region), &self),
+        match read_json::<Self>(&file(region)) {
+            Ok(Some(saved)) if saved == self => Ok(()),
+            _ => write_json(&file(region), &self),
         }
     }
 
-    pub(crate) fn endpoint(&self) -> String {
+    /// Its URL.
+    pub fn endpoint(&self) -> String {
         let address = match self.listen.ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
@@ -63,12 +64,13 @@ impl Api {
         format!("http://{}", SocketAddr::new(address, self.listen.port()))
     }
 
-    pub(crate) fn access(&self) -> Result<RegionAccess, Error> {
+    /// The region file's accounts and access keys.
+    pub fn access(&self) -> Result<RegionAccess, Error> {
         Ok(RegionAccess::read(&self.region_file)?)
     }
 
     /// The variables that AWS's tools need, for the first account.
-    pub(crate) fn variables(&self) -> Result<Vec<(&'static str, String)>, Error> {
+    pub fn variables(&self) -> Result<Vec<(&'static str, String)>, Error> {
         let access = self.access()?;
         let region = access.region();
         let mut variables = ENDPOINTS.map(|name| (name, self.endpoint())).to_vec();
@@ -111,6 +113,6 @@ impl Api {
     }
 }
 
-fn note(region: &Region) -> PathBuf {
+fn file(region: &Region) -> PathBuf {
     region.control().join("api.json")
 }

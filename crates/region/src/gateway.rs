@@ -16,17 +16,20 @@ use serde::{Deserialize, Serialize};
 use strongroom_control::RegionAccess;
 use strongroom_hsm::{LogDestination, child_environment, start_detached};
 use strongroom_kms::AccountOwner;
+use strongroom_provisioner::directory::{
+    ClusterDescription, KeyFiles, Login, Region, StoredSecret, create_private_dir, read_json,
+    write_json,
+};
+use strongroom_provisioner::driver::Process;
+use strongroom_provisioner::reconcile::{client_config, members, users};
+use strongroom_provisioner::{Error, Progress, certificates};
 use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
-use super::PIN_VARIABLE;
-use crate::error::Error;
-use crate::process::Process;
-use crate::region::{Description, KeyFiles, Login, Region, read_json, write_json};
-use crate::steps::Steps;
-use crate::stored_secret::StoredSecret;
-use crate::{client_config, control, first_users, members, owner, private_folder};
+use crate::control;
 
+/// The variable with a gateway's `user:password`.
+pub const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
 /// Not `kmsuser`: scripts that follow AWS's guide create that one themselves.
 const USER: &str = "kms_gateway";
 const EXAMPLE: &str = "alias/example";
@@ -35,13 +38,13 @@ const EVENTS_MAX_MIB: &str = "256";
 
 /// `gateway.json`.
 #[derive(Serialize, Deserialize)]
-struct Notes {
+struct GatewayState {
     login: Login,
     /// The address in the certificate. It is set last, once the user and the account exist.
     address: Option<IpAddr>,
 }
 
-impl Notes {
+impl GatewayState {
     fn pin(&self) -> Zeroizing<String> {
         Zeroizing::new(format!("{}:{}", self.login.user, self.login.password))
     }
@@ -51,20 +54,21 @@ impl Notes {
 ///
 /// # Errors
 /// If it does not start. A cluster of version 0.1.0 has no gateway, which is no error.
-pub(crate) fn start(
+pub fn start(
     region: &Region,
-    description: &Description,
+    description: &ClusterDescription,
     foreground: bool,
-    steps: &mut Steps,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
     let Some([plain, tls, metrics]) = ports(description) else { return Ok(()) };
     let has_level_0 = || {
-        members::speaker(region, &description.serving()).is_ok_and(|(_, status)| status.level == 0)
+        members::connect_to_leader(region, &description.serving())
+            .is_ok_and(|(_, status)| status.level == 0)
     };
-    if !notes_file(region).exists() && has_level_0() {
-        steps.done(format_args!(
+    if !state_file(region).exists() && has_level_0() {
+        progress.step(format_args!(
             "! the KMS API does not start: it needs `strongroom upgrade --raise{}`, and then `up` again",
-            region.option()
+            region.dir_option()
         ));
         return Ok(());
     }
@@ -73,7 +77,7 @@ pub(crate) fn start(
             return Ok(());
         }
         set_up(region, plain.ip())?;
-        let (files, log) = (tls_files(region), folder(region).join("kms.log"));
+        let (files, log) = (tls_files(region), dir(region).join("kms.log"));
         let options: [(&str, OsString); 8] = [
             ("--dir", region.dir().into()),
             ("--listen", plain.to_string().into()),
@@ -81,7 +85,7 @@ pub(crate) fn start(
             ("--metrics", metrics.to_string().into()),
             ("--certificate", files.certificate.into()),
             ("--private-key", files.key.into()),
-            ("--events", folder(region).join("events").into()),
+            ("--events", dir(region).join("events").into()),
             ("--events-max-mib", EVENTS_MAX_MIB.into()),
         ];
         let arguments = ["kms".into()]
@@ -92,7 +96,7 @@ pub(crate) fn start(
         Ok::<_, Error>(())
     };
     start().map_err(Error::starting("the KMS API"))?;
-    steps.done(format_args!("the KMS API listens on http://{plain} and https://{tls}"));
+    progress.step(format_args!("the KMS API listens on http://{plain} and https://{tls}"));
     Ok(())
 }
 
@@ -103,15 +107,16 @@ pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
 }
 
 /// The address of the region's gateway, if it has one, and whether it runs.
-pub(crate) fn status(region: &Region) -> Option<(SocketAddr, bool)> {
-    let [plain, ..] = ports(&region.find().ok()??).filter(|_| notes_file(region).exists())?;
+pub fn status(region: &Region) -> Option<(SocketAddr, bool)> {
+    let [plain, ..] = ports(&region.find().ok()??).filter(|_| state_file(region).exists())?;
     Some((plain, Process::holding(&process_lock(region)).is_some()))
 }
 
 /// The gateway's part of `strongroom env`.
-pub(crate) fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
-    let notes = read_json::<Notes>(&notes_file(region))?.filter(|notes| notes.address.is_some());
-    let (Some(notes), Some([plain, tls, _])) = (notes, region.find()?.as_ref().and_then(ports))
+pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
+    let state =
+        read_json::<GatewayState>(&state_file(region))?.filter(|state| state.address.is_some());
+    let (Some(state), Some([plain, tls, _])) = (state, region.find()?.as_ref().and_then(ports))
     else {
         return Ok(Vec::new());
     };
@@ -119,23 +124,24 @@ pub(crate) fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, 
         ("AWS_ENDPOINT_URL_KMS", format!("http://{plain}")),
         ("STRONGROOM_KMS_TLS", tls.to_string()),
         ("STRONGROOM_KMS_CA_FILE", tls_files(region).certificate.display().to_string()),
-        (PIN_VARIABLE, notes.pin().to_string()),
+        (PIN_VARIABLE, state.pin().to_string()),
     ])
 }
 
-pub(super) fn log_in(region: &Region) -> Result<AccountOwner, Error> {
+/// Logs in as the region's KMS user.
+pub fn log_in(region: &Region) -> Result<AccountOwner, Error> {
     let missing = || {
         Error::Usage(format!(
             "this region has no KMS user: `strongroom up{}` makes one",
-            region.option()
+            region.dir_option()
         ))
     };
-    let notes: Notes = read_json(&notes_file(region))?.ok_or_else(missing)?;
-    password(region).try_once(|| Ok(AccountOwner::open(client_config::read(region)?, notes.pin())?))
+    let state: GatewayState = read_json(&state_file(region))?.ok_or_else(missing)?;
+    password(region).try_once(|| Ok(AccountOwner::open(client_config::read(region)?, state.pin())?))
 }
 
 /// The problems that the running gateway has reported, or else why it can't start.
-pub(crate) fn problems(region: &Region) -> Vec<Problem> {
+pub fn problems(region: &Region) -> Vec<Problem> {
     if Process::holding(&process_lock(region)).is_none() {
         let refusal = password(region).check().err();
         let problem =
@@ -148,7 +154,7 @@ pub(crate) fn problems(region: &Region) -> Vec<Problem> {
 }
 
 /// As the gateway: reports its problems, whenever they change.
-pub(super) fn report(region: &Region, problems: &[Problem]) {
+pub fn report(region: &Region, problems: &[Problem]) {
     let problems: Vec<_> = problems.iter().map(|it| (it.severity, &it.message)).collect();
     if let Err(e) = write_json(&health_file(region), &problems) {
         tracing::warn!("`status` does not see this gateway's health: {e}");
@@ -156,78 +162,81 @@ pub(super) fn report(region: &Region, problems: &[Problem]) {
 }
 
 /// As the gateway: remembers that the cluster has refused its password.
-pub(super) fn note_refused_password(region: &Region) {
+pub fn record_refused_password(region: &Region) {
     // The error only repeats what the gateway has logged.
     let _ = password(region).try_once(|| Err::<(), _>(Error::PinIncorrect));
 }
 
 fn password(region: &Region) -> StoredSecret {
-    StoredSecret::password(region, &notes_file(region), USER)
+    StoredSecret::password(region, &state_file(region), USER)
 }
 
 fn health_file(region: &Region) -> PathBuf {
-    folder(region).join("health.json")
+    dir(region).join("health.json")
 }
 
-pub(super) fn process_lock(region: &Region) -> PathBuf {
-    folder(region).join("process")
+/// The file that the running gateway locks.
+pub fn process_lock(region: &Region) -> PathBuf {
+    dir(region).join("process")
 }
 
 /// Makes the user, the account and the certificate. The next `up` finishes what a killed one began.
 fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
-    let file = notes_file(region);
-    let mut notes = match read_json(&file)? {
-        Some(notes) => notes,
-        None => first_notes(region)?,
+    let file = state_file(region);
+    let mut state = match read_json(&file)? {
+        Some(state) => state,
+        None => first_state(region)?,
     };
-    if notes.address.is_none() {
-        first_users::add_crypto_user(region, &notes.login)?;
+    if state.address.is_none() {
+        users::add_crypto_user(region, &state.login)?;
         // Only here does an access key of the region file count: its operator is the owner.
-        let access = RegionAccess::read(&control::file(region))?;
+        let access = RegionAccess::read(&region.region_file())?;
         let key = access
             .keys()
             .next()
             .ok_or_else(|| Error::Usage("the region file has no access key".to_owned()))?;
-        log_in(region)?.init_with_example(control::ACCOUNT, access.region(), key, EXAMPLE)?;
+        log_in(region)?
+            .init_with_example(control::ACCOUNT, access.region(), key, EXAMPLE)
+            .map_err(Error::other)?;
     }
-    if notes.address != Some(address) {
-        owner::make_server(&tls_files(region), "Strongroom KMS", address)?;
-        notes.address = Some(address);
-        write_json(&file, &notes)?;
+    if state.address != Some(address) {
+        certificates::create_server_certificate(&tls_files(region), "Strongroom KMS", address)?;
+        state.address = Some(address);
+        write_json(&file, &state)?;
     }
     Ok(())
 }
 
 /// The password is on disk before an HSM hears of it.
-fn first_notes(region: &Region) -> Result<Notes, Error> {
-    if first_users::user_exists(region, USER)? {
-        return Err(Error::file(&notes_file(region))(format!(
+fn first_state(region: &Region) -> Result<GatewayState, Error> {
+    if users::user_exists(region, USER)? {
+        return Err(Error::file(&state_file(region))(format!(
             "it is missing, and has the password of {USER}: put it back"
         )));
     }
-    let notes = Notes {
-        login: Login { user: USER.to_owned(), password: first_users::new_password()? },
+    let state = GatewayState {
+        login: Login { user: USER.to_owned(), password: users::new_password()? },
         address: None,
     };
-    private_folder::make(&folder(region))?;
-    write_json(&notes_file(region), &notes)?;
-    Ok(notes)
+    create_private_dir(&dir(region))?;
+    write_json(&state_file(region), &state)?;
+    Ok(state)
 }
 
 /// Plain HTTP, TLS and metrics.
-fn ports(description: &Description) -> Option<[SocketAddr; 3]> {
+fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 3]> {
     let control = description.control.filter(|control| control.port() <= u16::MAX - 3)?;
     Some([1, 2, 3].map(|step| SocketAddr::new(control.ip(), control.port() + step)))
 }
 
-fn folder(region: &Region) -> PathBuf {
+fn dir(region: &Region) -> PathBuf {
     region.dir().join("kms")
 }
 
-fn notes_file(region: &Region) -> PathBuf {
-    folder(region).join("gateway.json")
+fn state_file(region: &Region) -> PathBuf {
+    dir(region).join("gateway.json")
 }
 
 fn tls_files(region: &Region) -> KeyFiles {
-    KeyFiles::new(&folder(region), "tls")
+    KeyFiles::new(&dir(region), "tls")
 }

@@ -4,39 +4,52 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::operations::remove;
+use strongroom_provisioner::{Error, Progress};
 
-use crate::error::Error;
-use crate::region::Region;
-use crate::steps::Steps;
-use crate::{clusters, control, leave, replace};
+use crate::control;
 
-const PATIENCE: Duration = Duration::from_secs(120);
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The effect on the HSM's place.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Removal {
+pub enum RemovalKind {
+    /// The cluster shrinks.
     Leave,
+    /// A new HSM takes it.
     Replace,
 }
 
-pub(crate) fn run(region: &Region, hsm_id: &str, removal: Removal) -> Result<(), Error> {
-    let folder = clusters::of_hsm(region, hsm_id)?;
+/// Removes an HSM of any cluster of the region.
+pub fn run(
+    region: &Region,
+    hsm_id: &str,
+    removal: RemovalKind,
+    progress: &mut Progress,
+) -> Result<(), Error> {
+    let cluster = clusters::of_hsm(region, hsm_id)?;
     match removal {
-        _ if clusters::is_made_by_api(&folder) => through_api(&folder, hsm_id, removal),
-        Removal::Leave => leave::run(&folder, hsm_id),
-        Removal::Replace => replace::run(&folder, hsm_id),
+        _ if clusters::is_api_managed(&cluster) => through_api(&cluster, hsm_id, removal, progress),
+        RemovalKind::Leave => remove::leave(&cluster, hsm_id, progress),
+        RemovalKind::Replace => remove::replace(&cluster, hsm_id, progress),
     }
 }
 
-fn through_api(folder: &Region, hsm_id: &str, removal: Removal) -> Result<(), Error> {
-    if folder.description()?.serving().len() < 2 {
+fn through_api(
+    cluster: &Region,
+    hsm_id: &str,
+    removal: RemovalKind,
+    progress: &mut Progress,
+) -> Result<(), Error> {
+    if cluster.description()?.serving().len() < 2 {
         return Err(Error::Usage(format!(
             "{hsm_id} is the only HSM with the keys; add another with `aws cloudhsmv2 create-hsm` first"
         )));
     }
-    let (mut steps, cluster_id) = (Steps::begin(), clusters::id(folder)?);
-    control::running_api(folder)?.as_owner_of(&cluster_id, |call| {
+    let cluster_id = clusters::id(cluster)?;
+    control::running_api(cluster)?.as_owner_of(&cluster_id, |call| {
         let describe = |id: &str| {
             let found =
                 call("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }))?;
@@ -46,15 +59,15 @@ fn through_api(folder: &Region, hsm_id: &str, removal: Removal) -> Result<(), Er
         let old: Value = describe(hsm_id)?;
         call("DeleteHsm", json!({ "ClusterId": cluster_id, "HsmId": hsm_id }))?;
         wait(|| describe(hsm_id), Value::is_null)?;
-        steps.done(format_args!("{hsm_id} has left"));
-        if removal == Removal::Replace {
+        progress.step(format_args!("{hsm_id} has left"));
+        if removal == RemovalKind::Replace {
             let (zone, address) = (&old["AvailabilityZone"], &old["EniIp"]);
             let place =
                 json!({ "ClusterId": cluster_id, "AvailabilityZone": zone, "IpAddress": address });
             let new = call("CreateHsm", place)?;
             let new = new["Hsm"]["HsmId"].as_str().unwrap_or_default();
             wait(|| describe(new), |hsm| hsm["State"] == "ACTIVE")?;
-            steps.done(format_args!("{new} has taken its place"));
+            progress.step(format_args!("{new} has taken its place"));
         }
         Ok(())
     })
@@ -64,7 +77,7 @@ fn wait(
     describe: impl Fn() -> Result<Value, Error>,
     is_done: impl Fn(&Value) -> bool,
 ) -> Result<(), Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let hsm = describe()?;
         if is_done(&hsm) {
@@ -78,6 +91,6 @@ fn wait(
                  `aws cloudhsmv2 describe-clusters`"
             )));
         }
-        std::thread::sleep(ASK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -5,117 +5,133 @@
 //! only starts and signs.
 
 use std::fs::{File, TryLockError};
-use std::net::{IpAddr, Ipv4Addr};
 
 use strongroom_hsm::{mode_name, new_hsm_id};
-
-use crate::arguments::{ModeArgument, UpOptions};
-use crate::error::Error;
-use crate::places::{Place, place};
-use crate::process::Process;
-use crate::region::{Description, HsmDescription, Leaving, Region};
-use crate::running::Running;
-use crate::seal::SealArgument;
-use crate::steps::{Steps, say};
-use crate::{
-    control, first_use, first_users, fleet, foreground, kms, libraries, moving, owner,
-    private_folder, remembered,
+use strongroom_provisioner::directory::{
+    ClusterDescription, Region, create_private_dir, markers, relocation,
 };
+use strongroom_provisioner::driver::supervisor;
+use strongroom_provisioner::reconcile::{Reconciler, users};
+use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Error, Progress, certificates};
+
+use crate::layout::HsmLayout;
+use crate::libraries::EmbeddedLibraries;
+use crate::{control, first_use, foreground, gateway, layout, libraries};
 
 /// How often `up` begins again because an HSM has ended meanwhile.
 const RESTARTS_MAX: usize = 3;
-/// The first HSM's default address.
-const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 10));
 /// The default number of HSMs.
 const HSMS: usize = 3;
+
+/// What `up` is asked for. What is not set stays as it is.
+pub struct UpSettings {
+    /// The HSMs.
+    pub layout: HsmLayout,
+    /// Their seal from their next start on.
+    pub seal: Option<SealSetting>,
+    /// Whether the cluster is in FIPS mode.
+    pub fips: Option<bool>,
+    /// Return only when the region has stopped.
+    pub foreground: bool,
+    /// Start the KMS gateway.
+    pub kms: bool,
+    /// Give a new region's users the password that tests know.
+    pub test_credentials: bool,
+    /// The client libraries, in case there are none beside the program.
+    pub libraries: EmbeddedLibraries,
+}
 
 /// Sets the region up and runs it.
 ///
 /// # Errors
 /// A step failed. Earlier steps stay done.
-pub(crate) fn run(options: &UpOptions) -> Result<(), Error> {
-    let region = options.region.region();
-    let mut steps = Steps::begin();
-    say(format_args!("Strongroom region in {}", region.dir().display()));
+pub fn run(region: &Region, settings: &UpSettings, progress: &mut Progress) -> Result<(), Error> {
+    progress.line(format_args!("Strongroom region in {}", region.dir().display()));
 
-    let mut description = describe(&region, options, &mut steps)?;
-    if options.test_credentials {
-        first_users::expect_test_password(&region)?;
+    let mut description = describe(region, settings, progress)?;
+    if settings.test_credentials {
+        users::expect_test_password(region)?;
     }
-    let under_way = File::open(region.dir()).ok().filter(|folder| folder.lock_shared().is_ok());
+    let in_progress = File::open(region.dir()).ok().filter(|folder| folder.lock_shared().is_ok());
     let was_set_up = region.is_set_up();
-    let mut running = Running::default();
+    let mut reconciler = Reconciler::new(settings.foreground);
     // From here on a signal stops the HSMs cleanly, once `up` has finished.
-    let signals = options.foreground.then(foreground::Signals::listen).transpose()?;
+    let signals = settings.foreground.then(foreground::SignalListener::listen).transpose()?;
     let mut restarts = 0;
     let done = loop {
-        running.start(&region, &description, options.foreground, &mut steps)?;
-        let done = running
-            .complete(&region, &mut description, options.foreground, &mut steps)
-            .and_then(|()| first_use::start(&region, &libraries::module(&region)?));
-        if restarts == RESTARTS_MAX || !running.has_lost_one(&region, &description) {
+        reconciler.start(region, &description, progress)?;
+        let done = reconciler.reconcile(region, &mut description, progress).and_then(|()| {
+            first_use::start(region, &libraries::module(region, settings.libraries)?)
+        });
+        if restarts == RESTARTS_MAX || !reconciler.has_exited_hsm(region, &description) {
             break done;
         }
         restarts += 1;
-        steps.done("an HSM has ended meanwhile");
+        progress.step("an HSM has ended meanwhile");
     };
     // If a service ended over one HSM, its manager would end the healthy ones too.
-    let stays = options.foreground && was_set_up;
+    let stays = settings.foreground && was_set_up;
     let mut failures = Vec::new();
     if done.is_ok() || stays {
-        let foreground = options.foreground;
-        failures.extend(control::start_beside(&region, &description, foreground, &mut steps).err());
-        if !options.no_kms {
-            failures
-                .extend(kms::beside::start(&region, &description, foreground, &mut steps).err());
+        let foreground = settings.foreground;
+        failures.extend(control::start(region, &description, foreground, progress).err());
+        if settings.kms {
+            failures.extend(gateway::start(region, &description, foreground, progress).err());
         }
     }
-    drop(under_way);
+    drop(in_progress);
     let mut failures: Vec<String> = failures.iter().map(Error::to_string).collect();
-    if options.foreground {
-        failures.drain(..).for_each(|failure| steps.done(format_args!("! {failure}")));
+    if settings.foreground {
+        failures.drain(..).for_each(|failure| progress.step(format_args!("! {failure}")));
     }
     if done.is_ok() && failures.is_empty() {
-        say_what_next(&region, &description.seal, &steps);
+        next_steps(region, &description.seal, progress);
     }
-    let outcome = match (running.check(), done) {
-        (Err(cause), Err(e)) => Err(Error::Broken(vec![cause.to_string(), e.to_string()])),
+    let outcome = match (reconciler.check(), done) {
+        (Err(cause), Err(e)) => Err(Error::Multiple(vec![cause.to_string(), e.to_string()])),
         (started, done) => started.and(done),
     };
     match outcome {
-        Err(e) if stays => say(format_args!("! {e}\nThe HSMs that have started keep running.")),
+        Err(e) if stays => {
+            progress.line(format_args!("! {e}\nThe HSMs that have started keep running."))
+        }
         outcome => outcome?,
     }
     if !failures.is_empty() {
         failures.push("The HSMs run, and programs can use their keys.".to_owned());
-        return Err(Error::Broken(failures));
+        return Err(Error::Multiple(failures));
     }
     let Some(signals) = signals else { return Ok(()) };
-    let ended = foreground::stay(&region, running.children, signals);
-    control::stop(&region)?;
-    kms::beside::stop(&region)?;
+    let ended = foreground::supervise(region, reconciler.children, signals, progress);
+    control::stop(region)?;
+    gateway::stop(region)?;
     ended
 }
 
 /// Whether an `up` is still starting HSMs or the APIs.
-pub(crate) fn is_under_way(region: &Region) -> bool {
+pub fn is_in_progress(region: &Region) -> bool {
     File::open(region.dir())
         .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
 /// The region's folder and description, made if they are missing.
-fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<Description, Error> {
-    private_folder::make(region.dir())?;
-    if let Some(before) = moving::follow(region)? {
-        steps.done(format_args!(
+fn describe(
+    region: &Region,
+    settings: &UpSettings,
+    progress: &mut Progress,
+) -> Result<ClusterDescription, Error> {
+    create_private_dir(region.dir())?;
+    if let Some(before) = relocation::update_paths(region)? {
+        progress.step(format_args!(
             "the region has moved here from {}, and its paths with it",
             before.display()
         ));
     }
     let mut description = match region.find()? {
         Some(description) => {
-            steps.done(format_args!("region found: {}", description.cluster_id));
-            moved(region, description, options, steps)?
+            progress.step(format_args!("region found: {}", description.cluster_id));
+            layout::readdress(region, description, settings.layout, progress)?
         }
         None if region.dir().join("hsms").exists() => {
             return Err(Error::file(region.dir())(
@@ -123,153 +139,43 @@ fn describe(region: &Region, options: &UpOptions, steps: &mut Steps) -> Result<D
             ));
         }
         None => {
-            owner::make_provisioner(&region.provisioner())?;
+            certificates::create_provisioner_identity(&region.provisioner())?;
             let cluster_id = new_cluster_id()?;
-            steps.done(format_args!("region folder made, for {cluster_id}"));
-            let fips = options.mode == Some(ModeArgument::Fips);
-            Description { cluster_id, fips, ..Description::default() }
+            progress.step(format_args!("region folder made, for {cluster_id}"));
+            let fips = settings.fips == Some(true);
+            ClusterDescription { cluster_id, fips, ..ClusterDescription::default() }
         }
     };
-    if options.mode.is_some_and(|mode| (mode == ModeArgument::Fips) != description.fips) {
+    if settings.fips.is_some_and(|fips| fips != description.fips) {
         let (is, dir) = (mode_name(description.fips), region.dir().display());
         return Err(Error::Usage(format!(
             "the cluster in {dir} is in mode {is}, which never changes: make another region, with --dir"
         )));
     }
     let before = description.clone();
-    if let Some(seal) = &options.seal {
-        description.seal.check_change_to(seal, region, &description.cluster_id)?;
-        fleet::check_seal(seal)?;
+    if let Some(seal) = &settings.seal {
+        supervisor::check_seal_change(region, &description, seal)?;
         description.seal = seal.clone();
     }
-    let count = options.hsms.map_or_else(
-        || if before.hsms.is_empty() { HSMS } else { before.serving().len() },
-        |hsms| hsms as usize,
-    );
-    resize(&mut description, count, options)?;
+    let count = settings.layout.count.unwrap_or(if before.hsms.is_empty() {
+        HSMS
+    } else {
+        before.serving().len()
+    });
+    layout::resize(&mut description, count, settings.layout)?;
     // One machine for trying out, whose operator could read the keys anyway.
-    let fleet = description.fleet.take().unwrap_or_else(|| region.dir().join("fleet"));
-    description.fleet =
-        Some(fleet).filter(|folder| !remembered::is_backup_key_given_up(region, folder));
+    let backup_key_dir =
+        description.backup_key_dir.take().unwrap_or_else(|| region.dir().join("fleet"));
+    description.backup_key_dir =
+        Some(backup_key_dir).filter(|folder| !markers::is_backup_key_given_up(region, folder));
     if description.control.is_none()
         && let Some(first) = description.hsms.first()
     {
-        description.control = control::listens(first.address, first.port_offset);
+        description.control = control::default_address(first.address, first.port_offset);
     }
     if description != before {
-        region.describe(&description)?;
+        region.save_description(&description)?;
     }
-    Ok(description)
-}
-
-/// Sets the number of HSMs by adding at the end or marking the last ones to leave. Two HSMs can get a witness.
-fn resize(description: &mut Description, count: usize, options: &UpOptions) -> Result<(), Error> {
-    if options.witness && count != 2 {
-        return Err(Error::Usage(format!(
-            "a witness is for two HSMs, which have no majority without each other, and not for \
-             {count}: --hsms 2 --witness"
-        )));
-    }
-    let staying = |hsm: &&mut HsmDescription| !hsm.witness && stays(hsm);
-    let present = description.hsms.iter_mut().filter(staying).count();
-    for hsm in description.hsms.iter_mut().filter(staying).skip(count) {
-        let force = hsm.leaving.as_ref().is_some_and(|leaving| leaving.force);
-        hsm.leaving = Some(Leaving { force, successor: None });
-    }
-    let (first, port_offset) = match description.hsms.first() {
-        Some(first) => (first.address, first.port_offset),
-        None => (options.address.unwrap_or(ADDRESS), options.port_offset.unwrap_or_default()),
-    };
-    let has_witness = description.hsms.iter().any(|hsm| hsm.witness && stays(hsm));
-    let mut add = |witness: bool| {
-        let place = free_place(description, first, witness)?;
-        description.hsms.push(HsmDescription {
-            hsm_id: new_hsm_id()?,
-            address: place.address,
-            address_v6: None,
-            port_offset,
-            zone: place.zone.to_owned(),
-            joins: !description.hsms.is_empty(),
-            witness,
-            host: None,
-            leaving: None,
-        });
-        Ok::<(), Error>(())
-    };
-    (present..count).try_for_each(|_| add(false))?;
-    if options.witness && !has_witness {
-        add(true)?;
-    }
-    if count != 2 {
-        let witness = description.hsms.iter_mut().filter(|hsm| hsm.witness && stays(hsm));
-        // A witness never had secrets, so it needs no receipt.
-        witness.for_each(|hsm| hsm.leaving = Some(Leaving { force: true, successor: None }));
-    }
-    Ok(())
-}
-
-/// Whether an HSM, or its successor, keeps its place.
-fn stays(hsm: &HsmDescription) -> bool {
-    hsm.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_some())
-}
-
-/// The first place that no HSM has. Leaving HSMs still hold theirs. Those that have left have made room. A witness
-/// gets a zone of its own, or the loss of that zone would cost two of three votes.
-fn free_place(description: &Description, first: IpAddr, witness: bool) -> Result<Place, Error> {
-    let mut number = 0;
-    loop {
-        let place = place(first, number)?;
-        let is_in_the_way = |hsm: &HsmDescription| {
-            hsm.address == place.address || witness && stays(hsm) && hsm.zone == place.zone
-        };
-        if !description.hsms.iter().any(is_in_the_way) {
-            return Ok(place);
-        }
-        number += 1;
-    }
-}
-
-/// Moves the HSMs to the addresses in the options, from their next start.
-fn moved(
-    region: &Region,
-    mut description: Description,
-    options: &UpOptions,
-    steps: &mut Steps,
-) -> Result<Description, Error> {
-    let Some(first) = description.hsms.first().cloned() else { return Ok(description) };
-    let before = description.clone();
-    let address = options.address.unwrap_or(first.address);
-    let port_offset = options.port_offset.unwrap_or(first.port_offset);
-    for (number, hsm) in description.hsms.iter_mut().enumerate() {
-        let place = place(address, number)?;
-        if (address, port_offset) != (first.address, first.port_offset) {
-            (hsm.address, hsm.port_offset) = (place.address, port_offset);
-            place.zone.clone_into(&mut hsm.zone);
-        } else if hsm.zone.is_empty() {
-            // The region predates zones.
-            place.zone.clone_into(&mut hsm.zone);
-        }
-    }
-    if description == before {
-        return Ok(description);
-    }
-    for (old, new) in before.hsms.iter().zip(&description.hsms) {
-        let (from, to) = (old.clients(), new.clients());
-        if from == to {
-            continue;
-        }
-        if Process::of(region, old).is_some() {
-            return Err(Error::Usage(format!(
-                "{} runs on {from}; after `strongroom down{}` it can be moved to {to}",
-                old.hsm_id,
-                region.option()
-            )));
-        }
-        steps.done(format_args!("{} moved from {from} to {to}", old.hsm_id));
-        // Beside the first one, wherever that is.
-        description.control = None;
-    }
-    region.describe(&description)?;
     Ok(description)
 }
 
@@ -278,17 +184,17 @@ fn new_cluster_id() -> Result<String, Error> {
     Ok(format!("cluster-{}", id.trim_start_matches("hsm-")))
 }
 
-fn say_what_next(region: &Region, seal: &SealArgument, steps: &Steps) {
+fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
     let program = std::env::args().next().unwrap_or_else(|| "strongroom".to_owned());
-    let option = region.option();
-    let (dir, ms) = (region.dir().display(), steps.total_ms());
+    let option = region.dir_option();
+    let (dir, ms) = (region.dir().display(), progress.total_ms());
     let reads = match seal {
-        SealArgument::File => format!("its seal is a file: anyone who reads {dir} has the keys"),
-        SealArgument::Passphrase | SealArgument::Token(_) => {
+        SealSetting::File => format!("its seal is a file: anyone who reads {dir} has the keys"),
+        SealSetting::Passphrase | SealSetting::Token(_) => {
             format!("anyone who reads {dir} has its users' passwords")
         }
     };
-    say(format_args!(
+    progress.line(format_args!(
         "Ready after {ms} ms.\n\
          This is software, not FIPS-validated, and {reads}.\n\n\
          Next:\n  \
@@ -298,98 +204,4 @@ fn say_what_next(region: &Region, seal: &SealArgument, steps: &Steps) {
          {program} status{option}\n  \
          {program} down{option}"
     ));
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::*;
-    use crate::arguments::{Arguments, Command};
-
-    fn options(line: &str) -> UpOptions {
-        let line = format!("strongroom up {line}");
-        match Arguments::try_parse_from(line.split_whitespace()).map(|parsed| parsed.command) {
-            Ok(Command::Up(options)) => options,
-            _ => panic!("{line}"),
-        }
-    }
-
-    fn resized(description: &Description, count: usize) -> Description {
-        let mut description = description.clone();
-        resize(&mut description, count, &options("")).unwrap();
-        description
-    }
-
-    #[test]
-    fn only_the_first_hsm_makes_a_cluster() {
-        let empty = Description { cluster_id: "cluster-1".to_owned(), ..Description::default() };
-        let three = resized(&empty, 3);
-        let joins: Vec<bool> = three.hsms.iter().map(|hsm| hsm.joins).collect();
-        assert_eq!(joins, [false, true, true]);
-        let seven = resized(&three, 7);
-        assert_eq!(seven.hsms[..3], three.hsms);
-        let mut places: Vec<_> = seven.hsms.iter().map(HsmDescription::clients).collect();
-        places.sort_unstable();
-        places.dedup();
-        assert_eq!(places.len(), 7);
-    }
-
-    #[test]
-    fn the_last_hsms_leave_and_stay_in_the_description_until_they_have() {
-        let empty = Description { cluster_id: "cluster-1".to_owned(), ..Description::default() };
-        let five = resized(&empty, 5);
-        let three = resized(&five, 3);
-        assert_eq!(three.hsms.len(), 5);
-        assert_eq!(three.staying(), five.hsms[..3]);
-        let mut gap = five.clone();
-        gap.hsms.remove(1);
-        let filled = resized(&gap, 5);
-        assert_eq!(filled.hsms[4].address, five.hsms[1].address, "who has left has made room");
-        assert_eq!(filled.hsms[4].zone, five.hsms[1].zone);
-        assert_eq!(resized(&three, 3), three, "an interrupted `up` is only finished");
-        // A leaving HSM does not return; new ones are made.
-        let four = resized(&three, 4);
-        assert_eq!(four.hsms.len(), 6);
-        assert_eq!(four.staying().len(), 4);
-    }
-
-    #[test]
-    fn two_hsms_may_have_a_witness_which_leaves_when_there_are_more_or_fewer() {
-        let empty = Description { cluster_id: "cluster-1".to_owned(), ..Description::default() };
-        let mut two = empty.clone();
-        resize(&mut two, 2, &options("--witness")).unwrap();
-        let witnesses: Vec<bool> = two.hsms.iter().map(|hsm| hsm.witness).collect();
-        assert_eq!(witnesses, [false, false, true]);
-        assert_eq!(two.serving().len(), 2);
-        assert_eq!(resized(&two, 2), two, "it stays where nobody says otherwise");
-        let mut again = two.clone();
-        resize(&mut again, 2, &options("--witness")).unwrap();
-        assert_eq!(again, two, "there is one");
-        for other in [1, 3] {
-            let changed = resized(&two, other);
-            assert!(changed.hsms[2].witness && changed.hsms[2].leaving.is_some());
-            assert_eq!(changed.serving().len(), other);
-            assert!(resize(&mut two.clone(), other, &options("--witness")).is_err());
-        }
-    }
-
-    #[test]
-    fn an_hsm_that_is_replaced_counts_as_one() {
-        let empty = Description { cluster_id: "cluster-1".to_owned(), ..Description::default() };
-        let mut three = resized(&empty, 3);
-        let successor = Some("hsm-new".to_owned());
-        three.hsms[1].leaving = Some(Leaving { force: true, successor });
-        assert_eq!(resized(&three, 3), three);
-        let one = resized(&three, 1);
-        assert_eq!(one.hsms[1].leaving, Some(Leaving { force: true, successor: None }));
-    }
-
-    #[test]
-    fn a_witness_that_replaces_the_third_hsm_gets_the_third_zone() {
-        let mut region = resized(&Description::default(), 3);
-        resize(&mut region, 2, &options("--witness")).unwrap();
-        let zones: Vec<_> = region.staying().into_iter().map(|hsm| hsm.zone).collect();
-        assert_eq!(zones, crate::places::ZONES);
-    }
 }

@@ -5,24 +5,29 @@ use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_audit::show::time;
 use strongroom_audit::{Finding, compare};
 use strongroom_files::hex;
+use strongroom_provisioner::Error;
 
-use super::facts::{Facts, Place, Tally};
-use super::holdings::places;
-use super::{DAY_MS, Section, reference};
-use crate::error::Error;
+use super::holdings::locations;
+use super::{DAY_MS, ReportSection, reference};
+use crate::report::summary::{EventCount, LogSummary, RecordLocation};
 
-pub(super) fn sections(facts: &Facts) -> [Section; 5] {
-    [mechanisms(facts), changes(facts), uses(facts), failed_logins(facts), logs(facts)]
+pub(crate) fn sections(summary: &LogSummary) -> [ReportSection; 5] {
+    [mechanisms(summary), changes(summary), uses(summary), failed_logins(summary), logs(summary)]
 }
 
 /// The gaps in the logs. `from` and `to` are the ends of the period that the user has named.
-pub(super) fn gaps(facts: &Facts, from: Option<u64>, to: Option<u64>) -> Result<Section, Error> {
+pub(crate) fn gaps(
+    summary: &LogSummary,
+    from: Option<u64>,
+    to: Option<u64>,
+) -> Result<ReportSection, Error> {
     let mut rows = Vec::new();
-    let mut add = |gap: String, at: Option<Place>| rows.push(json!({ "gap": gap, "record": at }));
-    let members = facts.inventory.iter().flat_map(|inventory| &inventory.cluster.hsms);
+    let mut add =
+        |gap: String, at: Option<RecordLocation>| rows.push(json!({ "gap": gap, "record": at }));
+    let members = summary.inventory.iter().flat_map(|inventory| &inventory.cluster.hsms);
     let members: Vec<_> = members.filter(|hsm| !hsm.witness).map(|hsm| &hsm.hsm_id).collect();
-    for (number, log) in (1..).zip(&facts.logs) {
-        let at = |record| Some(Place { time_ms: 0, log: number, record });
+    for (number, log) in (1..).zip(&summary.logs) {
+        let at = |record| Some(RecordLocation { time_ms: 0, log: number, record });
         let hsm = &log.hsm_id;
         if log.first > 1 {
             add(
@@ -40,8 +45,10 @@ pub(super) fn gaps(facts: &Facts, from: Option<u64>, to: Option<u64>) -> Result<
                 _ => {}
             }
         }
-        let is_newest =
-            !facts.logs.iter().any(|other| other.hsm_id == *hsm && other.signed_ms > log.signed_ms);
+        let is_newest = !summary
+            .logs
+            .iter()
+            .any(|other| other.hsm_id == *hsm && other.signed_ms > log.signed_ms);
         if is_newest && Some(log.signed_ms) < to && (members.is_empty() || members.contains(&hsm)) {
             add(
                 format!("{hsm}: its log ends at {}, before the period does", time(log.signed_ms)),
@@ -49,21 +56,22 @@ pub(super) fn gaps(facts: &Facts, from: Option<u64>, to: Option<u64>) -> Result<
             );
         }
     }
-    let missing = compare(&facts.logs).map_err(|fault| Error::Broken(vec![fault.to_string()]))?;
+    let missing =
+        compare(&summary.logs).map_err(|fault| Error::Multiple(vec![fault.to_string()]))?;
     missing.iter().for_each(|finding| add(finding.to_string(), None));
-    let inventory = facts.inventory.as_ref().map(|inventory| inventory.at);
-    for hsm in members.iter().filter(|&&hsm| facts.logs.iter().all(|log| log.hsm_id != *hsm)) {
+    let inventory = summary.inventory.as_ref().map(|inventory| inventory.at);
+    for hsm in members.iter().filter(|&&hsm| summary.logs.iter().all(|log| log.hsm_id != *hsm)) {
         add(format!("{hsm} is a member, and these files have no record of it"), inventory);
     }
-    if from.is_some_and(|from| from < facts.first_ms) {
-        add(format!("The logs begin at {}, after the period does", time(facts.first_ms)), None);
+    if from.is_some_and(|from| from < summary.first_ms) {
+        add(format!("The logs begin at {}, after the period does", time(summary.first_ms)), None);
     }
-    match inventory.map(|at| at.time_ms.abs_diff(to.unwrap_or(facts.last_ms())) / DAY_MS) {
+    match inventory.map(|at| at.time_ms.abs_diff(to.unwrap_or(summary.last_ms())) / DAY_MS) {
         None => add("The logs have no inventory of keys, users and HSMs. `audit export --archive` records one".into(), None),
         Some(days @ 2..) => add(format!("The nearest inventory is {days} days from the period's end"), inventory),
         Some(_) => {}
     }
-    Ok(Section {
+    Ok(ReportSection {
         id: "gaps",
         title: "Gaps in the logs",
         requirements: "PCI DSS 10.3.4; HIPAA 164.312(b)",
@@ -72,13 +80,13 @@ pub(super) fn gaps(facts: &Facts, from: Option<u64>, to: Option<u64>) -> Result<
     })
 }
 
-fn mechanisms(facts: &Facts) -> Section {
-    let rows = facts.mechanisms.iter().map(|(&number, tally)| {
+fn mechanisms(summary: &LogSummary) -> ReportSection {
+    let rows = summary.mechanisms.iter().map(|(&number, events)| {
         let name = strongroom_crypto::mechanism::find(number)
             .map_or(format!("{number:#x}"), |known| known.name.to_owned());
-        with_tally(json!({ "mechanism": name, "uses": tally.count }), tally)
+        with_counts(json!({ "mechanism": name, "uses": events.count }), events)
     });
-    Section {
+    ReportSection {
         id: "mechanisms",
         title: "Mechanisms in use",
         requirements: "PCI DSS 12.3.3",
@@ -87,12 +95,12 @@ fn mechanisms(facts: &Facts) -> Section {
     }
 }
 
-fn changes(facts: &Facts) -> Section {
-    let key = |handle: &u64| match facts.labels.get(handle) {
+fn changes(summary: &LogSummary) -> ReportSection {
+    let key = |handle: &u64| match summary.labels.get(handle) {
         Some(label) => format!("{} ({label})", reference(*handle)),
         None => reference(*handle),
     };
-    let row = |(at, change): &(Place, ChangeRecord)| {
+    let row = |(at, change): &(RecordLocation, ChangeRecord)| {
         let mut about: Vec<_> = change.handles.iter().map(key).collect();
         about.extend(change.destroyed.iter().map(|handle| format!("destroyed {}", key(handle))));
         about.extend(
@@ -118,27 +126,27 @@ fn changes(facts: &Facts) -> Section {
             "record": at,
         })
     };
-    Section {
+    ReportSection {
         id: "changes",
         title: "Changes",
         requirements: "PCI DSS 10.2.1.2, 10.2.1.5, 10.2.1.7; HIPAA 164.308(a)(1)(ii)(D)",
         note: "Changes of keys, users, HSMs and policies, with backups and exports of keys. HSMs of release 0.1.0 did not record approvers.",
-        rows: facts.changes.values().map(row).collect(),
+        rows: summary.changes.values().map(row).collect(),
     }
 }
 
-fn uses(facts: &Facts) -> Section {
-    let rows = facts.uses.iter().map(|((key, user, function), tally)| {
+fn uses(summary: &LogSummary) -> ReportSection {
+    let rows = summary.uses.iter().map(|((key, user, function), events)| {
         let row = json!({
             "key": key.map_or("session keys".to_owned(), reference),
-            "label": key.and_then(|key| facts.labels.get(&key)),
-            "user": facts.user_names.get(user).cloned().unwrap_or_else(|| format!("number {user}")),
+            "label": key.and_then(|key| summary.labels.get(&key)),
+            "user": summary.user_names.get(user).cloned().unwrap_or_else(|| format!("number {user}")),
             "function": function.name(),
-            "uses": tally.count,
+            "uses": events.count,
         });
-        with_tally(row, tally)
+        with_counts(row, events)
     });
-    Section {
+    ReportSection {
         id: "uses",
         title: "Uses by key",
         requirements: "HIPAA 164.312(b)",
@@ -147,11 +155,11 @@ fn uses(facts: &Facts) -> Section {
     }
 }
 
-fn failed_logins(facts: &Facts) -> Section {
-    let rows = facts.failed_logins.iter().map(|((user, client), tally)| {
-        with_tally(json!({ "user": user, "client": client }), tally)
+fn failed_logins(summary: &LogSummary) -> ReportSection {
+    let rows = summary.failed_logins.iter().map(|((user, client), events)| {
+        with_counts(json!({ "user": user, "client": client }), events)
     });
-    Section {
+    ReportSection {
         id: "failed_logins",
         title: "Failed logins",
         requirements: "PCI DSS 10.2.1.4; HIPAA 164.308(a)(5)(ii)(C)",
@@ -160,8 +168,8 @@ fn failed_logins(facts: &Facts) -> Section {
     }
 }
 
-fn logs(facts: &Facts) -> Section {
-    let rows = (1..).zip(&facts.logs).map(|(number, log): (u32, _)| {
+fn logs(summary: &LogSummary) -> ReportSection {
+    let rows = (1..).zip(&summary.logs).map(|(number, log): (u32, _)| {
         json!({
             "log": format!("L{number}"),
             "hsm": log.hsm_id,
@@ -172,7 +180,7 @@ fn logs(facts: &Facts) -> Section {
             "last_hash": hex(&log.end.hash),
         })
     });
-    Section {
+    ReportSection {
         id: "logs",
         title: "Sources",
         requirements: "",
@@ -181,11 +189,11 @@ fn logs(facts: &Facts) -> Section {
     }
 }
 
-fn with_tally(mut row: Value, tally: &Tally) -> Value {
-    let first = tally.first.unwrap_or(tally.last);
-    row["refused"] = json!(tally.refused);
+fn with_counts(mut row: Value, events: &EventCount) -> Value {
+    let first = events.first.unwrap_or(events.last);
+    row["refused"] = json!(events.refused);
     row["first"] = json!(time(first.time_ms));
-    row["last"] = json!(time(tally.last.time_ms));
-    row["records"] = places(&first, Some(&tally.last));
+    row["last"] = json!(time(events.last.time_ms));
+    row["records"] = locations(&first, Some(&events.last));
     row
 }

@@ -7,8 +7,9 @@ use strongroom_audit::inventory::{KeyEntry, UserEntry};
 use strongroom_audit::show::time;
 use strongroom_vault::Role;
 
-use super::facts::{Facts, Inventory, Place};
-use super::{DAY_MS, Section, reference};
+use super::summary::Inventory;
+use super::{DAY_MS, ReportSection, reference};
+use crate::report::summary::{LogSummary, RecordLocation};
 
 const USES: [&str; 9] = [
     "sign",
@@ -22,18 +23,18 @@ const USES: [&str; 9] = [
     "decapsulate",
 ];
 
-pub(super) fn sections(facts: &Facts, inventory: &Inventory) -> [Section; 6] {
+pub(crate) fn sections(summary: &LogSummary, inventory: &Inventory) -> [ReportSection; 6] {
     [
-        duties(facts, inventory),
-        hsms(facts, inventory),
-        users(facts, inventory),
+        duties(summary, inventory),
+        hsms(summary, inventory),
+        users(summary, inventory),
         keys(inventory),
-        ages(facts, inventory),
+        ages(summary, inventory),
         algorithms(inventory),
     ]
 }
 
-fn duties(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
+fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> ReportSection {
     let row = |control: &str, in_place: bool, setting: String| json!({ "control": control, "in_place": in_place, "setting": setting, "record": at });
     // An admin who can lower the quorum, or make more admins, is not bound by it.
     let weakest = cluster.user_quorum.min(cluster.quorum_quorum);
@@ -77,7 +78,7 @@ fn duties(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
         ),
     ];
     for (hsm, (at, own)) in
-        cluster.hsms.iter().filter_map(|hsm| facts.hsms.get_key_value(&hsm.hsm_id))
+        cluster.hsms.iter().filter_map(|hsm| summary.hsms.get_key_value(&hsm.hsm_id))
     {
         let mut seal = row(
             &format!("A copy of the folder of {hsm} does not reveal keys"),
@@ -87,7 +88,7 @@ fn duties(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
         seal["record"] = json!(at);
         rows.push(seal);
     }
-    Section {
+    ReportSection {
         id: "duties",
         title: "Separation of duties",
         requirements: "PCI DSS 3.6.1, 3.7.6",
@@ -96,9 +97,9 @@ fn duties(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
     }
 }
 
-fn hsms(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
+fn hsms(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> ReportSection {
     let rows = cluster.hsms.iter().map(|hsm| {
-        let own = facts.hsms.get(&hsm.hsm_id);
+        let own = summary.hsms.get(&hsm.hsm_id);
         json!({
             "hsm": hsm.hsm_id,
             "type": if hsm.witness { "witness, without keys" } else { "software HSM" },
@@ -110,7 +111,7 @@ fn hsms(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
             "record": own.map_or(at, |(at, _)| at),
         })
     });
-    Section {
+    ReportSection {
         id: "hsms",
         title: "HSMs",
         requirements: "PCI DSS 3.6.1.1",
@@ -119,7 +120,7 @@ fn hsms(facts: &Facts, Inventory { at, cluster, .. }: &Inventory) -> Section {
     }
 }
 
-fn users(facts: &Facts, inventory: &Inventory) -> Section {
+fn users(summary: &LogSummary, inventory: &Inventory) -> ReportSection {
     let mut counts: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for (_, key) in inventory.keys.values() {
         counts.entry(&key.owner).or_default().0 += 1;
@@ -136,7 +137,7 @@ fn users(facts: &Facts, inventory: &Inventory) -> Section {
             _ => ("admin", "manage users and policies; read and prune the audit log"),
         };
         let (owned, shared) = counts.get(user.name.as_str()).copied().unwrap_or_default();
-        let login = facts.last_logins.get(&user.name);
+        let login = summary.last_logins.get(&user.name);
         json!({
             "user": user.name,
             "role": role,
@@ -147,10 +148,10 @@ fn users(facts: &Facts, inventory: &Inventory) -> Section {
             "own_keys": owned,
             "shared_keys": shared,
             "last_login": login.map(|at| time(at.time_ms)),
-            "records": places(&inventory.at, login),
+            "records": locations(&inventory.at, login),
         })
     };
-    Section {
+    ReportSection {
         id: "users",
         title: "Who can do what",
         requirements: "PCI DSS 7.2.4; HIPAA 164.312(a)(1)",
@@ -159,8 +160,8 @@ fn users(facts: &Facts, inventory: &Inventory) -> Section {
     }
 }
 
-fn keys(inventory: &Inventory) -> Section {
-    let row = |(at, key): &(Place, KeyEntry)| {
+fn keys(inventory: &Inventory) -> ReportSection {
+    let row = |(at, key): &(RecordLocation, KeyEntry)| {
         let has = |flag: &str| key.flags.iter().any(|own| own == flag);
         let can_leave = match (has("extractable"), has("sensitive"), has("wrap-with-trusted")) {
             _ if key.class == "public" => "public",
@@ -188,7 +189,7 @@ fn keys(inventory: &Inventory) -> Section {
             "record": at,
         })
     };
-    Section {
+    ReportSection {
         id: "keys",
         title: "Keys",
         requirements: "PCI DSS 3.6.1.1; HIPAA 164.312(a)(2)(iv)",
@@ -197,10 +198,10 @@ fn keys(inventory: &Inventory) -> Section {
     }
 }
 
-fn ages(facts: &Facts, inventory: &Inventory) -> Section {
+fn ages(summary: &LogSummary, inventory: &Inventory) -> ReportSection {
     let if_set = |time_ms| (time_ms > 0).then(|| time(time_ms));
-    let row = |(at, key): &(Place, KeyEntry)| {
-        let created = facts.created.get(&key.handle);
+    let row = |(at, key): &(RecordLocation, KeyEntry)| {
+        let created = summary.created.get(&key.handle);
         json!({
             "key": reference(key.handle),
             "label": key.label,
@@ -210,10 +211,10 @@ fn ages(facts: &Facts, inventory: &Inventory) -> Section {
             "replaced": key.replaced,
             "next_rotation": if_set(key.rotate_at_ms),
             "expires": if_set(key.expires_ms),
-            "records": places(at, created),
+            "records": locations(at, created),
         })
     };
-    Section {
+    ReportSection {
         id: "ages",
         title: "Age and rotation",
         requirements: "PCI DSS 3.7.4, 3.7.5",
@@ -222,15 +223,15 @@ fn ages(facts: &Facts, inventory: &Inventory) -> Section {
     }
 }
 
-fn algorithms(inventory: &Inventory) -> Section {
-    let mut found: BTreeMap<_, Vec<&Place>> = BTreeMap::new();
+fn algorithms(inventory: &Inventory) -> ReportSection {
+    let mut found: BTreeMap<_, Vec<&RecordLocation>> = BTreeMap::new();
     for (at, key) in inventory.keys.values() {
         found.entry((&key.algorithm, &key.class)).or_default().push(at);
     }
     let rows = found.iter().map(|((algorithm, class), at)| {
-        json!({ "algorithm": algorithm, "class": class, "keys": at.len(), "records": places(at[0], at.last().copied()) })
+        json!({ "algorithm": algorithm, "class": class, "keys": at.len(), "records": locations(at[0], at.last().copied()) })
     });
-    Section {
+    ReportSection {
         id: "algorithms",
         title: "Algorithms of stored keys",
         requirements: "PCI DSS 12.3.3",
@@ -239,7 +240,7 @@ fn algorithms(inventory: &Inventory) -> Section {
     }
 }
 
-pub(super) fn places(first: &Place, second: Option<&Place>) -> Value {
+pub(crate) fn locations(first: &RecordLocation, second: Option<&RecordLocation>) -> Value {
     match second.filter(|second| (second.log, second.record) != (first.log, first.record)) {
         Some(second) => json!([first, second]),
         None => json!([first]),

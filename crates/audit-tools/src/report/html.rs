@@ -3,16 +3,16 @@
 
 use serde_json::Value;
 
-use super::{Report, Section};
+use super::{ComplianceReport, ReportSection};
 
 const STYLE: &str = include_str!("report.css");
 
 pub(super) fn page(
-    Report { cluster_id, from, until, inventory_time, scope, sections }: &Report,
+    ComplianceReport { cluster_id, from, until, inventory_time, scope, sections }: &ComplianceReport,
 ) -> String {
     let cluster = escape(cluster_id);
     let inventory = inventory_time.as_deref().unwrap_or("none");
-    let link = |Section { id, title, rows, .. }: &Section| {
+    let link = |ReportSection { id, title, rows, .. }: &ReportSection| {
         format!("<li><a href=\"#{id}\">{title}</a> ({})</li>", rows.len())
     };
     let contents: String = sections.iter().map(link).collect();
@@ -33,7 +33,7 @@ pub(super) fn page(
     )
 }
 
-fn section(Section { id, title, requirements, note, rows }: &Section) -> String {
+fn section(ReportSection { id, title, requirements, note, rows }: &ReportSection) -> String {
     let mut html = format!(
         "<h2 id=\"{id}\">{title} <small>{requirements}</small></h2>\n<p class=\"note\">{}</p>\n",
         escape(note)

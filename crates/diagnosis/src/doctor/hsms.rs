@@ -3,11 +3,13 @@
 use strongroom_client::config::{ClusterConfig, ServerAddress};
 use strongroom_client::{Error, greet, identify};
 use strongroom_pki::{Certificate, calendar};
+use strongroom_provisioner::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
+use strongroom_provisioner::certificates;
+use strongroom_provisioner::certificates::expiry;
 use strongroom_wire::message::{ClusterPhase, HelloReply};
 
 use super::PROGRAM;
-use super::report::{Finding, Report};
-use crate::{health, owner};
+use crate::doctor::report::{DoctorReport, Finding};
 
 /// Beyond this, the region's API refuses requests.
 const CLOCK_SECONDS_MAX: u64 = 300;
@@ -18,11 +20,11 @@ const RENEW: &str = "run `strongroom renew --key customerCA.key` on the region's
 
 /// Tries each HSM, and returns whether a login makes sense. Programs work as long as one HSM does, so the
 /// failures of the others are warnings then. `one_works` says that an earlier call found one.
-pub(super) fn try_each(
+pub(crate) fn try_each(
     cluster: &ClusterConfig,
     servers: &[ServerAddress],
     one_works: bool,
-    report: &mut Report,
+    report: &mut DoctorReport,
 ) -> bool {
     let found: Vec<Vec<Finding>> = std::thread::scope(|scope| {
         let tries: Vec<_> =
@@ -42,20 +44,20 @@ fn try_one(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
         Err(error) => return refusal(error),
     };
     let mut findings = greeting(&hello);
-    let ca = owner::parse_certificate(&cluster.hsm_ca_file).ok();
+    let ca = certificates::parse_certificate(&cluster.hsm_ca_file).ok();
     let shown = identify(cluster, server)
         .ok()
         .and_then(|hsm| Certificate::from_der(&hsm.cluster_certificate).ok());
-    for (name, certificate) in [(health::CUSTOMER_CA, ca), (health::CLUSTER, shown)] {
-        let expiry = certificate.and_then(|certificate| health::expiry(name, &certificate));
+    for (name, certificate) in [(expiry::CUSTOMER_CA, ca), (expiry::CLUSTER, shown)] {
+        let expiry = certificate.and_then(|certificate| expiry::warning(name, &certificate));
         findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, RENEW)));
     }
     for own in
-        cluster.client_certificate.iter().flat_map(|own| health::chain_in(&own.certificate_file))
+        cluster.client_certificate.iter().flat_map(|own| expiry::read_chain(&own.certificate_file))
     {
-        let cure = "get a new one, and run `configure-cli --client-cert-hsm-tls-file FILE`";
-        let expiry = health::expiry("this client's mTLS certificate", &own);
-        findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, cure)));
+        let remedy = "get a new one, and run `configure-cli --client-cert-hsm-tls-file FILE`";
+        let expiry = expiry::warning("this client's mTLS certificate", &own);
+        findings.extend(expiry.map(|what| Finding::warning("certificate chain", what, remedy)));
     }
     if hello.phase() != ClusterPhase::Active {
         let what = "the cluster is not active: it has no admin yet";
@@ -65,7 +67,7 @@ fn try_one(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
 }
 
 /// The checks that one connection allows. Unlike [`try_each`], it leaves no broken handshake in the HSM's log.
-pub(super) fn greet_once(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
+pub(crate) fn greet_once(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
     greet(cluster, server, PROGRAM).map_or_else(refusal, |hello| greeting(&hello))
 }
 
@@ -82,10 +84,10 @@ fn greeting(hello: &HelloReply) -> Vec<Finding> {
 
 fn clock(hello: &HelloReply) -> Finding {
     let time = hello.time_ms / 1000;
-    let offset = health::clock_offset(&hello.hsm_id, time);
+    let offset = clock_offset(&hello.hsm_id, time);
     match calendar::now().abs_diff(time) {
         _ if time == 0 => Finding::good("clock", "the certificates are valid now"),
-        ..=health::CLOCK_SECONDS_FINE => Finding::good("clock", "agrees with the HSMs"),
+        ..=CLOCK_SKEW_SECONDS_MAX => Finding::good("clock", "agrees with the HSMs"),
         CLOCK_SECONDS_MAX.. => Finding::failed("clock", offset, SET_CLOCK),
         _ => Finding::warning("clock", offset, SET_CLOCK),
     }

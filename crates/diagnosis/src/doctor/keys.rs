@@ -4,38 +4,31 @@ use std::time::Duration;
 
 use strongroom_client::config::{Config, ServerAddress};
 use strongroom_client::pin::user_and_password;
-use strongroom_client::{Client, Error};
-use strongroom_wire::message::{
-    Attribute, ClusterInfo, ClusterInfoReply, FindObjects, Operation, Outcome, Role, Template,
-};
+use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
+use strongroom_client::{Call as _, Client, Error};
+use strongroom_wire::message::{Attribute, ClusterInfoReply, FindObjects, Role, Template};
 use zeroize::Zeroizing;
 
 use super::PROGRAM;
-use super::report::{Finding, Report};
+use crate::doctor::report::{DoctorReport, Finding};
 
 /// A person is waiting.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const CKA_CLASS: u64 = 0;
 const CKA_LABEL: u64 = 3;
 const KEY_CLASSES: [u64; 2] = [3, 4];
-const CKR_PIN_INCORRECT: u64 = 0xa0;
-const CKR_PIN_LOCKED: u64 = 0xa4;
 
 /// Logs in as `cloudhsm-cli` does and looks for keys. Returns the HSMs that the cluster names to its clients.
-pub(super) fn check(
+pub(crate) fn check(
     config: &Config,
     label: Option<&str>,
-    report: &mut Report,
+    report: &mut DoctorReport,
 ) -> Vec<ServerAddress> {
     let mut config = config.clone();
-    config.patience = PATIENCE;
-    let opened = Client::open(config, PROGRAM).and_then(|client| {
-        match client.call(0, Operation::ClusterInfo(ClusterInfo {}))? {
-            Some(Outcome::ClusterInfo(info)) => Ok((client, info)),
-            _ => Err(Error::Protocol("the HSM did not describe its cluster".to_owned())),
-        }
-    });
-    let (client, info) = match opened {
+    config.patience = TIMEOUT;
+    let opened = Client::open(config, PROGRAM)
+        .and_then(|client| Ok((client.session(0).cluster_info()?, client)));
+    let (info, client) = match opened {
         Ok(opened) => opened,
         Err(error) => {
             let part = if matches!(error, Error::Start(_) | Error::Config(_)) {
@@ -60,7 +53,12 @@ pub(super) fn check(
         .collect()
 }
 
-fn log_in(client: &Client, info: &ClusterInfoReply, label: Option<&str>, report: &mut Report) {
+fn log_in(
+    client: &Client,
+    info: &ClusterInfoReply,
+    label: Option<&str>,
+    report: &mut DoctorReport,
+) {
     let remedy = "set CLOUDHSM_PIN to user:password, and CLOUDHSM_ROLE to crypto-user or admin";
     let (user, role, password) = match strongroom_cli::environment_login() {
         Ok(Some(login)) => login,
@@ -100,7 +98,7 @@ fn available(
     info: &ClusterInfoReply,
     who: Option<(&str, Role)>,
     label: Option<&str>,
-    report: &mut Report,
+    report: &mut DoctorReport,
 ) {
     const PART: &str = "key availability";
     let hsms = info.members.iter().filter(|member| !member.witness).count();
@@ -155,9 +153,7 @@ fn count(client: &Client, label: Option<&str>) -> Result<usize, Error> {
             max: 4096,
             ..FindObjects::default()
         };
-        if let Some(Outcome::Found(found)) = client.call(0, Operation::FindObjects(find))? {
-            keys += found.handles.len();
-        }
+        keys += client.session(0).find_objects(find)?.handles.len();
     }
     Ok(keys)
 }

@@ -9,84 +9,84 @@ use std::time::Duration;
 use strongroom_client::config::ServerAddress;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
-use super::Place;
-use super::report::{Finding, Report};
+use super::ResolvedServer;
+use crate::doctor::report::{DoctorReport, Finding};
 
 /// A first packet that is lost is sent again after a second.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// An HSM that turns a connection away does so at once.
-const FIRST_WORD_PATIENCE: Duration = Duration::from_millis(200);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// How a port answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Answer {
+enum PortState {
     Open,
     /// The listener closes the connection at once.
-    TurnedAway,
+    Closed,
     /// The machine is there, and nothing listens.
     Refused,
     /// Nothing comes back.
     Silent,
     /// This machine or a router reports no route.
-    NoWay(String),
+    NoRoute(String),
 }
 
 /// Tries ports 2223 to 2225 of each HSM; returns those whose client port is open.
-pub(super) fn look(places: &[Place], report: &mut Report) -> Vec<ServerAddress> {
-    let answers: Vec<[(u16, Answer); 3]> = thread::scope(|scope| {
-        let ports = |place: &Place| {
+pub(crate) fn check(resolved: &[ResolvedServer], report: &mut DoctorReport) -> Vec<ServerAddress> {
+    let answers: Vec<[(u16, PortState); 3]> = thread::scope(|scope| {
+        let ports = |entry: &ResolvedServer| {
             // All are moved by the same offset.
-            let offset = place.address.port().wrapping_sub(PORT_CLIENTS);
+            let offset = entry.address.port().wrapping_sub(PORT_CLIENTS);
             [PORT_CLIENTS, PORT_ADMINISTRATION, PORT_PEERS].map(|port| port.wrapping_add(offset))
         };
-        let tries: Vec<_> = places
+        let tries: Vec<_> = resolved
             .iter()
-            .map(|place| {
-                ports(place).map(|port| {
-                    let address = SocketAddr::new(place.address.ip(), port);
+            .map(|entry| {
+                ports(entry).map(|port| {
+                    let address = SocketAddr::new(entry.address.ip(), port);
                     (port, scope.spawn(move || attempt(address)))
                 })
             })
             .collect();
-        let ended = |(port, attempt): (u16, thread::ScopedJoinHandle<'_, Answer>)| {
-            (port, attempt.join().unwrap_or(Answer::Silent))
+        let ended = |(port, attempt): (u16, thread::ScopedJoinHandle<'_, PortState>)| {
+            (port, attempt.join().unwrap_or(PortState::Silent))
         };
         tries.into_iter().map(|tries| tries.map(ended)).collect()
     });
     let all = || {
-        places.iter().zip(&answers).flat_map(|(place, answers)| {
-            answers.iter().map(move |(port, answer)| (place.address.ip(), *port, answer))
+        resolved.iter().zip(&answers).flat_map(|(entry, answers)| {
+            answers.iter().map(move |(port, answer)| (entry.address.ip(), *port, answer))
         })
     };
-    let open = answers.iter().position(|answers| answers[0].1 == Answer::Open);
+    let open = answers.iter().position(|answers| answers[0].1 == PortState::Open);
 
     let closed: Vec<String> = all()
         .filter_map(|(ip, port, answer)| match answer {
-            Answer::Refused => Some(format!("{ip} port {port}: nothing listens")),
-            Answer::NoWay(why) => Some(format!("{ip} port {port}: {why}")),
-            Answer::Open | Answer::TurnedAway | Answer::Silent => None,
+            PortState::Refused => Some(format!("{ip} port {port}: nothing listens")),
+            PortState::NoRoute(why) => Some(format!("{ip} port {port}: {why}")),
+            PortState::Open | PortState::Closed | PortState::Silent => None,
         })
         .collect();
-    let that = |wanted: Answer| -> Vec<String> {
+    let that = |wanted: PortState| -> Vec<String> {
         let such = all().filter(|(.., answer)| **answer == wanted);
         such.map(|(ip, port, _)| format!("{ip} port {port}")).collect()
     };
-    let (silent, turned_away) = (that(Answer::Silent), that(Answer::TurnedAway));
+    let (silent, rejected) = (that(PortState::Silent), that(PortState::Closed));
 
     let remedy = "start the HSM (`strongroom status` on its machine shows its state), or correct the \
                   address in the configuration";
     report.add(if closed.is_empty() {
-        let reached = all().filter(|(.., answer)| **answer == Answer::Open).count();
-        Finding::good("ports", format!("{reached} of {} are open", 3 * places.len()))
-    } else if open.is_none() && silent.is_empty() && turned_away.is_empty() {
+        let reached = all().filter(|(.., answer)| **answer == PortState::Open).count();
+        Finding::good("ports", format!("{reached} of {} are open", 3 * resolved.len()))
+    } else if open.is_none() && silent.is_empty() && rejected.is_empty() {
         Finding::failed("ports", closed.join("; "), remedy)
     } else {
         Finding::warning("ports", closed.join("; "), remedy)
     });
 
-    let from = places.first().and_then(|place| source(place.address));
+    let from = resolved.first().and_then(|entry| source(entry.address));
     let from = from.map_or_else(String::new, |from| format!(" from {from}"));
-    let (what, remedy) = if turned_away.is_empty() {
+    let (what, remedy) = if rejected.is_empty() {
         (
             format!("no answer at all{from}: {}", silent.join(", ")),
             "allow TCP 2223 to 2225 from this machine in every firewall on the way. If none of an HSM's \
@@ -94,35 +94,36 @@ pub(super) fn look(places: &[Place], report: &mut Report) -> Vec<ServerAddress> 
         )
     } else {
         (
-            format!("turned away{from}: {}", turned_away.join(", ")),
+            format!("turned away{from}: {}", rejected.join(", ")),
             "let this machine's address in: `cloudhsm-cli cluster security-group set`, on a machine that \
              is let in. A cluster that is not initialised turns all clients away",
         )
     };
-    report.add(match (silent.is_empty() && turned_away.is_empty(), open) {
+    report.add(match (silent.is_empty() && rejected.is_empty(), open) {
         (true, _) => Finding::good("security group", "this machine is allowed"),
         (false, Some(_)) => Finding::warning("security group", what, remedy),
         (false, None) => Finding::failed("security group", what, remedy),
     });
-    let reached = places.iter().zip(&answers).filter(|(_, answers)| answers[0].1 == Answer::Open);
-    reached.map(|(place, _)| place.server.clone()).collect()
+    let reached =
+        resolved.iter().zip(&answers).filter(|(_, answers)| answers[0].1 == PortState::Open);
+    reached.map(|(entry, _)| entry.server.clone()).collect()
 }
 
-fn attempt(address: SocketAddr) -> Answer {
-    match TcpStream::connect_timeout(&address, PATIENCE) {
-        Ok(stream) if is_turned_away(&stream) => Answer::TurnedAway,
-        Ok(_) => Answer::Open,
+fn attempt(address: SocketAddr) -> PortState {
+    match TcpStream::connect_timeout(&address, TIMEOUT) {
+        Ok(stream) if closes_at_once(&stream) => PortState::Closed,
+        Ok(_) => PortState::Open,
         Err(e) => match e.kind() {
-            ErrorKind::ConnectionRefused => Answer::Refused,
-            ErrorKind::TimedOut | ErrorKind::WouldBlock => Answer::Silent,
-            _ => Answer::NoWay(e.to_string()),
+            ErrorKind::ConnectionRefused => PortState::Refused,
+            ErrorKind::TimedOut | ErrorKind::WouldBlock => PortState::Silent,
+            _ => PortState::NoRoute(e.to_string()),
         },
     }
 }
 
 /// Whether the peer closes the connection before we send anything.
-fn is_turned_away(mut stream: &TcpStream) -> bool {
-    let _ = stream.set_read_timeout(Some(FIRST_WORD_PATIENCE));
+fn closes_at_once(mut stream: &TcpStream) -> bool {
+    let _ = stream.set_read_timeout(Some(CLOSE_TIMEOUT));
     match stream.read(&mut [0]) {
         Ok(read) => read == 0,
         Err(e) => e.kind() == ErrorKind::ConnectionReset,

@@ -4,20 +4,22 @@ use std::path::Path;
 
 use strongroom_client::config::{ClusterConfig, Config, ConnectTarget};
 use strongroom_hsm::SETUP_WARNINGS;
+use strongroom_provisioner::certificates::expiry;
+use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region, clusters};
+use strongroom_provisioner::reconcile::client_config;
+use strongroom_provisioner::{Error, driver};
+use strongroom_region::api::RegionApi;
+use strongroom_region::control;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, Severity};
 
-use super::report::{Finding, Report};
-use super::{DoctorOptions, IGNORED, hsms};
-use crate::administration::Administration;
-use crate::api::Api;
-use crate::error::Error;
-use crate::region::{Description, HsmDescription, Region};
-use crate::{client_config, clusters, health, members};
+use super::{IGNORED, hsms};
+use crate::doctor::report::{DoctorReport, Finding};
+use crate::health;
 
 /// Reads the region file as the control plane does.
-pub(super) fn check_file(options: &DoctorOptions, report: &mut Report) {
-    let Ok(Some(Api { region_file: file, .. })) = Api::of(&options.region.region()) else { return };
+pub(crate) fn check_file(region: &Region, report: &mut DoctorReport) {
+    let Ok(Some(RegionApi { region_file: file, .. })) = RegionApi::of(region) else { return };
     match strongroom_control::check_region_file(&file) {
         Ok(ignored) => {
             for member in ignored {
@@ -36,24 +38,24 @@ pub(super) fn check_file(options: &DoctorOptions, report: &mut Report) {
 }
 
 /// Asks the configured cluster's HSMs on port 2224, if this user can read its region's folder.
-pub(super) fn check_hsms(
-    options: &DoctorOptions,
+pub(crate) fn check_hsms(
+    region: &Region,
     config: &Config,
     cluster: &ClusterConfig,
-    report: &mut Report,
+    report: &mut DoctorReport,
 ) {
     let beside = config.source.as_deref().and_then(Path::parent).map(Region::at);
-    let regions = beside.into_iter().chain([options.region.region()]);
-    let is_configured = |(_, description): &(Region, Description)| {
+    let regions = beside.into_iter().chain([region.clone()]);
+    let is_configured = |(_, description): &(Region, ClusterDescription)| {
         description.hsms.iter().any(|hsm| cluster.servers.contains(&client_config::server(hsm)))
             || cluster.cluster_id.as_ref() == Some(&description.cluster_id)
     };
     let mut clusters = regions.flat_map(|region| clusters::all(&region).unwrap_or_default());
     let Some((region, description)) = clusters.find(is_configured) else { return };
-    let statuses = members::statuses(&region, &description.staying());
+    let statuses = driver::statuses(&region, &description.staying());
     if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
-        for (what, cure) in health::admission_warnings(&region, status) {
-            report.add(Finding::warning("certificate chain", what, cure));
+        for (what, remedy) in expiry::admission_warnings(&region, status) {
+            report.add(Finding::warning("certificate chain", what, remedy));
         }
     }
     let of_hsms = statuses.into_iter().flat_map(|status| match status {
@@ -67,10 +69,10 @@ pub(super) fn check_hsms(
 
 /// The checks of one HSM that need neither a login nor a client's configuration, for the console.
 pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom_console::Finding> {
-    let mut report = Report::default();
-    match Administration::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
+    let mut report = DoctorReport::default();
+    match driver::status(region, hsm) {
         Err(error @ Error::NotRunning(_)) => {
-            let what = format!("{error}; {}", crate::control::how_to_start(region));
+            let what = format!("{error}; {}", control::how_to_start(region));
             report.add(Finding::failed("ports", what, "read in its log why it stopped"));
         }
         Err(error) => report.add(Finding::failed(
@@ -79,7 +81,7 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
             "read the HSM's log, and check its host",
         )),
         Ok(status) => {
-            report.add(Finding::good("ports", format!("it answers on {}", hsm.administration())));
+            report.add(Finding::good("ports", format!("it answers on {}", hsm.admin_address())));
             let config = client_config::read(region)
                 .unwrap_or_else(|_| Config::cluster(region.customer_ca().certificate, Vec::new()));
             if let ConnectTarget::Cluster(cluster) = &config.target

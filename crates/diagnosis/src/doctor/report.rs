@@ -2,9 +2,7 @@
 
 use serde_json::json;
 use strongroom_console::StatusLevel;
-
-use crate::error::Error;
-use crate::steps::say;
+use strongroom_provisioner::{Error, Progress};
 
 /// The checks, in order.
 const PARTS: [&str; 9] = [
@@ -20,7 +18,7 @@ const PARTS: [&str; 9] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Good,
     /// Programs work, but something needs attention.
     Warning,
@@ -29,7 +27,7 @@ pub(super) enum Verdict {
 
 /// One part.
 #[derive(Clone, Debug)]
-pub(super) struct Finding {
+pub(crate) struct Finding {
     part: &'static str,
     verdict: Verdict,
     what: String,
@@ -37,19 +35,19 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.verdict == Verdict::Failed
     }
 
-    pub(super) fn at_most_a_warning(self) -> Self {
+    pub(crate) fn at_most_a_warning(self) -> Self {
         Self { verdict: self.verdict.min(Verdict::Warning), ..self }
     }
 
-    pub(super) fn good(part: &'static str, what: impl Into<String>) -> Self {
+    pub(crate) fn good(part: &'static str, what: impl Into<String>) -> Self {
         Self { part, verdict: Verdict::Good, what: what.into(), remedy: String::new() }
     }
 
-    pub(super) fn warning(
+    pub(crate) fn warning(
         part: &'static str,
         what: impl Into<String>,
         remedy: &'static str,
@@ -57,7 +55,7 @@ impl Finding {
         Self { part, verdict: Verdict::Warning, what: what.into(), remedy: remedy.to_owned() }
     }
 
-    pub(super) fn failed(
+    pub(crate) fn failed(
         part: &'static str,
         what: impl Into<String>,
         remedy: &'static str,
@@ -66,12 +64,13 @@ impl Finding {
     }
 }
 
+/// The findings, at most one for each part.
 #[derive(Debug, Default)]
-pub(super) struct Report(Vec<Finding>);
+pub struct DoctorReport(Vec<Finding>);
 
-impl Report {
+impl DoctorReport {
     /// A part gets its worst verdict and shows each problem once. Problems hide good findings.
-    pub(super) fn add(&mut self, finding: Finding) {
+    pub(crate) fn add(&mut self, finding: Finding) {
         debug_assert!(PARTS.contains(&finding.part));
         let Some(known) = self.0.iter_mut().find(|known| known.part == finding.part) else {
             return self.0.push(finding);
@@ -93,7 +92,7 @@ impl Report {
     }
 
     /// Prints it. A part that was not checked gets a dash.
-    pub(super) fn say(&self, json: bool) {
+    pub fn print(&self, json: bool, output: &Progress) {
         let parts =
             PARTS.iter().map(|part| (*part, self.0.iter().find(|found| found.part == *part)));
         if json {
@@ -106,21 +105,21 @@ impl Report {
                     found.unwrap_or_else(|| json!({ "part": part, "verdict": "unknown" }))
                 })
                 .collect();
-            return say(format_args!("{:#}", serde_json::Value::Array(parts)));
+            return output.line(format_args!("{:#}", serde_json::Value::Array(parts)));
         }
         for (part, found) in parts {
             let Some(found) = found else {
-                say(format_args!("-     {part}"));
+                output.line(format_args!("-     {part}"));
                 continue;
             };
-            say(format_args!("{:<5} {part}: {}", found.verdict.name(), found.what));
+            output.line(format_args!("{:<5} {part}: {}", found.verdict.name(), found.what));
             if !found.remedy.is_empty() {
-                say(format_args!("      → {}", found.remedy));
+                output.line(format_args!("      → {}", found.remedy));
             }
         }
     }
 
-    pub(super) fn for_console(self) -> Vec<strongroom_console::Finding> {
+    pub(crate) fn for_console(self) -> Vec<strongroom_console::Finding> {
         let shown = |Finding { part, verdict, what, remedy }| {
             let tone = match verdict {
                 Verdict::Good => StatusLevel::Good,
@@ -132,12 +131,11 @@ impl Report {
         self.0.into_iter().map(shown).collect()
     }
 
-    /// # Errors
-    /// The parts that fail.
-    pub(super) fn result(&self) -> Result<(), Error> {
+    /// Fails if a part does.
+    pub fn result(&self) -> Result<(), Error> {
         let failed = self.0.iter().filter(|found| found.verdict == Verdict::Failed);
         let failed: Vec<String> = failed.map(|found| format!("{} fails", found.part)).collect();
-        if failed.is_empty() { Ok(()) } else { Err(Error::Broken(failed)) }
+        Error::if_any(failed)
     }
 }
 

@@ -12,26 +12,26 @@ use strongroom_wire::backup::{
     ShareStanding,
 };
 
-use crate::administration::Administration;
-use crate::error::Error;
+use super::AdminClient;
+use crate::Error;
 
 /// Bytes of a file that are given at a time.
 const PART_BYTES: usize = 1024 * 1024;
 /// The time for an HSM to check and take a whole backup: with a million keys it has half a gigabyte to write.
-const TAKING: Duration = Duration::from_secs(20 * 60);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-impl Administration {
+impl AdminClient {
     /// Tells the HSM to write a backup into a new file, which is on disk when this returns.
     ///
     /// # Errors
     /// If the HSM refuses or does not answer, or the file can't be written: it may be there in part.
-    pub(crate) fn back_up(&mut self, to: &Path, fleet: bool) -> Result<(), Error> {
+    pub fn back_up(&mut self, to: &Path, with_backup_key: bool) -> Result<(), Error> {
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(to);
         let mut file = file.map_err(Error::file(to))?;
-        let mut operation = AdminOperation::MakeBackup(MakeBackup { fleet });
+        let mut operation = AdminOperation::MakeBackup(MakeBackup { fleet: with_backup_key });
         loop {
-            let reply = self.ask(operation)?;
-            let part = reply.backup.ok_or_else(|| self.says_nothing())?;
+            let reply = self.call(operation)?;
+            let part = reply.backup.ok_or_else(|| self.incomplete_reply())?;
             file.write_all(&part.bytes).map_err(Error::file(to))?;
             if part.last {
                 return file.sync_all().map_err(Error::file(to));
@@ -41,17 +41,10 @@ impl Administration {
     }
 
     /// Sends the HSM a backup to restore or compare.
-    ///
-    /// # Errors
-    /// If the HSM refuses or does not answer, or the file can't be read.
-    pub(crate) fn give_backup(
-        &mut self,
-        from: &Path,
-        restore: bool,
-    ) -> Result<BackupContents, Error> {
+    pub fn send_backup(&mut self, from: &Path, restore: bool) -> Result<BackupContents, Error> {
         let file = File::open(from).map_err(Error::file(from))?;
         let mut left = file.metadata().map_err(Error::file(from))?.len();
-        self.be_patient(TAKING)?;
+        self.set_timeout(RESTORE_TIMEOUT)?;
         loop {
             let mut bytes = Vec::with_capacity(PART_BYTES);
             let read = (&file).take(PART_BYTES as u64).read_to_end(&mut bytes);
@@ -59,28 +52,22 @@ impl Administration {
             let part = BackupPart { bytes, last: left == 0 };
             let last = part.last;
             let given = GiveBackupPart { part: Some(part), restore };
-            let reply = self.ask(AdminOperation::GiveBackupPart(given))?;
+            let reply = self.call(AdminOperation::GiveBackupPart(given))?;
             if last {
-                return reply.contents.ok_or_else(|| self.says_nothing());
+                return reply.contents.ok_or_else(|| self.incomplete_reply());
             }
         }
     }
 
     /// The key to seal shares to for this HSM, and the number of shares that it has.
-    ///
-    /// # Errors
-    /// If it does not answer.
-    pub(crate) fn domain_key(&mut self) -> Result<ShareStanding, Error> {
-        let reply = self.ask(AdminOperation::DomainKey(DomainKey {}))?;
-        reply.shares.ok_or_else(|| self.says_nothing())
+    pub fn domain_key(&mut self) -> Result<ShareStanding, Error> {
+        let reply = self.call(AdminOperation::DomainKey(DomainKey {}))?;
+        reply.shares.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Gives the HSM a share.
-    ///
-    /// # Errors
-    /// If the share is invalid for this HSM.
-    pub(crate) fn give_share(&mut self, sealed: Vec<u8>) -> Result<ShareStanding, Error> {
-        let reply = self.ask(AdminOperation::GiveShare(GiveShare { sealed }))?;
-        reply.shares.ok_or_else(|| self.says_nothing())
+    pub fn give_share(&mut self, sealed: Vec<u8>) -> Result<ShareStanding, Error> {
+        let reply = self.call(AdminOperation::GiveShare(GiveShare { sealed }))?;
+        reply.shares.ok_or_else(|| self.incomplete_reply())
     }
 }

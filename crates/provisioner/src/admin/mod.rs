@@ -1,7 +1,10 @@
-//! The client of port 2224: how a region's provisioner asks an HSM.
+//! The client of port 2224, on which a provisioner administers an HSM.
 //!
-//! Both ends are pinned: the HSM shows the device certificate that it put into its folder, and the
-//! provisioner proves the key that the HSM was started with.
+//! Both ends are pinned: the HSM presents the device certificate in its directory, and the provisioner proves the key
+//! that the HSM was started with.
+
+mod backup;
+mod status;
 
 use std::io::ErrorKind;
 use std::net::TcpStream;
@@ -22,37 +25,40 @@ use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::ClusterCsr;
 use strongroom_wire::{API_LEVEL_MAX, frame};
 
-use crate::error::Error;
-use crate::region::{HsmDescription, Region};
-use crate::{owner, pinned};
+pub use self::status::{
+    CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_warning, state_text,
+};
+use crate::certificates::pinned_tls;
+use crate::directory::{HsmDescription, Region};
+use crate::{Error, certificates};
 
-/// The connect time-out.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The connect time-out for another machine. TCP repeats a lost first packet after a second.
-const PATIENCE_AFAR: Duration = Duration::from_secs(3);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The answer time-out. Adding or removing a member needs consensus and new secrets.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to one HSM's port 2224.
-pub(crate) struct Administration {
+pub struct AdminClient {
     stream: StreamOwned<ClientConnection, TcpStream>,
     hsm: HsmDescription,
 }
 
-impl Administration {
+impl AdminClient {
     /// Connects, and verifies the HSM.
     ///
     /// # Errors
     /// [`Error::NotRunning`] if nothing listens; [`Error::Unreachable`] if the listener does not answer or is not this
     /// HSM; [`Error::File`] if the region's own files do not read.
-    pub(crate) fn connect(region: &Region, hsm: &HsmDescription) -> Result<Self, Error> {
+    pub fn connect(
+        region: &Region,
+        hsm: &HsmDescription,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
         let tls = tls(region, hsm)?;
         let unreachable = |e: &dyn std::fmt::Display| unreachable(hsm, e);
-        let patience = if hsm.host.is_some() { PATIENCE_AFAR } else { PATIENCE };
-        let stream = TcpStream::connect_timeout(&hsm.administration(), patience)
+        let stream = TcpStream::connect_timeout(&hsm.admin_address(), timeout)
             .and_then(|stream| {
-                stream.set_read_timeout(Some(ANSWER_PATIENCE))?;
-                stream.set_write_timeout(Some(PATIENCE))?;
+                stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+                stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
                 stream.set_nodelay(true)?;
                 Ok(stream)
             })
@@ -62,238 +68,170 @@ impl Administration {
             })?;
         let name = ServerName::IpAddress(hsm.address.into());
         let connection = ClientConnection::new(tls, name).map_err(|e| unreachable(&e))?;
-        let mut administration =
-            Self { stream: StreamOwned::new(connection, stream), hsm: hsm.clone() };
-        let status = administration.status()?;
+        let mut admin = Self { stream: StreamOwned::new(connection, stream), hsm: hsm.clone() };
+        let status = admin.status()?;
         if status.hsm_id != hsm.hsm_id {
             return Err(unreachable(&format!("{} answers there", status.hsm_id)));
         }
-        Ok(administration)
+        Ok(admin)
     }
 
     /// The HSM's status.
-    ///
-    /// # Errors
-    /// If it does not answer.
-    pub(crate) fn status(&mut self) -> Result<StatusReply, Error> {
-        self.look(false)
+    pub fn status(&mut self) -> Result<StatusReply, Error> {
+        self.status_with_digest(false)
     }
 
     /// The HSM's status. `digest` adds a hash of its state, which takes a while.
-    ///
-    /// # Errors
-    /// If it does not answer.
-    pub(crate) fn look(&mut self, digest: bool) -> Result<StatusReply, Error> {
-        let reply = self.ask(AdminOperation::Status(Status { digest }))?;
-        reply.status.ok_or_else(|| self.says_nothing())
+    pub fn status_with_digest(&mut self, digest: bool) -> Result<StatusReply, Error> {
+        let reply = self.call(AdminOperation::Status(Status { digest }))?;
+        reply.status.ok_or_else(|| self.incomplete_reply())
     }
 
     /// The cluster's certificate signing request, PEM.
-    ///
-    /// # Errors
-    /// If the cluster is initialised, or the HSM does not answer.
     pub(crate) fn cluster_request(&mut self) -> Result<String, Error> {
-        Ok(self.ask(AdminOperation::ClusterCsr(ClusterCsr {}))?.cluster_csr)
+        Ok(self.call(AdminOperation::ClusterCsr(ClusterCsr {}))?.cluster_csr)
     }
 
     /// Gives the HSM its owner's certificates, PEM.
-    ///
-    /// # Errors
-    /// The check that they failed.
-    pub(crate) fn initialize(
+    pub fn initialize(
         &mut self,
         signed_certificate: String,
         trust_anchor: String,
     ) -> Result<(), Error> {
-        self.ask(AdminOperation::Initialize(Initialize { signed_certificate, trust_anchor }))?;
-        Ok(())
+        self.call(AdminOperation::Initialize(Initialize { signed_certificate, trust_anchor }))
+            .map(drop)
     }
 
     /// The HSM's identity, signed by its device key.
-    ///
-    /// # Errors
-    /// If it does not answer.
     pub(crate) fn device(&mut self) -> Result<SignedDevice, Error> {
-        let reply = self.ask(AdminOperation::DeviceInfo(DeviceInfo {}))?;
-        reply.device.ok_or_else(|| self.says_nothing())
+        let reply = self.call(AdminOperation::DeviceInfo(DeviceInfo {}))?;
+        reply.device.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Tells a waiting HSM whose welcome to accept.
-    ///
-    /// # Errors
-    /// If it has a cluster already, or does not answer.
-    pub(crate) fn join(
+    pub fn join(
         &mut self,
         cluster_id: &str,
         welcomers: Vec<Vec<u8>>,
         trust_anchor: String,
     ) -> Result<(), Error> {
         let cluster_id = cluster_id.to_owned();
-        self.ask(AdminOperation::Join(Join { cluster_id, welcomers, trust_anchor }))?;
-        Ok(())
+        self.call(AdminOperation::Join(Join { cluster_id, welcomers, trust_anchor })).map(drop)
     }
 
     /// Asks a member to admit an HSM.
-    ///
-    /// # Errors
-    /// If the cluster refuses, or the member does not answer.
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         device: SignedDevice,
         endorsement: Vec<Vec<u8>>,
     ) -> Result<AddHsmReply, Error> {
         let add = AddHsm { device: Some(device), endorsement };
-        let reply = self.ask(AdminOperation::AddHsm(add))?;
-        reply.added.ok_or_else(|| self.says_nothing())
+        let reply = self.call(AdminOperation::AddHsm(add))?;
+        reply.added.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Asks a member to remove another one.
-    ///
-    /// # Errors
-    /// If the cluster refuses, or the member does not answer.
-    pub(crate) fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply, Error> {
+    pub fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply, Error> {
         let remove = RemoveHsm { hsm_id: hsm_id.to_owned(), force, receipt: Vec::new() };
-        let reply = self.ask(AdminOperation::RemoveHsm(remove))?;
-        reply.removed.ok_or_else(|| self.says_nothing())
+        let reply = self.call(AdminOperation::RemoveHsm(remove))?;
+        reply.removed.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Tells the HSM to leave its cluster.
-    ///
-    /// # Errors
-    /// If it refuses, or does not answer.
-    pub(crate) fn leave(&mut self) -> Result<RemovalReply, Error> {
+    pub fn leave(&mut self) -> Result<RemovalReply, Error> {
         let leave = Leave { hsm_id: self.hsm.hsm_id.clone() };
-        let reply = self.ask(AdminOperation::Leave(leave))?;
-        reply.removed.ok_or_else(|| self.says_nothing())
+        let reply = self.call(AdminOperation::Leave(leave))?;
+        reply.removed.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Tells the HSM to destroy its secrets. There is no reply: its `record` confirms it.
-    ///
-    /// # Errors
-    /// If it refuses, or there is no record of it.
-    pub(crate) fn zeroise(&mut self, record: &Path) -> Result<(), Error> {
+    pub fn zeroise(&mut self, record: &Path) -> Result<(), Error> {
         let zeroise = Zeroise { hsm_id: self.hsm.hsm_id.clone() };
-        match self.ask(AdminOperation::Zeroise(zeroise)) {
+        match self.call(AdminOperation::Zeroise(zeroise)) {
             Err(Error::Unreachable { .. }) if record.exists() => Ok(()),
-            Ok(_) => Err(self.says_nothing()),
+            Ok(_) => Err(self.incomplete_reply()),
             Err(e) => Err(e),
         }
     }
 
     /// Tells a member where another one listens now.
-    ///
-    /// # Errors
-    /// If it knows no such member, or does not answer.
     pub(crate) fn update_address(&mut self, hsm: &HsmDescription) -> Result<(), Error> {
-        self.ask(AdminOperation::UpdateAddress(UpdateAddress {
+        self.call(AdminOperation::UpdateAddress(UpdateAddress {
             hsm_id: hsm.hsm_id.clone(),
             address: hsm.address.to_string(),
             port_offset: hsm.port_offset.into(),
-        }))?;
-        Ok(())
+        }))
+        .map(drop)
     }
 
     /// Raises the log's level to the highest that all HSMs have reported.
-    ///
-    /// # Errors
-    /// If the cluster has no majority, or the HSM does not answer.
-    pub(crate) fn raise_level(&mut self) -> Result<(), Error> {
-        self.ask(AdminOperation::RaiseLevel(RaiseLevel {}))?;
-        Ok(())
+    pub fn raise_level(&mut self) -> Result<(), Error> {
+        self.call(AdminOperation::RaiseLevel(RaiseLevel {})).map(drop)
     }
 
     /// Releases the scheduled destructions that wait for time that the clock has skipped.
-    ///
-    /// # Errors
-    /// If the cluster has no majority, or the HSM does not answer.
-    pub(crate) fn confirm_clock(&mut self) -> Result<(), Error> {
-        self.ask(AdminOperation::ConfirmClock(ConfirmClock {})).map(drop)
+    pub fn confirm_clock(&mut self) -> Result<(), Error> {
+        self.call(AdminOperation::ConfirmClock(ConfirmClock {})).map(drop)
     }
 
     /// Unlocks an admin.
-    ///
-    /// # Errors
-    /// If the signature or the join policy does not allow it, or the HSM does not answer.
-    pub(crate) fn unlock_admin(&mut self, request: UnlockAdmin) -> Result<(), Error> {
-        self.ask(AdminOperation::UnlockAdmin(request)).map(drop)
+    pub fn unlock_admin(&mut self, request: UnlockAdmin) -> Result<(), Error> {
+        self.call(AdminOperation::UnlockAdmin(request)).map(drop)
     }
 
     /// Sets the cluster's capacity, which depends on its HSM type.
-    ///
-    /// # Errors
-    /// If the cluster has no majority, or the HSM does not answer.
     pub(crate) fn set_quota(&mut self, quota: ClusterQuota) -> Result<(), Error> {
         let ClusterQuota { keys, asymmetric_keys, users } = quota;
-        self.ask(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users }))?;
-        Ok(())
+        self.call(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users })).map(drop)
     }
 
     /// The statement to sign for a recovery with these HSMs, and its explanation.
-    ///
-    /// # Errors
-    /// If there is nothing to recover, or the HSM does not answer.
     pub(crate) fn recovery_statement(
         &mut self,
         survivors: Vec<String>,
     ) -> Result<RecoveryStatementReply, Error> {
-        let reply = self.ask(AdminOperation::RecoveryStatement(RecoveryStatement { survivors }))?;
-        reply.recovery.ok_or_else(|| self.says_nothing())
+        let reply =
+            self.call(AdminOperation::RecoveryStatement(RecoveryStatement { survivors }))?;
+        reply.recovery.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Goes on without the majority.
-    ///
-    /// # Errors
-    /// If the signatures are not enough, or the HSM does not answer.
-    pub(crate) fn recover(
+    pub fn recover(
         &mut self,
         statement: Vec<u8>,
         signatures: Vec<RecoverySignature>,
     ) -> Result<(), Error> {
-        self.ask(AdminOperation::Recover(Recover { statement, signatures }))?;
-        Ok(())
+        self.call(AdminOperation::Recover(Recover { statement, signatures })).map(drop)
     }
 
     /// The management part of its audit log, from a record on.
-    ///
-    /// # Errors
-    /// If it is not a member, or does not answer.
     pub(crate) fn management_log(&mut self, from: u64) -> Result<ManagementLogReply, Error> {
-        let reply = self.ask(AdminOperation::ManagementLog(ManagementLog { from }))?;
-        reply.management_log.ok_or_else(|| self.says_nothing())
+        let reply = self.call(AdminOperation::ManagementLog(ManagementLog { from }))?;
+        reply.management_log.ok_or_else(|| self.incomplete_reply())
     }
 
     /// The HSM's status and load.
-    ///
-    /// # Errors
-    /// If it serves no clients, or does not answer.
-    pub(crate) fn load(&mut self) -> Result<(StatusReply, LoadReply), Error> {
-        let reply = self.ask(AdminOperation::Load(Load {}))?;
-        reply.status.zip(reply.load).ok_or_else(|| self.says_nothing())
+    pub fn load(&mut self) -> Result<(StatusReply, LoadReply), Error> {
+        let reply = self.call(AdminOperation::Load(Load {}))?;
+        reply.status.zip(reply.load).ok_or_else(|| self.incomplete_reply())
     }
 
     /// Asks the HSM to stop; it will, after it has answered.
-    ///
-    /// # Errors
-    /// If it does not answer.
     pub(crate) fn shut_down(&mut self) -> Result<(), Error> {
-        self.ask(AdminOperation::Shutdown(Shutdown {}))?;
-        Ok(())
+        self.call(AdminOperation::Shutdown(Shutdown {})).map(drop)
     }
 
     /// Waits this long for each answer from now on.
-    ///
-    /// # Errors
-    /// If the system refuses.
-    pub(crate) fn be_patient(&self, patience: Duration) -> Result<(), Error> {
-        let set = self.stream.sock.set_read_timeout(Some(patience));
+    pub(crate) fn set_timeout(&self, timeout: Duration) -> Result<(), Error> {
+        let set = self.stream.sock.set_read_timeout(Some(timeout));
         set.map_err(|e| unreachable(&self.hsm, &e))
     }
 
-    pub(crate) fn says_nothing(&self) -> Error {
+    pub(crate) fn incomplete_reply(&self) -> Error {
         unreachable(&self.hsm, &"its answer says nothing")
     }
 
-    pub(crate) fn ask(&mut self, operation: AdminOperation) -> Result<AdminReply, Error> {
+    pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply, Error> {
         let request = AdminRequest { api_level: API_LEVEL_MAX, operation: Some(operation) };
         frame::write(&mut self.stream, &request, FRAME_BYTES_MAX)
             .map_err(|e| unreachable(&self.hsm, &e))?;
@@ -306,7 +244,7 @@ impl Administration {
 fn unreachable(hsm: &HsmDescription, problem: &dyn std::fmt::Display) -> Error {
     Error::Unreachable {
         hsm: hsm.hsm_id.clone(),
-        address: hsm.administration().to_string(),
+        address: hsm.admin_address().to_string(),
         problem: problem.to_string(),
     }
 }
@@ -316,6 +254,6 @@ fn tls(region: &Region, hsm: &HsmDescription) -> Result<Arc<ClientConfig>, Error
     if !device_file.exists() {
         return Err(Error::NotRunning(hsm.hsm_id.clone()));
     }
-    let device = owner::read_certificate(&device_file)?;
-    pinned::client(pinned::fingerprint(&device), &region.provisioner())
+    let device = certificates::read_certificate(&device_file)?;
+    pinned_tls::client(pinned_tls::fingerprint(&device), &region.provisioner())
 }

@@ -1,13 +1,14 @@
-//! Trouble of a running HSM that only a person can end, and what to do about it.
+//! What an HSM's status means, in words for the operator.
 
-use strongroom_wire::admin::StatusReply;
+use strongroom_pki::calendar;
+use strongroom_wire::admin::{HsmState, StatusReply};
 
-use crate::region::Region;
+use crate::directory::Region;
 
 /// Why a running HSM takes no part, with the cure. Such an HSM may hold changes that no other has, so nothing replaces
 /// it automatically.
-pub(crate) fn of(region: &Region, hsm: &StatusReply) -> Option<String> {
-    let (id, option) = (&hsm.hsm_id, region.option());
+pub fn impairment(region: &Region, hsm: &StatusReply) -> Option<String> {
+    let (id, option) = (&hsm.hsm_id, region.dir_option());
     if let Some(entries) = hsm.older_by {
         return Some(format!(
             "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It neither votes nor \
@@ -35,8 +36,29 @@ pub(crate) fn of(region: &Region, hsm: &StatusReply) -> Option<String> {
 }
 
 /// The same for `status`, which also names a copy that does no harm.
-pub(crate) fn warning(region: &Region, hsm: &StatusReply) -> Option<String> {
+pub fn impairment_warning(region: &Region, hsm: &StatusReply) -> Option<String> {
     let has_copy =
         || format!("two HSMs run as {}: the copy on {} is fenced. Stop it", hsm.hsm_id, hsm.twin);
-    of(region, hsm).or_else(|| (!hsm.twin.is_empty()).then(has_copy))
+    impairment(region, hsm).or_else(|| (!hsm.twin.is_empty()).then(has_copy))
+}
+
+/// Completes "the HSM is …".
+pub fn state_text(state: HsmState) -> &'static str {
+    match state {
+        HsmState::Serving => "serving",
+        HsmState::Waiting => "waiting to be let into a cluster",
+        HsmState::CatchingUp => "catching up",
+        HsmState::CutOff => "cut off from the majority",
+        HsmState::Retired => "no member of the cluster any more",
+    }
+}
+
+/// A leader whose clock is off by more than this hands over.
+pub const CLOCK_SKEW_SECONDS_MAX: u64 = 10;
+
+/// Describes the offset between this machine's clock and an HSM's `time`, in seconds since 1970.
+pub fn clock_offset(hsm_id: &str, time: u64) -> String {
+    let now = calendar::now();
+    let direction = if now > time { "ahead of" } else { "behind" };
+    format!("this machine's clock is {} s {direction} that of {hsm_id}", now.abs_diff(time))
 }

@@ -1,7 +1,11 @@
-//! The owner's part of a region that `up` makes: customerCA, and what it signs.
+//! Certificates and keys in a region's directory: customerCA and what it signs, and the identities of processes.
 //!
-//! On a cluster for real use the owner does this elsewhere, with a CA whose key no HSM host sees;
-//! `docs/spec/wire.md` has the `openssl` commands.
+//! Only a region of `up` has customerCA's key here. In production the owner signs elsewhere, with a key that no HSM's
+//! host sees; `docs/spec/wire.md` has the `openssl` commands.
+
+pub mod expiry;
+pub mod pinned_tls;
+pub(crate) mod resign;
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -17,8 +21,8 @@ use strongroom_pki::Certificate;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
-use crate::error::Error;
-use crate::region::{KeyFiles, Region};
+use crate::Error;
+use crate::directory::{KeyFiles, Region};
 
 /// The validity of a trial region's certificates.
 const FIRST_YEAR: i32 = 2020;
@@ -27,50 +31,41 @@ const LAST_YEAR: i32 = 2049;
 const ENDORSEMENT: &str = "owner's certificate of an HSM";
 
 /// Makes the provisioner's key and certificate, if they are missing.
-///
-/// # Errors
-/// If they cannot be made or written.
-pub(crate) fn make_provisioner(files: &KeyFiles) -> Result<(), Error> {
-    make_identity(files, "Strongroom provisioner")
+pub fn create_provisioner_identity(files: &KeyFiles) -> Result<(), Error> {
+    create_identity(files, "Strongroom provisioner")
 }
 
 /// Makes the key and certificate that a process is known by, if they are missing.
-///
-/// # Errors
-/// As [`make_provisioner`].
-pub(crate) fn make_identity(files: &KeyFiles, common_name: &str) -> Result<(), Error> {
-    let mut params = named(common_name);
+pub fn create_identity(files: &KeyFiles, common_name: &str) -> Result<(), Error> {
+    let mut params = params_named(common_name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    make(files, "certificate of a process", &params)
+    create_self_signed(files, "certificate of a process", &params)
 }
 
 /// Makes a TLS server's certificate for an address, in place of an older one. It is self-signed: a key under customerCA
 /// could pose as a cluster.
-pub(crate) fn make_server(
+pub fn create_server_certificate(
     files: &KeyFiles,
     common_name: &str,
     address: IpAddr,
 ) -> Result<(), Error> {
     const WHAT: &str = "TLS certificate";
-    let mut params = named(common_name);
+    let mut params = params_named(common_name);
     params.subject_alt_names = vec![
         SanType::IpAddress(address),
-        SanType::DnsName("localhost".try_into().map_err(making(WHAT))?),
+        SanType::DnsName("localhost".try_into().map_err(creating(WHAT))?),
     ];
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     if files.certificate.exists() {
         std::fs::remove_file(&files.certificate).map_err(Error::file(&files.certificate))?;
     }
-    make(files, WHAT, &params)
+    create_self_signed(files, WHAT, &params)
 }
 
 /// Makes customerCA, if it is missing.
-///
-/// # Errors
-/// As [`make_provisioner`].
-pub(crate) fn make_customer_ca(files: &KeyFiles) -> Result<(), Error> {
-    make(files, "customerCA", &customer_ca())
+pub(crate) fn create_customer_ca(files: &KeyFiles) -> Result<(), Error> {
+    create_self_signed(files, "customerCA", &customer_ca())
 }
 
 /// Signs a cluster's request with customerCA. Gives the cluster's certificate, PEM.
@@ -88,7 +83,7 @@ pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String, Er
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.use_authority_key_identifier_extension = true;
     let issuer = Issuer::new(customer_ca(), read_key(&files.key)?);
-    Ok(params.signed_by(&request.key, &issuer).map_err(making(WHAT))?.pem())
+    Ok(params.signed_by(&request.key, &issuer).map_err(creating(WHAT))?.pem())
 }
 
 /// The pin of a PEM certificate's key.
@@ -103,9 +98,6 @@ pub(crate) fn key_of(certificate: &str) -> Result<[u8; 32], Error> {
 }
 
 /// SHA-256 of the key of a device certificate, DER. Members identify an HSM by it.
-///
-/// # Errors
-/// If it does not parse.
 pub(crate) fn key_of_device(certificate: &[u8]) -> Result<[u8; 32], Error> {
     let certificate = Certificate::from_der(certificate).map_err(|e| Error::Certificate {
         what: "an HSM's device certificate",
@@ -126,8 +118,8 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
         .map_err(|problem| Error::Certificate { what: ENDORSEMENT, problem })?;
     let (host, owner) = (region.host(), region.customer_ca());
     if host.certificate.exists() {
-        let (mut chain, issuer) = enrolled(&host)?;
-        chain.push(endorsed(&device, &issuer)?);
+        let (mut chain, issuer) = enrolment_chain(&host)?;
+        chain.push(certify_device(&device, &issuer)?);
         return Ok(chain);
     }
     if !owner.key.exists() {
@@ -138,18 +130,18 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
             host.key.display(),
         )));
     }
-    let mut join = named(strongroom_pki::chain::JOIN_NAME);
+    let mut join = params_named(strongroom_pki::chain::JOIN_NAME);
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     join.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let join_key = KeyPair::generate().map_err(making(ENDORSEMENT))?;
+    let join_key = KeyPair::generate().map_err(creating(ENDORSEMENT))?;
     let owner = Issuer::new(customer_ca(), read_key(&owner.key)?);
-    let joins = join.signed_by(&join_key, &owner).map_err(making(ENDORSEMENT))?;
-    let hsm = endorsed(&device, &Issuer::new(join, join_key))?;
+    let joins = join.signed_by(&join_key, &owner).map_err(creating(ENDORSEMENT))?;
+    let hsm = certify_device(&device, &Issuer::new(join, join_key))?;
     Ok(vec![joins.der().to_vec(), hsm])
 }
 
 /// The certificates by which the owner has enrolled this host, and a signer for the last of them.
-fn enrolled(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>), Error> {
+fn enrolment_chain(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>), Error> {
     let bad = |problem: String| Error::file(&host.certificate)(problem);
     let chain = read(&host.certificate, |file| pem::certificates(file, usize::MAX))
         .map_err(Error::file(&host.certificate))?;
@@ -168,10 +160,10 @@ fn enrolled(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>),
 }
 
 /// A certificate over an HSM's device key, DER.
-fn endorsed(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<u8>, Error> {
-    let mut hsm = named("Strongroom HSM");
+fn certify_device(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<u8>, Error> {
+    let mut hsm = params_named("Strongroom HSM");
     hsm.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    Ok(hsm.signed_by(device, issuer).map_err(making(ENDORSEMENT))?.der().to_vec())
+    Ok(hsm.signed_by(device, issuer).map_err(creating(ENDORSEMENT))?.der().to_vec())
 }
 
 /// Signs with a private key in a file: ECDSA in DER, or RSA in PKCS#1 v1.5. Gives the public key,
@@ -179,66 +171,61 @@ fn endorsed(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<
 ///
 /// # Errors
 /// If the file holds no key of P-256, P-384 or RSA.
-pub(crate) fn sign(key: &Path, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
+pub fn sign(key: &Path, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
     let pair = read_key(key)?;
     let signature = pair.sign(message).map_err(Error::file(key))?;
     Ok((pair.subject_public_key_info(), signature))
 }
 
 /// A public key in a file: SubjectPublicKeyInfo in DER.
-///
-/// # Errors
-/// The file has none.
 pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Error> {
     read(path, key::public).map_err(Error::file(path))
 }
 
 /// A certificate in a file.
-///
-/// # Errors
-/// The file has none.
-pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, Error> {
+pub fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, Error> {
     Ok(read(path, pem::certificate).map_err(Error::file(path))?.into())
 }
 
 /// The same, parsed.
-pub(crate) fn parse_certificate(path: &Path) -> Result<Certificate, Error> {
+pub fn parse_certificate(path: &Path) -> Result<Certificate, Error> {
     Certificate::from_der(&read_certificate(path)?).map_err(Error::file(path))
 }
 
 /// A private key in a file.
-///
-/// # Errors
-/// The file has none.
-pub(crate) fn read_key(path: &Path) -> Result<KeyPair, Error> {
+pub fn read_key(path: &Path) -> Result<KeyPair, Error> {
     let pkcs8 = read(path, key::private).map_err(Error::file(path))?;
     KeyPair::try_from(pkcs8.as_slice()).map_err(Error::file(path))
 }
 
 /// Makes a self-signed certificate and its key. The certificate is written last: if it is there, both are. A key that
 /// has lost its certificate stays.
-fn make(files: &KeyFiles, what: &'static str, params: &CertificateParams) -> Result<(), Error> {
+fn create_self_signed(
+    files: &KeyFiles,
+    what: &'static str,
+    params: &CertificateParams,
+) -> Result<(), Error> {
     if files.certificate.exists() {
         return Ok(());
     }
     let key = if files.key.exists() {
         read_key(&files.key)?
     } else {
-        KeyPair::generate().map_err(making(what))?
+        KeyPair::generate().map_err(creating(what))?
     };
-    let certificate = params.self_signed(&key).map_err(making(what))?;
+    let certificate = params.self_signed(&key).map_err(creating(what))?;
     write_atomically(&files.key, Zeroizing::new(key.serialize_pem()).as_bytes())?;
     Ok(write_atomically(&files.certificate, certificate.pem().as_bytes())?)
 }
 
 fn customer_ca() -> CertificateParams {
-    let mut params = named("customerCA");
+    let mut params = params_named("customerCA");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn named(common_name: &str) -> CertificateParams {
+fn params_named(common_name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "Strongroom region for development");
@@ -252,6 +239,6 @@ fn validity(params: &mut CertificateParams) {
     params.not_after = rcgen::date_time_ymd(LAST_YEAR, 12, 31);
 }
 
-fn making(what: &'static str) -> impl FnOnce(rcgen::Error) -> Error {
+fn creating(what: &'static str) -> impl FnOnce(rcgen::Error) -> Error {
     move |error| Error::Certificate { what, problem: error.to_string() }
 }

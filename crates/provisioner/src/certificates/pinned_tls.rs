@@ -9,20 +9,16 @@ use rustls::{ClientConfig, ServerConfig};
 use strongroom_files::hex;
 use strongroom_pki::tls::TlsVerifier;
 
-use crate::error::Error;
-use crate::owner;
-use crate::region::KeyFiles;
+use crate::directory::KeyFiles;
+use crate::{Error, certificates};
 
 /// SHA-256 of a certificate, in hexadecimal digits.
-pub(crate) fn fingerprint(certificate: &[u8]) -> String {
+pub fn fingerprint(certificate: &[u8]) -> String {
     hex(digest(&SHA256, certificate).as_ref())
 }
 
 /// The configuration of a client that shows `own`, and takes the one server with this certificate.
-///
-/// # Errors
-/// If a file does not read.
-pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>, Error> {
+pub fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>, Error> {
     let provider = Arc::new(backend::default_provider());
     let verifier = TlsVerifier::accepting(move |shown| fingerprint(shown.der()) == server);
     let (certificate, key) = identity(own)?;
@@ -38,10 +34,7 @@ pub(crate) fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>
 
 /// The configuration of a server that shows `own`, and accepts any client that proves its certificate's key. The server
 /// must check afterwards whose certificate it is.
-///
-/// # Errors
-/// If a file does not read.
-pub(crate) fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
+pub fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
     let provider = Arc::new(backend::default_provider());
     let verifier = TlsVerifier::accepting(|_| true);
     let (certificate, key) = identity(own)?;
@@ -57,8 +50,8 @@ pub(crate) fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
 }
 
 fn identity(own: &KeyFiles) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), Error> {
-    let certificate = owner::read_certificate(&own.certificate)?;
-    let key = owner::read_key(&own.key)?.serialize_der();
+    let certificate = certificates::read_certificate(&own.certificate)?;
+    let key = certificates::read_key(&own.key)?.serialize_der();
     Ok((certificate, key.try_into().map_err(Error::file(&own.key))?))
 }
 

@@ -7,12 +7,12 @@ use der::{Decode as _, Encode as _, Tag, Tagged as _};
 use rcgen::{CertificateParams, KeyPair, SigningKey as _};
 use strongroom_pki::{Certificate, calendar};
 
-use crate::error::Error;
+use crate::Error;
 
-type Failure = Box<dyn std::error::Error>;
+type ResignError = Box<dyn std::error::Error>;
 
 /// `old`, signed again with `key`, and valid for at least this many days from now.
-pub(super) fn with_lifetime(
+pub(crate) fn with_lifetime(
     old: &Certificate,
     key: &KeyPair,
     days: u32,
@@ -21,7 +21,7 @@ pub(super) fn with_lifetime(
         .map_err(|e| Error::Certificate { what: "renewed certificate", problem: e.to_string() })
 }
 
-fn resign(old: &Certificate, key: &KeyPair, days: u32) -> Result<Certificate, Failure> {
+fn resign(old: &Certificate, key: &KeyPair, days: u32) -> Result<Certificate, ResignError> {
     // rcgen encodes the key's signature algorithm and the date only as parts of a certificate.
     let (year, month, day) =
         calendar::date(calendar::now() / calendar::DAY_SECONDS + u64::from(days) + 1);
@@ -54,7 +54,7 @@ fn parts<const N: usize>(sequence: &Any) -> der::Result<[Any; N]> {
 }
 
 /// They are the first and the third sequence, with or without a version in front.
-fn algorithm_and_validity(fields: &mut [Any]) -> Result<(&mut Any, &mut Any), Failure> {
+fn algorithm_and_validity(fields: &mut [Any]) -> Result<(&mut Any, &mut Any), ResignError> {
     let mut sequences = fields.iter_mut().filter(|field| field.tag() == Tag::Sequence);
     Ok(sequences.next().zip(sequences.nth(1)).ok_or("it has no validity")?)
 }

@@ -10,27 +10,27 @@ use strongroom_hsm::{describe_backup, mode_name};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
-use crate::administration::Administration;
-use crate::fleet::{self, Started};
-use crate::machine::{Machine, Result, failure, later};
-use crate::{clusters, members};
+use super::{ProcessProvisioner, Result, final_if_refused, retryable};
+use crate::admin::state_text;
+use crate::directory::clusters;
+use crate::driver;
 
-impl BackupOperations for Machine {
+impl BackupOperations for ProcessProvisioner {
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<()> {
-        let region = self.any_folder(cluster_id);
-        let (mut hsm, _) = self.one_of(&region)?;
+        let region = self.region.cluster(cluster_id);
+        let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
         // The cluster of `up` has a backup key of its own, even if the region file names none.
-        let is_allowed = self.fleet.is_some() || !clusters::is_made_by_api(&region);
-        let fleet = is_allowed && region.description().map_err(later)?.fleet.is_some();
-        hsm.back_up(file, fleet).map_err(failure)
+        let is_allowed = self.backup_key_dir.is_some() || !clusters::is_api_managed(&region);
+        let fleet = is_allowed && region.description().map_err(retryable)?.backup_key_dir.is_some();
+        hsm.back_up(file, fleet).map_err(final_if_refused)
     }
 
     fn describe(&self, file: &Path) -> std::result::Result<BackupMetadata, String> {
-        let told = describe_backup(file).map_err(|e| e.to_string())?;
+        let backup = describe_backup(file).map_err(|e| e.to_string())?;
         Ok(BackupMetadata {
-            mode: mode_name(told.fips).to_owned(),
-            cluster_certificate: pem::encode("CERTIFICATE", &told.cluster_certificate),
-            trust_anchor: pem::encode("CERTIFICATE", &told.trust_anchor),
+            mode: mode_name(backup.fips).to_owned(),
+            cluster_certificate: pem::encode("CERTIFICATE", &backup.cluster_certificate),
+            trust_anchor: pem::encode("CERTIFICATE", &backup.trust_anchor),
         })
     }
 
@@ -41,40 +41,36 @@ impl BackupOperations for Machine {
         policy: JoinPolicy,
         file: &Path,
     ) -> Result<()> {
-        let region = self.folder(cluster_id);
-        let mut description = region.description().map_err(later)?;
-        let told = describe_backup(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
+        let region = self.region.api_cluster(cluster_id);
+        let mut description = region.description().map_err(retryable)?;
+        let backup = describe_backup(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
         // HSMs that join check the cluster by it.
-        let anchor = pem::encode("CERTIFICATE", &told.trust_anchor);
+        let anchor = pem::encode("CERTIFICATE", &backup.trust_anchor);
         let path = region.customer_ca().certificate;
-        write_atomically(&path, anchor.as_bytes()).map_err(|e| later(e.into()))?;
-        self.describe_place(&region, &mut description, place, policy, true)?;
+        write_atomically(&path, anchor.as_bytes()).map_err(|e| retryable(e.into()))?;
+        self.save_placement(&region, &mut description, place, policy, true)?;
         stop_point("restore-hsm:described");
 
         let Some(hsm) = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id).cloned()
         else {
             return Err(ProvisionError::Later("it has left meanwhile".to_owned()));
         };
-        for started in fleet::start(&region, &description, std::slice::from_ref(&hsm), false) {
-            if let Started::Now(child) = started.map_err(later)? {
-                self.adopt_child(child);
-            }
-        }
-        let mut administration = Administration::connect(&region, &hsm).map_err(later)?;
-        let mut status = administration.status().map_err(later)?;
+        self.start(&region, &description, &hsm)?;
+        let mut admin = driver::connect(&region, &hsm).map_err(retryable)?;
+        let mut status = admin.status().map_err(retryable)?;
         if status.state() == HsmState::Waiting {
-            administration.give_backup(file, true).map_err(failure)?;
+            admin.send_backup(file, true).map_err(final_if_refused)?;
             stop_point("restore-hsm:restored");
-            status = administration.status().map_err(later)?;
+            status = admin.status().map_err(retryable)?;
         }
         // The owner certified the original cluster, so HSMs and clients use its id.
         if description.cluster_id != status.cluster_id && !status.cluster_id.is_empty() {
             description.cluster_id.clone_from(&status.cluster_id);
-            region.describe(&description).map_err(later)?;
+            region.save_description(&description).map_err(retryable)?;
         }
         match status.state() {
             HsmState::Serving => Ok(()),
-            state => Err(ProvisionError::Later(members::word(state).to_owned())),
+            state => Err(ProvisionError::Later(state_text(state).to_owned())),
         }
     }
 }

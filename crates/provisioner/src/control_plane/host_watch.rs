@@ -9,107 +9,104 @@ use std::time::{Duration, Instant};
 
 use strongroom_control::PlacementConstraints;
 
-use super::hosts::{Host, Hosts};
-use super::messages::{Offer, Reply, Request};
-use crate::error::Error;
+use crate::Error;
+use crate::driver::agent_protocol::{AgentReply, AgentRequest, HostCapacity};
+use crate::driver::{EnrolledHost, HostRegistry};
 
 const TICK: Duration = Duration::from_secs(1);
 
 /// The control plane's view of its hosts.
 pub(crate) struct HostWatch {
-    hosts: Hosts,
+    hosts: HostRegistry,
     /// A host that is silent for this long is lost.
-    patience: Duration,
-    seen: Mutex<BTreeMap<String, Seen>>,
+    timeout: Duration,
+    state: Mutex<BTreeMap<String, HostState>>,
 }
 
 #[derive(Clone, Default)]
-struct Seen {
+struct HostState {
     /// Its latest offer; the agent may have been started with other options.
-    offer: Option<Offer>,
+    capacity: Option<HostCapacity>,
     /// When it stopped answering.
     silent: Option<Instant>,
 }
 
 impl HostWatch {
     /// Watches for as long as the process lives.
-    pub(crate) fn start(hosts: Hosts, patience: Duration) -> Arc<Self> {
-        let watch = Arc::new(Self { hosts, patience, seen: Mutex::default() });
+    pub(super) fn start(hosts: HostRegistry, timeout: Duration) -> Arc<Self> {
+        let watch = Arc::new(Self { hosts, timeout, state: Mutex::default() });
         let watcher = Arc::clone(&watch);
         thread::spawn(move || {
             loop {
-                watcher.look();
+                watcher.poll_all();
                 thread::sleep(TICK);
             }
         });
         watch
     }
 
-    fn look(&self) {
+    fn poll_all(&self) {
         let hosts = self.known();
         thread::scope(|scope| {
             for host in &hosts {
-                scope.spawn(move || self.look_at(host));
+                scope.spawn(move || self.poll(host));
             }
         });
     }
 
-    fn look_at(&self, host: &Host) {
-        let answer = self.hosts.ask_at(host, &Request::Offer);
+    fn poll(&self, host: &EnrolledHost) {
+        let answer = self.hosts.call_host(host, &AgentRequest::Capacity);
         let answers = answer.is_ok();
-        let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let seen = all.entry(host.name.clone()).or_default();
+        let mut all = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = all.entry(host.name.clone()).or_default();
         match answer {
             Ok(reply) => {
-                if seen.silent.take().is_some() {
+                if state.silent.take().is_some() {
                     tracing::info!(host = host.name, "answers again");
                 }
-                if let Reply::Offer(offer) = reply {
-                    seen.offer = Some(offer);
+                if let AgentReply::Capacity(capacity) = reply {
+                    state.capacity = Some(capacity);
                 }
             }
-            Err(e) if seen.silent.is_none() => {
+            Err(e) if state.silent.is_none() => {
                 tracing::warn!("{e}");
-                seen.silent = Some(Instant::now());
+                state.silent = Some(Instant::now());
             }
             Err(_) => {}
         }
         drop(all);
-        if answers && let Err(e) = self.hosts.settle(&host.name) {
+        if answers && let Err(e) = self.hosts.send_queued_erases(&host.name) {
             tracing::warn!("{e}");
         }
     }
 
-    fn known(&self) -> Vec<Host> {
+    fn known(&self) -> Vec<EnrolledHost> {
         self.hosts.all().unwrap_or_else(|e| {
             tracing::error!("the enrolled hosts: {e}");
             Vec::new()
         })
     }
 
-    fn seen(&self, name: &str) -> Seen {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.get(name).cloned().unwrap_or_default()
+    fn state(&self, name: &str) -> HostState {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.get(name).cloned().unwrap_or_default()
     }
 
     /// The enrolled hosts as they are now; one that does not answer has room for nobody.
-    pub(crate) fn all(&self) -> Vec<Host> {
-        let as_it_is = |host: Host| {
-            let seen = self.seen(&host.name);
-            let mut offer = seen.offer.unwrap_or(host.offer);
-            if seen.silent.is_some() {
-                offer.hsms_max = 0;
+    pub(super) fn all(&self) -> Vec<EnrolledHost> {
+        let current = |host: EnrolledHost| {
+            let state = self.state(&host.name);
+            let mut capacity = state.capacity.unwrap_or(host.capacity);
+            if state.silent.is_some() {
+                capacity.hsms_max = 0;
             }
-            Host { offer, ..host }
+            EnrolledHost { capacity, ..host }
         };
-        self.known().into_iter().map(as_it_is).collect()
+        self.known().into_iter().map(current).collect()
     }
 
     /// The host that has an address.
-    ///
-    /// # Errors
-    /// If a file does not read.
-    pub(crate) fn of(&self, address: IpAddr) -> Result<Option<String>, Error> {
+    pub(super) fn of(&self, address: IpAddr) -> Result<Option<String>, Error> {
         self.hosts.all()?;
         Ok(self.all().into_iter().find(|host| host.has(address)).map(|host| host.name))
     }
@@ -117,9 +114,9 @@ impl HostWatch {
     /// Whether a host is given up: it is not enrolled any more, or has been silent for long.
     pub(crate) fn has_lost(&self, name: Option<&str>) -> bool {
         name.is_some_and(|name| {
-            let silent = self.seen(name).silent;
+            let silent = self.state(name).silent;
             matches!(self.hosts.find(name), Ok(None))
-                || silent.is_some_and(|since| since.elapsed() >= self.patience)
+                || silent.is_some_and(|since| since.elapsed() >= self.timeout)
         })
     }
 }
@@ -127,21 +124,22 @@ impl HostWatch {
 /// An address on the host of the zone that has room and the fewest HSMs, first of this cluster, then of all. `only`
 /// restricts the choice to one host.
 pub(crate) fn place_on(
-    hosts: &[Host],
+    hosts: &[EnrolledHost],
     search: &PlacementConstraints<'_>,
     only: Option<Option<&str>>,
 ) -> Option<IpAddr> {
-    let count =
-        |host: &Host, of: &[IpAddr]| of.iter().filter(|address| host.has(**address)).count();
-    let free = |host: &Host| {
+    let count = |host: &EnrolledHost, of: &[IpAddr]| {
+        of.iter().filter(|address| host.has(**address)).count()
+    };
+    let free = |host: &EnrolledHost| {
         let is_free = |address: &&IpAddr| host.has(**address) && !search.taken.contains(address);
         search.addresses.iter().find(is_free).copied()
     };
     hosts
         .iter()
         .filter(|host| only.is_none_or(|only| only == Some(host.name.as_str())))
-        .filter(|host| host.offer.zone == search.zone)
-        .filter(|host| count(host, search.taken) < host.offer.hsms_max)
+        .filter(|host| host.capacity.zone == search.zone)
+        .filter(|host| count(host, search.taken) < host.capacity.hsms_max)
         .filter_map(|host| Some((host, free(host)?)))
         .min_by_key(|(host, _)| (count(host, search.siblings), count(host, search.taken)))
         .map(|(_, address)| address)
@@ -151,13 +149,13 @@ pub(crate) fn place_on(
 mod tests {
     use super::*;
 
-    fn host(name: &str, zone: &str, last: u8, hsms_max: usize) -> Host {
+    fn host(name: &str, zone: &str, last: u8, hsms_max: usize) -> EnrolledHost {
         let addresses = (0..3).map(|n| IpAddr::from([10, 0, 1, last + n])).collect();
-        Host {
+        EnrolledHost {
             name: name.to_owned(),
             address: ([10, 0, 1, last], 2226).into(),
             fingerprint: String::new(),
-            offer: Offer { zone: zone.to_owned(), addresses, hsms_max },
+            capacity: HostCapacity { zone: zone.to_owned(), addresses, hsms_max },
         }
     }
 

@@ -1,12 +1,14 @@
-//! The provisioner of a control plane: clusters, and HSMs as processes on this machine and, by their agents,
-//! on others.
+//! The provisioner of a control plane: it turns the API's tasks into changes of `region.json`, and reconciles.
 //!
-//! Each cluster is a folder like `up`'s. The provisioner writes the desired state into `region.json`, then runs `up`'s
-//! idempotent steps. It only observes the cluster that `up` made.
+//! Each cluster is a directory like that of `up`. The cluster that `up` created is only observed.
+
+mod backups;
+mod host_watch;
+mod observer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::Child;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,28 +24,29 @@ use strongroom_hsm::check_owner_certificates;
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::message::ClusterPhase;
-use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::host::{HostWatch, errands, place_on};
-use crate::region::{Description, HsmDescription, Leaving, Region};
-use crate::running::Running;
-use crate::seal::SealArgument;
-use crate::steps::Steps;
-use crate::{clusters, fleet, members, owner, private_folder, remembered};
+use self::host_watch::{HostWatch, place_on};
+use crate::admin::{AdminClient, impairment, state_text};
+use crate::directory::{
+    ClusterDescription, HsmDescription, PendingRemoval, Region, addresses, clusters,
+    create_private_dir, markers,
+};
+use crate::driver::{AgentClient, HostRegistry, StartOutcome, supervisor};
+use crate::reconcile::Reconciler;
+use crate::seal::SealSetting;
+use crate::{Error, Progress, certificates, driver};
 
 /// Ten times the longest silence of a running member.
-const HEARD_LATELY_MS: u64 = 10_000;
+const RECENT_CONTACT_MS: u64 = 10_000;
 
 /// Runs the HSMs of a control plane.
-pub(crate) struct Machine {
+pub struct ProcessProvisioner {
     region: Region,
     port_offset: u16,
     /// The folder of the region's backup key, if its HSMs have one.
-    pub(crate) fleet: Option<PathBuf>,
+    backup_key_dir: Option<PathBuf>,
     /// The seal of this machine's HSMs.
-    seal: SealArgument,
+    seal: SealSetting,
     /// How many HSMs may run on this machine.
     here_max: usize,
     /// The other machines.
@@ -54,47 +57,48 @@ pub(crate) struct Machine {
     impaired: Mutex<BTreeMap<String, String>>,
 }
 
-pub(crate) type Result<T> = std::result::Result<T, ProvisionError>;
+type Result<T> = std::result::Result<T, ProvisionError>;
 
 /// Only an HSM's own refusal is final. Other errors may pass.
-pub(crate) fn failure(error: Error) -> ProvisionError {
+fn final_if_refused(error: Error) -> ProvisionError {
     match error {
-        Error::Refused(words) => ProvisionError::Refused(words),
+        Error::Refused(message) => ProvisionError::Refused(message),
         other => ProvisionError::Later(other.to_string()),
     }
 }
 
-pub(crate) fn later(error: Error) -> ProvisionError {
+fn retryable(error: Error) -> ProvisionError {
     match error {
-        Error::HostAway { .. } => ProvisionError::Away(error.to_string()),
+        Error::HostUnreachable { .. } => ProvisionError::Away(error.to_string()),
         other => ProvisionError::Later(other.to_string()),
     }
 }
 
 /// Gives existing HSMs this seal from their next start on.
-fn seal_with(region: &Region, seal: &SealArgument) -> std::result::Result<(), Error> {
-    if *seal == SealArgument::File {
+fn apply_seal(region: &Region, seal: &SealSetting) -> std::result::Result<(), Error> {
+    if *seal == SealSetting::File {
         return Ok(());
     }
-    let clusters = region.made_clusters()?.into_iter();
+    let clusters = region.api_clusters()?.into_iter();
     for (cluster, description) in clusters.filter(|(_, description)| description.seal != *seal) {
-        cluster.describe(&Description { seal: seal.clone(), ..description })?;
+        cluster.save_description(&ClusterDescription { seal: seal.clone(), ..description })?;
     }
     Ok(())
 }
 
-impl Machine {
-    pub(crate) fn new(region: &Region, settings: HsmSettings, seal: SealArgument) -> Self {
+impl ProcessProvisioner {
+    /// Starts watching the region's hosts.
+    pub fn new(region: &Region, settings: HsmSettings, seal: SealSetting) -> Self {
         let HsmSettings { port_offset, fleet, here_max, host_lost } = settings;
-        let hosts = HostWatch::start(region.hosts(), host_lost);
+        let hosts = HostWatch::start(HostRegistry::of(region), host_lost);
         let (region, children) = (region.clone(), Mutex::default());
-        if let Err(e) = seal_with(&region, &seal) {
+        if let Err(e) = apply_seal(&region, &seal) {
             tracing::error!("existing HSMs keep their old seal: {e}");
         }
         Self {
             region,
             port_offset,
-            fleet,
+            backup_key_dir: fleet,
             seal,
             here_max,
             hosts,
@@ -103,27 +107,37 @@ impl Machine {
         }
     }
 
-    /// Keeps a child HSM, to reap it later.
-    pub(crate) fn adopt_child(&self, child: Child) {
-        self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
+    /// Starts an HSM, and keeps its process to reap it later.
+    fn start(
+        &self,
+        region: &Region,
+        description: &ClusterDescription,
+        hsm: &HsmDescription,
+    ) -> Result<()> {
+        if let StartOutcome::Spawned(child) =
+            driver::of(region, hsm).start(description, false).map_err(retryable)?
+        {
+            self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
+        }
+        Ok(())
     }
 
     /// Records an HSM's place in the cluster's description, and for a new HSM whether it joins or founds the cluster.
-    pub(crate) fn describe_place(
+    fn save_placement(
         &self,
         region: &Region,
-        description: &mut Description,
+        description: &mut ClusterDescription,
         place: &HsmPlacement,
         policy: JoinPolicy,
         joins: bool,
     ) -> Result<()> {
-        let mark = clusters::parked_mark(region);
+        let mark = clusters::parked_marker(region);
         if mark.exists() {
-            fs::remove_file(&mark).map_err(|e| later(Error::file(&mark)(e)))?;
+            fs::remove_file(&mark).map_err(|e| retryable(Error::file(&mark)(e)))?;
         }
         let before = description.clone();
         description.owner_admits = policy == JoinPolicy::Owner;
-        description.fleet.clone_from(&self.fleet);
+        description.backup_key_dir.clone_from(&self.backup_key_dir);
         match description.hsms.iter_mut().find(|hsm| hsm.hsm_id == place.hsm_id) {
             // A parked HSM comes back, perhaps elsewhere; or an attempt is repeated.
             Some(hsm) => {
@@ -134,62 +148,38 @@ impl Machine {
             None => description.hsms.push(self.new_hsm(place, joins)?),
         }
         if *description != before {
-            region.describe(description).map_err(later)?;
+            region.save_description(description).map_err(retryable)?;
         }
         Ok(())
     }
 
     fn new_hsm(&self, place: &HsmPlacement, joins: bool) -> Result<HsmDescription> {
-        let host = self.hosts.of(place.address).map_err(later)?;
+        let host = self.hosts.of(place.address).map_err(retryable)?;
         if host.is_none() && self.here_max == 0 {
             return Err(ProvisionError::Later(format!(
                 "no host has the address {}",
                 place.address
             )));
         }
-        Ok(HsmDescription {
-            hsm_id: place.hsm_id.clone(),
-            address: place.address,
-            address_v6: place.address_v6,
-            port_offset: place.port_offset,
-            zone: place.zone.clone(),
-            joins,
-            witness: false,
-            host,
-            leaving: None,
-        })
-    }
-
-    /// The folder of a cluster of the control plane.
-    pub(crate) fn folder(&self, cluster_id: &str) -> Region {
-        Region::at(&self.region.control().join("clusters").join(cluster_id))
-    }
-
-    /// A cluster's folder, `up`'s too.
-    pub(crate) fn any_folder(&self, cluster_id: &str) -> Region {
-        match self.region.find() {
-            Ok(Some(description)) if description.cluster_id == cluster_id => self.region.clone(),
-            _ => self.folder(cluster_id),
-        }
+        let hsm = HsmDescription::new(
+            place.hsm_id.clone(),
+            place.address,
+            place.port_offset,
+            &place.zone,
+        );
+        Ok(HsmDescription { address_v6: place.address_v6, joins, host, ..hsm })
     }
 
     /// Makes a cluster match its description.
-    fn settle(&self, region: &Region, description: &mut Description) -> Result<()> {
-        let mut running = Running::default();
-        let mut steps = Steps::silent();
-        let started = running.start(region, description, false, &mut steps);
-        let settled = started.and_then(|()| running.settle(region, description, false, &mut steps));
+    fn reconcile(&self, region: &Region, description: &mut ClusterDescription) -> Result<()> {
+        let mut reconciler = Reconciler::new(false);
+        let mut progress = Progress::new(|_| {});
+        let started = reconciler.start(region, description, &mut progress);
+        let settled =
+            started.and_then(|()| reconciler.reconcile_members(region, description, &mut progress));
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
-        children.extend(running.children.into_iter().map(|(_, child)| child));
-        settled.map_err(later)
-    }
-
-    /// Whether an HSM could listen at an address of this machine.
-    fn is_free(&self, address: IpAddr) -> bool {
-        [PORT_CLIENTS, PORT_ADMINISTRATION, PORT_PEERS].into_iter().all(|port| {
-            let port = port.saturating_add(self.port_offset);
-            TcpListener::bind(SocketAddr::new(address, port)).is_ok()
-        })
+        children.extend(reconciler.children.into_iter().map(|(_, child)| child));
+        settled.map_err(retryable)
     }
 
     /// Forgets processes that have ended.
@@ -199,125 +189,114 @@ impl Machine {
     }
 
     fn restart_all(&self, region: &Region, cluster_id: &str) -> Result<()> {
-        for hsm in region.description().map_err(later)?.serving() {
+        for hsm in region.description().map_err(retryable)?.serving() {
             self.restart_hsm(cluster_id, &hsm.hsm_id)?;
         }
         Ok(())
     }
 
     /// An HSM of the cluster that answers.
-    pub(crate) fn one_of(&self, region: &Region) -> Result<(Administration, StatusReply)> {
-        let hsms = region.description().map_err(later)?.serving();
+    fn connect_to_serving_hsm(&self, region: &Region) -> Result<(AdminClient, StatusReply)> {
+        let hsms = region.description().map_err(retryable)?.serving();
         let mut why = ProvisionError::Later("the cluster has no HSM".to_owned());
         for hsm in &hsms {
-            let answers = Administration::connect(region, hsm).and_then(|mut administration| {
-                let status = administration.status()?;
-                Ok((administration, status))
+            let answers = driver::connect(region, hsm).and_then(|mut admin| {
+                let status = admin.status()?;
+                Ok((admin, status))
             });
             match answers {
-                Ok((administration, status)) if status.state() == HsmState::Serving => {
-                    return Ok((administration, status));
+                Ok((admin, status)) if status.state() == HsmState::Serving => {
+                    return Ok((admin, status));
                 }
                 Ok((_, status)) => {
                     why = ProvisionError::Later(format!(
                         "{} is {}",
                         hsm.hsm_id,
-                        members::word(status.state())
+                        state_text(status.state())
                     ));
                 }
-                Err(e) => why = later(e),
+                Err(e) => why = retryable(e),
             }
         }
         Err(why)
     }
 }
 
-impl Provisioner for Machine {
+impl Provisioner for ProcessProvisioner {
     fn create_cluster(&self, cluster_id: &str, fips: bool) -> Result<()> {
-        let region = self.folder(cluster_id);
+        let region = self.region.api_cluster(cluster_id);
         let make = || {
-            private_folder::make(region.dir())?;
-            owner::make_provisioner(&region.provisioner())?;
+            create_private_dir(region.dir())?;
+            certificates::create_provisioner_identity(&region.provisioner())?;
             if region.find()?.is_none() {
                 let (cluster_id, seal) = (cluster_id.to_owned(), self.seal.clone());
-                region.describe(&Description {
+                region.save_description(&ClusterDescription {
                     cluster_id,
                     fips,
                     seal,
-                    ..Description::default()
+                    ..ClusterDescription::default()
                 })?;
             }
             Ok(())
         };
-        make().map_err(later)
+        make().map_err(retryable)
     }
 
     fn add_hsm(&self, cluster_id: &str, place: &HsmPlacement, policy: JoinPolicy) -> Result<()> {
-        let region = self.folder(cluster_id);
-        let mut description = region.description().map_err(later)?;
+        let region = self.region.api_cluster(cluster_id);
+        let mut description = region.description().map_err(retryable)?;
         let joins = !description.hsms.is_empty();
-        self.describe_place(&region, &mut description, place, policy, joins)?;
+        self.save_placement(&region, &mut description, place, policy, joins)?;
         stop_point("add-hsm:described");
-        self.settle(&region, &mut description)?;
+        self.reconcile(&region, &mut description)?;
         let added = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id);
-        let status = added.map(|hsm| Administration::connect(&region, hsm)?.status());
+        let status = added.map(|hsm| driver::status(&region, hsm));
         match status {
             Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
-            Some(Ok(status)) => {
-                Err(ProvisionError::Later(members::word(status.state()).to_owned()))
-            }
-            Some(Err(e)) => Err(later(e)),
+            Some(Ok(status)) => Err(ProvisionError::Later(state_text(status.state()).to_owned())),
+            Some(Err(e)) => Err(retryable(e)),
             None => Err(ProvisionError::Later("it has left meanwhile".to_owned())),
         }
     }
 
     fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<()> {
-        let region = self.folder(cluster_id);
-        let description = region.description().map_err(later)?;
-        let hsms: Vec<_> =
-            description.hsms.iter().filter(|hsm| hsm.hsm_id == hsm_id).cloned().collect();
-        for started in fleet::start(&region, &description, &hsms, false) {
-            if let fleet::Started::Now(child) = started.map_err(later)? {
-                self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
-            }
-        }
-        Ok(())
+        let region = self.region.api_cluster(cluster_id);
+        let description = region.description().map_err(retryable)?;
+        description.hsm(hsm_id).map_or(Ok(()), |hsm| self.start(&region, &description, hsm))
     }
 
     fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> Result<()> {
-        let region = self.folder(cluster_id);
-        let mut description = region.description().map_err(later)?;
+        let region = self.region.api_cluster(cluster_id);
+        let mut description = region.description().map_err(retryable)?;
         let is_new = description.hsms.iter().all(|hsm| hsm.hsm_id != new.hsm_id);
         if let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == old) {
             let stays = hsm.address == new.address;
             let successor = stays.then(|| new.hsm_id.clone());
             // A lost HSM can't give a receipt.
-            hsm.leaving = Some(Leaving { force: true, successor });
+            hsm.leaving = Some(PendingRemoval { force: true, successor });
             if !stays && is_new {
                 description.hsms.push(self.new_hsm(new, true)?);
             }
-            region.describe(&description).map_err(later)?;
+            region.save_description(&description).map_err(retryable)?;
         }
         stop_point("replace-hsm:described");
-        self.settle(&region, &mut description)
+        self.reconcile(&region, &mut description)
     }
 
     fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<RemovalOutcome> {
-        let region = self.folder(cluster_id);
-        let mut description = region.description().map_err(later)?;
+        let region = self.region.api_cluster(cluster_id);
+        let mut description = region.description().map_err(retryable)?;
         let staying = description.staying();
         let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) else {
             return Ok(RemovalOutcome::Gone);
         };
         if staying.iter().all(|other| other.hsm_id == hsm_id) {
-            let hsm = hsm.clone();
-            let mut stopped = fleet::stop(&region, &[hsm]);
-            stopped.pop().transpose().map_err(later)?;
+            driver::of(&region, hsm).stop().map_err(retryable)?;
             self.reap();
             self.mark_parked(cluster_id)?;
             return Ok(RemovalOutcome::Parked);
         }
-        let force = match Administration::connect(&region, hsm).and_then(|mut hsm| hsm.status()) {
+        let force = match driver::status(&region, hsm) {
             Ok(status) => match status.state() {
                 HsmState::Serving => false,
                 HsmState::Waiting | HsmState::Retired => true,
@@ -325,7 +304,7 @@ impl Provisioner for Machine {
                 state => {
                     // After `down`, the tasks that restart the others wait behind this one.
                     let _ = self.restart_all(&region, cluster_id);
-                    return Err(ProvisionError::Later(members::word(state).to_owned()));
+                    return Err(ProvisionError::Later(state_text(state).to_owned()));
                 }
             },
             // Force the removal only if it does not start again.
@@ -335,28 +314,28 @@ impl Provisioner for Machine {
                         "it is started, to leave by itself".to_owned(),
                     ));
                 }
-                Err(ProvisionError::Away(words)) if !self.hosts.has_lost(hsm.host.as_deref()) => {
-                    return Err(ProvisionError::Later(words));
+                Err(ProvisionError::Away(message)) if !self.hosts.has_lost(hsm.host.as_deref()) => {
+                    return Err(ProvisionError::Later(message));
                 }
                 Err(_) => true,
             },
         };
-        hsm.leaving = Some(Leaving { force, successor: None });
-        region.describe(&description).map_err(later)?;
+        hsm.leaving = Some(PendingRemoval { force, successor: None });
+        region.save_description(&description).map_err(retryable)?;
         stop_point("remove-hsm:described");
-        self.settle(&region, &mut description)?;
+        self.reconcile(&region, &mut description)?;
         self.reap();
         Ok(RemovalOutcome::Gone)
     }
 
     fn mark_parked(&self, cluster_id: &str) -> Result<()> {
-        let mark = clusters::parked_mark(&self.folder(cluster_id));
-        write_atomically(&mark, b"").map_err(|e| later(e.into()))
+        let mark = clusters::parked_marker(&self.region.api_cluster(cluster_id));
+        write_atomically(&mark, b"").map_err(|e| retryable(e.into()))
     }
 
     fn cluster_request(&self, cluster_id: &str) -> Result<String> {
-        let (mut hsm, _) = self.one_of(&self.folder(cluster_id))?;
-        hsm.cluster_request().map_err(later)
+        let (mut hsm, _) = self.connect_to_serving_hsm(&self.region.api_cluster(cluster_id))?;
+        hsm.cluster_request().map_err(retryable)
     }
 
     fn check_owner(
@@ -370,38 +349,39 @@ impl Provisioner for Machine {
     }
 
     fn initialise(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> Result<()> {
-        let region = self.folder(cluster_id);
+        let region = self.region.api_cluster(cluster_id);
         // Before initialisation, nothing else restarts a dead HSM.
         self.restart_all(&region, cluster_id)?;
-        let (mut hsm, status) = self.one_of(&region)?;
+        let (mut hsm, status) = self.connect_to_serving_hsm(&region)?;
         // HSMs that join check the cluster by it.
         let anchor = region.customer_ca().certificate;
-        write_atomically(&anchor, owner.trust_anchor.as_bytes()).map_err(|e| later(e.into()))?;
+        write_atomically(&anchor, owner.trust_anchor.as_bytes())
+            .map_err(|e| retryable(e.into()))?;
         if status.phase() != ClusterPhase::Uninitialized {
             // An earlier attempt succeeded, but its reply was lost.
             return Ok(());
         }
         let given = (owner.signed_certificate.to_owned(), owner.trust_anchor.to_owned());
-        hsm.initialize(given.0, given.1).map_err(failure)
+        hsm.initialize(given.0, given.1).map_err(final_if_refused)
     }
 
     fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> Result<()> {
-        let region = self.folder(cluster_id);
+        let region = self.region.api_cluster(cluster_id);
         // A change needs a majority, and no other task starts HSMs while this one waits for it.
         self.restart_all(&region, cluster_id)?;
-        let (mut hsm, _) = self.one_of(&region)?;
-        hsm.set_quota(quota).map_err(later)
+        let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
+        hsm.set_quota(quota).map_err(retryable)
     }
 
     fn delete_cluster(&self, cluster_id: &str) -> Result<()> {
-        let region = self.folder(cluster_id);
-        let Some(description) = region.find().map_err(later)? else {
+        let region = self.region.api_cluster(cluster_id);
+        let Some(description) = region.find().map_err(retryable)? else {
             // Its description goes last.
             return remove(&region);
         };
         for hsm in &description.hsms {
-            fleet::end(&region, hsm).map_err(later)?;
-            fleet::erase(&region, hsm).map_err(later)?;
+            driver::of(&region, hsm).force_stop().map_err(retryable)?;
+            driver::of(&region, hsm).erase().map_err(retryable)?;
         }
         self.reap();
         stop_point("delete-cluster:ended");
@@ -410,30 +390,30 @@ impl Provisioner for Machine {
 
     fn look(&self, cluster_id: &str) -> ClusterHealth {
         self.reap();
-        let region = self.any_folder(cluster_id);
+        let region = self.region.cluster(cluster_id);
         let Ok(description) = region.description() else { return ClusterHealth::default() };
         let mut look = ClusterHealth::default();
         let hsms = description.serving();
-        let statuses = members::statuses(&region, &hsms);
-        let heard = heard(&statuses);
+        let statuses = driver::statuses(&region, &hsms);
+        let in_contact = in_contact(&statuses);
         for (hsm, status) in hsms.iter().zip(statuses) {
             let away = match (&status, &hsm.host) {
-                (Err(_), Some(host)) => errands::look(&region, hsm, host).err(),
+                (Err(_), Some(host)) => AgentClient { region: &region, hsm, host }.refresh().err(),
                 _ => None,
             };
             let health = match status {
                 Err(_) if away.is_some() => {
-                    let words = away.map(|e| e.to_string()).unwrap_or_default();
+                    let message = away.map(|e| e.to_string()).unwrap_or_default();
                     let is_lost = self.hosts.has_lost(hsm.host.as_deref());
                     // If the others hear it, only our route to it is broken.
-                    if is_lost && !heard.contains(&hsm.hsm_id) {
-                        HsmHealth::Stranded(words)
+                    if is_lost && !in_contact.contains(&hsm.hsm_id) {
+                        HsmHealth::Stranded(message)
                     } else {
-                        HsmHealth::Away(words)
+                        HsmHealth::Away(message)
                     }
                 }
                 Ok(status) => {
-                    remembered::note(&region, hsm, &status);
+                    markers::record_position(&region, hsm, &status);
                     look.active |= status.phase() == ClusterPhase::Active;
                     if status.leader == status.hsm_id && !status.cluster_certificate.is_empty() {
                         look.certificate = Some(status.cluster_certificate.clone());
@@ -442,9 +422,9 @@ impl Provisioner for Machine {
                         HsmState::Retired | HsmState::Waiting => HsmHealth::Lost(format!(
                             "{} is {}",
                             hsm.hsm_id,
-                            members::word(status.state())
+                            state_text(status.state())
                         )),
-                        _ => crate::trouble::of(&region, &status)
+                        _ => impairment(&region, &status)
                             .map_or(HsmHealth::Well, HsmHealth::Impaired),
                     }
                 }
@@ -454,14 +434,16 @@ impl Provisioner for Machine {
                 Err(_) if !region.device_certificate(hsm).exists() => {
                     HsmHealth::Lost(format!("{} has lost its data", hsm.hsm_id))
                 }
-                Err(e) => match fleet::disk_trouble(&region, hsm) {
-                    Some(trouble) => HsmHealth::Impaired(format!("{e}: {trouble}")),
+                Err(e) => match supervisor::disk_problem(&region, hsm) {
+                    Some(problem) => HsmHealth::Impaired(format!("{e}: {problem}")),
                     None => HsmHealth::Down(e.to_string()),
                 },
             };
             let mut impaired = self.impaired.lock().unwrap_or_else(PoisonError::into_inner);
             match &health {
-                HsmHealth::Impaired(words) => impaired.insert(hsm.hsm_id.clone(), words.clone()),
+                HsmHealth::Impaired(message) => {
+                    impaired.insert(hsm.hsm_id.clone(), message.clone())
+                }
                 _ => impaired.remove(&hsm.hsm_id),
             };
             look.hsms.push((hsm.hsm_id.clone(), health));
@@ -478,7 +460,7 @@ impl Provisioner for Machine {
         search: &PlacementConstraints<'_>,
     ) -> std::result::Result<IpAddr, PlacementError> {
         let kept = search.kept.and_then(|kept| {
-            let description = self.folder(search.cluster_id).find().ok().flatten()?;
+            let description = self.region.api_cluster(search.cluster_id).find().ok().flatten()?;
             description.hsms.into_iter().find(|hsm| hsm.hsm_id == kept)
         });
         let hosts = self.hosts.all();
@@ -495,7 +477,9 @@ impl Provisioner for Machine {
             return Err(PlacementError::Full);
         }
         let is_free = |address: &&IpAddr| {
-            !search.taken.contains(address) && !is_elsewhere(address) && self.is_free(**address)
+            !search.taken.contains(address)
+                && !is_elsewhere(address)
+                && addresses::is_free(**address, self.port_offset)
         };
         search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
     }
@@ -515,11 +499,11 @@ impl Provisioner for Machine {
 }
 
 /// The HSMs that their cluster's leader has just heard.
-fn heard(statuses: &[std::result::Result<StatusReply, Error>]) -> BTreeSet<String> {
+fn in_contact(statuses: &[std::result::Result<StatusReply, Error>]) -> BTreeSet<String> {
     let members = statuses.iter().flatten().flat_map(|status| &status.members);
-    let heard =
-        members.filter(|member| member.last_contact_ms.is_some_and(|ms| ms < HEARD_LATELY_MS));
-    heard.map(|member| member.hsm_id.clone()).collect()
+    let in_contact =
+        members.filter(|member| member.last_contact_ms.is_some_and(|ms| ms < RECENT_CONTACT_MS));
+    in_contact.map(|member| member.hsm_id.clone()).collect()
 }
 
 /// Removes a cluster's folder: the keys of its HSMs' seals go with it.

@@ -7,18 +7,18 @@ use strongroom_control::{
 };
 use strongroom_wire::admin::{LoadReply, ManagementLogReply, StatusReply};
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::machine::Machine;
-use crate::region::Region;
+use super::ProcessProvisioner;
+use crate::certificates::expiry;
+use crate::directory::Region;
+use crate::{Error, driver};
 
-impl Machine {
-    fn ask(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, Error> {
-        let region = self.any_folder(cluster_id);
+impl ProcessProvisioner {
+    fn fetch_report(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, Error> {
+        let region = self.region.cluster(cluster_id);
         let hsms = region.description()?.serving();
         let hsm = hsms.iter().find(|hsm| hsm.hsm_id == hsm_id);
         let hsm = hsm.ok_or_else(|| Error::NotRunning(hsm_id.to_owned()))?;
-        let mut hsm = Administration::connect(&region, hsm)?;
+        let mut hsm = driver::connect(&region, hsm)?;
         let (status, load) = hsm.load()?;
         Ok(HsmReport {
             log: page(hsm.management_log(from)?)?,
@@ -27,9 +27,10 @@ impl Machine {
     }
 }
 
-impl HsmObserver for Machine {
+impl HsmObserver for ProcessProvisioner {
     fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError> {
-        self.ask(cluster_id, hsm_id, from).map_err(|e| ProvisionError::Later(e.to_string()))
+        self.fetch_report(cluster_id, hsm_id, from)
+            .map_err(|e| ProvisionError::Later(e.to_string()))
     }
 }
 
@@ -60,6 +61,6 @@ fn readings(region: &Region, status: &StatusReply, load: &LoadReply) -> HsmReadi
         microseconds: load.microseconds,
         latencies: latencies.collect(),
         key_uses: load.key_uses,
-        certificate_seconds_left: crate::health::certificate_seconds_left(region, status),
+        certificate_seconds_left: expiry::seconds_left(region, status),
     }
 }

@@ -3,23 +3,23 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::error::Error;
-use crate::region::{Description, Region};
+use super::{ClusterDescription, Region};
+use crate::Error;
 
 /// Every cluster with its folder; the one of `up` comes first.
 ///
 /// # Errors
 /// The folder has neither a cluster nor a control plane.
-pub(crate) fn all(region: &Region) -> Result<Vec<(Region, Description)>, Error> {
+pub fn all(region: &Region) -> Result<Vec<(Region, ClusterDescription)>, Error> {
     let own = region.find()?.map(|description| (region.clone(), description));
     if own.is_none() && !region.control().is_dir() {
         return Err(Error::NoRegion(region.dir().to_owned()));
     }
-    Ok(own.into_iter().chain(region.made_clusters()?).collect())
+    Ok(own.into_iter().chain(region.api_clusters()?).collect())
 }
 
 /// The cluster of a command that names none: the one of `up`, or the only one.
-pub(crate) fn default(region: &Region) -> Result<Region, Error> {
+pub fn default(region: &Region) -> Result<Region, Error> {
     match all(region)?.as_slice() {
         [] => Err(Error::Usage(
             "the region has no cluster yet; `aws cloudhsmv2 create-cluster` makes one".to_owned(),
@@ -28,7 +28,7 @@ pub(crate) fn default(region: &Region) -> Result<Region, Error> {
             Ok(first.clone())
         }
         several => {
-            let options: Vec<_> = several.iter().map(|(folder, _)| folder.option()).collect();
+            let options: Vec<_> = several.iter().map(|(folder, _)| folder.dir_option()).collect();
             Err(Error::Usage(format!(
                 "the region has several clusters; choose one:\n{}",
                 options.join("\n")
@@ -38,42 +38,41 @@ pub(crate) fn default(region: &Region) -> Result<Region, Error> {
 }
 
 /// The cluster that has this HSM.
-pub(crate) fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region, Error> {
+pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region, Error> {
     let found =
         all(region)?.into_iter().find(|(_, it)| it.hsms.iter().any(|hsm| hsm.hsm_id == hsm_id));
-    found
-        .map(|(folder, _)| folder)
-        .ok_or_else(|| Error::Usage(format!("the region has no HSM {hsm_id}")))
+    found.map(|(folder, _)| folder).ok_or_else(|| Error::unknown_hsm(hsm_id))
 }
 
 /// The cluster's id in the API. A restored cluster's description has the id of the cluster that was backed up.
-pub(crate) fn id(folder: &Region) -> Result<String, Error> {
-    match folder.dir().file_name().filter(|_| is_made_by_api(folder)) {
+pub fn id(folder: &Region) -> Result<String, Error> {
+    match folder.dir().file_name().filter(|_| is_api_managed(folder)) {
         Some(name) => Ok(name.to_string_lossy().into_owned()),
         None => Ok(folder.description()?.cluster_id),
     }
 }
 
-pub(crate) fn is_made_by_api(folder: &Region) -> bool {
+/// Whether the control plane has created this cluster, not `up`.
+pub fn is_api_managed(folder: &Region) -> bool {
     above(folder).is_some()
 }
 
 /// Tells the operator how a lost HSM gets a successor.
 pub(crate) fn how_to_replace(folder: &Region, hsm_id: &str) -> String {
-    if is_made_by_api(folder) {
+    if is_api_managed(folder) {
         "The control plane replaces a lost HSM if another one has the keys".to_owned()
     } else {
-        format!("`strongroom replace {hsm_id}{}` replaces a lost HSM", folder.option())
+        format!("`strongroom replace {hsm_id}{}` replaces a lost HSM", folder.dir_option())
     }
 }
 
 /// The region whose API made this cluster, or else the folder itself.
-pub(crate) fn region_of(folder: &Region) -> Region {
+pub fn region_of(folder: &Region) -> Region {
     above(folder).map_or_else(|| folder.clone(), Region::at)
 }
 
 /// This file exists while `delete-hsm` has stopped the cluster's last HSM: that HSM is not meant to run.
-pub(crate) fn parked_mark(folder: &Region) -> PathBuf {
+pub fn parked_marker(folder: &Region) -> PathBuf {
     folder.dir().join("parked")
 }
 

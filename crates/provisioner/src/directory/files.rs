@@ -1,16 +1,22 @@
-//! Folders of a region that only its user may enter.
+//! Reading and writing a region's files, which only its user may see.
 
+use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
-use crate::error::Error;
+use serde::{Deserialize, Serialize};
+use strongroom_seal::write_atomically;
+use zeroize::Zeroize;
+
+use crate::Error;
 
 /// Makes a folder of mode 0700, or checks that the one that is there is closed to others.
 ///
 /// # Errors
 /// If it is another user's, or open.
-pub(crate) fn make(path: &Path) -> Result<(), Error> {
+pub fn create_private_dir(path: &Path) -> Result<(), Error> {
     let what = path.display().to_string();
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(what.clone()))?;
     let metadata = path.metadata().map_err(Error::io(what))?;
@@ -24,4 +30,77 @@ pub(crate) fn make(path: &Path) -> Result<(), Error> {
         )));
     }
     Ok(())
+}
+
+/// A JSON file; `None` if there is none.
+pub fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, Error> {
+    match strongroom_files::read(path, strongroom_files::json::parse) {
+        Ok((parsed, ignored)) => {
+            for member in ignored {
+                warn_once(format!("{}: {member}", path.display()));
+            }
+            Ok(Some(parsed))
+        }
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(Error::file(path)(e)),
+    }
+}
+
+/// Writes a JSON file, for this user alone.
+pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
+    let mut bytes = serde_json::to_vec_pretty(value).map_err(Error::file(path))?;
+    bytes.push(b'\n');
+    let written = write_atomically(path, &bytes);
+    bytes.zeroize();
+    Ok(written?)
+}
+
+/// Logs a warning the first time only: a control plane reads the same files every second.
+fn warn_once(warning: String) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if LOGGED.lock().is_ok_and(|mut logged| logged.insert(warning.clone())) {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// A certificate and its key, PEM.
+pub struct KeyFiles {
+    /// `NAME.crt`
+    pub certificate: PathBuf,
+    /// `NAME.key`
+    pub key: PathBuf,
+}
+
+impl KeyFiles {
+    /// The files of this name in `dir`.
+    pub fn new(dir: &Path, name: &str) -> Self {
+        Self { certificate: dir.join(format!("{name}.crt")), key: dir.join(format!("{name}.key")) }
+    }
+}
+
+/// Quotes a word for a POSIX shell.
+pub fn shell_quote(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@%+=,".contains(c);
+    if !word.is_empty() && word.chars().all(plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_back_every_word() {
+        for word in ["", "plain/word-1.2", "two words", "it's", "$(reboot)", "`id`", "a;b\n\"c\\"] {
+            let output = std::process::Command::new("sh")
+                .arg("-c")
+                .arg(format!("printf %s {}", shell_quote(word)))
+                .output()
+                .unwrap();
+            assert_eq!(String::from_utf8(output.stdout).unwrap(), word);
+        }
+    }
 }

@@ -6,29 +6,28 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::error::Error;
-use crate::private_folder;
-use crate::region::{Region, read_json, write_json};
+use super::{Region, create_private_dir, read_json, write_json};
+use crate::Error;
 
 /// Rewrites the paths that lead into the region's former folder. Returns that folder if the region has moved.
 ///
 /// # Errors
 /// If a file can't be written. The next call goes on.
-pub(crate) fn follow(region: &Region) -> Result<Option<PathBuf>, Error> {
-    let (here, note) = (region.dir(), region.remembered().join("place.json"));
-    let before = match read_json::<PathBuf>(&note)? {
+pub fn update_paths(region: &Region) -> Result<Option<PathBuf>, Error> {
+    let (here, marker) = (region.dir(), region.markers_dir().join("place.json"));
+    let before = match read_json::<PathBuf>(&marker)? {
         Some(before) => before,
         None => {
-            let before = place_of_older_region(region)?.unwrap_or_else(|| here.to_owned());
-            private_folder::make(&region.remembered())?;
-            write_json(&note, &before)?;
+            let before = dir_of_0_1_0_region(region)?.unwrap_or_else(|| here.to_owned());
+            create_private_dir(&region.markers_dir())?;
+            write_json(&marker, &before)?;
             before
         }
     };
     if before.canonicalize().ok() == here.canonicalize().ok() {
         return Ok(None);
     }
-    let made = region.made_clusters()?.into_iter().map(|(cluster, _)| cluster.dir().to_owned());
+    let made = region.api_clusters()?.into_iter().map(|(cluster, _)| cluster.dir().to_owned());
     for folder in made.chain([here.to_owned(), region.control()]) {
         for file in ["region.json", "client.json"].map(|name| folder.join(name)) {
             // A file that does not parse is left to its own reader, which mends it or names the fault.
@@ -39,13 +38,13 @@ pub(crate) fn follow(region: &Region) -> Result<Option<PathBuf>, Error> {
             }
         }
     }
-    write_json(&note, &here)?;
+    write_json(&marker, &here)?;
     Ok(Some(before))
 }
 
 /// 0.1.0 noted no place, but kept the backup key and customerCA side by side in it.
-fn place_of_older_region(region: &Region) -> Result<Option<PathBuf>, Error> {
-    let fleet = region.find()?.and_then(|description| description.fleet);
+fn dir_of_0_1_0_region(region: &Region) -> Result<Option<PathBuf>, Error> {
+    let fleet = region.find()?.and_then(|description| description.backup_key_dir);
     let client = std::fs::read_to_string(region.client_config()).unwrap_or_default();
     let has_owner = |place: &&Path| {
         client.contains(&*Region::at(place).customer_ca().certificate.to_string_lossy())

@@ -14,12 +14,11 @@ use strongroom_client::Client;
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_wire::message::Role;
 
-use crate::error::Error;
-use crate::region::{Login, Region};
-use crate::{clusters, private_folder};
+use super::{Login, Region, clusters, create_private_dir};
+use crate::Error;
 
 /// A secret in a file.
-pub(crate) struct StoredSecret {
+pub struct StoredSecret {
     /// For messages: "the password of admin".
     description: String,
     file: PathBuf,
@@ -28,7 +27,7 @@ pub(crate) struct StoredSecret {
 
 impl StoredSecret {
     /// The password that `file` has for `user`.
-    pub(crate) fn password(region: &Region, file: &Path, user: &str) -> Self {
+    pub fn password(region: &Region, file: &Path, user: &str) -> Self {
         let name = user.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let marker = region.dir().join("refused").join(format!("user-{name}"));
         Self { description: format!("the password of {user}"), file: file.to_owned(), marker }
@@ -48,10 +47,7 @@ impl StoredSecret {
     ///
     /// # Errors
     /// [`Error::SecretRefused`] if it is refused now or was before; else the error of `attempt`.
-    pub(crate) fn try_once<T>(
-        &self,
-        attempt: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<T, Error> {
+    pub fn try_once<T>(&self, attempt: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         // On a full or read-only disk the cluster must still start.
         let marker = self.lock_marker();
         self.check()?;
@@ -86,7 +82,7 @@ impl StoredSecret {
     ///
     /// # Errors
     /// [`Error::SecretRefused`].
-    pub(crate) fn check(&self) -> Result<(), Error> {
+    pub fn check(&self) -> Result<(), Error> {
         match (std::fs::read_to_string(&self.marker), self.file_version()) {
             (Ok(refused), Some(present)) if refused == present => Err(self.refusal(String::new())),
             _ => Ok(()),
@@ -94,7 +90,7 @@ impl StoredSecret {
     }
 
     fn lock_marker(&self) -> Option<File> {
-        private_folder::make(self.marker.parent()?).ok()?;
+        create_private_dir(self.marker.parent()?).ok()?;
         let marker = OpenOptions::new().write(true).create(true).truncate(false).open(&self.marker);
         marker.ok().filter(|marker| marker.lock().is_ok())
     }
@@ -114,10 +110,7 @@ impl StoredSecret {
 }
 
 /// Logs in as the admin of `dev-credentials`.
-///
-/// # Errors
-/// As [`StoredSecret::try_once`].
-pub(crate) fn log_in_admin(region: &Region, client: &Client, admin: &Login) -> Result<(), Error> {
+pub fn log_in_admin(region: &Region, client: &Client, admin: &Login) -> Result<(), Error> {
     StoredSecret::password(region, &region.credentials_file(), &admin.user).try_once(|| {
         client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
         Ok(())

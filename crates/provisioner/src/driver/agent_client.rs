@@ -1,5 +1,7 @@
-//! Requests to a host about one HSM. The host's answers are stored in the cluster's folder here, where the HSM's
-//! callers expect them.
+//! The driver of an HSM on an enrolled host, whose agent does the work.
+//!
+//! The agent returns the HSM's device certificate and zeroisation record. They are copied into the cluster's directory
+//! here, where a local HSM would have them.
 
 use std::path::Path;
 use std::thread;
@@ -8,111 +10,124 @@ use std::time::{Duration, Instant};
 use strongroom_console::HostReport;
 use strongroom_seal::write_atomically;
 
-use super::messages::{HsmPapers, Reply, Request};
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::private_folder;
-use crate::region::{Description, HsmDescription, Region};
+use super::{Driver, HostRegistry, StartOutcome, Supervisor};
+use crate::Error;
+use crate::admin::AdminClient;
+use crate::directory::{ClusterDescription, HsmDescription, Region, create_private_dir, markers};
+use crate::driver::agent_protocol::{AgentReply, AgentRequest, unexpected_reply};
 
-/// The wait for an HSM that runs already, and may be about to listen.
-const PATIENCE: Duration = Duration::from_secs(15);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+/// TCP repeats a lost first packet after a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The wait for an HSM that has a process already, and may be about to listen.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Starts an HSM and waits until it answers.
-///
-/// # Errors
-/// If it does not, or its host does not answer.
-pub(crate) fn start(
-    region: &Region,
-    description: &Description,
-    hsm: &HsmDescription,
-    host: &str,
-) -> Result<(), Error> {
-    let file = region.provisioner().certificate;
-    let provisioner = strongroom_files::read(&file, strongroom_files::pem::strict_certificates)
-        .map_err(Error::file(&file))?;
-    let cluster = Description { hsms: Vec::new(), ..description.clone() };
-    let remembered = region
-        .notes(hsm)
-        .position()
-        .as_ref()
-        .map(prost::Message::encode_to_vec)
-        .unwrap_or_default();
-    let request = Request::Start { cluster, hsm: hsm.clone(), provisioner, remembered };
-    if !ask(region, hsm, host, &request)?.ran {
-        return Ok(());
+/// Sends a host's agent the requests about one HSM.
+pub(crate) struct AgentClient<'a> {
+    pub region: &'a Region,
+    pub hsm: &'a HsmDescription,
+    pub host: &'a str,
+}
+
+impl Driver for AgentClient<'_> {
+    fn connect(&self) -> Result<AdminClient, Error> {
+        AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)
     }
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match Administration::connect(region, hsm) {
-            Ok(_) => return Ok(()),
-            Err(e) if Instant::now() > deadline => return Err(e),
-            Err(_) => thread::sleep(ASK_AGAIN),
+
+    fn start(
+        &self,
+        cluster: &ClusterDescription,
+        _foreground: bool,
+    ) -> Result<StartOutcome, Error> {
+        match self.connect() {
+            Ok(_) => return Ok(StartOutcome::AlreadyRunning),
+            Err(Error::NotRunning(_) | Error::Unreachable { .. }) => {}
+            Err(e) => return Err(e),
+        }
+        let file = self.region.provisioner().certificate;
+        let position = self.region.rollback_marker(self.hsm).position();
+        let request = AgentRequest::Start {
+            cluster: ClusterDescription { hsms: Vec::new(), ..cluster.clone() },
+            hsm: self.hsm.clone(),
+            provisioner: strongroom_files::read(&file, strongroom_files::pem::strict_certificates)
+                .map_err(Error::file(&file))?,
+            position: position.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default(),
+        };
+        if self.call(&request)? {
+            let deadline = Instant::now() + LISTEN_TIMEOUT;
+            while let Err(e) = self.connect() {
+                if Instant::now() > deadline {
+                    return Err(e);
+                }
+                thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(StartOutcome::Remote)
+    }
+
+    fn stop(&self) -> Result<bool, Error> {
+        if let Ok(status) = self.connect().and_then(|mut hsm| hsm.status()) {
+            markers::record_position(self.region, self.hsm, &status);
+        }
+        self.call(&AgentRequest::Stop(self.hsm.clone()))
+    }
+
+    fn force_stop(&self) -> Result<(), Error> {
+        match self.stop() {
+            // Its host kills it when it is told to erase it.
+            Err(Error::HostUnreachable { .. } | Error::Host { .. }) => Ok(()),
+            stopped => stopped.map(drop),
+        }
+    }
+
+    /// A host that does not respond erases it when it is back.
+    fn erase(&self) -> Result<(), Error> {
+        let hosts = HostRegistry::of(self.region);
+        match hosts.call(self.host, &AgentRequest::Erase(self.hsm.clone())) {
+            Err(Error::HostUnreachable { .. }) => hosts.queue_erase(self.host, self.hsm)?,
+            erased => drop(erased?),
+        }
+        Supervisor { region: self.region, hsm: self.hsm }.erase()
+    }
+
+    fn has_exited(&self) -> bool {
+        false
+    }
+
+    fn report(&self) -> Result<HostReport, Error> {
+        match HostRegistry::of(self.region)
+            .call(self.host, &AgentRequest::Report(self.hsm.clone()))?
+        {
+            AgentReply::Report(report) => Ok(report),
+            _ => Err(unexpected_reply(self.host)),
         }
     }
 }
 
-/// Stops an HSM cleanly. Returns whether it ran.
-///
-/// # Errors
-/// If it does not stop, or its host does not answer.
-pub(crate) fn stop(region: &Region, hsm: &HsmDescription, host: &str) -> Result<bool, Error> {
-    Ok(ask(region, hsm, host, &Request::Stop(hsm.clone()))?.ran)
-}
-
-/// Fetches the state of an HSM's folder.
-///
-/// # Errors
-/// If its host does not answer.
-pub(crate) fn look(region: &Region, hsm: &HsmDescription, host: &str) -> Result<(), Error> {
-    ask(region, hsm, host, &Request::Look(hsm.clone())).map(drop)
-}
-
-/// Ends an HSM and erases its data, now or when its host is back.
-///
-/// # Errors
-/// If its host can't, or it can't be noted.
-pub(crate) fn erase(region: &Region, hsm: &HsmDescription, host: &str) -> Result<(), Error> {
-    match region.hosts().ask(host, &Request::Erase(hsm.clone())) {
-        Err(Error::HostAway { .. }) => region.hosts().owe(host, hsm),
-        other => other.map(drop),
+impl AgentClient<'_> {
+    /// Fetches the HSM's files again.
+    pub(crate) fn refresh(&self) -> Result<(), Error> {
+        self.call(&AgentRequest::Status(self.hsm.clone())).map(drop)
     }
-}
 
-/// Asks for an HSM's disk and the end of its log.
-pub(crate) fn report(
-    region: &Region,
-    hsm: &HsmDescription,
-    host: &str,
-) -> Result<HostReport, Error> {
-    match region.hosts().ask(host, &Request::Report(hsm.clone()))? {
-        Reply::Report(report) => Ok(report),
-        _ => Err(unexpected_reply(host)),
+    /// Returns whether the HSM was running.
+    fn call(&self, request: &AgentRequest) -> Result<bool, Error> {
+        let Self { region, hsm, host } = self;
+        let AgentReply::Hsm(files) = HostRegistry::of(region).call(host, request)? else {
+            return Err(unexpected_reply(host));
+        };
+        create_private_dir(&region.hsm_dir(hsm))?;
+        mirror(
+            &region.device_certificate(hsm),
+            files.device_certificate.as_ref().map(String::as_bytes),
+        )?;
+        mirror(&region.zeroised_record(hsm), files.zeroised.as_deref())?;
+        Ok(files.ran)
     }
-}
-
-fn unexpected_reply(host: &str) -> Error {
-    Error::Host { host: host.to_owned(), problem: "its answer does not fit the request".to_owned() }
-}
-
-fn ask(
-    region: &Region,
-    hsm: &HsmDescription,
-    host: &str,
-    request: &Request,
-) -> Result<HsmPapers, Error> {
-    let Reply::Hsm(papers) = region.hosts().ask(host, request)? else {
-        return Err(unexpected_reply(host));
-    };
-    private_folder::make(&region.hsm_folder(hsm))?;
-    let certificate = papers.device_certificate.as_ref().map(|pem| pem.as_bytes());
-    keep(&region.device_certificate(hsm), certificate)?;
-    keep(&region.zeroised_record(hsm), papers.zeroised.as_deref())?;
-    Ok(papers)
 }
 
 /// Makes a local file match the host's.
-fn keep(file: &Path, contents: Option<&[u8]>) -> Result<(), Error> {
+fn mirror(file: &Path, contents: Option<&[u8]>) -> Result<(), Error> {
     let known = std::fs::read(file).ok();
     match contents {
         _ if known.as_deref() == contents => Ok(()),

@@ -7,31 +7,35 @@ use serde::{Deserialize, Serialize};
 use strongroom_console::HostReport;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-use crate::region::{Description, HsmDescription};
+use crate::Error;
+use crate::directory::{ClusterDescription, HsmDescription};
 
 /// Bytes of a line: the longest has two certificates.
-pub(super) const LINE_BYTES_MAX: u64 = 64 * 1024;
+pub const LINE_BYTES_MAX: u64 = 64 * 1024;
 
-/// A question or an order. Each can be repeated.
+/// A request of the control plane. Each can be repeated.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Request {
+pub enum AgentRequest {
     /// Enrols the host. It is the only request that a stranger may send.
-    Enrol(Secret),
+    Enrol(EnrolmentSecret),
     /// Asks for the host's capacity.
-    Offer,
+    #[serde(rename = "Offer")]
+    Capacity,
     /// Starts an HSM.
     Start {
         /// Its cluster's description, without HSMs.
-        cluster: Description,
+        cluster: ClusterDescription,
+        /// The HSM.
         hsm: HsmDescription,
         /// Its provisioner's certificate, PEM.
         provisioner: String,
         /// How far its disk had come: an encoded `DiskPosition`, or nothing.
-        #[serde(default)]
-        remembered: Vec<u8>,
+        #[serde(rename = "remembered", default)]
+        position: Vec<u8>,
     },
     /// Asks for an HSM's state.
-    Look(HsmDescription),
+    #[serde(rename = "Look")]
+    Status(HsmDescription),
     /// Asks for an HSM's disk and the end of its log.
     Report(HsmDescription),
     /// Stops an HSM cleanly, and keeps its data.
@@ -40,41 +44,47 @@ pub(crate) enum Request {
     Erase(HsmDescription),
 }
 
-/// An answer.
+/// An agent's reply.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Reply {
-    /// Answer to [`Request::Enrol`] and [`Request::Offer`].
-    Offer(Offer),
-    /// To [`Request::Report`].
+pub enum AgentReply {
+    /// Answer to [`AgentRequest::Enrol`] and [`AgentRequest::Capacity`].
+    #[serde(rename = "Offer")]
+    Capacity(HostCapacity),
+    /// To [`AgentRequest::Report`].
     Report(HostReport),
     /// To all others.
-    Hsm(HsmPapers),
+    Hsm(HsmFiles),
     /// It was not done, and why.
     Refused(String),
 }
 
 /// A host's capacity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Offer {
+pub struct HostCapacity {
     /// Availability zone.
-    pub(crate) zone: String,
+    pub zone: String,
     /// The addresses that they can listen on.
-    pub(crate) addresses: Vec<IpAddr>,
+    pub addresses: Vec<IpAddr>,
     /// How many can run.
-    pub(crate) hsms_max: usize,
+    pub hsms_max: usize,
 }
 
 /// The files of an HSM's folder that the provisioner needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct HsmPapers {
+pub struct HsmFiles {
     /// Whether it ran when this was asked.
-    pub(crate) ran: bool,
+    pub ran: bool,
     /// Its certificate for port 2224, PEM; none if it has no data.
-    pub(crate) device_certificate: Option<String>,
+    pub device_certificate: Option<String>,
     /// Its record of destroying its secrets.
-    pub(crate) zeroised: Option<Vec<u8>>,
+    pub zeroised: Option<Vec<u8>>,
 }
 
 /// An enrolment token's secret.
 #[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
-pub(crate) struct Secret(pub(super) String);
+pub struct EnrolmentSecret(pub String);
+
+/// The error for a reply of the wrong kind.
+pub fn unexpected_reply(host: &str) -> Error {
+    Error::Host { host: host.to_owned(), problem: "its answer does not fit the request".to_owned() }
+}

@@ -11,70 +11,57 @@ use rustix::process::{
     Flock, FlockType, Pid, PidfdFlags, Signal, fcntl_getlk, pidfd_open, pidfd_send_signal,
 };
 
-use crate::error::Error;
-use crate::region::{HsmDescription, Region};
+use crate::Error;
 
 /// A process that had not ended when it was looked for.
-pub(crate) struct Process {
+pub struct Process {
     descriptor: OwnedFd,
 }
 
 impl Process {
     /// The process with this number.
-    pub(crate) fn numbered(id: i32) -> Option<Self> {
+    pub(crate) fn with_id(id: i32) -> Option<Self> {
         let descriptor = pidfd_open(Pid::from_raw(id)?, PidfdFlags::empty()).ok()?;
         let process = Self { descriptor };
         // A zombie has ended, whether or not anybody cares for its exit status.
-        (!process.ends_within(Duration::ZERO).ok()?).then_some(process)
-    }
-
-    /// The process of an HSM.
-    pub(crate) fn of(region: &Region, hsm: &HsmDescription) -> Option<Self> {
-        Self::holding(&region.notes(hsm).process_lock())
-            .or_else(|| Self::noted(&region.pid_file(hsm), &region.hsm_folder(hsm).join("lock")))
+        (!process.wait_for_exit(Duration::ZERO).ok()?).then_some(process)
     }
 
     /// The process that has taken this file by [`strongroom_hsm::hold_process_lock`].
-    pub(crate) fn holding(lock: &Path) -> Option<Self> {
+    pub fn holding(lock: &Path) -> Option<Self> {
         let file = File::open(lock).ok()?;
         let holder = || fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)).ok()??.pid;
         let id = holder()?;
         // Asked again once the process is held: the number may have changed hands.
-        Self::numbered(id.as_raw_nonzero().get()).filter(|_| holder() == Some(id))
+        Self::with_id(id.as_raw_nonzero().get()).filter(|_| holder() == Some(id))
     }
 
     /// A process of 0.1.0, whose lock does not name its holder: the one in the pid file, while the lock is held.
-    pub(crate) fn noted(pid_file: &Path, lock: &Path) -> Option<Self> {
+    pub fn from_pid_file(pid_file: &Path, lock: &Path) -> Option<Self> {
         let id = std::fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
-        Self::numbered(id).filter(|_| is_locked(lock))
+        Self::with_id(id).filter(|_| is_locked(lock))
     }
 
     /// Asks it to stop cleanly.
-    ///
-    /// # Errors
-    /// If the system refuses.
-    pub(crate) fn terminate(&self) -> Result<(), Error> {
+    pub fn terminate(&self) -> Result<(), Error> {
         self.signal(Signal::TERM)
     }
 
     /// Ends it now. Its acknowledged changes are on disk.
-    ///
-    /// # Errors
-    /// If the system refuses.
-    pub(crate) fn kill(&self) -> Result<(), Error> {
+    pub fn kill(&self) -> Result<(), Error> {
         self.signal(Signal::KILL)
     }
 
     /// Stops a server, and waits while it finishes its answers.
-    pub(crate) fn stop(&self, program: &'static str) -> Result<(), Error> {
-        const PATIENCE: Duration = Duration::from_secs(15);
+    pub fn stop(&self, program: &'static str) -> Result<(), Error> {
+        const TIMEOUT: Duration = Duration::from_secs(15);
         self.terminate()?;
-        if self.ends_within(PATIENCE)? {
+        if self.wait_for_exit(TIMEOUT)? {
             return Ok(());
         }
         Err(Error::Program {
             program,
-            problem: format!("it has not stopped within {} s", PATIENCE.as_secs()),
+            problem: format!("it has not stopped within {} s", TIMEOUT.as_secs()),
         })
     }
 
@@ -86,14 +73,11 @@ impl Process {
     }
 
     /// Waits for its end, which frees its ports and folder. Returns whether it ended.
-    ///
-    /// # Errors
-    /// If the system cannot poll.
-    pub(crate) fn ends_within(&self, patience: Duration) -> Result<bool, Error> {
-        let patience = Timespec::try_from(patience).ok();
+    pub fn wait_for_exit(&self, timeout: Duration) -> Result<bool, Error> {
+        let timeout = Timespec::try_from(timeout).ok();
         let mut polled = [PollFd::new(&self.descriptor, PollFlags::IN)];
         loop {
-            match poll(&mut polled, patience.as_ref()) {
+            match poll(&mut polled, timeout.as_ref()) {
                 Ok(ready) => return Ok(ready > 0),
                 Err(rustix::io::Errno::INTR) => {}
                 Err(e) => return Err(Error::io("waiting for the HSM")(e)),
@@ -103,7 +87,7 @@ impl Process {
 }
 
 /// Whether any process holds the lock of a data folder.
-pub(crate) fn is_locked(lock: &Path) -> bool {
+pub(super) fn is_locked(lock: &Path) -> bool {
     File::open(lock)
         .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
@@ -135,7 +119,7 @@ mod tests {
         let mut child = locking("lockf", &lock);
         let process = Process::holding(&lock).unwrap();
         process.terminate().unwrap();
-        assert!(process.ends_within(Duration::from_secs(60)).unwrap());
+        assert!(process.wait_for_exit(Duration::from_secs(60)).unwrap());
         assert!(Process::holding(&lock).is_none());
         child.wait().unwrap();
         process.terminate().unwrap();
@@ -148,8 +132,8 @@ mod tests {
         let mut child = locking("flock", &lock);
         std::fs::write(&pid, child.id().to_string()).unwrap();
         std::fs::write(&other, "").unwrap();
-        assert!(Process::noted(&pid, &other).is_none());
-        Process::noted(&pid, &lock).unwrap().kill().unwrap();
+        assert!(Process::from_pid_file(&pid, &other).is_none());
+        Process::from_pid_file(&pid, &lock).unwrap().kill().unwrap();
         child.wait().unwrap();
     }
 }

@@ -1,85 +1,250 @@
-//! The processes of a region's HSMs: started and stopped side by side.
+//! The driver of an HSM that is a process on this machine.
 
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 use std::process::Child;
-use std::thread;
 use std::time::{Duration, Instant};
 
+use strongroom_console::HostReport;
 use strongroom_hsm::{
     DiskReserve, LogDestination, mode_name, passphrase_credential, start_detached,
 };
 use strongroom_seal::write_atomically;
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::host::errands;
-use crate::private_folder;
-use crate::process::{Process, is_locked};
-use crate::region::{Description, HsmDescription, Region};
-use crate::remembered;
-use crate::seal::SealArgument;
+use super::process::is_locked;
+use super::{Driver, Process, StartOutcome};
+use crate::Error;
+use crate::admin::AdminClient;
+use crate::directory::{
+    ClusterDescription, HsmDescription, Region, StoredSecret, create_private_dir, markers,
+    shell_quote,
+};
+use crate::seal::SealSetting;
 
-/// How long to wait for a silent HSM that may be starting or ending, and for a stopping HSM to finish.
-const PATIENCE: Duration = Duration::from_secs(15);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for a silent HSM that may be starting or exiting, and for a stopping HSM to finish.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Even with every byte escaped, this fits into an agent's answer.
+const LOG_TAIL_BYTES: u64 = 8 * 1024;
 
-/// The result of starting an HSM.
-pub(crate) enum Started {
-    /// It ran already.
-    Before,
-    /// It was started now.
-    Now(Child),
-    /// On another host, now or before.
-    Elsewhere,
+/// Runs one HSM as a process on this machine.
+pub struct Supervisor<'a> {
+    /// The directory that holds its data.
+    pub region: &'a Region,
+    /// The HSM.
+    pub hsm: &'a HsmDescription,
 }
 
-/// The result of stopping an HSM.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stopped {
-    /// It did not run.
-    Before,
-    /// It stopped cleanly now.
-    Now,
+impl Driver for Supervisor<'_> {
+    fn connect(&self) -> Result<AdminClient, Error> {
+        AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)
+    }
+
+    fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome, Error> {
+        let Self { region, hsm } = self;
+        if self.is_running()? {
+            if foreground {
+                return Err(Error::Usage(format!(
+                    "{} runs already; `strongroom down{}` stops it",
+                    hsm.hsm_id,
+                    region.dir_option()
+                )));
+            }
+            return Ok(StartOutcome::AlreadyRunning);
+        }
+        check_seal(&cluster.seal)?;
+        let log = region.hsm_log(hsm);
+        let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
+        self.spawn(cluster, &region.provisioner().certificate, log).map(StartOutcome::Spawned)
+    }
+
+    fn stop(&self) -> Result<bool, Error> {
+        let process = match self.connect() {
+            Ok(mut admin) => {
+                // Opened before it is asked to stop, so that its id cannot become another's.
+                let process =
+                    i32::try_from(admin.status()?.process_id).ok().and_then(Process::with_id);
+                // Before its exit: `up --foreground` takes a pid file without a process for a failure.
+                self.remove_pid_file();
+                admin.shut_down()?;
+                process
+            }
+            Err(Error::NotRunning(_) | Error::Unreachable { .. }) => {
+                let Some(process) = self.process() else { return Ok(false) };
+                process.terminate()?;
+                Some(process)
+            }
+            Err(e) => return Err(e),
+        };
+        self.await_exit(process.as_ref()).map(|()| true)
+    }
+
+    fn force_stop(&self) -> Result<(), Error> {
+        match self.stop() {
+            Err(Error::Program { .. } | Error::Refused(_) | Error::Unreachable { .. }) => {
+                let Some(process) = self.process() else { return Ok(()) };
+                process.kill()?;
+                process.wait_for_exit(EXIT_TIMEOUT).map(drop)
+            }
+            stopped => stopped.map(drop),
+        }
+    }
+
+    fn erase(&self) -> Result<(), Error> {
+        let data = self.region.hsm_dir(self.hsm);
+        // The process would go on serving from memory.
+        if is_locked(&data.join("lock")) {
+            return Err(Error::file(&data)("a process still runs on this folder: stop it first"));
+        }
+        for dir in [&data, self.region.rollback_marker(self.hsm).folder()] {
+            match std::fs::remove_dir_all(dir) {
+                Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::file(dir)(e)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn has_exited(&self) -> bool {
+        self.process().is_none() && matches!(self.connect(), Err(Error::NotRunning(_)))
+    }
+
+    fn report(&self) -> Result<HostReport, Error> {
+        let (dir, log) = (self.region.hsm_dir(self.hsm), self.region.hsm_log(self.hsm));
+        let disk = rustix::fs::statvfs(&dir).map_err(Error::file(&dir))?;
+        Ok(HostReport {
+            disk_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+            disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+            log_file: shell_quote(&log.display().to_string()),
+            log_tail: if log.exists() {
+                tail(&log).map_err(Error::file(&log))?
+            } else {
+                String::new()
+            },
+        })
+    }
 }
 
-/// Starts the stopped HSMs in parallel. Returns one result for each, in order.
-pub(crate) fn start(
+impl Supervisor<'_> {
+    /// Starts the process. It obeys the holder of the key of the certificate in `provisioner`.
+    pub fn spawn(
+        &self,
+        cluster: &ClusterDescription,
+        provisioner: &Path,
+        log: LogDestination<'_>,
+    ) -> Result<Child, Error> {
+        let Self { region, hsm } = self;
+        let check_backup_key = || {
+            cluster.backup_key_dir.iter().try_for_each(|dir| markers::check_backup_key(region, dir))
+        };
+        check_backup_key()?;
+        create_private_dir(&region.hsm_dir(hsm))?;
+        create_private_dir(region.rollback_marker(hsm).folder())?;
+        self.remove_pid_file();
+        let (arguments, seal) = (arguments(region, cluster, hsm, provisioner), &cluster.seal);
+        let child = try_seal_once(region, seal, || {
+            Ok(start_detached(arguments, None, log, seal.environment())?)
+        })?;
+        // For people and scripts. On a full disk the HSM runs without it.
+        let _ = write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes());
+        // The HSM may have created the region's first one.
+        check_backup_key()?;
+        Ok(child)
+    }
+
+    /// Its process, if it has one.
+    pub fn process(&self) -> Option<Process> {
+        let Self { region, hsm } = self;
+        Process::holding(&region.rollback_marker(hsm).process_lock()).or_else(|| {
+            Process::from_pid_file(&region.pid_file(hsm), &region.hsm_dir(hsm).join("lock"))
+        })
+    }
+
+    /// Waits for a process that was told to stop.
+    pub fn await_exit(&self, process: Option<&Process>) -> Result<(), Error> {
+        if let Some(process) = process
+            && !process.wait_for_exit(EXIT_TIMEOUT)?
+        {
+            let problem =
+                format!("{} has not stopped within {} s", self.hsm.hsm_id, EXIT_TIMEOUT.as_secs());
+            return Err(Error::Program { program: "the HSM", problem });
+        }
+        self.remove_pid_file();
+        Ok(())
+    }
+
+    /// A just-killed HSM may still accept and reset a connection, and holds its lock a little longer. So this waits
+    /// for a silent process to exit, then asks again.
+    fn is_running(&self) -> Result<bool, Error> {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        loop {
+            // Before connecting: a process that is already gone can't cause a reset.
+            let process = self.process();
+            match (self.connect(), process) {
+                (Ok(_), _) => return Ok(true),
+                (Err(Error::NotRunning(_) | Error::Unreachable { .. }), Some(process)) => {
+                    // Wait only briefly: it may be about to listen.
+                    if !process.wait_for_exit(POLL_INTERVAL)? && Instant::now() > deadline {
+                        let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
+                        let problem = format!(
+                            "the process of {id} does not answer; `strongroom down{option}` ends it"
+                        );
+                        return Err(Error::Program { program: "the HSM", problem });
+                    }
+                }
+                // If another program has the port, the HSM's start will report that.
+                (Err(Error::NotRunning(_) | Error::Unreachable { .. }), None) => return Ok(false),
+                (Err(e), _) => return Err(e),
+            }
+        }
+    }
+
+    fn remove_pid_file(&self) {
+        let _ = std::fs::remove_file(self.region.pid_file(self.hsm));
+    }
+}
+
+/// Checks a change of the seal. A region can't go back to a weaker one, so a new token must work before it is saved.
+pub fn check_seal_change(
     region: &Region,
-    description: &Description,
-    hsms: &[HsmDescription],
-    foreground: bool,
-) -> Vec<Result<Started, Error>> {
-    side_by_side(hsms, |hsm| start_one(region, description, hsm, foreground))
+    cluster: &ClusterDescription,
+    new: &SealSetting,
+) -> Result<(), Error> {
+    use SealSetting::{File, Passphrase, Token};
+    match (&cluster.seal, new) {
+        (Passphrase | Token(_), File) | (Token(_), Passphrase) => Err(Error::Usage(format!(
+            "the HSMs have a stronger seal, and are not sealed by a {} again",
+            new.name()
+        ))),
+        (old, Token(uri)) if old != new => try_seal_once(region, new, || {
+            Ok(uri.token().open(None, &cluster.cluster_id).map(drop)?)
+        }),
+        _ => check_seal(new),
+    }
 }
 
-/// Stops HSMs cleanly, in parallel. Returns one result for each, in order.
-pub(crate) fn stop(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<Stopped, Error>> {
-    side_by_side(hsms, |hsm| stop_one(region, hsm))
-}
-
-/// One result for each HSM, in their order, by a thread each.
-pub(crate) fn side_by_side<T: Send>(
-    hsms: &[HsmDescription],
-    each: impl Fn(&HsmDescription) -> Result<T, Error> + Sync,
-) -> Vec<Result<T, Error>> {
-    let each = &each;
-    thread::scope(|scope| {
-        let threads: Vec<_> = hsms.iter().map(|hsm| scope.spawn(move || each(hsm))).collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
-    })
+/// Runs `open`, which opens the seal, unless its token has refused the PIN before.
+fn try_seal_once<T>(
+    region: &Region,
+    seal: &SealSetting,
+    open: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    match seal {
+        SealSetting::Token(uri) => StoredSecret::seal_pin(region, &uri.pin_file).try_once(open),
+        SealSetting::File | SealSetting::Passphrase => open(),
+    }
 }
 
 /// Whether HSMs that this process starts can open such a seal.
 ///
 /// # Errors
 /// If they need a passphrase, and there is none in this process's reach.
-pub(crate) fn check_seal(seal: &SealArgument) -> Result<(), Error> {
+pub fn check_seal(seal: &SealSetting) -> Result<(), Error> {
     let is_given = || passphrase_credential().is_some_and(|credential| credential.exists());
-    if *seal != SealArgument::Passphrase || is_given() {
+    if *seal != SealSetting::Passphrase || is_given() {
         return Ok(());
     }
     Err(Error::Usage(
@@ -89,63 +254,9 @@ pub(crate) fn check_seal(seal: &SealArgument) -> Result<(), Error> {
     ))
 }
 
-fn start_one(
-    region: &Region,
-    description: &Description,
-    hsm: &HsmDescription,
-    foreground: bool,
-) -> Result<Started, Error> {
-    if runs(region, hsm)? {
-        if foreground {
-            return Err(Error::Usage(format!(
-                "{} runs already; `strongroom down{}` stops it",
-                hsm.hsm_id,
-                region.option()
-            )));
-        }
-        return Ok(Started::Before);
-    }
-    if let Some(host) = &hsm.host {
-        errands::start(region, description, hsm, host)?;
-        return Ok(Started::Elsewhere);
-    }
-    check_seal(&description.seal)?;
-    let log = region.hsm_log(hsm);
-    let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
-    launch(region, description, hsm, &region.provisioner().certificate, log).map(Started::Now)
-}
-
-/// Starts an HSM on this machine. It takes orders from the holder of `provisioner`'s key.
-///
-/// # Errors
-/// Why it did not start.
-pub(crate) fn launch(
-    region: &Region,
-    description: &Description,
-    hsm: &HsmDescription,
-    provisioner: &Path,
-    log: LogDestination<'_>,
-) -> Result<Child, Error> {
-    let check_backup_key = || {
-        description.fleet.iter().try_for_each(|folder| remembered::check_backup_key(region, folder))
-    };
-    check_backup_key()?;
-    private_folder::make(&region.hsm_folder(hsm))?;
-    private_folder::make(region.notes(hsm).folder())?;
-    let _ = std::fs::remove_file(region.pid_file(hsm));
-    let (arguments, seal) = (arguments(region, description, hsm, provisioner), &description.seal);
-    let child =
-        seal.try_once(region, || Ok(start_detached(arguments, None, log, seal.environment())?))?;
-    // For people and scripts. On a full disk the HSM runs without it.
-    let _ = write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes());
-    // The HSM may have made the region's first one.
-    check_backup_key()?;
-    Ok(child)
-}
-
-/// Describes a problem with the disk of an HSM on this machine. Neither trouble harms its data.
-pub(crate) fn disk_trouble(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
-    let folder = region.hsm_folder(hsm);
+/// Describes a problem with the disk of an HSM on this machine. Neither harms its data.
+pub(crate) fn disk_problem(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
+    let folder = region.hsm_dir(hsm);
     let disk = rustix::fs::statvfs(&folder).ok().filter(|_| hsm.host.is_none())?;
     if disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
         return Some("its disk is read-only");
@@ -153,23 +264,16 @@ pub(crate) fn disk_trouble(region: &Region, hsm: &HsmDescription) -> Option<&'st
     DiskReserve::of(&folder).disk_is_full().then_some("disk full")
 }
 
-/// Whether an HSM of this machine has no process.
-pub(crate) fn has_ended(region: &Region, hsm: &HsmDescription) -> bool {
-    hsm.host.is_none()
-        && Process::of(region, hsm).is_none()
-        && matches!(Administration::connect(region, hsm), Err(Error::NotRunning(_)))
-}
-
 fn arguments(
     region: &Region,
-    description: &Description,
+    description: &ClusterDescription,
     hsm: &HsmDescription,
     provisioner: &Path,
 ) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = vec![
         "hsm".into(),
         "--dir".into(),
-        region.hsm_folder(hsm).into(),
+        region.hsm_dir(hsm).into(),
         "--listen".into(),
         hsm.address.to_string().into(),
         "--port-offset".into(),
@@ -188,7 +292,7 @@ fn arguments(
     if let Some(address) = hsm.address_v6 {
         arguments.extend(["--listen-v6".into(), address.to_string().into()]);
     }
-    if let Some(folder) = description.fleet.as_ref().filter(|_| !hsm.witness) {
+    if let Some(folder) = description.backup_key_dir.as_ref().filter(|_| !hsm.witness) {
         arguments.extend(["--fleet".into(), folder.into()]);
     }
     if hsm.joins {
@@ -205,115 +309,11 @@ fn arguments(
     arguments
 }
 
-/// Whether the HSM runs. A just-killed HSM may still accept and reset a connection, and holds its folder's lock a
-/// little longer. So this waits for a silent process to end, then asks again.
-fn runs(region: &Region, hsm: &HsmDescription) -> Result<bool, Error> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        // Look before connecting: a process that is already gone can't cause a reset.
-        let process = Process::of(region, hsm);
-        match (Administration::connect(region, hsm), process) {
-            (Ok(_), _) => return Ok(true),
-            (Err(Error::NotRunning(_) | Error::Unreachable { .. }), Some(process)) => {
-                // Wait only briefly: it may be about to listen.
-                if !process.ends_within(ASK_AGAIN)? && Instant::now() > deadline {
-                    return Err(Error::Program {
-                        program: "the HSM",
-                        problem: format!(
-                            "the process of {} does not answer; `strongroom down{}` ends it",
-                            hsm.hsm_id,
-                            region.option()
-                        ),
-                    });
-                }
-            }
-            // If another program has the port, the HSM's start will report that.
-            (Err(Error::NotRunning(_) | Error::Unreachable { .. }), None) => return Ok(false),
-            (Err(e), _) => return Err(e),
-        }
-    }
-}
-
-fn stop_one(region: &Region, hsm: &HsmDescription) -> Result<Stopped, Error> {
-    if let Some(host) = &hsm.host {
-        if let Ok(status) = Administration::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
-            remembered::note(region, hsm, &status);
-        }
-        let ran = errands::stop(region, hsm, host)?;
-        return Ok(if ran { Stopped::Now } else { Stopped::Before });
-    }
-    let process = match Administration::connect(region, hsm) {
-        Ok(mut administration) => {
-            // Held before it is asked to stop, so that its number cannot become another's.
-            let status = administration.status()?;
-            let process = i32::try_from(status.process_id).ok().and_then(Process::numbered);
-            // Before its end: `up --foreground` takes a pid file without a process for a failure.
-            let _ = std::fs::remove_file(region.pid_file(hsm));
-            administration.shut_down()?;
-            process
-        }
-        Err(Error::NotRunning(_) | Error::Unreachable { .. }) => {
-            let Some(process) = Process::of(region, hsm) else { return Ok(Stopped::Before) };
-            process.terminate()?;
-            Some(process)
-        }
-        Err(e) => return Err(e),
-    };
-    if let Some(process) = process
-        && !process.ends_within(PATIENCE)?
-    {
-        let problem = format!("{} has not stopped within {} s", hsm.hsm_id, PATIENCE.as_secs());
-        return Err(Error::Program { program: "the HSM", problem });
-    }
-    let _ = std::fs::remove_file(region.pid_file(hsm));
-    Ok(Stopped::Now)
-}
-
-/// Removes the data of an HSM that is not a member: nobody can use it, and it takes room.
-///
-/// # Errors
-/// If that fails. A host that does not answer does it when it is back.
-pub(crate) fn erase(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
-    if let Some(host) = &hsm.host {
-        errands::erase(region, hsm, host)?;
-    }
-    erase_here(region, hsm)
-}
-
-/// Removes an HSM's files from this machine.
-///
-/// # Errors
-/// If a process still holds its folder: it would go on serving from memory.
-pub(crate) fn erase_here(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
-    let data = region.hsm_folder(hsm);
-    if is_locked(&data.join("lock")) {
-        return Err(Error::file(&data)("a process still runs on this folder: stop it first"));
-    }
-    for folder in [&data, region.notes(hsm).folder()] {
-        match std::fs::remove_dir_all(folder) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Error::file(folder)(e));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-/// Ends an HSM that is no longer a member, by force if needed.
-///
-/// # Errors
-/// If the system refuses.
-pub(crate) fn end(region: &Region, hsm: &HsmDescription) -> Result<(), Error> {
-    match stop_one(region, hsm) {
-        // Its host ends it when it is told to erase it.
-        Ok(_) | Err(Error::HostAway { .. } | Error::Host { .. }) => Ok(()),
-        Err(Error::Program { .. } | Error::Refused(_) | Error::Unreachable { .. }) => {
-            let Some(process) = Process::of(region, hsm) else { return Ok(()) };
-            process.kill()?;
-            process.ends_within(PATIENCE)?;
-            Ok(())
-        }
-        Err(e) => Err(e),
-    }
+/// The last whole lines of a file.
+fn tail(path: &Path) -> io::Result<String> {
+    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    let start =
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
+    file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip(usize::from(start > 0)).collect())
 }

@@ -1,33 +1,32 @@
-//! `strongroom confirm-clock`: the operator says that the clocks are right, which releases the deletions that are held.
+//! The operator confirms that the clocks are right, which releases the deletions that are on hold.
 
 use strongroom_pki::calendar;
 
-use crate::error::Error;
-use crate::health::{CLOCK_SECONDS_FINE, clock_offset};
-use crate::region::Region;
-use crate::steps::say;
-use crate::{clusters, members};
+use crate::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
+use crate::directory::{Region, clusters};
+use crate::reconcile::members;
+use crate::{Error, Progress, driver};
 
 /// Confirms the clock of each cluster in the folder, and of its control plane.
 ///
 /// # Errors
 /// If a cluster does not answer, or its clock differs from this machine's.
-pub(crate) fn run(region: &Region) -> Result<(), Error> {
+pub fn run(region: &Region, progress: &Progress) -> Result<(), Error> {
     let mut confirmable = Vec::new();
     for (cluster, description) in clusters::all(region)? {
-        if description.hsms.is_empty() || clusters::parked_mark(&cluster).exists() {
+        if description.hsms.is_empty() || clusters::parked_marker(&cluster).exists() {
             continue;
         }
         let hsms = description.serving();
         // The operator has seen only this machine's clock, and any HSM may lead.
-        for status in members::statuses(&cluster, &hsms).into_iter().flatten() {
-            let is_off = |time: &u64| time.abs_diff(calendar::now()) > CLOCK_SECONDS_FINE;
+        for status in driver::statuses(&cluster, &hsms).into_iter().flatten() {
+            let is_off = |time: &u64| time.abs_diff(calendar::now()) > CLOCK_SKEW_SECONDS_MAX;
             if let Some(time) = status.time_seconds.filter(is_off) {
                 let offset = clock_offset(&status.hsm_id, time);
                 return Err(Error::Usage(format!("{offset}: set the wrong clock first")));
             }
         }
-        confirmable.push(members::speaker(&cluster, &hsms)?);
+        confirmable.push(members::connect_to_leader(&cluster, &hsms)?);
     }
     for (mut hsm, status) in confirmable {
         // Below that level nothing is held.
@@ -40,6 +39,6 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
         strongroom_control::confirm_clock(&control)?;
     }
     let now = calendar::extended_time(calendar::now());
-    say(format_args!("Confirmed that it is {now}. What was due by then is deleted now."));
+    progress.line(format_args!("Confirmed that it is {now}. What was due by then is deleted now."));
     Ok(())
 }

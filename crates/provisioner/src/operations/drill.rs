@@ -1,33 +1,31 @@
 //! A trial restore into a temporary cluster of one HSM on this machine.
 
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::IpAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use strongroom_console::DrillResult;
-use strongroom_hsm::{describe_backup, new_hsm_id};
+use strongroom_hsm::{BackupDescription, describe_backup, new_hsm_id};
 use strongroom_pki::calendar;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::BackupContents;
-use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
-use super::{age, hsm_error};
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::region::{Description, HsmDescription, Region, write_json};
-use crate::steps::{Steps, say};
-use crate::{fleet, members, owner, private_folder};
+use crate::directory::{
+    ClusterDescription, HsmDescription, Region, addresses, create_private_dir, write_json,
+};
+use crate::reconcile::members;
+use crate::{Error, Progress, certificates, driver};
 
 /// The time for the restored HSM to lead its cluster.
-const SERVES: Duration = Duration::from_secs(20);
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const SERVING_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Restores a backup into a throw-away cluster. Prints the outcome, and notes it for the console.
 ///
 /// # Errors
 /// If it does not restore, or is not the same afterwards: then the region could not be restored either.
-pub(super) fn run(region: &Region, file: &Path) -> Result<(), Error> {
-    let outcome = rehearse(region, file);
+pub fn run(region: &Region, file: &Path, progress: &mut Progress) -> Result<(), Error> {
+    let outcome = restore_and_compare(region, file, progress);
     let drill = DrillResult {
         time: calendar::now(),
         failure: outcome.as_ref().err().map(Error::to_string),
@@ -35,103 +33,105 @@ pub(super) fn run(region: &Region, file: &Path) -> Result<(), Error> {
     outcome.and(write_json(&region.last_drill(), &drill))
 }
 
-fn rehearse(region: &Region, file: &Path) -> Result<(), Error> {
-    let mut steps = Steps::begin();
+fn restore_and_compare(region: &Region, file: &Path, progress: &mut Progress) -> Result<(), Error> {
     let description = region.description()?;
-    let told = describe_backup(file).map_err(hsm_error)?;
-    let age = age(&told);
-    steps.done(format_args!("{}: {age} old", file.display()));
+    let backup = describe_backup(file).map_err(Error::other)?;
+    let age = backup_age(&backup);
+    progress.step(format_args!("{}: {age} old", file.display()));
 
-    let scene = Scene::new(region, &description)?;
-    let contents = scene.restore(file)?;
+    let temporary = TemporaryCluster::new(region, &description)?;
+    let contents = temporary.restore(file)?;
     let BackupContents { users, objects, digest, .. } = &contents;
-    steps.done(format_args!("restored: {users} users, {objects} keys and other objects, all open"));
+    progress
+        .step(format_args!("restored: {users} users, {objects} keys and other objects, all open"));
     if contents.scheduled_deletions > 0 {
-        steps.done(format_args!(
+        progress.step(format_args!(
             "{} KMS keys or other records are scheduled for deletion: after a restore each waits 30 days again",
             contents.scheduled_deletions
         ));
     }
-    let again = scene.compare(file)?;
+    let again = temporary.compare(file)?;
     if again.digest != *digest || !again.differences.is_empty() {
         let problem = again.differences.join("; ");
         let problem = format!("the restored state differs from the backup: {problem}");
         return Err(Error::Program { program: "the drill", problem });
     }
-    steps.done("compared: the restored cluster has what the backup has");
-    drop(scene);
+    progress.step("compared: the restored cluster has what the backup has");
+    drop(temporary);
 
-    let live = members::speaker(region, &description.hsms)
-        .and_then(|(mut hsm, _)| hsm.give_backup(file, false));
+    let live = members::connect_to_leader(region, &description.hsms)
+        .and_then(|(mut hsm, _)| hsm.send_backup(file, false));
     match live {
-        Ok(live) if live.differences.is_empty() => steps.done("the cluster has not changed since"),
-        Ok(live) => {
-            steps.done(format_args!("{} changes since:", live.differences.len()));
-            live.differences.iter().for_each(|line| say(format_args!("             {line}")));
+        Ok(live) if live.differences.is_empty() => {
+            progress.step("the cluster has not changed since")
         }
-        Err(e) => steps.done(format_args!("the cluster itself does not answer: {e}")),
+        Ok(live) => {
+            progress.step(format_args!("{} changes since:", live.differences.len()));
+            live.differences
+                .iter()
+                .for_each(|line| progress.line(format_args!("             {line}")));
+        }
+        Err(e) => progress.step(format_args!("the cluster itself does not answer: {e}")),
     }
-    say(format_args!("The backup is good: {age} old, restored in {} ms.", steps.total_ms()));
+    progress.line(format_args!(
+        "The backup is good: {age} old, restored in {} ms.",
+        progress.total_ms()
+    ));
     Ok(())
 }
 
 /// The throw-away cluster.
-struct Scene {
+struct TemporaryCluster {
     region: Region,
     hsm: HsmDescription,
 }
 
-impl Scene {
-    fn new(of: &Region, description: &Description) -> Result<Self, Error> {
+impl TemporaryCluster {
+    fn new(of: &Region, description: &ClusterDescription) -> Result<Self, Error> {
         let region = Region::at(&of.dir().join(format!("drill-{}", std::process::id())));
         let port_offset = description.hsms.first().map_or(0, |hsm| hsm.port_offset);
-        let hsm = HsmDescription {
-            hsm_id: new_hsm_id()?,
-            address: free_address(port_offset)?,
-            address_v6: None,
-            port_offset,
-            zone: String::new(),
-            joins: true,
-            witness: false,
-            host: None,
-            leaving: None,
-        };
-        private_folder::make(region.dir())?;
-        let scene = Self { region, hsm };
-        owner::make_provisioner(&scene.region.provisioner())?;
-        let (cluster_id, fleet) = (description.cluster_id.clone(), description.fleet.clone());
-        let hsms = vec![scene.hsm.clone()];
+        let hsm = HsmDescription::new(new_hsm_id()?, free_address(port_offset)?, port_offset, "");
+        create_private_dir(region.dir())?;
+        let temporary = Self { region, hsm };
+        certificates::create_provisioner_identity(&temporary.region.provisioner())?;
+        let (cluster_id, backup_key_dir) =
+            (description.cluster_id.clone(), description.backup_key_dir.clone());
+        let hsms = vec![temporary.hsm.clone()];
         let fips = description.fips;
-        let description = Description { cluster_id, hsms, fips, fleet, ..Description::default() };
-        scene.region.describe(&description)?;
-        for started in fleet::start(&scene.region, &description, &description.hsms, false) {
-            started?;
-        }
-        Ok(scene)
+        let description = ClusterDescription {
+            cluster_id,
+            hsms,
+            fips,
+            backup_key_dir,
+            ..ClusterDescription::default()
+        };
+        temporary.region.save_description(&description)?;
+        driver::of(&temporary.region, &temporary.hsm).start(&description, false)?;
+        Ok(temporary)
     }
 
     fn restore(&self, file: &Path) -> Result<BackupContents, Error> {
-        let mut hsm = Administration::connect(&self.region, &self.hsm)?;
-        let contents = hsm.give_backup(file, true)?;
-        let deadline = Instant::now() + SERVES;
+        let mut hsm = driver::connect(&self.region, &self.hsm)?;
+        let contents = hsm.send_backup(file, true)?;
+        let deadline = Instant::now() + SERVING_TIMEOUT;
         while hsm.status()?.state() != HsmState::Serving {
             if Instant::now() > deadline {
                 let problem = "the restored HSM does not serve".to_owned();
                 return Err(Error::Program { program: "the drill", problem });
             }
-            std::thread::sleep(ASK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(contents)
     }
 
     fn compare(&self, file: &Path) -> Result<BackupContents, Error> {
-        Administration::connect(&self.region, &self.hsm)?.give_backup(file, false)
+        driver::connect(&self.region, &self.hsm)?.send_backup(file, false)
     }
 }
 
-impl Drop for Scene {
+impl Drop for TemporaryCluster {
     fn drop(&mut self) {
-        let ended = fleet::end(&self.region, &self.hsm);
+        let ended = driver::of(&self.region, &self.hsm).force_stop();
         let removed = std::fs::remove_dir_all(self.region.dir());
         if let Err(e) = ended.and_then(|()| removed.map_err(Error::file(self.region.dir()))) {
             eprintln!("strongroom: the throw-away cluster of the drill could not be deleted: {e}");
@@ -143,18 +143,40 @@ impl Drop for Scene {
 fn free_address(port_offset: u16) -> Result<IpAddr, Error> {
     let process = std::process::id();
     let number = |n: u32| (process / 200 % 200 + 1, process % 200 + 1, n);
-    let addresses = (1..=250).map(number).map(|(b, c, d)| {
+    let mut addresses = (1..=250).map(number).map(|(b, c, d)| {
         // Other processes' drills have other ones.
         IpAddr::from([127, 50 + (b as u8), c as u8, d as u8])
     });
-    let is_free = |address: &IpAddr| {
-        [PORT_CLIENTS, PORT_ADMINISTRATION, PORT_PEERS].into_iter().all(|port| {
-            let port = port.saturating_add(port_offset);
-            TcpListener::bind(SocketAddr::new(*address, port)).is_ok()
-        })
-    };
-    let mut addresses = addresses;
-    addresses.find(is_free).ok_or_else(|| {
+    addresses.find(|address| addresses::is_free(*address, port_offset)).ok_or_else(|| {
         Error::Usage("there is no free loopback address for a throw-away HSM".to_owned())
     })
+}
+
+/// A backup's age in words: `3 h 20 min`.
+pub fn backup_age(description: &BackupDescription) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let age = now.saturating_sub(Duration::from_millis(description.made_ms)).as_secs();
+    match age {
+        0..60 => format!("{age} s"),
+        60..3600 => format!("{} min", age / 60),
+        3600..172_800 => format!("{} h {} min", age / 3600, age / 60 % 60),
+        _ => format!("{} days", age / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_age_uses_the_largest_fitting_unit() {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+        let of = |seconds: u64| {
+            let made_ms = now - seconds * 1000;
+            backup_age(&BackupDescription { made_ms, ..BackupDescription::default() })
+        };
+        assert_eq!(of(150), "2 min");
+        assert_eq!(of(3 * 3600 + 1230), "3 h 20 min");
+        assert_eq!(of(5 * 86_400 + 7), "5 days");
+    }
 }

@@ -1,35 +1,43 @@
-//! `strongroom recover`: with authorised signatures, a cluster that has lost its majority for good goes on with the
-//! surviving HSMs.
+//! With authorised signatures, a cluster that has lost its majority for good goes on with the surviving HSMs.
 //!
-//! The HSM checks the signatures, not this program: by the recovery keys that admins have set, or
-//! by customerCA.
+//! The HSM checks the signatures, not this program: by the recovery keys that admins have set, or by customerCA.
 
 use std::path::{Path, PathBuf};
 
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{RecoverySignature, RecoveryStatementReply};
 
-use crate::administration::Administration;
-use crate::arguments::RecoverOptions;
-use crate::error::Error;
-use crate::members;
-use crate::owner;
-use crate::region::{HsmDescription, Region};
-use crate::steps::say;
+use crate::admin::AdminClient;
+use crate::directory::{HsmDescription, Region, clusters};
+use crate::{Error, Progress, certificates, driver};
+
+/// What the operator asks for.
+pub struct RecoveryRequest<'a> {
+    /// The HSMs to go on with; if empty, those that respond.
+    pub survivors: &'a [String],
+    /// Private keys to sign with.
+    pub signing_keys: &'a [PathBuf],
+    /// Signatures made elsewhere: `PUBLIC-KEY.pem:SIGNATURE`.
+    pub signatures: &'a [String],
+}
 
 /// Says what a recovery would do; with enough signatures, does it.
 ///
 /// # Errors
 /// If no HSM is left, or the one with the newest state refuses.
-pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
-    let region = crate::clusters::default(&options.region.region())?;
+pub fn run(
+    region: &Region,
+    request: &RecoveryRequest<'_>,
+    progress: &Progress,
+) -> Result<(), Error> {
+    let region = clusters::default(region)?;
     let description = region.description()?;
-    let survivors = survivors(&region, &description.hsms, &options.survivors)?;
-    let (mut administration, reply) = prepare(&region, &survivors)?;
-    let signed_before = !options.signature.is_empty();
+    let survivors = survivors(&region, &description.hsms, request.survivors)?;
+    let (mut admin, reply) = prepare(&region, &survivors)?;
+    let signed_before = !request.signatures.is_empty();
     let file = region.recovery_statement();
     for line in &reply.explanation {
-        say(format_args!("  {line}"));
+        progress.line(format_args!("  {line}"));
     }
     // Use the statement that was signed, not a fresh one.
     let statement = if signed_before {
@@ -39,24 +47,24 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
         reply.statement
     };
     let mut signatures = Vec::new();
-    for key in &options.sign_with {
-        let (key, signature) = owner::sign(key, &statement)?;
+    for key in request.signing_keys {
+        let (key, signature) = certificates::sign(key, &statement)?;
         signatures.push(RecoverySignature { key, signature });
     }
-    for pair in &options.signature {
+    for pair in request.signatures {
         signatures.push(signature_from(pair)?);
     }
     if signatures.is_empty() {
-        say_how_to_sign(&region, &file, reply.threshold);
+        progress.line(how_to_sign(&region, &file, reply.threshold));
         return Ok(());
     }
-    administration.recover(statement, signatures)?;
-    say(format_args!(
+    admin.recover(statement, signatures)?;
+    progress.line(format_args!(
         "The cluster goes on with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
-        crate::clusters::how_to_replace(&region, "HSM-ID"),
-        option = region.option(),
+        clusters::how_to_replace(&region, "HSM-ID"),
+        option = region.dir_option(),
     ));
     Ok(())
 }
@@ -65,14 +73,14 @@ pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
 fn prepare(
     region: &Region,
     survivors: &[HsmDescription],
-) -> Result<(Administration, RecoveryStatementReply), Error> {
+) -> Result<(AdminClient, RecoveryStatementReply), Error> {
     let ids: Vec<String> = survivors.iter().map(|hsm| hsm.hsm_id.clone()).collect();
     let nothing = "no HSM of the region answers: there is nothing left";
-    let mut refused = Error::NoMember(nothing.to_owned());
+    let mut refused = Error::NoLeader(nothing.to_owned());
     for hsm in survivors {
-        let mut administration = Administration::connect(region, hsm)?;
-        match administration.recovery_statement(ids.clone()) {
-            Ok(reply) => return Ok((administration, reply)),
+        let mut admin = driver::connect(region, hsm)?;
+        match admin.recovery_statement(ids.clone()) {
+            Ok(reply) => return Ok((admin, reply)),
             Err(e @ Error::Refused(_)) => refused = e,
             Err(e) => return Err(e),
         }
@@ -88,11 +96,11 @@ fn survivors(
 ) -> Result<Vec<HsmDescription>, Error> {
     for id in named {
         if !hsms.iter().any(|hsm| hsm.hsm_id == *id) {
-            return Err(Error::Usage(format!("the region has no HSM {id}")));
+            return Err(Error::unknown_hsm(id));
         }
     }
     let mut survivors = Vec::new();
-    for (hsm, status) in hsms.iter().zip(members::statuses(region, hsms)) {
+    for (hsm, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
         let is_named = named.contains(&hsm.hsm_id);
         match status {
             Ok(status)
@@ -116,12 +124,12 @@ fn signature_from(pair: &str) -> Result<RecoverySignature, Error> {
     let signature = strongroom_files::read(&signature, strongroom_files::pem::binary)
         .map_err(Error::file(&signature))?
         .to_vec();
-    Ok(RecoverySignature { key: owner::read_public_key(&key)?, signature })
+    Ok(RecoverySignature { key: certificates::read_public_key(&key)?, signature })
 }
 
-fn say_how_to_sign(region: &Region, statement: &Path, threshold: u32) {
-    let option = region.option();
-    say(format_args!(
+fn how_to_sign(region: &Region, statement: &Path, threshold: u32) -> String {
+    let option = region.dir_option();
+    format!(
         "\nNothing is changed yet. It takes the signatures of {threshold} of the recovery keys (of \
          customerCA if none are set) over {file}:\n  \
          openssl dgst -sha256 -sign KEY.pem -out KEY.sig {file}\n  \
@@ -130,5 +138,5 @@ fn say_how_to_sign(region: &Region, statement: &Path, threshold: u32) {
          or, if the keys are here (customerCA.key of a region for trying out):\n  \
          strongroom recover{option} --sign-with KEY.pem …",
         file = statement.display(),
-    ));
+    )
 }

@@ -1,11 +1,8 @@
-//! `strongroom renew`: a later expiry date for customerCA's certificate and for clusters' certificates.
+//! A later expiry date for customerCA's certificate and for clusters' certificates.
 //!
 //! Names and keys never change, so pins hold and nothing restarts. The HSMs keep the customerCA certificate that
 //! they were initialised with, and use only its name and key: renewing it means replacing files. A cluster's
 //! certificate goes in through port 2224, which still works when clients refuse the expired one.
-
-#[path = "../certificates/resign.rs"]
-mod resign;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,40 +10,27 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use rcgen::{KeyPair, PublicKeyData as _};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::pem;
 use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, calendar};
 
-use crate::arguments::RegionOptions;
-use crate::error::Error;
-use crate::region::{Description, Region};
-use crate::steps::say;
-use crate::{clusters, health, members, owner};
-
-#[derive(Args)]
-pub(crate) struct RenewOptions {
-    #[command(flatten)]
-    region: RegionOptions,
-    /// customerCA's private key. If it is encrypted: --key <(openssl pkey -in customerCA.key)
-    #[arg(long, value_name = "FILE", required_unless_present = "certificate")]
-    key: Option<PathBuf>,
-    /// With --key: for how many days from now the certificates are valid
-    #[arg(long, default_value_t = 3652, value_parser = clap::value_parser!(u32).range(1..=36_525))]
-    days: u32,
-    /// Install certificates that you renewed elsewhere: customerCA's, a cluster's, or both
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["key", "days"])]
-    certificate: Vec<PathBuf>,
-    /// Other copies of customerCA.crt to replace, besides the region's and the one that client.json names
-    #[arg(long, value_name = "FILE", num_args = 1..)]
-    ca: Vec<PathBuf>,
-}
+use crate::certificates::{expiry, resign};
+use crate::directory::{ClusterDescription, Region, clusters};
+use crate::reconcile::members;
+use crate::{Error, Progress, certificates, driver};
 
 /// Where renewed certificates come from.
-enum Source {
-    Key { key: Box<KeyPair>, days: u32 },
+pub enum RenewalSource {
+    /// They are signed here.
+    Key {
+        /// customerCA's private key.
+        key: Box<KeyPair>,
+        /// Their lifetime from now.
+        days: u32,
+    },
+    /// They were signed elsewhere.
     Given(Vec<Certificate>),
 }
 
@@ -54,30 +38,28 @@ enum Source {
 ///
 /// # Errors
 /// They fit nothing, or a file or a cluster could not be renewed. The others are renewed all the same.
-pub(crate) fn run(options: &RenewOptions) -> Result<(), Error> {
-    let source = match &options.key {
-        Some(key) => Source::Key { key: owner::read_key(key)?.into(), days: options.days },
-        None => {
-            let given = options.certificate.iter().map(|file| owner::parse_certificate(file));
-            Source::Given(given.collect::<Result<_, _>>()?)
-        }
-    };
-    let region = options.region.region();
-    let mut clusters = match clusters::all(&region) {
+pub fn run(
+    region: &Region,
+    source: &RenewalSource,
+    ca_files: &[PathBuf],
+    progress: &Progress,
+) -> Result<(), Error> {
+    let mut clusters = match clusters::all(region) {
         // A client's machine has only the file.
-        Err(Error::NoRegion(_)) if !options.region.is_given() => Vec::new(),
+        Err(Error::NoRegion(_)) if region.is_default() => Vec::new(),
         found => found?,
     };
     clusters.retain(|(folder, _)| folder.customer_ca().certificate.exists());
 
-    let files = copies(options, &clusters).into_iter().map(|file| renew_file(&file, &source));
-    let clusters = clusters.iter().map(|(folder, cluster)| renew_cluster(folder, cluster, &source));
+    let files = copies(ca_files, &clusters, progress)
+        .into_iter()
+        .map(|file| renew_file(&file, source, progress));
+    let clusters =
+        clusters.iter().map(|(folder, cluster)| renew_cluster(folder, cluster, source, progress));
     let results: Vec<_> = files.chain(clusters).collect();
     let failures: Vec<_> =
         results.iter().filter_map(|one| Some(one.as_ref().err()?.to_string())).collect();
-    if !failures.is_empty() {
-        return Err(Error::Broken(failures));
-    }
+    Error::if_any(failures)?;
     if !results.into_iter().flatten().any(|fits| fits) {
         return Err(Error::Usage(format!(
             "nothing was renewed: no certificate of the region in {} or of client.json has this key and name. \
@@ -89,58 +71,68 @@ pub(crate) fn run(options: &RenewOptions) -> Result<(), Error> {
 }
 
 /// The copies of customerCA certificates that this machine knows.
-fn copies(options: &RenewOptions, clusters: &[(Region, Description)]) -> BTreeSet<PathBuf> {
-    let mut files = options.ca.clone();
+fn copies(
+    ca_files: &[PathBuf],
+    clusters: &[(Region, ClusterDescription)],
+    progress: &Progress,
+) -> BTreeSet<PathBuf> {
+    let mut files = ca_files.to_vec();
     files.extend(clusters.iter().map(|(folder, _)| folder.customer_ca().certificate));
     match Config::load_slots() {
         Ok(configs) => files.extend(configs.into_iter().filter_map(|config| match config.target {
             ConnectTarget::Cluster(cluster) => Some(cluster.hsm_ca_file),
             _ => None,
         })),
-        Err(error) => say(format_args!("this machine's clients are skipped: {error}")),
+        Err(error) => progress.line(format_args!("this machine's clients are skipped: {error}")),
     }
     files.into_iter().map(|file| file.canonicalize().unwrap_or(file)).collect()
 }
 
 /// Returns whether the source fits this copy of a customerCA certificate.
-fn renew_file(file: &Path, source: &Source) -> Result<bool, Error> {
-    let old = owner::parse_certificate(file)?;
+fn renew_file(file: &Path, source: &RenewalSource, progress: &Progress) -> Result<bool, Error> {
+    let old = certificates::parse_certificate(file)?;
     let Some(new) = source.renewed(&old, &old)? else {
-        say(format_args!("{}: skipped, it has another key or name", file.display()));
+        progress.line(format_args!("{}: skipped, it has another key or name", file.display()));
         return Ok(false);
     };
     if new.expires() > old.expires() {
         replace(file, &pem::encode("CERTIFICATE", new.der())).map_err(Error::file(file))?;
     }
-    report(&file.display().to_string(), &old, &new);
+    report(progress, &file.display().to_string(), &old, &new);
     Ok(true)
 }
 
 /// Returns whether the source fits this cluster's certificate.
-fn renew_cluster(folder: &Region, cluster: &Description, source: &Source) -> Result<bool, Error> {
-    let ca = owner::parse_certificate(&folder.customer_ca().certificate)?;
+fn renew_cluster(
+    folder: &Region,
+    cluster: &ClusterDescription,
+    source: &RenewalSource,
+    progress: &Progress,
+) -> Result<bool, Error> {
+    let ca = certificates::parse_certificate(&folder.customer_ca().certificate)?;
     let (id, hsms) = (&cluster.cluster_id, cluster.serving());
-    let statuses = members::statuses(folder, &hsms);
-    let Some(old) = statuses.iter().flatten().find_map(health::cluster_certificate) else {
-        say(format_args!("{id}: skipped, no HSM newer than 0.1.0 runs"));
+    let statuses = driver::statuses(folder, &hsms);
+    let Some(old) = statuses.iter().flatten().find_map(expiry::cluster_certificate) else {
+        progress.line(format_args!("{id}: skipped, no HSM newer than 0.1.0 runs"));
         return Ok(false);
     };
     // The owner chose its lifetime: a key extends it only when the end is near.
-    if matches!(source, Source::Key { .. }) && old.expiry_warning(calendar::now()).is_none() {
-        report(id, &old, &old);
+    if matches!(source, RenewalSource::Key { .. }) && old.expiry_warning(calendar::now()).is_none()
+    {
+        report(progress, id, &old, &old);
         return Ok(false);
     }
     let Some(new) = source.renewed(&old, &ca)? else { return Ok(false) };
     if new.expires() > old.expires() {
         let [new, ca] =
             [&new, &ca].map(|certificate| pem::encode("CERTIFICATE", certificate.der()));
-        members::speaker(folder, &hsms)?.0.initialize(new, ca)?;
+        members::connect_to_leader(folder, &hsms)?.0.initialize(new, ca)?;
     }
-    report(id, &old, &new);
+    report(progress, id, &old, &new);
     Ok(true)
 }
 
-impl Source {
+impl RenewalSource {
     /// The successor of `old`, signed by `ca`, if this source has one.
     fn renewed(&self, old: &Certificate, ca: &Certificate) -> Result<Option<Certificate>, Error> {
         let new = match self {
@@ -173,11 +165,11 @@ fn check_issued(certificate: &Certificate, ca: &Certificate) -> Result<(), Error
     })
 }
 
-fn report(what: &str, old: &Certificate, new: &Certificate) {
+fn report(progress: &Progress, what: &str, old: &Certificate, new: &Certificate) {
     let verb = if new.expires() > old.expires() { "renewed" } else { "unchanged, valid" };
     let (year, month, day) =
         calendar::date(old.expires().max(new.expires()) / calendar::DAY_SECONDS);
-    say(format_args!("{what}: {verb} until {year}-{month:02}-{day:02}"));
+    progress.line(format_args!("{what}: {verb} until {year}-{month:02}-{day:02}"));
 }
 
 /// Replaces a file atomically. It keeps its owner and mode, because other users' programs read it.

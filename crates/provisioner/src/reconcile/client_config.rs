@@ -12,17 +12,16 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ClusterPhase, Personality};
 
-use crate::error::Error;
-use crate::region::{Description, HsmDescription, Region};
-use crate::steps::Steps;
-use crate::{first_users, members, owner};
+use super::{members, users};
+use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::{Error, Progress, certificates, driver};
 
 /// The time for a rotation after a removal.
-const PATIENCE: Duration = Duration::from_secs(30);
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The region's own cluster, even if `add-cluster` has put others into the file.
-pub(crate) fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
+pub fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
     let own = region.find().ok().flatten().map(|description| description.cluster_id);
     Config::read_for(&region.client_config(), own.as_deref())
 }
@@ -36,8 +35,8 @@ pub(crate) fn read(region: &Region) -> Result<Config, strongroom_client::Error> 
 /// An HSM does not answer or is not trusted, or the file can't be written.
 pub(crate) fn complete(
     region: &Region,
-    description: &Description,
-    steps: &mut Steps,
+    description: &ClusterDescription,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
     let path = region.client_config();
     let (mut document, problem) = open_own(region, description);
@@ -53,10 +52,10 @@ pub(crate) fn complete(
     document.set_hsm_ca_file(&region.customer_ca().certificate);
     document.set_servers(&hsms.iter().map(server).collect::<Vec<_>>());
     document.set_cluster_id(Some(&description.cluster_id));
-    pin(&mut document, steps)?;
+    pin(&mut document, progress)?;
     if let Some(problem) = &problem {
         let copy = copy_aside(&path)?;
-        steps.done(format_args!(
+        progress.step(format_args!(
             "client.json repaired ({problem}); the old file is {}",
             copy.display()
         ));
@@ -68,7 +67,7 @@ pub(crate) fn complete(
 }
 
 /// The file, ready to edit the region's own cluster.
-fn open(region: &Region, description: &Description) -> Result<ConfigDocument, Error> {
+fn open(region: &Region, description: &ClusterDescription) -> Result<ConfigDocument, Error> {
     let mut document = ConfigDocument::open(region.client_config())?;
     if document.clusters().len() > 1 {
         document.add_cluster(&description.cluster_id)?;
@@ -77,7 +76,7 @@ fn open(region: &Region, description: &Description) -> Result<ConfigDocument, Er
 }
 
 /// The same without anything that belongs to another cluster, and what was wrong with the file.
-fn open_own(region: &Region, description: &Description) -> (ConfigDocument, Option<String>) {
+fn open_own(region: &Region, description: &ClusterDescription) -> (ConfigDocument, Option<String>) {
     let mut document = match open(region, description) {
         Ok(document) => document,
         Err(error) => {
@@ -98,37 +97,37 @@ fn open_own(region: &Region, description: &Description) -> (ConfigDocument, Opti
 ///
 /// # Errors
 /// If the cluster refuses, or a file does not read.
-pub(crate) fn renew(
+pub fn renew(
     region: &Region,
-    description: &Description,
-    steps: &mut Steps,
+    description: &ClusterDescription,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
     let hsms = description.serving();
     let is_newer =
         |status: StatusReply| status.generation > 1 && status.phase() == ClusterPhase::Active;
-    if !members::statuses(region, &hsms).into_iter().flatten().any(is_newer) {
+    if !driver::statuses(region, &hsms).into_iter().flatten().any(is_newer) {
         return Ok(());
     }
-    let (mut speaker, status) = members::speaker(region, &hsms)?;
+    let (mut leader, status) = members::connect_to_leader(region, &hsms)?;
     // The key comes with new secrets, which are being agreed on.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + ROTATION_TIMEOUT;
     let request = loop {
-        match speaker.cluster_request() {
-            Err(Error::Refused(_)) if Instant::now() < deadline => thread::sleep(ASK_AGAIN),
+        match leader.cluster_request() {
+            Err(Error::Refused(_)) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
             other => break other?,
         }
     };
-    let certificate = owner::sign_cluster(&region.customer_ca(), &request)?;
-    let key = owner::key_of(&certificate)?;
+    let certificate = certificates::sign_cluster(&region.customer_ca(), &request)?;
+    let key = certificates::key_of(&certificate)?;
 
     let path = region.client_config();
     let mut document = open(region, description)?;
     let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let mut unpinned = cluster.clone();
     unpinned.cluster_keys.clear();
-    let speaks = hsms.iter().find(|hsm| hsm.hsm_id == status.hsm_id).map(server);
-    let Some(speaks) = speaks else { return Ok(()) };
-    let shown = strongroom_client::identify(&unpinned, &speaks)?.cluster_key;
+    let leader_address = hsms.iter().find(|hsm| hsm.hsm_id == status.hsm_id).map(server);
+    let Some(leader_address) = leader_address else { return Ok(()) };
+    let shown = strongroom_client::identify(&unpinned, &leader_address)?.cluster_key;
     if shown != key {
         // Pin it before any HSM shows it, so that running programs accept it.
         let mut pins = cluster.cluster_keys.clone();
@@ -136,8 +135,8 @@ pub(crate) fn renew(
         pins.push(key);
         document.set_cluster_keys(&pins);
         write_atomically(&path, document.to_json().as_bytes())?;
-        first_users::install_certificate(region, certificate)?;
-        steps.done(format_args!(
+        users::install_certificate(region, certificate)?;
+        progress.step(format_args!(
             "the cluster's new key, of generation {}, signed with customerCA",
             status.generation
         ));
@@ -146,7 +145,7 @@ pub(crate) fn renew(
     if shown != key || cluster.cluster_keys != [key] {
         document.set_cluster_keys(&[key]);
         write_atomically(&path, document.to_json().as_bytes())?;
-        steps.done("clients pin the cluster's new key");
+        progress.step("clients pin the cluster's new key");
     }
     Ok(())
 }
@@ -154,34 +153,34 @@ pub(crate) fn renew(
 /// Waits until no HSM shows an older key: the pin for that is taken away next. One that does not answer
 /// now shows the new key when it has caught up.
 fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + ROTATION_TIMEOUT;
     let is_older = |server: &ServerAddress| {
         strongroom_client::identify(cluster, server).is_ok_and(|who| who.cluster_key != *key)
     };
     while cluster.servers.iter().any(is_older) && Instant::now() < deadline {
-        thread::sleep(ASK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// The HSM's address for a client on this machine.
-pub(crate) fn server(hsm: &HsmDescription) -> ServerAddress {
+pub fn server(hsm: &HsmDescription) -> ServerAddress {
     // An HSM that listens on all addresses, as in a container, is reachable on loopback, also through a published port.
     let address = match hsm.address {
         IpAddr::V4(all) if all.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(all) if all.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
         address => address,
     };
-    ServerAddress::new(address.to_string(), hsm.clients().port())
+    ServerAddress::new(address.to_string(), hsm.client_address().port())
 }
 
 /// Records the cluster's key if none is pinned yet, as `configure-… -a` does.
-fn pin(document: &mut ConfigDocument, steps: &mut Steps) -> Result<(), Error> {
+fn pin(document: &mut ConfigDocument, progress: &mut Progress) -> Result<(), Error> {
     let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let (true, Some(server)) = (cluster.cluster_keys.is_empty(), cluster.servers.first()) else {
         return Ok(());
     };
     let identity = strongroom_client::identify(&cluster, server)?;
     document.set_cluster_keys(&[identity.cluster_key]);
-    steps.done(format_args!("clients pin the cluster's key: {}", identity.cluster_key_hex()));
+    progress.step(format_args!("clients pin the cluster's key: {}", identity.cluster_key_hex()));
     Ok(())
 }

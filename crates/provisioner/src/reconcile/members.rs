@@ -10,48 +10,36 @@ use std::time::{Duration, Instant};
 use strongroom_wire::admin::{Admission, HsmState, StatusReply};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::fleet::{self, side_by_side};
-use crate::region::{Description, HsmDescription, Leaving, Region};
-use crate::steps::Steps;
-use crate::{owner, trouble};
+use crate::admin::{AdminClient, impairment, state_text};
+use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region};
+use crate::{Error, Progress, certificates, driver};
 
 /// The time for a cluster to find a leader, or an HSM to be let in.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for an HSM to catch up: with a million keys it has half a gigabyte to write.
-const CATCHING_UP: Duration = Duration::from_secs(10 * 60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The time for an election, if nothing else can come: the other HSMs don't run, or wait for a person.
-const ELECTION: Duration = Duration::from_secs(5);
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time for a removed HSM to lose its vote.
-const GONE: Duration = Duration::from_secs(3);
+const VOTE_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a cluster to agree on a removal: it may just have lost its leader.
-const AGREED: Duration = Duration::from_secs(15);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The status of each HSM, asked side by side.
-pub(crate) fn statuses(
-    region: &Region,
-    hsms: &[HsmDescription],
-) -> Vec<Result<StatusReply, Error>> {
-    side_by_side(hsms, |hsm| Administration::connect(region, hsm)?.status())
-}
-
-/// A connection to a member that speaks for the cluster: the leader, else one that knows it. A witness
-/// does not: it knows nothing of what the members have agreed on.
+/// Connects to the leader, else to a member that knows it. A witness won't do: it has none of the state.
 ///
 /// # Errors
-/// [`Error::NoMember`] if none does.
-pub(crate) fn speaker(
+/// [`Error::NoLeader`] if none does.
+pub fn connect_to_leader(
     region: &Region,
     hsms: &[HsmDescription],
-) -> Result<(Administration, StatusReply), Error> {
-    let began = Instant::now();
+) -> Result<(AdminClient, StatusReply), Error> {
+    let started = Instant::now();
     loop {
-        let statuses = statuses(region, hsms);
+        let statuses = driver::statuses(region, hsms);
         let ended =
             statuses.iter().filter(|status| matches!(status, Err(Error::NotRunning(_)))).count();
-        let patience = if ended * 2 > hsms.len() { ELECTION } else { PATIENCE };
+        let timeout = if ended * 2 > hsms.len() { ELECTION_TIMEOUT } else { LEADER_TIMEOUT };
         let found: Vec<_> = hsms
             .iter()
             .zip(statuses)
@@ -62,21 +50,21 @@ pub(crate) fn speaker(
         let knows = |status: &StatusReply| !status.leader.is_empty() && status.cut_off_ms == 0;
         let leader = found.iter().find(|(_, status)| leads(status) && knows(status));
         if let Some((hsm, _)) = leader.or_else(|| found.iter().find(|(_, status)| knows(status))) {
-            let mut administration = Administration::connect(region, hsm)?;
-            let status = administration.status()?;
-            return Ok((administration, status));
+            let mut admin = driver::connect(region, hsm)?;
+            let status = admin.status()?;
+            return Ok((admin, status));
         }
-        if found.is_empty() || began.elapsed() > patience {
+        if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
-            return Err(Error::NoMember(format!(
+            return Err(Error::NoLeader(format!(
                 "no majority: of {} HSMs {count} answer as members, and none of them has a leader. \
                  `strongroom up{option}` starts stopped HSMs. If they are lost for ever, \
                  `strongroom recover{option}` goes on without them",
                 hsms.len(),
-                option = region.option(),
+                option = region.dir_option(),
             )));
         }
-        thread::sleep(ASK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -88,15 +76,15 @@ fn is_member(status: &StatusReply) -> bool {
 ///
 /// # Errors
 /// If the cluster refuses one, or it waits for its admins.
-pub(crate) fn join(
+pub fn join(
     region: &Region,
-    description: &Description,
-    steps: &mut Steps,
+    description: &ClusterDescription,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
     let hsms = description.staying();
     let waiting: Vec<HsmDescription> = hsms
         .iter()
-        .zip(statuses(region, &hsms))
+        .zip(driver::statuses(region, &hsms))
         .filter(|(_, status)| {
             status.as_ref().is_ok_and(|status| status.state() == HsmState::Waiting)
         })
@@ -105,69 +93,70 @@ pub(crate) fn join(
     if waiting.is_empty() {
         return Ok(());
     }
-    let (mut speaker, status) = speaker(region, &description.hsms)?;
+    let (mut leader, status) = connect_to_leader(region, &description.hsms)?;
     let welcomers: Vec<Vec<u8>> =
         status.members.iter().map(|member| member.fingerprint.clone()).collect();
-    let anchor = anchor(region)?;
+    let trust_anchor = trust_anchor(region)?;
     let by_owner = status.join_policy.is_some_and(|policy| policy.policy() == JoinPolicy::Owner);
     let mut approvals = Vec::new();
     for hsm in &waiting {
-        let mut newcomer = Administration::connect(region, hsm)?;
-        let certificate = owner::read_certificate(&region.device_certificate(hsm))?;
+        let mut newcomer = driver::connect(region, hsm)?;
+        let certificate = certificates::read_certificate(&region.device_certificate(hsm))?;
         let known = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
         if let Some(known) = known
-            && known.fingerprint != owner::key_of_device(&certificate)?
+            && known.fingerprint != certificates::key_of_device(&certificate)?
         {
-            return Err(Error::Broken(vec![format!(
+            return Err(Error::Multiple(vec![format!(
                 "{id} has lost its data, and the cluster knows it by another key: `strongroom \
                  replace {id}{option}` makes a new one in its place",
                 id = hsm.hsm_id,
-                option = region.option()
+                option = region.dir_option()
             )]));
         }
         let device = newcomer.device()?;
-        newcomer.join(&description.cluster_id, welcomers.clone(), anchor.clone())?;
-        let endorsement = if by_owner { owner::endorse(region, &certificate)? } else { Vec::new() };
-        let deadline = Instant::now() + PATIENCE;
+        newcomer.join(&description.cluster_id, welcomers.clone(), trust_anchor.clone())?;
+        let endorsement =
+            if by_owner { certificates::endorse(region, &certificate)? } else { Vec::new() };
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
-            let reply = speaker.add(device.clone(), endorsement.clone())?;
+            let reply = leader.add(device.clone(), endorsement.clone())?;
             match reply.admission() {
                 Admission::Welcomed => {
-                    steps.done(format_args!("{} let into the cluster", hsm.hsm_id));
+                    progress.step(format_args!("{} let into the cluster", hsm.hsm_id));
                     break;
                 }
                 Admission::Waiting => {
                     approvals.push(format!("{} waits: {}", hsm.hsm_id, reply.message));
                     break;
                 }
-                Admission::Unreached if Instant::now() < deadline => thread::sleep(ASK_AGAIN),
+                Admission::Unreached if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
                 Admission::Unreached => {
                     return Err(Error::Refused(format!("{}: {}", hsm.hsm_id, reply.message)));
                 }
             }
         }
     }
-    if approvals.is_empty() { Ok(()) } else { Err(Error::Broken(approvals)) }
+    Error::if_any(approvals)
 }
 
 /// Waits until all members serve and have caught up, and the voters are stable.
 ///
 /// # Errors
 /// If one does not get there; at once if its process has ended.
-pub(crate) fn settle(
+pub(crate) fn wait_until_ready(
     region: &Region,
     cluster_id: &str,
     hsms: &[HsmDescription],
-    steps: &mut Steps,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
-    let began = Instant::now();
-    let mut introduced = BTreeSet::new();
+    let started = Instant::now();
+    let mut reintroduced = BTreeSet::new();
     // The commit index when a leader was first seen. Under load the log never stands still.
     let mut goal = None;
     loop {
-        let statuses = statuses(region, hsms);
+        let statuses = driver::statuses(region, hsms);
         let mut silent = hsms.iter().zip(&statuses).filter(|(_, status)| status.is_err());
-        if let Some((hsm, _)) = silent.find(|(hsm, _)| fleet::has_ended(region, hsm)) {
+        if let Some((hsm, _)) = silent.find(|(hsm, _)| driver::of(region, hsm).has_exited()) {
             return Err(Error::NotRunning(hsm.hsm_id.clone()));
         }
         let known = || statuses.iter().flatten();
@@ -175,20 +164,20 @@ pub(crate) fn settle(
             known().find(|status| status.leader == status.hsm_id && status.cut_off_ms == 0);
         // Others bring an older disk up to date once they have a leader.
         let stuck = known().filter(|status| {
-            status.older_by.is_none() || (leader.is_none() && began.elapsed() > ELECTION)
+            status.older_by.is_none() || (leader.is_none() && started.elapsed() > ELECTION_TIMEOUT)
         });
-        let troubles: Vec<_> = stuck.filter_map(|status| trouble::of(region, status)).collect();
-        if !troubles.is_empty() {
-            return Err(Error::Broken(troubles));
+        let impairments: Vec<_> = stuck.filter_map(|status| impairment(region, status)).collect();
+        if !impairments.is_empty() {
+            return Err(Error::Multiple(impairments));
         }
         goal = goal.or(leader.map(|leader| leader.committed));
         let has_all = |status: &StatusReply| goal.is_none_or(|goal| status.applied >= goal);
         let catches_up = known().any(|status| status.state() == HsmState::CatchingUp);
-        let patience = if catches_up { CATCHING_UP } else { PATIENCE };
-        for hsm in forgotten(hsms, &statuses) {
-            if !introduced.contains(&hsm.hsm_id) && introduce(region, cluster_id, hsm, hsms)? {
-                introduced.insert(hsm.hsm_id.clone());
-                steps.done(format_args!("{} told who the members are now", hsm.hsm_id));
+        let timeout = if catches_up { CATCH_UP_TIMEOUT } else { LEADER_TIMEOUT };
+        for hsm in with_outdated_membership(hsms, &statuses) {
+            if !reintroduced.contains(&hsm.hsm_id) && reintroduce(region, cluster_id, hsm, hsms)? {
+                reintroduced.insert(hsm.hsm_id.clone());
+                progress.step(format_args!("{} told who the members are now", hsm.hsm_id));
             }
         }
         let behind: Vec<String> = hsms
@@ -201,7 +190,7 @@ pub(crate) fn settle(
                     }
                     HsmState::Serving if !status.changing => None,
                     HsmState::Serving => Some("the voters are still changing".to_owned()),
-                    state => Some(format!("{} is not ready: {}", hsm.hsm_id, word(state))),
+                    state => Some(format!("{} is not ready: {}", hsm.hsm_id, state_text(state))),
                 },
                 Err(e) => Some(e.to_string()),
             })
@@ -209,59 +198,59 @@ pub(crate) fn settle(
         if behind.is_empty() {
             return Ok(());
         }
-        if began.elapsed() > patience {
-            return Err(Error::Broken(behind));
+        if started.elapsed() > timeout {
+            return Err(Error::Multiple(behind));
         }
-        thread::sleep(ASK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Members that know none of the current voters. They were away while all others were replaced, so they admit no
 /// caller.
-fn forgotten<'a>(
+fn with_outdated_membership<'a>(
     hsms: &'a [HsmDescription],
     statuses: &[Result<StatusReply, Error>],
 ) -> Vec<&'a HsmDescription> {
     let known = || statuses.iter().filter_map(|status| status.as_ref().ok());
-    let speaks = |status: &&StatusReply| {
+    let is_current = |status: &&StatusReply| {
         is_member(status) && !status.witness && status.cut_off_ms == 0 && !status.leader.is_empty()
     };
-    let Some(speaker) = known().find(speaks) else { return Vec::new() };
-    let voters: BTreeSet<&[u8]> = speaker
+    let Some(leader) = known().find(is_current) else { return Vec::new() };
+    let voters: BTreeSet<&[u8]> = leader
         .members
         .iter()
         .filter(|member| member.role() != MemberRole::Learner)
         .map(|member| member.fingerprint.as_slice())
         .collect();
-    let is_forgotten = |hsm: &&HsmDescription| {
+    let is_outdated = |hsm: &&HsmDescription| {
         let own = known().find(|status| status.hsm_id == hsm.hsm_id);
         own.is_some_and(|own| {
             let others = own.members.iter().filter(|member| member.hsm_id != own.hsm_id);
             own.state() == HsmState::CutOff
-                && speaker.members.iter().any(|member| member.hsm_id == own.hsm_id)
+                && leader.members.iter().any(|member| member.hsm_id == own.hsm_id)
                 && !others.clone().any(|other| voters.contains(other.fingerprint.as_slice()))
         })
     };
-    hsms.iter().filter(is_forgotten).collect()
+    hsms.iter().filter(is_outdated).collect()
 }
 
 /// Welcomes such a member again. Returns whether it accepted.
-fn introduce(
+fn reintroduce(
     region: &Region,
     cluster_id: &str,
     hsm: &HsmDescription,
     hsms: &[HsmDescription],
 ) -> Result<bool, Error> {
-    let (mut speaker, status) = speaker(region, hsms)?;
-    let mut lost = Administration::connect(region, hsm)?;
+    let (mut leader, status) = connect_to_leader(region, hsms)?;
+    let mut lost = driver::connect(region, hsm)?;
     let welcomers = status.members.iter().map(|member| member.fingerprint.clone()).collect();
-    lost.join(cluster_id, welcomers, anchor(region)?)?;
-    let reply = speaker.add(lost.device()?, Vec::new())?;
+    lost.join(cluster_id, welcomers, trust_anchor(region)?)?;
+    let reply = leader.add(lost.device()?, Vec::new())?;
     Ok(reply.admission() == Admission::Welcomed)
 }
 
 /// customerCA's certificate, PEM; empty if the cluster has no owner yet.
-fn anchor(region: &Region) -> Result<String, Error> {
+fn trust_anchor(region: &Region) -> Result<String, Error> {
     let path = region.customer_ca().certificate;
     match strongroom_files::read(&path, strongroom_files::pem::strict_certificates) {
         Ok(pem) => Ok(pem),
@@ -272,11 +261,8 @@ fn anchor(region: &Region) -> Result<String, Error> {
 
 /// Tells members where the others listen now. Each finds its own address by itself, but if all have moved at once, none
 /// can tell another.
-///
-/// # Errors
-/// If an HSM refuses.
-pub(crate) fn tell_addresses(region: &Region, hsms: &[HsmDescription]) -> Result<(), Error> {
-    for (to, status) in hsms.iter().zip(statuses(region, hsms)) {
+pub(crate) fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result<(), Error> {
+    for (to, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
         let Ok(status) = status else { continue };
         let moved = |hsm: &&HsmDescription| {
             status.members.iter().any(|member| {
@@ -291,9 +277,9 @@ pub(crate) fn tell_addresses(region: &Region, hsms: &[HsmDescription]) -> Result
         if moved.is_empty() {
             continue;
         }
-        let mut administration = Administration::connect(region, to)?;
+        let mut admin = driver::connect(region, to)?;
         for hsm in moved {
-            administration.update_address(hsm)?;
+            admin.update_address(hsm)?;
         }
     }
     Ok(())
@@ -303,25 +289,25 @@ pub(crate) fn tell_addresses(region: &Region, hsms: &[HsmDescription]) -> Result
 ///
 /// # Errors
 /// If one does not leave. Those before it have left.
-pub(crate) fn leave(
+pub fn leave(
     region: &Region,
-    description: &mut Description,
-    steps: &mut Steps,
+    description: &mut ClusterDescription,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
     while let Some((at, hsm, leaving)) = next_to_leave(description) {
         let others: Vec<_> =
             description.hsms.iter().filter(|other| other.hsm_id != hsm.hsm_id).cloned().collect();
-        let (mut speaker, status) = speaker(region, &others)?;
+        let (mut leader, status) = connect_to_leader(region, &others)?;
         if lists(&status, &hsm) {
-            let how = remove(&mut speaker, &hsm, leaving.force)?;
+            let how = remove(&mut leader, &hsm, leaving.force)?;
             // As long as its vote counts it may be needed, to take that very vote away.
-            if !gone(&mut speaker, &hsm, PATIENCE)? {
+            if !wait_until_removed(&mut leader, &hsm, LEADER_TIMEOUT)? {
                 let problem = format!("the cluster still counts on {}", hsm.hsm_id);
                 return Err(Error::Program { program: "the removal", problem });
             }
-            steps.done(format_args!("{} {how}", hsm.hsm_id));
+            progress.step(format_args!("{} {how}", hsm.hsm_id));
         }
-        fleet::end(region, &hsm)?;
+        driver::of(region, &hsm).force_stop()?;
         // Remove it from the description first, or it would be restarted.
         match leaving.successor {
             Some(hsm_id) => {
@@ -331,31 +317,31 @@ pub(crate) fn leave(
             }
             None => drop(description.hsms.remove(at)),
         }
-        region.describe(description)?;
-        fleet::erase(region, &hsm)?;
+        region.save_description(description)?;
+        driver::of(region, &hsm).erase()?;
     }
     Ok(())
 }
 
 /// Removes an HSM, and describes the result.
 fn remove(
-    speaker: &mut Administration,
+    leader: &mut AdminClient,
     hsm: &HsmDescription,
     force: bool,
 ) -> Result<&'static str, Error> {
-    let deadline = Instant::now() + AGREED;
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
     loop {
-        match speaker.remove(&hsm.hsm_id, force) {
+        match leader.remove(&hsm.hsm_id, force) {
             Ok(reply) if reply.receipt.is_empty() => {
                 return Ok("removed without a receipt that its secrets are destroyed");
             }
             Ok(_) => return Ok("has left the cluster and destroyed its secrets"),
             // It was removed before, or just now without an answer in time: it may only still have a
             // vote.
-            Err(Error::Refused(_)) if gone(speaker, hsm, GONE)? => {
+            Err(Error::Refused(_)) if wait_until_removed(leader, hsm, VOTE_LOSS_TIMEOUT)? => {
                 return Ok("has left the cluster");
             }
-            Err(Error::Refused(_)) if Instant::now() < deadline => thread::sleep(ASK_AGAIN),
+            Err(Error::Refused(_)) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
             Err(e) => return Err(e),
         }
     }
@@ -366,36 +352,27 @@ fn lists(status: &StatusReply, hsm: &HsmDescription) -> bool {
 }
 
 /// Waits until neither the state nor Raft's voters and learners have the HSM. Returns whether that happened.
-fn gone(
-    speaker: &mut Administration,
+fn wait_until_removed(
+    leader: &mut AdminClient,
     hsm: &HsmDescription,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<bool, Error> {
-    let deadline = Instant::now() + patience;
-    while lists(&speaker.status()?, hsm) {
+    let deadline = Instant::now() + timeout;
+    while lists(&leader.status()?, hsm) {
         if Instant::now() > deadline {
             return Ok(false);
         }
-        thread::sleep(ASK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(true)
 }
 
 /// The last of the HSMs that must leave.
-fn next_to_leave(description: &Description) -> Option<(usize, HsmDescription, Leaving)> {
+fn next_to_leave(
+    description: &ClusterDescription,
+) -> Option<(usize, HsmDescription, PendingRemoval)> {
     let at = description.hsms.iter().rposition(|hsm| hsm.leaving.is_some())?;
     let hsm = description.hsms[at].clone();
     let leaving = hsm.leaving.clone()?;
     Some((at, hsm, leaving))
-}
-
-/// An HSM's state in a word.
-pub(crate) fn word(state: HsmState) -> &'static str {
-    match state {
-        HsmState::Serving => "serving",
-        HsmState::Waiting => "waiting to be let into a cluster",
-        HsmState::CatchingUp => "catching up",
-        HsmState::CutOff => "cut off from the majority",
-        HsmState::Retired => "no member of the cluster any more",
-    }
 }

@@ -1,4 +1,11 @@
-//! Makes a region's HSMs match its description. `up`, `replace` and the control plane share this.
+//! The one reconcile loop: makes a cluster match its description, through each HSM's [`Driver`](crate::driver::Driver).
+//!
+//! `up`, `leave`, `replace` and the control plane only write the desired members into `region.json`, and run this. Each
+//! step first checks whether it is done, so the next run finishes an interrupted one.
+
+pub mod client_config;
+pub mod members;
+pub mod users;
 
 use std::collections::BTreeMap;
 use std::process::Child;
@@ -6,33 +13,36 @@ use std::process::Child;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
-use crate::administration::Administration;
-use crate::error::Error;
-use crate::fleet::Started;
-use crate::region::{Description, HsmDescription, Region};
-use crate::steps::Steps;
-use crate::{client_config, first_users, fleet, members, owner, trouble};
+use crate::admin::impairment;
+use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::driver::{StartOutcome, supervisor};
+use crate::{Error, Progress, certificates, driver};
 
-/// A region's running HSMs.
-#[derive(Default)]
-pub(crate) struct Running {
+/// Reconciles one cluster, and keeps the processes that it starts.
+pub struct Reconciler {
     /// The HSMs that this process has started.
-    pub(crate) children: Vec<(HsmDescription, Child)>,
+    pub children: Vec<(HsmDescription, Child)>,
     /// The problem of each HSM that takes no part, by id.
-    broken: BTreeMap<String, String>,
+    failures: BTreeMap<String, String>,
+    /// The HSMs log to this process's standard error.
+    foreground: bool,
 }
 
-impl Running {
+impl Reconciler {
+    /// With `foreground`, the HSMs log to this process's standard error, and none may be running yet.
+    pub fn new(foreground: bool) -> Self {
+        Self { children: Vec::new(), failures: BTreeMap::new(), foreground }
+    }
+
     /// Starts the HSMs that do not run.
     ///
     /// # Errors
     /// If none runs then. If some do, the region goes on without the others.
-    pub(crate) fn start(
+    pub fn start(
         &mut self,
         region: &Region,
-        description: &Description,
-        foreground: bool,
-        steps: &mut Steps,
+        description: &ClusterDescription,
+        progress: &mut Progress,
     ) -> Result<(), Error> {
         self.children.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
         let is_child = |hsm: &HsmDescription| {
@@ -42,20 +52,22 @@ impl Running {
             &description.hsms.iter().filter(|hsm| !is_child(hsm)).cloned().collect();
         let mut first_error = None;
         let mut any = !self.children.is_empty();
-        self.broken.clear();
-        for (hsm, started) in hsms.iter().zip(fleet::start(region, description, hsms, foreground)) {
-            let place = hsm.clients();
+        self.failures.clear();
+        let start =
+            |hsm: &HsmDescription| driver::of(region, hsm).start(description, self.foreground);
+        for (hsm, started) in hsms.iter().zip(driver::in_parallel(hsms, start)) {
+            let address = hsm.client_address();
             match started {
-                Ok(Started::Before) => {
-                    steps.done(format_args!("{} runs already on {place}", hsm.hsm_id));
+                Ok(StartOutcome::AlreadyRunning) => {
+                    progress.step(format_args!("{} runs already on {address}", hsm.hsm_id));
                     any = true;
                 }
-                Ok(Started::Elsewhere) => {
-                    steps.done(format_args!("{} runs on {place}", hsm.hsm_id));
+                Ok(StartOutcome::Remote) => {
+                    progress.step(format_args!("{} runs on {address}", hsm.hsm_id));
                     any = true;
                 }
-                Ok(Started::Now(child)) => {
-                    steps.done(format_args!("{} listens on {place}", hsm.hsm_id));
+                Ok(StartOutcome::Spawned(child)) => {
+                    progress.step(format_args!("{} listens on {address}", hsm.hsm_id));
                     self.children.push((hsm.clone(), child));
                     any = true;
                 }
@@ -63,7 +75,7 @@ impl Running {
                 Err(_) if hsm.leaving.is_some() => {}
                 Err(e @ Error::Usage(_)) => return Err(e),
                 Err(e) => {
-                    self.broken.insert(hsm.hsm_id.clone(), advice(region, hsm, &e));
+                    self.failures.insert(hsm.hsm_id.clone(), start_failure(region, hsm, &e));
                     first_error = first_error.or(Some(e));
                 }
             }
@@ -74,118 +86,106 @@ impl Running {
         }
     }
 
-    /// Whether an HSM that ran at the last [`Running::start`] has ended since.
-    pub(crate) fn has_lost_one(&self, region: &Region, description: &Description) -> bool {
-        self.started(description).iter().any(|hsm| fleet::has_ended(region, hsm))
+    /// Whether an HSM that ran at the last [`Reconciler::start`] has ended since.
+    pub fn has_exited_hsm(&self, region: &Region, description: &ClusterDescription) -> bool {
+        self.started(description).iter().any(|hsm| driver::of(region, hsm).has_exited())
     }
 
     /// Whether all HSMs have started.
     ///
     /// # Errors
     /// Some HSMs did not start.
-    pub(crate) fn check(&self) -> Result<(), Error> {
-        if self.broken.is_empty() {
-            Ok(())
-        } else {
-            Err(Error::Broken(self.broken.values().cloned().collect()))
-        }
+    pub fn check(&self) -> Result<(), Error> {
+        Error::if_any(self.failures.values().cloned().collect())
     }
 
     /// HSMs that a recovery has given up may still run, but never serve again: nothing waits for them.
-    fn leave_out_given_up(&mut self, region: &Region, description: &Description) {
+    fn exclude_retired(&mut self, region: &Region, description: &ClusterDescription) {
         let statuses: Vec<_> =
-            members::statuses(region, &self.started(description)).into_iter().flatten().collect();
+            driver::statuses(region, &self.started(description)).into_iter().flatten().collect();
         let Some(leader) = statuses.iter().find(|status| status.leader == status.hsm_id) else {
             return;
         };
         for status in statuses.iter().filter(|status| status.state() == HsmState::Retired) {
-            let (id, option) = (&status.hsm_id, region.option());
+            let (id, option) = (&status.hsm_id, region.dir_option());
             if leader.members.iter().all(|member| member.hsm_id != *id) {
-                let words = format!(
+                let message = format!(
                     "{id} is no longer a member: `strongroom replace {id}{option}` makes a new HSM in its place"
                 );
-                self.broken.insert(id.clone(), words);
+                self.failures.insert(id.clone(), message);
             }
         }
     }
 
-    fn started(&self, description: &Description) -> Vec<HsmDescription> {
+    fn started(&self, description: &ClusterDescription) -> Vec<HsmDescription> {
         description
             .staying()
             .into_iter()
-            .filter(|hsm| !self.broken.contains_key(&hsm.hsm_id))
+            .filter(|hsm| !self.failures.contains_key(&hsm.hsm_id))
             .collect()
     }
 
     /// Makes the region match its description: the cluster has its owner, its members and users, and clients know them.
-    ///
-    /// # Errors
-    /// The step that failed.
-    pub(crate) fn complete(
+    pub fn reconcile(
         &mut self,
         region: &Region,
-        description: &mut Description,
-        foreground: bool,
-        steps: &mut Steps,
+        description: &mut ClusterDescription,
+        progress: &mut Progress,
     ) -> Result<(), Error> {
-        initialise(region, description, steps)?;
-        self.settle(region, description, foreground, steps)?;
-        client_config::complete(region, description, steps)?;
+        initialise(region, description, progress)?;
+        self.reconcile_members(region, description, progress)?;
+        client_config::complete(region, description, progress)?;
         // Before the users: this program's own client is pinned too.
-        client_config::renew(region, description, steps)?;
-        first_users::make(region, steps)?;
-        client_config::renew(region, description, steps)
+        client_config::renew(region, description, progress)?;
+        users::create_first(region, progress)?;
+        client_config::renew(region, description, progress)
     }
 
     /// Makes the members match the description, and waits until all have the cluster's state. This is the control
     /// plane's way too.
-    ///
-    /// # Errors
-    /// The step that failed.
-    pub(crate) fn settle(
+    pub(crate) fn reconcile_members(
         &mut self,
         region: &Region,
-        description: &mut Description,
-        foreground: bool,
-        steps: &mut Steps,
+        description: &mut ClusterDescription,
+        progress: &mut Progress,
     ) -> Result<(), Error> {
         if description.hsms.iter().any(|hsm| !hsm.joins) {
             // From here on there is a cluster: an HSM that loses its folder must not make another.
             description.hsms.iter_mut().for_each(|hsm| hsm.joins = true);
-            region.describe(description)?;
+            region.save_description(description)?;
         }
-        let ids = |description: &Description| -> Vec<String> {
+        let ids = |description: &ClusterDescription| -> Vec<String> {
             description.hsms.iter().map(|hsm| hsm.hsm_id.clone()).collect()
         };
         let before = ids(description);
-        members::leave(region, description, steps)?;
+        members::leave(region, description, progress)?;
         if ids(description).iter().any(|id| !before.contains(id)) {
-            self.start(region, description, foreground, steps)?;
+            self.start(region, description, progress)?;
         }
-        members::join(region, description, steps)?;
-        self.leave_out_given_up(region, description);
+        members::join(region, description, progress)?;
+        self.exclude_retired(region, description);
         let running = self.started(description);
-        members::tell_addresses(region, &running)?;
+        members::update_addresses(region, &running)?;
         if running.len() > 1 {
-            members::settle(region, &description.cluster_id, &running, steps)?;
+            members::wait_until_ready(region, &description.cluster_id, &running, progress)?;
             let hsms = running.iter().filter(|hsm| !hsm.witness).count();
             let and = if hsms < running.len() { ", and a witness votes" } else { "" };
-            steps.done(format_args!("all {hsms} HSMs have the cluster's state{and}"));
-        } else if let Some(Ok(alone)) = members::statuses(region, &running).pop()
-            && let Some(trouble) = trouble::of(region, &alone)
+            progress.step(format_args!("all {hsms} HSMs have the cluster's state{and}"));
+        } else if let Some(Ok(alone)) = driver::statuses(region, &running).pop()
+            && let Some(impairment) = impairment(region, &alone)
         {
-            return Err(Error::Broken(vec![trouble]));
+            return Err(Error::Multiple(vec![impairment]));
         }
         Ok(())
     }
 }
 
 /// Why an HSM does not start, and what to do. Only an HSM whose data is lost is worth replacing.
-fn advice(region: &Region, hsm: &HsmDescription, error: &Error) -> String {
-    let (id, option) = (&hsm.hsm_id, region.option());
-    let cause = fleet::disk_trouble(region, hsm)
-        .map_or_else(|| error.to_string(), |trouble| format!("{trouble} ({error})"));
-    let cure = match error {
+fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String {
+    let (id, option) = (&hsm.hsm_id, region.dir_option());
+    let cause = supervisor::disk_problem(region, hsm)
+        .map_or_else(|| error.to_string(), |problem| format!("{problem} ({error})"));
+    let remedy = match error {
         Error::Hsm(strongroom_hsm::Error::Lost(_)) => {
             format!("`strongroom replace {id}{option}` makes a new one in its place")
         }
@@ -193,12 +193,16 @@ fn advice(region: &Region, hsm: &HsmDescription, error: &Error) -> String {
             "Its data is untouched. Remove the cause, then run `strongroom up{option}` again"
         ),
     };
-    format!("{id} does not start: {cause}\n{cure}")
+    format!("{id} does not start: {cause}\n{remedy}")
 }
 
 /// Creates customerCA and certifies the cluster.
-fn initialise(region: &Region, description: &Description, steps: &mut Steps) -> Result<(), Error> {
-    for (hsm, status) in description.hsms.iter().zip(members::statuses(region, &description.hsms)) {
+fn initialise(
+    region: &Region,
+    description: &ClusterDescription,
+    progress: &mut Progress,
+) -> Result<(), Error> {
+    for (hsm, status) in description.hsms.iter().zip(driver::statuses(region, &description.hsms)) {
         let Ok(status) = status else { continue };
         // A witness knows of no owner, nor does an HSM that has nothing of the state yet.
         let founded =
@@ -209,18 +213,18 @@ fn initialise(region: &Region, description: &Description, steps: &mut Steps) -> 
         if !founded {
             continue;
         }
-        let mut administration = Administration::connect(region, hsm)?;
+        let mut admin = driver::connect(region, hsm)?;
         let files = region.customer_ca();
-        owner::make_customer_ca(&files)?;
-        steps.done("customerCA made: the region's owner");
-        let request = administration.cluster_request()?;
-        let certificate = owner::sign_cluster(&files, &request)?;
-        steps.done("the cluster's request signed with customerCA");
+        certificates::create_customer_ca(&files)?;
+        progress.step("customerCA made: the region's owner");
+        let request = admin.cluster_request()?;
+        let certificate = certificates::sign_cluster(&files, &request)?;
+        progress.step("the cluster's request signed with customerCA");
         let anchor =
             strongroom_files::read(&files.certificate, strongroom_files::pem::strict_certificates)
                 .map_err(Error::file(&files.certificate))?;
-        administration.initialize(certificate, anchor)?;
-        steps.done("cluster initialised: it belongs to customerCA");
+        admin.initialize(certificate, anchor)?;
+        progress.step("cluster initialised: it belongs to customerCA");
         return Ok(());
     }
     Ok(())

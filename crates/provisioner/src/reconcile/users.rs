@@ -1,16 +1,14 @@
 //! The first admin and the crypto user of a region that `up` makes.
 
-use strongroom_client::Client;
 use strongroom_client::pkcs11::CKR_PIN_LOCKED;
+use strongroom_client::{Call as _, Client};
 use strongroom_wire::message::{
-    ActivateCluster, ClusterPhase, CreateUser, InstallClusterCertificate, ListUsers, Operation,
-    Outcome, Role,
+    ActivateCluster, ClusterPhase, CreateUser, InstallClusterCertificate, Role,
 };
 
-use crate::error::Error;
-use crate::region::{Credentials, Login, Region};
-use crate::steps::Steps;
-use crate::stored_secret::log_in_admin;
+use super::client_config;
+use crate::directory::{DevCredentials, Login, Region, log_in_admin};
+use crate::{Error, Progress};
 
 /// The first admin of a CloudHSM cluster has this name.
 const ADMIN: &str = "admin";
@@ -26,10 +24,10 @@ const PASSWORD_CHARS: usize = 19;
 ///
 /// # Errors
 /// If the region has users with other passwords.
-pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
+pub fn expect_test_password(region: &Region) -> Result<(), Error> {
     match region.credentials()? {
         None if region.is_set_up() => Err(missing(region)),
-        None => region.keep_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
+        None => region.save_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
         Some(found) if found.crypto_user.password == TEST_PASSWORD => Ok(()),
         Some(_) => Err(Error::Usage(format!(
             "the region in {} has passwords of its own: test credentials are for a new one, with --dir",
@@ -43,32 +41,32 @@ pub(crate) fn expect_test_password(region: &Region) -> Result<(), Error> {
 ///
 /// # Errors
 /// If a file does not read, or the cluster refuses.
-pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
-    let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
+pub(crate) fn create_first(region: &Region, progress: &mut Progress) -> Result<(), Error> {
+    let client = Client::open(client_config::read(region)?, PROGRAM)?;
     let credentials = match region.credentials()? {
         Some(credentials) => credentials,
         None if client.info().phase == ClusterPhase::Active => return Err(missing(region)),
         None => {
             let credentials = credentials(new_password)?;
-            region.keep_credentials(&credentials)?;
+            region.save_credentials(&credentials)?;
             credentials
         }
     };
     if client.info().phase != ClusterPhase::Active {
         let password = credentials.admin.password.as_bytes().to_vec();
-        client.call(0, Operation::ActivateCluster(ActivateCluster { password }))?;
-        steps.done(format_args!("cluster activated: admin `{ADMIN}` has a password"));
+        client.session(0).activate_cluster(ActivateCluster { password })?;
+        progress.step(format_args!("cluster activated: admin `{ADMIN}` has a password"));
     }
     match log_in_admin(region, &client, &credentials.admin) {
         // A region that is set up runs without its admin.
         Err(e) if region.is_set_up() && is_login_refusal(&e) => {
-            steps.done(format_args!("! {e}"));
+            progress.step(format_args!("! {e}"));
             return Ok(());
         }
         result => result?,
     }
     if !region.is_set_up() && create(&client, &credentials.crypto_user)? {
-        steps.done(format_args!("crypto user `{CRYPTO_USER}` created"));
+        progress.step(format_args!("crypto user `{CRYPTO_USER}` created"));
     }
     client.logout()?;
     Ok(())
@@ -81,13 +79,13 @@ pub(crate) fn make(region: &Region, steps: &mut Steps) -> Result<(), Error> {
 pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result<(), Error> {
     let client = as_admin(region)?;
     let install = InstallClusterCertificate { signed_certificate: certificate };
-    client.call(0, Operation::InstallClusterCertificate(install))?;
+    client.session(0).install_cluster_certificate(install)?;
     client.logout()?;
     Ok(())
 }
 
 /// Makes one more crypto user, unless it exists.
-pub(crate) fn add_crypto_user(region: &Region, login: &Login) -> Result<(), Error> {
+pub fn add_crypto_user(region: &Region, login: &Login) -> Result<(), Error> {
     let client = as_admin(region)?;
     let created = create(&client, login);
     client.logout()?;
@@ -95,13 +93,13 @@ pub(crate) fn add_crypto_user(region: &Region, login: &Login) -> Result<(), Erro
 }
 
 /// Whether the cluster has a user of this name.
-pub(crate) fn user_exists(region: &Region, name: &str) -> Result<bool, Error> {
-    has_user(&Client::open(crate::client_config::read(region)?, PROGRAM)?, name)
+pub fn user_exists(region: &Region, name: &str) -> Result<bool, Error> {
+    has_user(&Client::open(client_config::read(region)?, PROGRAM)?, name)
 }
 
 fn as_admin(region: &Region) -> Result<Client, Error> {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-    let client = Client::open(crate::client_config::read(region)?, PROGRAM)?;
+    let client = Client::open(client_config::read(region)?, PROGRAM)?;
     log_in_admin(region, &client, &credentials.admin)?;
     Ok(client)
 }
@@ -117,15 +115,8 @@ fn create(client: &Client, login: &Login) -> Result<bool, Error> {
         return Ok(false);
     }
     let (user, password) = (login.user.clone(), login.password.as_bytes().to_vec());
-    client.call(
-        0,
-        Operation::CreateUser(CreateUser {
-            user,
-            role: Role::CryptoUser.into(),
-            password,
-            key: None,
-        }),
-    )?;
+    let role = Role::CryptoUser.into();
+    client.session(0).create_user(CreateUser { user, role, password, key: None })?;
     Ok(true)
 }
 
@@ -137,29 +128,26 @@ fn missing(region: &Region) -> Error {
 }
 
 fn has_user(client: &Client, name: &str) -> Result<bool, Error> {
-    let Some(Outcome::Users(users)) = client.call(0, Operation::ListUsers(ListUsers {}))? else {
-        return Ok(false);
-    };
-    Ok(users.users.iter().any(|user| user.user == name))
+    Ok(client.session(0).list_users()?.users.iter().any(|user| user.user == name))
 }
 
-fn credentials(password: impl Fn() -> Result<String, Error>) -> Result<Credentials, Error> {
+fn credentials(password: impl Fn() -> Result<String, Error>) -> Result<DevCredentials, Error> {
     let login = |user: &str| Ok::<_, Error>(Login { user: user.to_owned(), password: password()? });
     let crypto_user = login(CRYPTO_USER)?;
     let pin = format!("{}:{}", crypto_user.user, crypto_user.password);
-    Ok(Credentials { admin: login(ADMIN)?, crypto_user, pin })
+    Ok(DevCredentials { admin: login(ADMIN)?, crypto_user, pin })
 }
 
-pub(crate) fn new_password() -> Result<String, Error> {
-    const SIGNS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+/// A random password.
+pub fn new_password() -> Result<String, Error> {
+    const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     let mut password = String::with_capacity(PASSWORD_CHARS);
     while password.len() < PASSWORD_CHARS {
         let mut byte = [0];
-        aws_lc_rs::rand::fill(&mut byte)
-            .map_err(|_| Error::Usage("the system gives no random bytes".to_owned()))?;
+        strongroom_crypto::random(&mut byte).map_err(Error::other)?;
         // 248 is four times 62. Higher values would bias the result.
         if byte[0] < 248 {
-            password.push(char::from(SIGNS[usize::from(byte[0] % 62)]));
+            password.push(char::from(ALPHABET[usize::from(byte[0] % 62)]));
         }
     }
     Ok(password)

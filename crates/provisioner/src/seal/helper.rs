@@ -21,7 +21,7 @@ use strongroom_hsm::SealToken;
 use strongroom_seal::{TokenSeal, WrappedKey};
 
 use super::KeyUri;
-use crate::error::Error;
+use crate::Error;
 
 /// OAEP's hashes, best first: SoftHSM2 has only SHA-1. A wrapped key's first byte is the index.
 const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
@@ -29,15 +29,16 @@ const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
     (Hash::Sha1, MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
 ];
 
-type Answer = Result<(SecretBytes, WrappedKey), String>;
+type UnsealResult = Result<(SecretBytes, WrappedKey), String>;
 
-pub(crate) fn run(uri: &KeyUri, cluster_id: &str) -> Result<(), Error> {
+/// Serves the one request on standard input.
+pub fn run(uri: &KeyUri, cluster_id: &str) -> Result<(), Error> {
     let serve = || -> io::Result<()> {
         memory::harden_process()?;
         let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let mut request = Vec::new();
         (&socket).take(size_of::<WrappedKey>() as u64).read_to_end(&mut request)?;
-        match answer(uri, cluster_id, request.try_into().ok()) {
+        match unseal(uri, cluster_id, request.try_into().ok()) {
             Ok((key, wrapped)) => [&[0], key.as_bytes(), &wrapped]
                 .iter()
                 .try_for_each(|part| socket.write_all(part))?,
@@ -48,15 +49,15 @@ pub(crate) fn run(uri: &KeyUri, cluster_id: &str) -> Result<(), Error> {
     serve().map_err(Error::io("answering the HSM"))
 }
 
-fn answer(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Answer {
+fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> UnsealResult {
     // HSMs that start together take turns, so that each sees how many tries the PIN has left.
-    let turn = File::open(&uri.pin_file).map_err(failed(uri.pin_file.display()))?;
-    turn.lock().map_err(failed(uri.pin_file.display()))?;
+    let lock = File::open(&uri.pin_file).map_err(failed(uri.pin_file.display()))?;
+    lock.lock().map_err(failed(uri.pin_file.display()))?;
     let module = Pkcs11::new(&uri.module).map_err(failed(uri.module.display()))?;
     module
         .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
         .map_err(failed("C_Initialize"))?;
-    let answer = log_in(&module, uri, cluster_id).and_then(|session| {
+    let unseal = log_in(&module, uri, cluster_id).and_then(|session| {
         let key = TokenKey::find(session, uri)?;
         let Some(wrapped) = wrapped else { return key.wrap_new() };
         Ok((
@@ -67,7 +68,7 @@ fn answer(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Answer
         ))
     });
     let _ = module.finalize();
-    answer
+    unseal
 }
 
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
@@ -166,7 +167,7 @@ impl TokenKey {
     }
 
     /// A new key, once the token has shown that it can decrypt it.
-    fn wrap_new(&self) -> Answer {
+    fn wrap_new(&self) -> UnsealResult {
         let mut key = SecretBytes::zeroed(TokenSeal::KEY_BYTES);
         strongroom_crypto::random(key.as_mut_bytes()).map_err(failed("making a key"))?;
         let oaep =

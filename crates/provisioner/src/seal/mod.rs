@@ -1,8 +1,6 @@
-//! The option `--seal`, and the helper process for a seal in another PKCS#11 token.
+//! The setting `--seal`, and the helper process for a seal in another PKCS#11 token.
 
-#[path = "helper.rs"]
-pub(crate) mod helper;
-#[path = "uri.rs"]
+pub mod helper;
 mod uri;
 
 use std::str::FromStr;
@@ -10,14 +8,12 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use strongroom_hsm::{ChildEnvironment, child_environment};
 
-pub(crate) use self::uri::KeyUri;
-use crate::error::Error;
-use crate::region::Region;
-use crate::stored_secret::StoredSecret;
+pub use self::uri::KeyUri;
 
+/// What protects the root secrets of HSMs on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) enum SealArgument {
+pub enum SealSetting {
     /// A key file beside the data: for development.
     #[default]
     File,
@@ -27,9 +23,9 @@ pub(crate) enum SealArgument {
     Token(Box<KeyUri>),
 }
 
-impl SealArgument {
+impl SealSetting {
     /// As on the command line.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         match self {
             Self::File => "file",
             Self::Passphrase => "passphrase",
@@ -38,44 +34,12 @@ impl SealArgument {
     }
 
     /// The environment of a process that opens this seal, or starts one that does.
-    pub(crate) fn environment(&self) -> ChildEnvironment {
+    pub fn environment(&self) -> ChildEnvironment {
         child_environment(matches!(self, Self::Token(_)))
-    }
-
-    /// Runs `open`, which opens this seal, unless its token has refused the PIN before.
-    pub(crate) fn try_once<T>(
-        &self,
-        region: &Region,
-        open: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        match self {
-            Self::Token(uri) => StoredSecret::seal_pin(region, &uri.pin_file).try_once(open),
-            Self::File | Self::Passphrase => open(),
-        }
-    }
-
-    /// A region can't go back to a weaker seal, so a new token must work before the region remembers it.
-    pub(crate) fn check_change_to(
-        &self,
-        new: &Self,
-        region: &Region,
-        cluster_id: &str,
-    ) -> Result<(), Error> {
-        match (self, new) {
-            (Self::Passphrase | Self::Token(_), Self::File)
-            | (Self::Token(_), Self::Passphrase) => Err(Error::Usage(format!(
-                "the HSMs have a stronger seal, and are not sealed by a {} again",
-                new.name()
-            ))),
-            (_, Self::Token(uri)) if self != new => {
-                new.try_once(region, || Ok(uri.token().open(None, cluster_id).map(drop)?))
-            }
-            _ => Ok(()),
-        }
     }
 }
 
-impl FromStr for SealArgument {
+impl FromStr for SealSetting {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -88,7 +52,7 @@ impl FromStr for SealArgument {
     }
 }
 
-impl TryFrom<String> for SealArgument {
+impl TryFrom<String> for SealSetting {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -96,8 +60,8 @@ impl TryFrom<String> for SealArgument {
     }
 }
 
-impl From<SealArgument> for String {
-    fn from(seal: SealArgument) -> Self {
+impl From<SealSetting> for String {
+    fn from(seal: SealSetting) -> Self {
         seal.name().to_owned()
     }
 }

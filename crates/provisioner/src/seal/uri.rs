@@ -9,18 +9,20 @@ use strongroom_hsm::SealToken;
 const FORM: &str =
     "write 'pkcs11:token=LABEL;object=LABEL?module-path=/FILE&pin-source=/FILE', in quotes";
 
+/// A parsed URI.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeyUri {
-    pub(super) text: String,
+pub struct KeyUri {
+    pub(crate) text: String,
     /// The attributes that select token and key.
-    pub(super) path: BTreeMap<String, Vec<u8>>,
-    pub(super) module: PathBuf,
-    pub(super) pin_file: PathBuf,
+    pub path: BTreeMap<String, Vec<u8>>,
+    pub(crate) module: PathBuf,
+    pub(crate) pin_file: PathBuf,
     environment: Vec<(String, String)>,
 }
 
 impl KeyUri {
-    pub(crate) fn token(&self) -> SealToken {
+    /// The form that an HSM takes.
+    pub fn token(&self) -> SealToken {
         SealToken { uri: self.text.clone(), environment: self.environment.clone() }
     }
 }
@@ -36,18 +38,18 @@ impl FromStr for KeyUri {
             let (name, value) = attribute.split_once('=').ok_or(FORM)?;
             let value = percent_decoded(value)
                 .ok_or_else(|| format!("{name} has a % without two hexadecimal digits"))?;
-            let words = String::from_utf8_lossy(&value).into_owned();
+            let text = String::from_utf8_lossy(&value).into_owned();
             match name {
                 "token" | "serial" | "manufacturer" | "model" | "object" | "id" => {
                     if uri.path.insert(name.to_owned(), value).is_some() {
                         return Err(format!("it has {name} twice"));
                     }
                 }
-                "type" if words == "private" => {}
-                "module-path" => uri.module = words.into(),
-                "pin-source" => uri.pin_file = words.trim_start_matches("file:").into(),
+                "type" if text == "private" => {}
+                "module-path" => uri.module = text.into(),
+                "pin-source" => uri.pin_file = text.trim_start_matches("file:").into(),
                 "x-env" => {
-                    let (name, value) = words.split_once('=').ok_or("write x-env=NAME=VALUE")?;
+                    let (name, value) = text.split_once('=').ok_or("write x-env=NAME=VALUE")?;
                     uri.environment.push((name.to_owned(), value.to_owned()));
                 }
                 "pin-value" => return Err("other users can read a command line: put the PIN into a file, and give pin-source".into()),
@@ -64,13 +66,12 @@ impl FromStr for KeyUri {
     }
 }
 
+/// `None` if a `%` lacks its two digits: the crate would keep it as text.
 fn percent_decoded(text: &str) -> Option<Vec<u8>> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2)?;
-        bytes.extend(strongroom_files::from_hex::<[u8; 1]>(digits)?);
-        bytes.extend(rest.bytes());
-    }
-    Some(bytes)
+    let has_digits =
+        |rest: &str| rest.get(..2).is_some_and(|two| two.bytes().all(|b| b.is_ascii_hexdigit()));
+    text.split('%')
+        .skip(1)
+        .all(has_digits)
+        .then(|| percent_encoding::percent_decode_str(text).collect())
 }

@@ -4,6 +4,8 @@
 //! environment, and because a module that crashed would not take `up` with it. The signature is
 //! checked by `openssl`, which knows nothing of us.
 
+mod public_key;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -13,30 +15,27 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
+use strongroom_provisioner::directory::{
+    FIRST_SIGNATURE_FILE, Region, StoredSecret, create_private_dir,
+};
+use strongroom_provisioner::reconcile::users;
+use strongroom_provisioner::{Error, Progress};
 use strongroom_seal::write_atomically;
 
-use crate::error::Error;
-use crate::first_users;
 use crate::libraries;
-use crate::private_folder;
-use crate::region::Region;
-use crate::signature;
-use crate::steps::Steps;
-use crate::stored_secret::StoredSecret;
+use crate::libraries::EmbeddedLibraries;
 
 /// Their identifiers, CKA_ID, are 1, 2 and 3: OpenSSH, OpenDNSSEC and others use no key without one.
 const AES: &str = "example-aes-256";
 const RSA: &str = "example-rsa-2048";
 const EC: &str = "example-p-256";
-/// The file with the first signature, in its folder.
-pub(crate) const SIGNATURE: &str = "signature.der";
 const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.\n";
 
 /// Runs [`run`] in a process of its own, with the environment that programs are given.
 ///
 /// # Errors
 /// If that process failed; it has said why.
-pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
+pub fn start(region: &Region, module: &Path) -> Result<(), Error> {
     let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
     let status = Command::new(program)
         .args(["first-use", "--dir"])
@@ -58,17 +57,17 @@ pub(crate) fn start(region: &Region, module: &Path) -> Result<(), Error> {
 }
 
 /// Makes the example keys of a new region, signs a file, and has `openssl` verify it.
-///
-/// # Errors
-/// The step that failed.
-pub(crate) fn run(region: &Region) -> Result<(), Error> {
-    let mut steps = Steps::begin();
+pub fn run(
+    region: &Region,
+    embedded: EmbeddedLibraries,
+    progress: &mut Progress,
+) -> Result<(), Error> {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-    if !first_users::user_exists(region, &credentials.crypto_user.user)? {
-        steps.done("no first signature: the region's crypto user was deleted");
+    if !users::user_exists(region, &credentials.crypto_user.user)? {
+        progress.step("no first signature: the region's crypto user was deleted");
         return Ok(());
     }
-    let module = libraries::module(region)?;
+    let module = libraries::module(region, embedded)?;
     let pkcs11 = Pkcs11::new(&module).map_err(failed("loading the module"))?;
     pkcs11
         .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
@@ -90,27 +89,27 @@ pub(crate) fn run(region: &Region) -> Result<(), Error> {
     });
     match logged_in {
         Err(e @ Error::SecretRefused { .. }) if region.is_set_up() => {
-            steps.done(format_args!("! no first signature: {e}"));
+            progress.step(format_args!("! no first signature: {e}"));
             return Ok(());
         }
         result => result?,
     }
-    steps.done(format_args!("{} loaded, crypto user logged in", module.display()));
+    progress.step(format_args!("{} loaded, crypto user logged in", module.display()));
 
     let is_new = !region.is_set_up();
     if is_new {
-        make_aes(&session, &mut steps)?;
-        make_rsa(&session, &mut steps)?;
+        make_aes(&session, progress)?;
+        make_rsa(&session, progress)?;
     }
-    let (public, private) = make_ec(&session, is_new, &mut steps)?;
-    sign(region, &session, public, private, &mut steps)?;
+    let (public, private) = make_ec(&session, is_new, progress)?;
+    sign(region, &session, public, private, progress)?;
 
     session.logout().map_err(failed("C_Logout"))?;
     drop(session);
     pkcs11.finalize().map_err(failed("C_Finalize"))
 }
 
-fn make_aes(session: &Session, steps: &mut Steps) -> Result<(), Error> {
+fn make_aes(session: &Session, progress: &mut Progress) -> Result<(), Error> {
     if find(session, AES, ObjectClass::SECRET_KEY)?.is_some() {
         return Ok(());
     }
@@ -123,11 +122,11 @@ fn make_aes(session: &Session, steps: &mut Steps) -> Result<(), Error> {
         Attribute::Decrypt(true),
     ];
     session.generate_key(&Mechanism::AesKeyGen, &template).map_err(failed("AES generation"))?;
-    steps.done(format_args!("AES-256 key `{AES}` made in the HSM"));
+    progress.step(format_args!("AES-256 key `{AES}` made in the HSM"));
     Ok(())
 }
 
-fn make_rsa(session: &Session, steps: &mut Steps) -> Result<(), Error> {
+fn make_rsa(session: &Session, progress: &mut Progress) -> Result<(), Error> {
     if find(session, RSA, ObjectClass::PRIVATE_KEY)?.is_some() {
         return Ok(());
     }
@@ -144,7 +143,7 @@ fn make_rsa(session: &Session, steps: &mut Steps) -> Result<(), Error> {
     session
         .generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)
         .map_err(failed("RSA generation"))?;
-    steps.done(format_args!("RSA-2048 key pair `{RSA}` made in the HSM"));
+    progress.step(format_args!("RSA-2048 key pair `{RSA}` made in the HSM"));
     Ok(())
 }
 
@@ -152,19 +151,19 @@ fn make_rsa(session: &Session, steps: &mut Steps) -> Result<(), Error> {
 fn make_ec(
     session: &Session,
     keep: bool,
-    steps: &mut Steps,
+    progress: &mut Progress,
 ) -> Result<(ObjectHandle, ObjectHandle), Error> {
     let public = find(session, EC, ObjectClass::PUBLIC_KEY)?;
     let private = find(session, EC, ObjectClass::PRIVATE_KEY)?;
     if let (Some(public), Some(private)) = (public, private) {
-        steps.done("the keys are there");
+        progress.step("the keys are there");
         return Ok((public, private));
     }
     let public = [
         Attribute::Token(keep),
         label(EC),
         Attribute::Id(vec![3]),
-        Attribute::EcParams(signature::P256_OID.to_vec()),
+        Attribute::EcParams(public_key::P256_OID.to_vec()),
         Attribute::Verify(true),
     ];
     let private =
@@ -173,7 +172,7 @@ fn make_ec(
         .generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private)
         .map_err(failed("P-256 generation"))?;
     if keep {
-        steps.done(format_args!("P-256 key pair `{EC}` made in the HSM"));
+        progress.step(format_args!("P-256 key pair `{EC}` made in the HSM"));
     }
     Ok(pair)
 }
@@ -183,10 +182,10 @@ fn sign(
     session: &Session,
     public: ObjectHandle,
     private: ObjectHandle,
-    steps: &mut Steps,
+    progress: &mut Progress,
 ) -> Result<(), Error> {
     let folder = region.first_signature();
-    private_folder::make(&folder)?;
+    create_private_dir(&folder)?;
     let signature =
         session.sign(&Mechanism::EcdsaSha256, private, MESSAGE).map_err(failed("C_Sign"))?;
     let point = public_point(session, public)?;
@@ -196,18 +195,18 @@ fn sign(
     };
     write_atomically(&folder.join("message.txt"), MESSAGE)?;
     write_atomically(
-        &folder.join(SIGNATURE),
+        &folder.join(FIRST_SIGNATURE_FILE),
         &strongroom_pki::ecdsa_to_der(&signature).map_err(bad)?,
     )?;
     write_atomically(
         &folder.join("public.pem"),
-        signature::p256_to_pem(&point).map_err(bad)?.as_bytes(),
+        public_key::p256_to_pem(&point).map_err(bad)?.as_bytes(),
     )?;
-    steps.done("a file signed through PKCS#11");
-    verify(&folder, steps)
+    progress.step("a file signed through PKCS#11");
+    verify(&folder, progress)
 }
 
-fn verify(folder: &Path, steps: &mut Steps) -> Result<(), Error> {
+fn verify(folder: &Path, progress: &mut Progress) -> Result<(), Error> {
     const COMMAND: &str =
         "openssl dgst -sha256 -verify public.pem -signature signature.der message.txt";
     let output = Command::new("openssl")
@@ -217,7 +216,7 @@ fn verify(folder: &Path, steps: &mut Steps) -> Result<(), Error> {
         .output();
     match output {
         Ok(output) if output.status.success() => {
-            steps.done("openssl: Verified OK, with the exported public key");
+            progress.step("openssl: Verified OK, with the exported public key");
             Ok(())
         }
         Ok(output) => {
@@ -226,7 +225,7 @@ fn verify(folder: &Path, steps: &mut Steps) -> Result<(), Error> {
             Err(Error::Program { program: "openssl dgst -verify", problem })
         }
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-            steps.done(format_args!(
+            progress.step(format_args!(
                 "not verified outside: there is no openssl here. In {}: {COMMAND}",
                 folder.display()
             ));

@@ -14,9 +14,6 @@ const P256_SPKI_PREFIX: [u8; 26] = [
 
 /// From CKA_EC_POINT (PKCS#11 2.40, section 2.3.3: "DER-encoding of ANSI X9.62 ECPoint value Q") of
 /// a P-256 key to PEM.
-///
-/// # Errors
-/// If it is malformed.
 pub(crate) fn p256_to_pem(ec_point: &[u8]) -> Result<String, der::Error> {
     let point = <&OctetStringRef>::from_der(ec_point)?.as_bytes();
     if point.len() != 65 {

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use strongroom_attestation::{PEM_LABEL, verify};
 use strongroom_files::{hex, key, pem, read};
+use strongroom_provisioner::{Error, certificates};
 
-use crate::error::Error;
-use crate::steps::say;
+use super::print;
+use crate::commands::arguments::hex_bytes;
 
 #[derive(Subcommand)]
 pub(crate) enum AttestCommand {
@@ -19,7 +20,7 @@ pub(crate) enum AttestCommand {
         #[arg(long, value_name = "FILE")]
         ca: PathBuf,
         /// Fail unless the evidence has this nonce
-        #[arg(long, value_name = "HEX", value_parser = crate::arguments::hex_bytes)]
+        #[arg(long, value_name = "HEX", value_parser = hex_bytes)]
         nonce: Option<Box<[u8]>>,
         /// Fail unless the evidence is about this public key
         #[arg(long, value_name = "FILE")]
@@ -35,7 +36,7 @@ pub(crate) fn run(
 ) -> Result<(), Error> {
     let evidence = read(file, |bytes| pem::one(bytes, &[PEM_LABEL])).map_err(Error::file(file))?;
     let claims =
-        verify(&evidence, &crate::owner::read_certificate(ca)?).map_err(Error::file(file))?;
+        verify(&evidence, &certificates::read_certificate(ca)?).map_err(Error::file(file))?;
     let require = |holds: bool, otherwise: &str| {
         if holds { Ok(()) } else { Err(Error::file(file)(otherwise)) }
     };
@@ -60,6 +61,6 @@ pub(crate) fn run(
             "the key is or was extractable, so copies may exist",
         )?;
     }
-    say(format_args!("{claims:#}"));
+    print(format_args!("{claims:#}"));
     Ok(())
 }

@@ -1,18 +1,12 @@
 //! `strongroom console`: prints a link that signs you in. The control plane serves the pages.
 
-#[path = "../../../diagnosis/src/inspector.rs"]
-mod inspector;
-
 use clap::Args;
 use strongroom_cli::ControlPlane;
+use strongroom_provisioner::Error;
+use strongroom_region::control;
 
-pub(crate) use self::inspector::host_report;
-use crate::api::Api;
-use crate::arguments::RegionOptions;
-use crate::control;
-use crate::error::Error;
-use crate::region::Region;
-use crate::steps::{Steps, say};
+use super::print;
+use crate::commands::arguments::RegionOptions;
 
 #[derive(Args)]
 pub(crate) struct ConsoleOptions {
@@ -45,14 +39,6 @@ pub(crate) fn run(options: &ConsoleOptions) -> Result<(), Error> {
     };
     let answer = control.call("CreateConsoleLink", &serde_json::json!({})).map_err(Error::Usage)?;
     eprintln!("Open this link within a minute. It works once.");
-    say(answer["Link"].as_str().unwrap_or_default());
+    print(answer["Link"].as_str().unwrap_or_default());
     Ok(())
-}
-
-/// Tells the user of `up` where the running control plane has its console.
-pub(crate) fn announce(region: &Region, steps: &mut Steps) {
-    match Api::of(region).ok().flatten().and_then(|api| api.console) {
-        Some(url) => steps.done(format_args!("the console is on {url}")),
-        None => steps.done("! the console does not run; `strongroom console` says why"),
-    }
 }

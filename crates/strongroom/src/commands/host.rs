@@ -1,37 +1,18 @@
 //! `strongroom host`: other machines that run the HSMs of a control plane.
-//!
-//! Each such machine runs an [`agent`]. In the control plane, [`hosts`] lists them, [`watch`] polls them and places
-//! HSMs, and [`errands`] sends them orders. Everything else goes directly to the HSM's port 2224.
-
-#[path = "../../../host-agent/src/server.rs"]
-mod agent;
-#[path = "../../../provisioner/src/driver/agent_client.rs"]
-pub(crate) mod errands;
-#[path = "../../../provisioner/src/driver/hosts.rs"]
-mod hosts;
-#[path = "../../../provisioner/src/driver/agent_protocol.rs"]
-mod messages;
-#[path = "../../../host-agent/src/token.rs"]
-mod token;
-#[path = "../../../provisioner/src/control_plane/host_watch.rs"]
-mod watch;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use zeroize::Zeroizing;
+use strongroom_host_agent::server::AgentSettings;
+use strongroom_host_agent::{enrolment, server, token};
+use strongroom_provisioner::Error;
+use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::driver::agent_protocol::HostCapacity;
+use strongroom_provisioner::seal::SealSetting;
 
-use self::hosts::Host;
-pub(crate) use self::hosts::Hosts;
-use self::messages::{Offer, Reply, Request, Secret};
-use self::token::Token;
-pub(crate) use self::watch::{HostWatch, place_on};
-use crate::arguments::RegionOptions;
-use crate::error::Error;
-use crate::region::{HsmDescription, Region};
-use crate::seal::SealArgument;
-use crate::steps::say;
+use super::{print, progress};
+use crate::commands::arguments::RegionOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum HostCommand {
@@ -73,7 +54,7 @@ pub(crate) struct HostOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
     /// Where the control plane reaches the agent
-    #[arg(long, value_name = "IP:PORT", default_value = agent::DEFAULT_LISTEN)]
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:2226")]
     pub(crate) listen: SocketAddr,
     /// This machine's availability zone
     #[arg(long, value_name = "ZONE")]
@@ -87,94 +68,39 @@ pub(crate) struct HostOptions {
     /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
-    pub(crate) seal: SealArgument,
+    pub(crate) seal: SealSetting,
     /// The folder with the region's backup key, copied from the control plane's machine
-    #[arg(long, value_name = "DIR")]
-    pub(crate) fleet: Option<PathBuf>,
+    #[arg(long = "fleet", visible_alias = "backup-key-dir", value_name = "DIR")]
+    pub(crate) backup_key_dir: Option<PathBuf>,
 }
 
-/// # Errors
-/// Why it was not done.
-pub(crate) fn run(command: &HostCommand) -> Result<(), Error> {
+pub(crate) fn run(command: HostCommand) -> Result<(), Error> {
     match command {
-        HostCommand::Run(options) => agent::run(options),
-        HostCommand::Token { dir } => {
-            say(&*token::issue(&std::path::absolute(dir).unwrap_or_else(|_| dir.clone()))?);
-            Ok(())
+        HostCommand::Run(HostOptions {
+            dir,
+            listen,
+            zone,
+            addresses,
+            hsms_max,
+            seal,
+            backup_key_dir,
+        }) => {
+            let capacity =
+                HostCapacity { zone, hsms_max: hsms_max.unwrap_or(addresses.len()), addresses };
+            server::run(AgentSettings { dir, listen, capacity, seal, backup_key_dir }, &progress())
         }
-        HostCommand::Add { name, region } => add(&region.region(), name),
-        HostCommand::List { region } => list(&region.region()),
-        HostCommand::Remove { name, region, force } => remove(&region.region(), name, *force),
+        HostCommand::Token { dir } => {
+            token::issue(Region::at(&dir).dir()).map(|token| print(&*token))
+        }
+        HostCommand::Add { name, region } => enrolment::add(
+            &region.region(),
+            &name,
+            |line| std::io::stdin().read_line(line),
+            &progress(),
+        ),
+        HostCommand::List { region } => enrolment::list(&region.region(), &progress()),
+        HostCommand::Remove { name, region, force } => {
+            enrolment::remove(&region.region(), &name, force)
+        }
     }
-}
-
-fn add(region: &Region, name: &str) -> Result<(), Error> {
-    let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    if name.is_empty() || !name.bytes().all(is_name) {
-        return Err(Error::Usage("a host's name has letters, digits and hyphens".to_owned()));
-    }
-    let hosts = region.hosts();
-    let mut line = Zeroizing::new(String::new());
-    std::io::stdin().read_line(&mut line).map_err(Error::io("reading the token"))?;
-    let token = Token::parse(&line)?;
-    let host = Host {
-        name: name.to_owned(),
-        address: token.address,
-        fingerprint: token.fingerprint.clone(),
-        offer: Offer::default(),
-    };
-    // A host that enrols again must be the same machine, or its HSMs would be missing.
-    if let Some(known) = hosts.find(name)?
-        && known.fingerprint != host.fingerprint
-    {
-        return Err(Error::Usage(format!("there is another host {name}; remove it first")));
-    }
-    let Reply::Offer(offer) = hosts.ask_at(&host, &Request::Enrol(Secret(token.secret.clone())))?
-    else {
-        let problem = "it does not say what it offers".to_owned();
-        return Err(Error::Host { host: name.to_owned(), problem });
-    };
-    say(format_args!("{name} is enrolled: {}", words(&offer)));
-    hosts.keep(&Host { offer, ..host })
-}
-
-fn list(region: &Region) -> Result<(), Error> {
-    let (hosts, placed) = (region.hosts(), placed(region)?);
-    for host in hosts.all()? {
-        let count = placed.iter().filter(|hsm| hsm.host.as_ref() == Some(&host.name)).count();
-        let (offer, answers) = match hosts.ask_at(&host, &Request::Offer) {
-            Ok(Reply::Offer(offer)) => (offer, "answers".to_owned()),
-            Ok(_) => (host.offer, "does not say what it offers".to_owned()),
-            Err(e) => (host.offer, e.to_string()),
-        };
-        say(format_args!("{}  {count} HSMs, {}; {answers}", host.name, words(&offer)));
-    }
-    Ok(())
-}
-
-fn words(offer: &Offer) -> String {
-    format!("room for {} in {}", offer.hsms_max, offer.zone)
-}
-
-fn remove(region: &Region, name: &str, force: bool) -> Result<(), Error> {
-    let hosts = region.hosts();
-    if hosts.find(name)?.is_none() {
-        return Err(Error::Usage(format!("there is no host {name}")));
-    }
-    let placed = placed(region)?;
-    let mut here = placed.iter().filter(|hsm| hsm.host.as_deref() == Some(name));
-    if let (Some(hsm), false) = (here.next(), force) {
-        return Err(Error::Usage(format!(
-            "{name} has {}: delete it first. If the host is lost for ever, --force replaces its \
-             HSMs",
-            hsm.hsm_id
-        )));
-    }
-    hosts.forget(name)
-}
-
-/// The HSMs of all clusters of a control plane.
-fn placed(region: &Region) -> Result<Vec<HsmDescription>, Error> {
-    let clusters = region.made_clusters()?.into_iter();
-    Ok(clusters.flat_map(|(_, description)| description.hsms).collect())
 }

@@ -1,18 +1,117 @@
 //! `strongroom hsm`: one HSM in this process, or a local one in a process of its own.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::{Args, ValueEnum};
 use strongroom_hsm::{
     Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealKind,
 };
+use strongroom_provisioner::Error;
+use strongroom_provisioner::directory::markers;
+use strongroom_provisioner::seal::SealSetting;
 use strongroom_vault::Personality;
 
-use crate::arguments::{HsmOptions, JoinPolicyArgument, ModeArgument, PersonalityArgument};
-use crate::error::Error;
-use crate::remembered;
-use crate::seal::SealArgument;
+use crate::commands::arguments::ModeArgument;
+
+#[derive(Args)]
+pub(crate) struct HsmOptions {
+    /// The data folder, made at the first start
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: PathBuf,
+    /// A private HSM of this user on a UNIX socket in DIR; returns when it listens
+    #[arg(long, conflicts_with_all = ["listen", "provisioner"])]
+    pub(crate) local: bool,
+    /// With --local: end after this many seconds without a connection
+    #[arg(long, value_name = "S", default_value_t = 60)]
+    pub(crate) idle_seconds: u64,
+    /// The address to listen on, at ports 2223 (clients), 2224 (administration) and 2225 (HSMs)
+    #[arg(long, value_name = "IP", required_unless_present = "local")]
+    pub(crate) listen: Option<IpAddr>,
+    /// Beside an IPv4 address: an IPv6 address to listen on too
+    #[arg(long, value_name = "IP", requires = "listen")]
+    pub(crate) listen_v6: Option<Ipv6Addr>,
+    /// Added to the ports
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) port_offset: u16,
+    /// PEM file: the certificate whose key may administer this HSM
+    #[arg(long, value_name = "FILE", required_unless_present = "local")]
+    pub(crate) provisioner: Option<PathBuf>,
+    /// The kind of token that programs see [default: cloudhsm; with --local: token]
+    #[arg(long, value_enum)]
+    pub(crate) personality: Option<PersonalityArgument>,
+    /// The mode of the cluster that this HSM creates. You can't change it later [default: NON_FIPS]
+    #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
+    pub(crate) mode: Option<ModeArgument>,
+    /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    #[arg(long, value_name = "SEAL", default_value = "file")]
+    pub(crate) seal: SealSetting,
+    /// With --seal passphrase: read it from this open descriptor instead of asking
+    #[arg(long, value_name = "N")]
+    pub(crate) passphrase_fd: Option<u32>,
+    /// This HSM's id, at its first start [default: a random one]
+    #[arg(long, value_name = "hsm-…")]
+    pub(crate) hsm_id: Option<String>,
+    /// Its cluster's id, at its first start [default: a random one]
+    #[arg(long, value_name = "cluster-…")]
+    pub(crate) cluster_id: Option<String>,
+    /// The availability zone. Clients prefer HSMs in their own zone
+    #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
+    pub(crate) zone: String,
+    /// At the first start: wait for a cluster that lets this HSM in, instead of making one
+    #[arg(long, conflicts_with_all = ["local", "cluster_id"])]
+    pub(crate) join: bool,
+    /// With --join: only vote, and get no keys
+    #[arg(long, requires = "join")]
+    pub(crate) witness: bool,
+    /// At the first start of a cluster's first HSM: who may let others join
+    #[arg(long, value_enum, value_name = "WHO", default_value_t = JoinPolicyArgument::Owner)]
+    pub(crate) join_policy: JoinPolicyArgument,
+    /// The folder with the region's backup key, which this HSM needs to restore the region's backups.
+    /// A new HSM creates a missing key. Anyone who can read this folder and a backup can read the keys
+    #[arg(long = "fleet", visible_alias = "backup-key-dir", value_name = "DIR")]
+    pub(crate) backup_key_dir: Option<PathBuf>,
+    /// Destroy this HSM's secrets when this file reads 1: a chassis switch, a GPIO's value
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tamper_input: Option<std::path::PathBuf>,
+    /// The size at which the audit log is full. You must then export and prune it
+    #[arg(long, value_name = "N", default_value_t = 16 * 1024 * 1024 * 1024,
+          env = "STRONGROOM_AUDIT_BYTES_MAX")]
+    pub(crate) audit_bytes_max: u64,
+    /// A folder on another disk in which the HSM records its progress, to detect an older copy of --dir [default: the
+    /// region's, for an HSM of a region]
+    #[arg(
+        long = "notes",
+        visible_alias = "marker-dir",
+        value_name = "DIR",
+        conflicts_with = "local"
+    )]
+    pub(crate) marker_dir: Option<PathBuf>,
+    /// With --local: do not return, and log here
+    #[arg(long)]
+    pub(crate) foreground: bool,
+    /// Started by another Strongroom process
+    #[arg(long, hide = true)]
+    pub(crate) detached: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum PersonalityArgument {
+    /// PIN user:password, one slot, no C_InitToken
+    Cloudhsm,
+    /// Plain PINs, C_InitToken, C_InitPIN
+    Token,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum JoinPolicyArgument {
+    /// The provisioner decides alone, so it could read keys. Meant for `up` on one machine
+    Automatic,
+    /// The owner, by a certificate under its join key
+    Owner,
+}
 
 /// Runs an HSM until it is told to stop. With `--local`: until it listens, in the background.
 ///
@@ -37,12 +136,12 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         .passphrase_fd
         .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
     let seal = match &options.seal {
-        SealArgument::File if options.passphrase_fd.is_some() => {
+        SealSetting::File if options.passphrase_fd.is_some() => {
             return Err(Error::Usage("--passphrase-fd goes with --seal passphrase".to_owned()));
         }
-        SealArgument::File => SealKind::File,
-        SealArgument::Passphrase => SealKind::Passphrase(passphrase),
-        SealArgument::Token(uri) => SealKind::Token(uri.token(), passphrase),
+        SealSetting::File => SealKind::File,
+        SealSetting::Passphrase => SealKind::Passphrase(passphrase),
+        SealSetting::Token(uri) => SealKind::Token(uri.token(), passphrase),
     };
     Ok(Config {
         folder: options.dir.clone(),
@@ -59,14 +158,14 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
             JoinPolicyArgument::Automatic => FirstJoinPolicy::Automatic,
             JoinPolicyArgument::Owner => FirstJoinPolicy::Owner,
         },
-        fleet: options.fleet.clone(),
+        fleet: options.backup_key_dir.clone(),
         tamper_input: options.tamper_input.clone(),
         audit_bytes_max: options.audit_bytes_max,
         notes: options
-            .notes
+            .marker_dir
             .as_deref()
             .map(RollbackMarker::at)
-            .or_else(|| remembered::beside(&options.dir)),
+            .or_else(|| markers::for_hsm_dir(&options.dir)),
         detached: options.detached,
     })
 }

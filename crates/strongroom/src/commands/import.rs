@@ -9,17 +9,18 @@ use strongroom_crypto::memory;
 use strongroom_import::{
     ImportPlan, ImportStatus, Inventory, Passwords, ReportLine, cloudhsm, key_files, softhsm2,
 };
+use strongroom_provisioner::Error;
 use zeroize::Zeroizing;
 
-use crate::error::Error;
-use crate::steps::say;
+use super::print;
+use crate::commands::arguments::hex_bytes;
 
 const PROGRAM: &str = concat!("strongroom import ", env!("CARGO_PKG_VERSION"));
 
 #[derive(Args)]
 pub(crate) struct ImportOptions {
     #[command(subcommand)]
-    source: Source,
+    source: ImportSource,
     /// Import. Without this, you only get the report
     #[arg(long, global = true)]
     apply: bool,
@@ -29,7 +30,7 @@ pub(crate) struct ImportOptions {
 }
 
 #[derive(Subcommand)]
-enum Source {
+enum ImportSource {
     /// A SoftHSM2 token store, with the keys that are not extractable
     Softhsm2 {
         /// The folder that softhsm2.conf names as directories.tokendir
@@ -51,7 +52,7 @@ enum Source {
         #[arg(long)]
         label: Option<String>,
         /// The CKA_ID, if there is one key [default: a hash of the public key]
-        #[arg(long, value_name = "HEX", value_parser = crate::arguments::hex_bytes)]
+        #[arg(long, value_name = "HEX", value_parser = hex_bytes)]
         id: Option<Box<[u8]>>,
         /// Let the keys leave the cluster again, wrapped
         #[arg(long)]
@@ -94,7 +95,7 @@ pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
             "strongroom: the source did not fit into locked memory, so a key may have reached swap. Raise `ulimit -l`"
         );
     }
-    let inventory = inventory?;
+    let inventory = inventory.map_err(Error::other)?;
     let client = Client::open(Config::load()?, PROGRAM)?;
     client.login_with_pin(pin.as_bytes())?;
     let result = import(&client, inventory, options);
@@ -102,7 +103,7 @@ pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
     result
 }
 
-impl Source {
+impl ImportSource {
     fn read(&self) -> Result<Inventory, strongroom_import::Error> {
         let open = |options: &PasswordOptions| {
             Passwords::new(&options.password_file, strongroom_hsm::ask_secret)
@@ -125,7 +126,7 @@ impl Source {
 }
 
 fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Result<(), Error> {
-    let mut plan = ImportPlan::new(client, inventory)?;
+    let mut plan = ImportPlan::new(client, inventory).map_err(Error::other)?;
     let applied = if options.apply { plan.apply() } else { Ok(()) };
     let (lines, cluster) = (plan.report(), client.info().cluster_id);
     let count = |status| lines.iter().filter(|line| line.status == status).count();
@@ -133,20 +134,20 @@ fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Res
         [ImportStatus::New, ImportStatus::Imported, ImportStatus::Present, ImportStatus::Refused]
             .map(count);
     if options.json {
-        say(format_args!(
+        print(format_args!(
             "{:#}",
             json!({ "cluster-id": cluster, "applied": options.apply, "objects": lines })
         ));
     } else {
-        print(&lines);
+        print_report(&lines);
         let rest = format!("{present} already present, {refused} refused");
-        say(if options.apply {
+        print(if options.apply {
             format!("{cluster}: {imported} imported, {rest}.")
         } else {
             format!("{cluster}: {new} new, {rest}. This was a dry run: add --apply to import.")
         });
     }
-    applied?;
+    applied.map_err(Error::other)?;
     match (refused, new + imported + present) {
         (0, 0) => Err(Error::Usage("the source has nothing to import".into())),
         (0, _) => Ok(()),
@@ -154,20 +155,20 @@ fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Res
     }
 }
 
-fn print(lines: &[ReportLine]) {
+fn print_report(lines: &[ReportLine]) {
     for lines in lines.chunk_by(|a, b| a.source == b.source) {
-        say(lines[0].source.replace(strongroom_files::escape::is_unprintable, "?"));
+        print(lines[0].source.replace(strongroom_files::escape::is_unprintable, "?"));
         for line in lines {
             let mut text =
                 format!("  {:<9} {:<23}", format!("{:?}", line.status).to_lowercase(), line.kind);
             text.extend((!line.label.is_empty()).then(|| format!(" label {:?}", line.label)));
             text.extend((!line.id.is_empty()).then(|| format!(" id 0x{}", line.id)));
             text.extend(line.tested_by.map(|test| format!(" (tested by {test})")));
-            say(text.trim_end());
+            print(text.trim_end());
             line.reason
                 .iter()
                 .chain(&line.notes)
-                .for_each(|note| say(format_args!("{:12}{note}", "")));
+                .for_each(|note| print(format_args!("{:12}{note}", "")));
         }
     }
 }

@@ -1,13 +1,11 @@
 //! Logging to standard error, which is the log file of a detached HSM.
 
-use std::collections::BTreeSet;
-use std::sync::Mutex;
-
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::arguments::Command;
+use super::Command;
+use crate::commands::host::HostCommand;
 
 /// Begins to log. `STRONGROOM_LOG` says how much: a level, or several `target=level` with commas between them. An HSM
 /// logs more by default than a command, whose output is for people.
@@ -16,12 +14,12 @@ pub(crate) fn start(command: &Command) {
         // openraft logs every lost message as an error. The cluster crate reports the ones that matter.
         Command::Hsm(_) | Command::Control(_) => "info,openraft=off",
         Command::Kms(options) if options.command.is_none() => "info",
-        Command::Host(crate::host::HostCommand::Run(_)) => "info",
+        Command::Host(HostCommand::Run(_)) => "info",
         // Its report has the warnings of its client.
         Command::Doctor(_) => "warn,strongroom_client=error",
         _ => "warn",
     };
-    let wanted = std::env::var("STRONGROOM_LOG").ok().and_then(|words| words.parse().ok());
+    let wanted = std::env::var("STRONGROOM_LOG").ok().and_then(|message| message.parse().ok());
     let filter: Targets = wanted.unwrap_or_else(|| default.parse().unwrap_or_default());
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
@@ -30,12 +28,4 @@ pub(crate) fn start(command: &Command) {
         .log_internal_errors(false)
         .with_target(false);
     tracing_subscriber::registry().with(filter).with(lines).init();
-}
-
-/// Logs a warning the first time only: a control plane reads the same files every second.
-pub(crate) fn warn_once(warning: String) {
-    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    if LOGGED.lock().is_ok_and(|mut logged| logged.insert(warning.clone())) {
-        tracing::warn!("{warning}");
-    }
 }

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_hsm::PassphraseSource;
+use strongroom_provisioner::Error;
+use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::seal::KeyUri;
 
-use crate::error::Error;
-use crate::region::Region;
-use crate::seal::KeyUri;
-use crate::steps::say;
+use super::print;
 
 #[derive(Args)]
 pub(crate) struct SalvageOptions {
@@ -41,22 +41,25 @@ pub(crate) fn run(options: &SalvageOptions) -> Result<(), Error> {
         options.seal.as_ref().map(KeyUri::token),
     )?
     else {
-        say("The store is intact. Nothing was changed.");
+        print("The store is intact. Nothing was changed.");
         return Ok(());
     };
     let state = salvage.state();
-    say(format_args!("kept: {} objects, {} users", state.object_count(), state.users().count()));
+    print(format_args!("kept: {} objects, {} users", state.object_count(), state.users().count()));
     for loss in salvage.losses() {
         match &*String::from_utf8_lossy(&loss.label) {
-            "" => say(format_args!("lost: {}", loss.what)),
-            label => say(format_args!("lost: {} (label {label:?})", loss.what)),
+            "" => print(format_args!("lost: {}", loss.what)),
+            label => print(format_args!("lost: {} (label {label:?})", loss.what)),
         }
     }
     if options.dry_run {
-        say("Nothing was changed. Run the command without --dry-run to make the new store.");
+        print("Nothing was changed. Run the command without --dry-run to make the new store.");
     } else {
         let aside = salvage.finish().map_err(strongroom_hsm::Error::from)?;
-        say(format_args!("The HSM can start again. The damaged store is now {}", aside.display()));
+        print(format_args!(
+            "The HSM can start again. The damaged store is now {}",
+            aside.display()
+        ));
     }
     Ok(())
 }
@@ -65,7 +68,7 @@ fn data_folder(region: &Region) -> Result<PathBuf, Error> {
     let Some(description) = region.find()? else { return Ok(region.dir().to_owned()) };
     match description.hsms.as_slice() {
         [hsm] => match &hsm.host {
-            None => Ok(region.hsm_folder(hsm)),
+            None => Ok(region.hsm_dir(hsm)),
             Some(host) => Err(Error::Usage(format!(
                 "{} runs on {host}: run this command there, with the HSM's folder as --dir",
                 hsm.hsm_id
@@ -75,7 +78,7 @@ fn data_folder(region: &Region) -> Result<PathBuf, Error> {
             "salvage is for a lone HSM, and this region has {}. A damaged HSM fetches all data from its \
              peers: run `strongroom up{}`",
             hsms.len(),
-            region.option()
+            region.dir_option()
         ))),
     }
 }

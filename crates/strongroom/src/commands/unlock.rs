@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use strongroom_provisioner::directory::clusters;
+use strongroom_provisioner::reconcile::members;
+use strongroom_provisioner::{Error, certificates};
 use strongroom_wire::admin::UnlockAdmin;
 
-use crate::arguments::RegionOptions;
-use crate::error::Error;
-use crate::steps::say;
-use crate::{clusters, members, owner};
+use super::print;
+use crate::commands::arguments::RegionOptions;
 
 #[derive(Args)]
 pub(crate) struct UnlockOptions {
@@ -27,18 +28,18 @@ pub(crate) struct UnlockOptions {
 /// Unlocks the admin. Without a key or a signature, it writes the statement to sign and fails.
 pub(crate) fn run(options: &UnlockOptions) -> Result<(), Error> {
     let region = clusters::default(&options.region.region())?;
-    let (mut hsm, status) = members::speaker(&region, &region.description()?.serving())?;
+    let (mut hsm, status) = members::connect_to_leader(&region, &region.description()?.serving())?;
     let name = options.name.to_ascii_lowercase();
     let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
         return Err(Error::Usage(format!(
             "{name} is not a locked admin. `strongroom status{}` lists the locked users, if the HSMs have version \
              0.3.0 or later",
-            region.option()
+            region.dir_option()
         )));
     };
     let statement = admin.unlock_statement(&status.cluster_id);
     let signature = match (&options.sign_with, &options.signature) {
-        (Some(key), _) => owner::sign(key, statement.as_bytes())?.1,
+        (Some(key), _) => certificates::sign(key, statement.as_bytes())?.1,
         (None, Some(file)) => strongroom_files::read(file, strongroom_files::pem::binary)
             .map_err(Error::file(file))?
             .to_vec(),
@@ -53,6 +54,6 @@ pub(crate) fn run(options: &UnlockOptions) -> Result<(), Error> {
         }
     };
     hsm.unlock_admin(UnlockAdmin { admin: Some(admin), signature })?;
-    say(format_args!("{name} is unlocked, and has the same password."));
+    print(format_args!("{name} is unlocked, and has the same password."));
     Ok(())
 }

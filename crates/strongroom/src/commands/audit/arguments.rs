@@ -3,8 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use strongroom_audit::TrustAnchors;
+use strongroom_audit_tools::query::RecordFilter;
+use strongroom_provisioner::{Error, certificates};
 
-use crate::arguments::RegionOptions;
+use crate::commands::arguments::RegionOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
@@ -170,4 +173,57 @@ pub(crate) struct FilterOptions {
     /// Only refusals
     #[arg(long)]
     pub(crate) refused: bool,
+}
+
+impl TrustOptions {
+    pub(crate) fn anchors(&self) -> Result<TrustAnchors, Error> {
+        let mut trust = TrustAnchors::default();
+        let region = self.region.region();
+        let ca = self.ca.clone().or_else(|| {
+            let certificate = region.customer_ca().certificate;
+            (self.key.is_empty() && certificate.exists()).then_some(certificate)
+        });
+        if let Some(ca) = &ca {
+            let der = certificates::read_certificate(ca)?;
+            trust = TrustAnchors::under(&der).map_err(Error::file(ca))?;
+        } else if self.key.is_empty() {
+            return Err(Error::Usage(
+                "no trust anchor: give --ca customerCA.crt, or --key".to_owned(),
+            ));
+        }
+        for key in &self.key {
+            let sha256 = strongroom_files::from_hex(key)
+                .ok_or_else(|| Error::Usage("--key takes 64 hexadecimal digits".to_owned()))?;
+            trust = trust.and_key(sha256);
+        }
+        Ok(trust)
+    }
+}
+
+impl FilterOptions {
+    pub(crate) fn parse(self) -> Result<RecordFilter, Error> {
+        let Self { record, key, user, command, kind, since, until, refused } = self;
+        let key = key.map(|key| match key.strip_prefix("0x") {
+            Some(digits) => u64::from_str_radix(digits, 16),
+            None => key.parse(),
+        });
+        let key = key
+            .transpose()
+            .map_err(|_| Error::Usage("--key takes a handle, 0x… or decimal".to_owned()))?;
+        Ok(RecordFilter { record, key, user, command, kind, since, until, refused })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_filter_takes_hexadecimal_or_decimal() {
+        let parse =
+            |key: &str| FilterOptions { key: Some(key.to_owned()), ..Default::default() }.parse();
+        assert_eq!(parse("0x680001").unwrap().key, Some(0x680001));
+        assert_eq!(parse("17").unwrap().key, Some(17));
+        assert!(parse("x").is_err());
+    }
 }

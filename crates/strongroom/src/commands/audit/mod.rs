@@ -1,92 +1,120 @@
-//! `strongroom audit`: the audit logs of the HSMs, exported, verified, searched, and shortened.
-//!
-//! ```text
-//! export   an admin, or the appliance user, over port 2223 ── a file for each HSM
-//! verify   files and the owner's certificate alone; no HSM is asked
-//! query    files, or an HSM; as JSON or in CloudHSM's text form
-//! prune    a file that verifies ── its HSM forgets what the file has
-//! ```
+//! `strongroom audit`: exports, verifies, searches and prunes the HSMs' audit logs.
 
-#[path = "../../../../audit-tools/src/archive.rs"]
-mod archive;
-#[path = "arguments.rs"]
 mod arguments;
-#[path = "../../../../audit-tools/src/export.rs"]
-mod export;
-#[path = "../../../../audit-tools/src/query.rs"]
-mod query;
-#[path = "../../../../audit-tools/src/source.rs"]
-mod source;
-#[path = "../../../../audit-tools/src/verify.rs"]
-pub(crate) mod verify;
 
-use strongroom_client::{Client, Config};
-use strongroom_wire::message::Role;
-use zeroize::Zeroizing;
+use std::io::Write as _;
 
-pub(crate) use arguments::{AuditCommand, TrustOptions};
-pub(crate) use verify::verify_export;
+use serde_json::json;
+use strongroom_audit::{Record, text};
+use strongroom_audit_tools::archive::ArchiveSettings;
+use strongroom_audit_tools::login::connect;
+use strongroom_audit_tools::query::RecordFilter;
+use strongroom_audit_tools::{archive, export, query, verify};
+use strongroom_client::Call as _;
+use strongroom_files::escape;
+use strongroom_provisioner::Error;
+use strongroom_wire::message::{AuditUses, SetAuditPolicy};
 
-use crate::error::Error;
-use crate::region::Region;
+pub(crate) use self::arguments::{AuditCommand, TrustOptions};
+use self::arguments::{
+    ExportOptions, PolicyOptions, QueryOptions, StatusOptions, TailOptions, UsesArgument,
+};
+use super::{print, progress};
 
-const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
-
-/// Runs one.
-///
-/// # Errors
-/// If a file does not read or verify, or the HSM refuses.
-pub(crate) fn run(command: &AuditCommand) -> Result<(), Error> {
+pub(crate) fn run(command: AuditCommand) -> Result<(), Error> {
     match command {
-        AuditCommand::Status(options) => export::status(options),
-        AuditCommand::Export(options) => match &options.archive {
-            Some(place) => archive::run(options, place),
-            None => export::run(options),
-        },
-        AuditCommand::Policy(options) => export::policy(options),
-        AuditCommand::Prune(options) => export::prune(options),
-        AuditCommand::Verify(options) => verify::run(options),
-        AuditCommand::Query(options) => query::run(options),
-        AuditCommand::Tail(options) => query::tail(options),
+        AuditCommand::Status(options) => status(&options),
+        AuditCommand::Export(options) => run_export(options),
+        AuditCommand::Policy(options) => policy(&options),
+        AuditCommand::Prune(options) => {
+            let client = connect(&options.trust.region.region())?;
+            export::prune(&client, &options.trust.anchors()?, &options.files, &progress())
+        }
+        AuditCommand::Verify(options) => verify::run(
+            &options.trust.anchors()?,
+            &options.files,
+            &options.allow_missing,
+            &progress(),
+        ),
+        AuditCommand::Query(QueryOptions { region, files, hsm, filter, text }) => {
+            let filter = filter.parse()?;
+            let each = |record| print_record(&record, &filter, text);
+            if files.is_empty() {
+                return query::on_hsm(&connect(&region.region())?, &hsm, None, false, each);
+            }
+            files.iter().try_for_each(|path| query::in_file(path, each))
+        }
+        AuditCommand::Tail(TailOptions { region, hsm, records, text, follow }) => {
+            let each = |record| print_record(&record, &RecordFilter::default(), text);
+            query::on_hsm(&connect(&region.region())?, &hsm, Some(records), follow, each)
+        }
     }
 }
 
-/// A client of the region, or of the configuration that STRONGROOM_CONFIG names, logged in as
-/// CLOUDHSM_ROLE and CLOUDHSM_PIN say, else as the region's first admin.
-///
-/// # Errors
-/// If there is no login, or the cluster refuses it.
-fn connect(region: &Region) -> Result<Client, Error> {
-    let config = match region.client_config() {
-        file if file.exists() => crate::client_config::read(region)?,
-        _ => Config::load()?,
+fn run_export(options: ExportOptions) -> Result<(), Error> {
+    let region = options.trust.region.region();
+    let Some(destination) = &options.archive else {
+        let out = options.out.unwrap_or_else(|| region.dir().join("audit"));
+        return export::run(&connect(&region)?, &options.hsms, &out, &progress());
     };
-    let client = Client::open(config, PROGRAM)?;
-    let role = std::env::var("CLOUDHSM_ROLE").ok();
-    let pin = std::env::var("CLOUDHSM_PIN").ok().map(Zeroizing::new);
-    let role = match role.as_deref() {
-        Some("admin") => Some(Role::Admin),
-        Some("appliance-user") => Some(Role::ApplianceUser),
-        // A crypto user may not; `strongroom env` sets one for programs.
-        _ => None,
+    let settings = ArchiveSettings {
+        destination,
+        hsms: &options.hsms,
+        interval_seconds: options.every,
+        prune: options.prune,
     };
-    match (role, &pin) {
-        (Some(role), Some(pin)) => {
-            let (user, password) = pin
-                .split_once(':')
-                .ok_or_else(|| Error::Usage("CLOUDHSM_PIN must be user:password".to_owned()))?;
-            client.login(user, role, password.as_bytes())?;
-        }
-        _ => {
-            let credentials = region.credentials()?.ok_or_else(|| {
-                Error::Usage(
-                    "an audit log is for admins: set CLOUDHSM_ROLE=admin and \
-                     CLOUDHSM_PIN=user:password"
-                        .to_owned(),
-                )
-            })?;
-            crate::stored_secret::log_in_admin(region, &client, &credentials.admin)?;
-        }
+    archive::run(&settings, options.trust.anchors()?, || connect(&region), &progress())
+}
+
+/// Prints each HSM's log status as a JSON object.
+fn status(options: &StatusOptions) -> Result<(), Error> {
+    let client = connect(&options.region.region())?;
+    for hsm_id in export::hsms(&client, &options.hsms)? {
+        let status = client.audit_status(&hsm_id, false)?;
+        let heads = status.heads.iter().map(
+            |head| json!({ "hsm_id": head.hsm_id, "record": head.sequence, "full": head.full }),
+        );
+        let uses = match AuditUses::try_from(status.uses) {
+            Ok(AuditUses::Counted) => "counted",
+            _ => "each",
+        };
+        print(json!({
+            "hsm_id": status.hsm_id,
+            "first": status.first,
+            "last": status.last,
+            "bytes": status.bytes,
+            "bytes_max": status.bytes_max,
+            "full": status.full,
+            "uses": uses,
+            "key_sha256": verify::sha256_hex(&status.key),
+            "agreed": heads.collect::<Vec<_>>(),
+        }));
     }
-    Ok(client)
+    Ok(())
+}
+
+/// Sets how key uses are recorded.
+fn policy(options: &PolicyOptions) -> Result<(), Error> {
+    let client = connect(&options.region.region())?;
+    let uses = match options.uses {
+        UsesArgument::Each => AuditUses::Each,
+        UsesArgument::Counted => AuditUses::Counted,
+    };
+    Ok(client.session(0).set_audit_policy(SetAuditPolicy { uses: uses.into() })?)
+}
+
+fn print_record(record: &Record, filter: &RecordFilter, as_text: bool) -> Result<(), Error> {
+    let mut out = std::io::stdout().lock();
+    let fitting = filter.matching(record);
+    let written = if as_text {
+        let text = text::of_record(record).filter(|_| !fitting.is_empty());
+        text.map_or(Ok(()), |text| out.write_all(text.as_bytes()))
+    } else {
+        fitting.iter().try_for_each(|value| writeln!(out, "{}", escape::line(&value.to_string())))
+    };
+    match written {
+        // The reader has closed the pipe.
+        Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+        written => written.map_err(Error::io("writing")),
+    }
 }

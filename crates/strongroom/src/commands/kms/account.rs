@@ -2,18 +2,18 @@
 
 use serde_json::{Value, json};
 use strongroom_kms::{AccessKey, AccountOwner, ListenerKind, PolicyFinding, UserRights, XKS_PATH};
+use strongroom_provisioner::Error;
 
 use super::arguments::{
-    AccessKeyCommand, KmsCommand, Reach, RightsArgument, SharedCommand, XksCommand,
+    AccessKeyCommand, KmsCommand, ListOrDeleteCommand, RightsArgument, XksCommand, XksPermissions,
 };
-use crate::error::Error;
-use crate::steps::say;
+use crate::commands::print;
 
-pub(super) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result<(), Error> {
+pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result<(), Error> {
     match command {
         KmsCommand::Init { account, region } => {
-            owner.init(account, region)?;
-            print(&json!({ "Account": account, "Region": region }));
+            owner.init(account, region).map_err(Error::other)?;
+            print_json(&json!({ "Account": account, "Region": region }));
         }
         KmsCommand::AccessKey(AccessKeyCommand::Create { user, rights }) => {
             let rights = match rights {
@@ -24,34 +24,39 @@ pub(super) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result<(), Erro
             };
             let settings =
                 AccessKey { user: user.clone(), rights: rights.into(), ..AccessKey::default() };
-            let (id, secret) = owner.create_access_key(ListenerKind::Kms, &settings)?;
+            let (id, secret) =
+                owner.create_access_key(ListenerKind::Kms, &settings).map_err(Error::other)?;
             // The form that `credential_process` of AWS's SDKs reads.
-            print(&json!({ "Version": 1, "AccessKeyId": id, "SecretAccessKey": secret.text() }));
+            print_json(
+                &json!({ "Version": 1, "AccessKeyId": id, "SecretAccessKey": secret.text() }),
+            );
         }
-        KmsCommand::Xks(XksCommand::Create { reach, xks_prefix }) => {
-            let (id, secret) = owner.create_access_key(ListenerKind::Xks, &settings(reach))?;
-            print(&json!({
+        KmsCommand::Xks(XksCommand::Create { permissions, xks_prefix }) => {
+            let (id, secret) = owner
+                .create_access_key(ListenerKind::Xks, &settings(permissions))
+                .map_err(Error::other)?;
+            print_json(&json!({
                 "XksProxyUriPath": xks_prefix.clone().unwrap_or_default() + XKS_PATH,
                 "XksProxyAuthenticationCredential": { "AccessKeyId": id, "RawSecretAccessKey": secret.text() },
             }));
         }
-        KmsCommand::Xks(XksCommand::Set { id, reach }) => {
-            owner.change_access_key(ListenerKind::Xks, id, Some(&settings(reach)))?
-        }
+        KmsCommand::Xks(XksCommand::Set { id, permissions }) => owner
+            .change_access_key(ListenerKind::Xks, id, Some(&settings(permissions)))
+            .map_err(Error::other)?,
         KmsCommand::AccessKey(AccessKeyCommand::Shared(command)) => {
             shared(owner, ListenerKind::Kms, command)?
         }
         KmsCommand::Xks(XksCommand::Shared(command)) => shared(owner, ListenerKind::Xks, command)?,
         KmsCommand::CheckPolicies => check_policies(owner)?,
-        KmsCommand::ResetPolicy { key } => owner.reset_policy(key)?,
+        KmsCommand::ResetPolicy { key } => owner.reset_policy(key).map_err(Error::other)?,
     }
     Ok(())
 }
 
 fn check_policies(owner: &AccountOwner) -> Result<(), Error> {
-    let findings = owner.check_policies()?;
+    let findings = owner.check_policies().map_err(Error::other)?;
     let show = |it: &PolicyFinding| json!({ "KeyArn": it.key_arn, "WouldBeRefused": it.faults, "MeaningChanged": it.changes });
-    print(&findings.iter().map(show).collect());
+    print_json(&findings.iter().map(show).collect());
     if findings.is_empty() {
         return Ok(());
     }
@@ -60,8 +65,12 @@ fn check_policies(owner: &AccountOwner) -> Result<(), Error> {
     ))
 }
 
-fn shared(owner: &AccountOwner, door: ListenerKind, command: &SharedCommand) -> Result<(), Error> {
-    let show = |(id, key): (String, AccessKey)| match door {
+fn shared(
+    owner: &AccountOwner,
+    listener: ListenerKind,
+    command: &ListOrDeleteCommand,
+) -> Result<(), Error> {
+    let show = |(id, key): (String, AccessKey)| match listener {
         ListenerKind::Kms => {
             json!({ "AccessKeyId": id, "UserName": key.user, "Rights": format!("{:?}", key.rights()) })
         }
@@ -70,13 +79,17 @@ fn shared(owner: &AccountOwner, door: ListenerKind, command: &SharedCommand) -> 
         }
     };
     match command {
-        SharedCommand::List => print(&owner.access_keys(door)?.into_iter().map(show).collect()),
-        SharedCommand::Delete { id } => owner.change_access_key(door, id, None)?,
+        ListOrDeleteCommand::List => print_json(
+            &owner.access_keys(listener).map_err(Error::other)?.into_iter().map(show).collect(),
+        ),
+        ListOrDeleteCommand::Delete { id } => {
+            owner.change_access_key(listener, id, None).map_err(Error::other)?
+        }
     }
     Ok(())
 }
 
-fn settings(Reach { key, disabled_key, principal }: &Reach) -> AccessKey {
+fn settings(XksPermissions { key, disabled_key, principal }: &XksPermissions) -> AccessKey {
     AccessKey {
         keys: key.clone(),
         disabled: disabled_key.clone(),
@@ -85,6 +98,6 @@ fn settings(Reach { key, disabled_key, principal }: &Reach) -> AccessKey {
     }
 }
 
-fn print(value: &Value) {
-    say(format_args!("{value:#}"));
+fn print_json(value: &Value) {
+    print(format_args!("{value:#}"));
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use strongroom_region::control;
 
 const AFTER_HELP: &str = "Without a command it runs a gateway. It finds the HSMs as other clients do (STRONGROOM_CONFIG), \
 and logs in with STRONGROOM_KMS_PIN=user:password, or with the systemd credential strongroom-kms-pin.";
@@ -14,55 +15,55 @@ pub(crate) struct KmsOptions {
     #[command(subcommand)]
     pub(crate) command: Option<KmsCommand>,
     #[command(flatten)]
-    pub(super) gateway: GatewayOptions,
+    pub(crate) gateway: GatewayOptions,
     /// Use the HSMs and the KMS user of this region of `up`
     #[arg(long, global = true, value_name = "DIR")]
-    pub(super) dir: Option<PathBuf>,
+    pub(crate) dir: Option<PathBuf>,
 }
 
 #[derive(Args)]
-pub(super) struct GatewayOptions {
+pub(crate) struct GatewayOptions {
     /// Serve the KMS API over plain HTTP [default: 127.0.0.1:8551, if you ask for nothing else]
     #[arg(long, value_name = "IP:PORT")]
-    pub(super) listen: Option<SocketAddr>,
+    pub(crate) listen: Option<SocketAddr>,
     /// Serve the KMS API over TLS
     #[arg(long, value_name = "IP:PORT", requires = "certificate")]
-    pub(super) listen_tls: Option<SocketAddr>,
+    pub(crate) listen_tls: Option<SocketAddr>,
     /// Serve AWS KMS as an external key store proxy, over TLS if there is a certificate
     #[arg(long, value_name = "IP:PORT")]
-    pub(super) xks: Option<SocketAddr>,
+    pub(crate) xks: Option<SocketAddr>,
     /// The part of the proxy's paths before /kms/xks/v1
     #[arg(long, value_name = "PATH", requires = "xks", value_parser = prefix)]
-    pub(super) xks_prefix: Option<String>,
+    pub(crate) xks_prefix: Option<String>,
     /// The TLS certificate, followed by its chain
     #[arg(long, value_name = "FILE", requires = "private_key")]
-    pub(super) certificate: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
     /// The certificate's private key
     #[arg(long, value_name = "FILE", requires = "certificate")]
-    pub(super) private_key: Option<PathBuf>,
+    pub(crate) private_key: Option<PathBuf>,
     /// Allow plain HTTP beyond loopback. Anyone on the way can then read plaintexts and data keys
     #[arg(long)]
-    pub(super) allow_plain_http: bool,
+    pub(crate) allow_plain_http: bool,
     /// Serve Kubernetes as a KMS v2 plugin
     #[arg(long, value_name = "unix:///PATH", value_parser = socket)]
-    pub(super) kubernetes: Option<PathBuf>,
+    pub(crate) kubernetes: Option<PathBuf>,
     /// The key that encrypts for Kubernetes: an alias, id or ARN
     #[arg(long, value_name = "KEY", default_value = "alias/kubernetes")]
-    pub(super) kubernetes_key: String,
+    pub(crate) kubernetes_key: String,
     /// Write an event for each call to files in this folder
     #[arg(long, value_name = "DIR")]
-    pub(super) events: Option<PathBuf>,
+    pub(crate) events: Option<PathBuf>,
     /// Delete the oldest event files beyond this size [default: keep all]
     #[arg(long, value_name = "MIB", requires = "events")]
-    pub(super) events_max_mib: Option<u32>,
+    pub(crate) events_max_mib: Option<u32>,
     /// Serve /metrics for Prometheus
     #[arg(long, value_name = "IP:PORT")]
-    pub(super) metrics: Option<SocketAddr>,
+    pub(crate) metrics: Option<SocketAddr>,
     /// Requests a second for each access key
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(super) rate: u32,
+    pub(crate) rate: u32,
     #[arg(long, hide = true)]
-    pub(super) detached: bool,
+    pub(crate) detached: bool,
 }
 
 #[derive(Subcommand)]
@@ -70,10 +71,10 @@ pub(crate) enum KmsCommand {
     /// Make the crypto user a KMS account. Its id and region are in every ARN, and never change
     Init {
         /// The account's id: 12 digits
-        #[arg(long, value_name = "ID", default_value = crate::control::ACCOUNT)]
+        #[arg(long, value_name = "ID", default_value = control::ACCOUNT)]
         account: String,
         /// The region that clients must name
-        #[arg(long, value_name = "NAME", default_value = crate::control::REGION)]
+        #[arg(long, value_name = "NAME", default_value = control::REGION)]
         region: String,
     },
     /// Create, list or delete the access keys of the KMS API
@@ -103,7 +104,7 @@ pub(crate) enum AccessKeyCommand {
         rights: RightsArgument,
     },
     #[command(flatten)]
-    Shared(SharedCommand),
+    Shared(ListOrDeleteCommand),
 }
 
 #[derive(Subcommand)]
@@ -111,7 +112,7 @@ pub(crate) enum XksCommand {
     /// Create an access key, and print the file that AWS's console takes
     Create {
         #[command(flatten)]
-        reach: Reach,
+        permissions: XksPermissions,
         /// The gateway's --xks-prefix, for that file
         #[arg(long, value_name = "PATH", value_parser = prefix)]
         xks_prefix: Option<String>,
@@ -121,14 +122,14 @@ pub(crate) enum XksCommand {
         /// The access key's id
         id: String,
         #[command(flatten)]
-        reach: Reach,
+        permissions: XksPermissions,
     },
     #[command(flatten)]
-    Shared(SharedCommand),
+    Shared(ListOrDeleteCommand),
 }
 
 #[derive(Subcommand)]
-pub(crate) enum SharedCommand {
+pub(crate) enum ListOrDeleteCommand {
     /// List the access keys, without their secrets
     List,
     /// Delete an access key. Running gateways refuse it at once
@@ -139,16 +140,16 @@ pub(crate) enum SharedCommand {
 }
 
 #[derive(Args)]
-pub(crate) struct Reach {
+pub(crate) struct XksPermissions {
     /// The label of an AES-256 key that it can use. Repeat it for more
     #[arg(long, value_name = "LABEL", required_unless_present = "disabled_key")]
-    pub(super) key: Vec<String>,
+    pub(crate) key: Vec<String>,
     /// The label of a key that AWS sees as disabled
     #[arg(long, value_name = "LABEL")]
-    pub(super) disabled_key: Vec<String>,
+    pub(crate) disabled_key: Vec<String>,
     /// Serve only this AWS principal; * is a wildcard [default: all]
     #[arg(long, value_name = "ARN")]
-    pub(super) principal: Vec<String>,
+    pub(crate) principal: Vec<String>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]

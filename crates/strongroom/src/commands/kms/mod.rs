@@ -1,31 +1,26 @@
 //! `strongroom kms`: a KMS gateway in this process, or one of its owner's commands.
 
-#[path = "arguments.rs"]
+mod account;
 mod arguments;
-#[path = "../../../../region/src/gateway.rs"]
-pub(crate) mod beside;
-#[path = "account.rs"]
-mod commands;
 
-use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_files::{read, text};
 use strongroom_hsm::ParentLink;
 use strongroom_kms::{AccountOwner, BoundGateway, Config, EventFiles, server_tls};
+use strongroom_provisioner::Error;
+use strongroom_provisioner::directory::Region;
+use strongroom_region::gateway;
+use strongroom_region::gateway::PIN_VARIABLE;
+use strongroom_region::signals::catch_stop_signals;
 use zeroize::Zeroizing;
 
-use crate::error::Error;
-use crate::foreground;
-use crate::region::Region;
-use arguments::GatewayOptions;
-pub(crate) use arguments::KmsOptions;
+use self::arguments::GatewayOptions;
+pub(crate) use self::arguments::KmsOptions;
 
 const PORT: u16 = 8551;
-const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
 const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
 
 /// Runs the command, or a gateway until it is told to stop.
@@ -34,15 +29,15 @@ pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
         .map_err(Error::io("protecting this process"))?;
     let region = options.dir.as_deref().map(Region::at);
     if let Some(command) = &options.command {
-        return commands::run(&log_in(region.as_ref())?, command);
+        return account::run(&log_in(region.as_ref())?, command);
     }
-    let starter = options.gateway.detached.then(ParentLink::leave_session);
+    let parent = options.gateway.detached.then(ParentLink::leave_session);
     let started = start(&options.gateway, region.as_ref(), is_locked);
-    if let Some(starter) = starter {
-        starter.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
+    if let Some(parent) = parent {
+        parent.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
     }
-    let (gateway, mut told) = started?;
-    gateway.serve(|| drop(told.read_exact(&mut [0]))).map_err(Error::io("serving"))?;
+    let (gateway, wait_for_stop) = started?;
+    gateway.serve(wait_for_stop).map_err(Error::io("serving"))?;
     tracing::info!("stopped");
     Ok(())
 }
@@ -51,16 +46,16 @@ fn start(
     options: &GatewayOptions,
     region: Option<&Region>,
     is_memory_locked: bool,
-) -> Result<(BoundGateway, UnixStream), Error> {
-    let told = foreground::stop_signals()?;
+) -> Result<(BoundGateway, impl FnOnce() + Send + use<>), Error> {
+    let wait_for_stop = catch_stop_signals()?;
     let mut config = config(options)?;
     config.problems.extend(strongroom_hsm::unlocked_memory("the KMS gateway", is_memory_locked));
     if let Some(region) = region.filter(|_| options.detached).cloned() {
         config.on_health = Some(Box::new(move |health| {
             if health.is_password_refused {
-                beside::note_refused_password(&region);
+                gateway::record_refused_password(&region);
             }
-            beside::report(&region, &health.problems);
+            gateway::report(&region, &health.problems);
         }));
     }
     let urls = config.kms.iter().chain(&config.xks);
@@ -69,12 +64,12 @@ fn start(
     let urls: Vec<String> = urls
         .chain(options.kubernetes.iter().map(|path| format!("unix://{}", path.display())))
         .collect();
-    let gateway = BoundGateway::bind(log_in(region)?, config)?;
+    let gateway = BoundGateway::bind(log_in(region)?, config).map_err(Error::other)?;
     if let Some(region) = region.filter(|_| options.detached) {
-        strongroom_hsm::hold_process_lock(&beside::process_lock(region))?;
+        strongroom_hsm::hold_process_lock(&gateway::process_lock(region))?;
     }
     tracing::info!("serving on {}", urls.join(", "));
-    Ok((gateway, told))
+    Ok((gateway, wait_for_stop))
 }
 
 fn config(options: &GatewayOptions) -> Result<Config, Error> {
@@ -122,7 +117,7 @@ fn config(options: &GatewayOptions) -> Result<Config, Error> {
 
 fn log_in(region: Option<&Region>) -> Result<AccountOwner, Error> {
     match region {
-        Some(region) => beside::log_in(region),
+        Some(region) => gateway::log_in(region),
         None => {
             let pin = pin()?;
             AccountOwner::open(strongroom_client::Config::load()?, pin).map_err(|e| match e.ckr() {

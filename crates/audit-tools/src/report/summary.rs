@@ -10,20 +10,20 @@ use strongroom_audit::inventory::{ClusterInventory, InventoryPage, KeyEntry};
 use strongroom_audit::records::ChangeRecord;
 use strongroom_audit::uses::{self, KeyOperation};
 use strongroom_audit::{Record, RecordKind, VerifyReport, is_management, join};
+use strongroom_provisioner::Error;
 use strongroom_vault::Handle;
 
-use crate::audit::{TrustOptions, verify};
-use crate::error::Error;
+use crate::verify;
 
 /// Where and when something was recorded. It prints as `L2:17`: record 17 of the report's second log.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) time_ms: u64,
-    pub(super) log: usize,
-    pub(super) record: u64,
+pub(crate) struct RecordLocation {
+    pub time_ms: u64,
+    pub log: usize,
+    pub record: u64,
 }
 
-impl Serialize for Place {
+impl Serialize for RecordLocation {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&format_args!("L{}:{}", self.log, self.record))
     }
@@ -31,15 +31,15 @@ impl Serialize for Place {
 
 /// How often something happened.
 #[derive(Default)]
-pub(super) struct Tally {
-    pub(super) count: u64,
-    pub(super) refused: u64,
-    pub(super) first: Option<Place>,
-    pub(super) last: Place,
+pub(crate) struct EventCount {
+    pub count: u64,
+    pub refused: u64,
+    pub first: Option<RecordLocation>,
+    pub last: RecordLocation,
 }
 
-impl Tally {
-    fn add(&mut self, at: Place, count: u64, is_refused: bool) {
+impl EventCount {
+    fn add(&mut self, at: RecordLocation, count: u64, is_refused: bool) {
         let sum = if is_refused { &mut self.refused } else { &mut self.count };
         *sum = sum.saturating_add(count);
         self.first = Some(self.first.map_or(at, |first| first.min(at)));
@@ -48,94 +48,93 @@ impl Tally {
 }
 
 pub(super) struct Inventory {
-    pub(super) at: Place,
-    pub(super) cluster: ClusterInventory,
-    pub(super) keys: BTreeMap<u64, (Place, KeyEntry)>,
+    pub at: RecordLocation,
+    pub cluster: ClusterInventory,
+    pub keys: BTreeMap<u64, (RecordLocation, KeyEntry)>,
 }
 
 #[derive(Default)]
-pub(super) struct Facts {
+pub(crate) struct LogSummary {
     period: Range<u64>,
-    pub(super) cluster_id: String,
-    pub(super) first_ms: u64,
-    /// Unbroken runs of records. [`Place::log`] counts them from 1.
-    pub(super) logs: Vec<VerifyReport>,
+    pub cluster_id: String,
+    pub(crate) first_ms: u64,
+    /// Unbroken runs of records. [`RecordLocation::log`] counts them from 1.
+    pub(crate) logs: Vec<VerifyReport>,
     /// The complete inventory that is nearest to the period's end.
-    pub(super) inventory: Option<Inventory>,
+    pub inventory: Option<Inventory>,
     unfinished: BTreeMap<u32, Inventory>,
     /// Each HSM's description of itself that is nearest to the period's end.
-    pub(super) hsms: BTreeMap<String, (Place, ClusterInventory)>,
+    pub hsms: BTreeMap<String, (RecordLocation, ClusterInventory)>,
     /// From all inventories, so that destroyed keys and deleted users have names too.
-    pub(super) labels: BTreeMap<u64, String>,
-    pub(super) user_names: BTreeMap<u32, String>,
-    pub(super) created: BTreeMap<u64, Place>,
-    pub(super) last_logins: BTreeMap<String, Place>,
+    pub(crate) labels: BTreeMap<u64, String>,
+    pub(crate) user_names: BTreeMap<u32, String>,
+    pub(crate) created: BTreeMap<u64, RecordLocation>,
+    pub(crate) last_logins: BTreeMap<String, RecordLocation>,
     /// By time and log index, because every HSM records each change. An event has no index, and keeps its place.
-    pub(super) changes: BTreeMap<(u64, u64, Option<Place>), (Place, ChangeRecord)>,
+    pub changes: BTreeMap<(u64, u64, Option<RecordLocation>), (RecordLocation, ChangeRecord)>,
     /// By key, user and function. Session keys count as one key, `None`.
-    pub(super) uses: BTreeMap<(Option<u64>, u32, KeyOperation), Tally>,
-    pub(super) mechanisms: BTreeMap<u64, Tally>,
+    pub uses: BTreeMap<(Option<u64>, u32, KeyOperation), EventCount>,
+    pub(crate) mechanisms: BTreeMap<u64, EventCount>,
     /// By user name and client address.
-    pub(super) failed_logins: BTreeMap<(String, String), Tally>,
+    pub(crate) failed_logins: BTreeMap<(String, String), EventCount>,
     /// Time and log index of the attempts on locked users, which every HSM records.
     locked_out: BTreeSet<(u64, u64)>,
 }
 
-impl Facts {
+impl LogSummary {
     pub(super) fn read(
-        trust: &TrustOptions,
+        trust: &strongroom_audit::TrustAnchors,
         paths: &[PathBuf],
         period: Range<u64>,
     ) -> Result<Self, Error> {
-        let trust = verify::trust(trust)?;
-        let mut facts = Self { period, first_ms: u64::MAX, ..Self::default() };
+        let mut summary = Self { period, first_ms: u64::MAX, ..Self::default() };
         for (path, header) in verify::in_order(paths)? {
             let header =
                 header.ok_or_else(|| Error::file(&path)("a report needs files, not pipes"))?;
-            if !facts.logs.is_empty() && facts.cluster_id != header.cluster_id {
+            if !summary.logs.is_empty() && summary.cluster_id != header.cluster_id {
                 return Err(Error::file(&path)(
                     "it is another cluster's log: give one cluster's folder",
                 ));
             }
-            facts.cluster_id.clone_from(&header.cluster_id);
+            summary.cluster_id.clone_from(&header.cluster_id);
             // Exports may overlap, and a record must count once.
-            let known = facts
+            let known = summary
                 .logs
                 .last()
                 .filter(|log| log.reaches(&header.hsm_id, &header.chain_id, header.before.sequence))
                 .map(|log| log.last);
-            let log = facts.logs.len() + usize::from(known.is_none());
-            let report = verify::part(&trust, &path, |record| {
+            let log = summary.logs.len() + usize::from(known.is_none());
+            let report = verify::verify_part(trust, &path, |record| {
                 if Some(record.sequence) > known {
-                    facts.record(
+                    summary.record(
                         &header.hsm_id,
-                        Place { time_ms: 0, log, record: record.sequence },
+                        RecordLocation { time_ms: 0, log, record: record.sequence },
                         record,
                     );
                 }
             })?;
-            join(&mut facts.logs, report).map_err(Error::file(&path))?;
+            join(&mut summary.logs, report).map_err(Error::file(&path))?;
         }
         // A file's first line is not signed, and an inventory is.
-        if facts.hsms.values().any(|(_, cluster)| cluster.cluster_id != facts.cluster_id) {
+        if summary.hsms.values().any(|(_, cluster)| cluster.cluster_id != summary.cluster_id) {
             return Err(Error::Usage(
                 "a file's first line names another cluster than its records do".into(),
             ));
         }
-        facts.first_ms = facts.first_ms.min(facts.last_ms());
-        Ok(facts)
+        summary.first_ms = summary.first_ms.min(summary.last_ms());
+        Ok(summary)
     }
 
-    pub(super) fn last_ms(&self) -> u64 {
+    pub(crate) fn last_ms(&self) -> u64 {
         self.logs.iter().map(|log| log.signed_ms).max().unwrap_or_default()
     }
 
-    fn record(&mut self, hsm: &str, at: Place, record: &Record) {
+    fn record(&mut self, hsm: &str, at: RecordLocation, record: &Record) {
         match record.kind {
             RecordKind::Uses => {
                 let uses = uses::decode(&record.body).unwrap_or_default();
                 for one in uses.iter().filter(|one| self.period.contains(&one.time_ms)) {
-                    let at = Place { time_ms: one.last_ms, ..at };
+                    let at = RecordLocation { time_ms: one.last_ms, ..at };
                     let key = Some(one.handle).filter(|&handle| !Handle(handle).is_session());
                     self.uses.entry((key, one.user, one.function)).or_default().add(
                         at,
@@ -155,7 +154,7 @@ impl Facts {
             RecordKind::Change | RecordKind::Event => {
                 // The verifier has decoded it already.
                 let Ok(mut change) = ChangeRecord::decode(record.body.as_slice()) else { return };
-                let at = Place { time_ms: change.time_ms, ..at };
+                let at = RecordLocation { time_ms: change.time_ms, ..at };
                 self.first_ms = self.first_ms.min(at.time_ms);
                 match change.inventory.take() {
                     Some(page) => self.page(hsm, at, *page),
@@ -170,7 +169,7 @@ impl Facts {
         }
     }
 
-    fn change(&mut self, at: Place, change: ChangeRecord) {
+    fn change(&mut self, at: RecordLocation, change: ChangeRecord) {
         let is_done = change.result == 0;
         if !change.user_name.is_empty() {
             self.user_names.insert(change.user, change.user_name.clone());
@@ -212,10 +211,11 @@ impl Facts {
         }
     }
 
-    fn page(&mut self, hsm: &str, at: Place, page: InventoryPage) {
+    fn page(&mut self, hsm: &str, at: RecordLocation, page: InventoryPage) {
         let end = self.period.end;
-        let is_nearer =
-            |new: Place, old: Place| new.time_ms.abs_diff(end) <= old.time_ms.abs_diff(end);
+        let is_nearer = |new: RecordLocation, old: RecordLocation| {
+            new.time_ms.abs_diff(end) <= old.time_ms.abs_diff(end)
+        };
         if let Some(cluster) = page.cluster {
             self.user_names.extend(cluster.users.iter().map(|user| (user.id, user.name.clone())));
             if self.hsms.get(hsm).is_none_or(|(old, _)| is_nearer(at, *old)) {

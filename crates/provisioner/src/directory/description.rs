@@ -1,0 +1,155 @@
+//! The content of `region.json`, which is a cluster's desired state, and of `dev-credentials`.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
+use zeroize::{Zeroize, ZeroizeOnDrop};
+
+use crate::Error;
+use crate::seal::SealSetting;
+
+/// `region.json`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
+pub struct ClusterDescription {
+    /// `cluster-…`
+    pub cluster_id: String,
+    /// In order of creation.
+    pub hsms: Vec<HsmDescription>,
+    /// The address of the control plane that `up` starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub control: Option<SocketAddr>,
+    /// For clusters of the control plane: the owner decides on joins, not the operator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub owner_admits: bool,
+    /// Its HSMs keep FIPS mode's rules.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fips: bool,
+    /// How those of its HSMs that run here keep their root secrets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seal: SealSetting,
+    /// The folder of the region's backup key, with which its HSMs restore one another's backups.
+    #[serde(rename = "fleet", default, skip_serializing_if = "Option::is_none")]
+    pub backup_key_dir: Option<PathBuf>,
+}
+
+/// One HSM of `region.json`.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+pub struct HsmDescription {
+    /// `hsm-…`
+    pub hsm_id: String,
+    /// Where it listens.
+    pub address: IpAddr,
+    /// An additional IPv6 address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_v6: Option<Ipv6Addr>,
+    /// Added to its ports.
+    pub port_offset: u16,
+    /// Availability zone.
+    #[serde(default)]
+    pub zone: String,
+    /// It joins a cluster at its first start, instead of making one.
+    #[serde(default)]
+    pub joins: bool,
+    /// It only votes, beside two HSMs: it has no keys and serves no client.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
+    /// The enrolled host that it runs on; else this machine. Its folder here has only what the provisioner
+    /// needs of it then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Marks it for removal. This is written first, so that the next `up` can finish the removal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaving: Option<PendingRemoval>,
+}
+
+/// How an HSM leaves.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+pub struct PendingRemoval {
+    /// Remove it even without a receipt for its secrets.
+    pub force: bool,
+    /// `hsm-…` that takes its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
+}
+
+impl ClusterDescription {
+    /// The HSM with this id.
+    pub fn hsm(&self, hsm_id: &str) -> Result<&HsmDescription, Error> {
+        self.hsms.iter().find(|hsm| hsm.hsm_id == hsm_id).ok_or_else(|| Error::unknown_hsm(hsm_id))
+    }
+
+    /// Marks an HSM for removal.
+    pub(crate) fn mark_for_removal(
+        &mut self,
+        hsm_id: &str,
+        force: bool,
+        successor: Option<String>,
+    ) {
+        if let Some(hsm) = self.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) {
+            hsm.leaving = Some(PendingRemoval { force, successor });
+        }
+    }
+
+    /// The HSMs that are not leaving.
+    pub fn staying(&self) -> Vec<HsmDescription> {
+        self.hsms.iter().filter(|hsm| hsm.leaving.is_none()).cloned().collect()
+    }
+
+    /// The HSMs that have the keys.
+    pub fn serving(&self) -> Vec<HsmDescription> {
+        self.staying().into_iter().filter(|hsm| !hsm.witness).collect()
+    }
+}
+
+impl HsmDescription {
+    /// An HSM on this machine that joins an existing cluster.
+    pub fn new(hsm_id: String, address: IpAddr, port_offset: u16, zone: &str) -> Self {
+        Self {
+            hsm_id,
+            address,
+            address_v6: None,
+            port_offset,
+            zone: zone.to_owned(),
+            joins: true,
+            witness: false,
+            host: None,
+            leaving: None,
+        }
+    }
+
+    /// Port 2223.
+    pub fn client_address(&self) -> SocketAddr {
+        SocketAddr::new(self.address, PORT_CLIENTS.saturating_add(self.port_offset))
+    }
+
+    /// Port 2224.
+    pub fn admin_address(&self) -> SocketAddr {
+        SocketAddr::new(self.address, PORT_ADMINISTRATION.saturating_add(self.port_offset))
+    }
+}
+
+/// `dev-credentials`: passwords that `up` made at random.
+#[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+pub struct DevCredentials {
+    /// The first admin.
+    pub admin: Login,
+    /// The owner of the keys.
+    pub crypto_user: Login,
+    /// The crypto user's PIN, as PKCS#11 wants it: `user:password`.
+    pub pin: String,
+}
+
+/// A user and a password.
+#[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+pub struct Login {
+    /// The name.
+    pub user: String,
+    /// In plaintext.
+    pub password: String,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

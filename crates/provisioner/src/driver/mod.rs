@@ -1,0 +1,101 @@
+//! Starts, stops, erases and connects to HSMs, wherever they run.
+//!
+//! Everything above this module sees only [`Driver`]. A [`Supervisor`] runs an HSM as a process on this machine; an
+//! `AgentClient` has the agent of an enrolled host do that.
+
+mod agent_client;
+pub mod agent_protocol;
+mod hosts;
+mod process;
+pub mod supervisor;
+
+use std::process::Child;
+use std::thread;
+
+use strongroom_console::HostReport;
+use strongroom_wire::admin::StatusReply;
+
+pub(crate) use self::agent_client::AgentClient;
+pub use self::hosts::{EnrolledHost, HostRegistry};
+pub use self::process::Process;
+pub use self::supervisor::Supervisor;
+use crate::Error;
+use crate::admin::AdminClient;
+use crate::directory::{ClusterDescription, HsmDescription, Region};
+
+/// Controls one HSM. Each method is safe to repeat.
+pub trait Driver {
+    /// Connects to its port 2224.
+    fn connect(&self) -> Result<AdminClient, Error>;
+
+    /// Starts it, unless it runs. With `foreground`, it logs to this process's standard error.
+    fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome, Error>;
+
+    /// Stops it cleanly, and returns whether it was running.
+    fn stop(&self) -> Result<bool, Error>;
+
+    /// Stops an HSM that is no longer a member, by force if needed.
+    fn force_stop(&self) -> Result<(), Error>;
+
+    /// Deletes the data of a stopped HSM that is no longer a member.
+    fn erase(&self) -> Result<(), Error>;
+
+    /// Whether it is certain that it has no process.
+    fn has_exited(&self) -> bool;
+
+    /// Its free disk space, and the end of its log.
+    fn report(&self) -> Result<HostReport, Error>;
+}
+
+/// The result of [`Driver::start`].
+pub enum StartOutcome {
+    /// Nothing was started.
+    AlreadyRunning,
+    /// It is a child of this process now.
+    Spawned(Child),
+    /// It runs on another host.
+    Remote,
+}
+
+/// The driver of an HSM.
+pub fn of<'a>(region: &'a Region, hsm: &'a HsmDescription) -> Box<dyn Driver + 'a> {
+    match &hsm.host {
+        Some(host) => Box::new(AgentClient { region, hsm, host }),
+        None => Box::new(Supervisor { region, hsm }),
+    }
+}
+
+/// Connects to an HSM's port 2224.
+pub fn connect(region: &Region, hsm: &HsmDescription) -> Result<AdminClient, Error> {
+    of(region, hsm).connect()
+}
+
+/// An HSM's status.
+pub fn status(region: &Region, hsm: &HsmDescription) -> Result<StatusReply, Error> {
+    connect(region, hsm)?.status()
+}
+
+/// Each HSM's status, in order.
+pub fn statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<StatusReply, Error>> {
+    in_parallel(hsms, |hsm| status(region, hsm))
+}
+
+/// Stops HSMs cleanly. Returns for each whether it was running.
+pub fn stop_all(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<bool, Error>> {
+    in_parallel(hsms, |hsm| of(region, hsm).stop())
+}
+
+/// One result for each HSM, in their order, by a thread each.
+pub fn in_parallel<T: Send>(
+    hsms: &[HsmDescription],
+    each: impl Fn(&HsmDescription) -> Result<T, Error> + Sync,
+) -> Vec<Result<T, Error>> {
+    let each = &each;
+    thread::scope(|scope| {
+        let threads: Vec<_> = hsms.iter().map(|hsm| scope.spawn(move || each(hsm))).collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}

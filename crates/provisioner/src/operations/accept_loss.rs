@@ -1,0 +1,36 @@
+//! Lets HSMs go on with older copies of their disks.
+
+use strongroom_wire::position::DiskPosition;
+
+use crate::directory::{Region, clusters, markers};
+use crate::{Error, Progress, driver};
+
+/// From their next start on these HSMs take part with the disks that they have.
+///
+/// # Errors
+/// If one is unknown, or runs on a current disk.
+pub fn run(region: &Region, hsm_ids: &[String], progress: &Progress) -> Result<(), Error> {
+    for id in hsm_ids {
+        let region = &clusters::of_hsm(region, id)?;
+        let description = region.description()?;
+        let hsm = description.hsm(id)?;
+        let current =
+            || Error::Usage(format!("{id} has a current disk: there is no loss to accept"));
+        let noted = region.rollback_marker(hsm).position().ok_or_else(current)?;
+        let lost = match driver::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
+            Ok(status) => format!("at least {} log entries", status.older_by.ok_or_else(current)?),
+            Err(Error::NotRunning(_)) => "the log entries that its disk lacks".to_owned(),
+            Err(e) => return Err(e),
+        };
+        markers::save(region, hsm, &DiskPosition { loss_accepted: true, ..noted })?;
+        driver::of(region, hsm).stop()?;
+        progress.line(format_args!(
+            "accepted: {id} goes on without {lost}, up to entry {}",
+            noted.last
+        ));
+    }
+    progress.line(format_args!(
+        "`strongroom up` starts what is stopped; a control plane restarts its HSMs by itself."
+    ));
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! What an operator does to a cluster besides reconciling it: one module for each command.
+
+pub mod accept_loss;
+pub mod confirm_clock;
+pub mod drill;
+pub mod recover;
+pub mod remove;
+pub mod renew;
+pub mod upgrade;

@@ -1,0 +1,145 @@
+//! Finds the backups of a region's control plane, and has it create one.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use strongroom_hsm::describe_backup;
+use strongroom_provisioner::admin::AdminClient;
+use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::{Error, driver};
+use strongroom_wire::admin::HsmState;
+
+use crate::api::RegionApi;
+use crate::control;
+
+/// The time for the control plane to make a backup.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The file of a backup that is given by id or path; by default the newest of the region's cluster.
+pub fn find(region: &Region, backup: Option<&str>) -> Result<PathBuf, Error> {
+    let dir = backups_dir(region);
+    match backup {
+        Some(id) if id.starts_with("backup-") && !id.contains('/') => Ok(dir.join(id)),
+        Some(file) => Ok(file.into()),
+        None => newest(&dir, &clusters::default(region)?.description()?.cluster_id),
+    }
+}
+
+/// The cluster that a backup is of, or else the default one.
+pub fn cluster_of(region: &Region, file: &Path) -> Result<Region, Error> {
+    let source = describe_backup(file).map_err(Error::other)?.cluster_id;
+    let mut dirs = clusters::all(region)?.into_iter().map(|(dir, _)| dir);
+    let found = dirs.find(|dir| clusters::id(dir).is_ok_and(|id| id == source));
+    found.map_or_else(|| clusters::default(region), Ok)
+}
+
+/// Backs a cluster up, and returns the backup's id. `warn` hears of HSMs that it waits for.
+pub fn create(
+    region: &Region,
+    cluster_id: Option<&str>,
+    warn: impl Fn(String),
+) -> Result<String, Error> {
+    let cluster_id = match cluster_id {
+        Some(id) => id.to_owned(),
+        None => clusters::id(&clusters::default(region)?)?,
+    };
+    control::running_api(region)?.as_owner_of(&cluster_id, |call| back_up(&cluster_id, call, warn))
+}
+
+fn back_up(
+    cluster_id: &str,
+    call: &dyn Fn(&str, Value) -> Result<Value, Error>,
+    warn: impl Fn(String),
+) -> Result<String, Error> {
+    let made = call("CreateBackup", json!({ "ClusterId": cluster_id }))?;
+    let id = made["Backup"]["BackupId"].as_str().unwrap_or_default().to_owned();
+    let deadline = Instant::now() + BACKUP_TIMEOUT;
+    let mut reported = BTreeSet::new();
+    loop {
+        // A cluster's tasks run in order, so a backup waits for an HSM that is stuck.
+        let clusters =
+            call("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }))?;
+        for hsm in clusters["Clusters"][0]["Hsms"].as_array().into_iter().flatten() {
+            if let (Some(id), Some(why)) = (hsm["HsmId"].as_str(), hsm["StateMessage"].as_str())
+                && hsm["State"] != "ACTIVE"
+                && reported.insert(why.to_owned())
+            {
+                warn(format!("the backup waits for {id}: {why}"));
+            }
+        }
+        let found = call("DescribeBackups", json!({ "Filters": { "backupIds": [id] } }))?;
+        match found["Backups"][0]["BackupState"].as_str() {
+            Some("READY") => return Ok(id),
+            Some(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            _ => {
+                let message = "the backup failed. The control plane's log says why: DIR/control/control.log, or the service's journal";
+                return Err(Error::Usage(message.to_owned()));
+            }
+        }
+    }
+}
+
+/// The folder in which the region's control plane keeps backups.
+fn backups_dir(region: &Region) -> PathBuf {
+    let access = RegionApi::of(region).ok().flatten().and_then(|api| api.access().ok());
+    let named = access.and_then(|access| access.backups_folder());
+    named.unwrap_or_else(|| clusters::region_of(region).control().join("backups"))
+}
+
+/// The newest backup of a cluster.
+fn newest(dir: &Path, cluster_id: &str) -> Result<PathBuf, Error> {
+    let entries = std::fs::read_dir(dir).map_err(Error::file(dir))?;
+    let files = entries
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.is_file() && path.extension().is_none());
+    let described = files.filter_map(|path| Some((describe_backup(&path).ok()?, path)));
+    let own = described.filter(|(description, _)| description.cluster_id == cluster_id);
+    let newest = own.max_by_key(|(description, _)| description.made_ms);
+    newest.map(|(_, path)| path).ok_or_else(|| {
+        let dir = dir.display();
+        Error::Usage(format!("there is no backup of {cluster_id} in {dir}"))
+    })
+}
+
+/// Connects to the one HSM of the region that waits for a backup.
+pub fn restoring_hsm(region: &Region) -> Result<AdminClient, Error> {
+    let mut waiting = Vec::new();
+    for (cluster, description) in clusters::all(region)? {
+        let connected =
+            description.hsms.iter().filter_map(|hsm| driver::connect(&cluster, hsm).ok());
+        let waits = |mut hsm: AdminClient| {
+            hsm.status().is_ok_and(|status| status.state() == HsmState::Waiting).then_some(hsm)
+        };
+        waiting.extend(connected.filter_map(waits).take(1));
+    }
+    let hsm = waiting.pop().ok_or_else(|| {
+        Error::Usage("no HSM of this cluster waits for a backup: create one first".to_owned())
+    })?;
+    if !waiting.is_empty() {
+        let message = "HSMs of several clusters are waiting; choose one with --dir DIR/control/clusters/cluster-…";
+        return Err(Error::Usage(message.to_owned()));
+    }
+    Ok(hsm)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backups_of_all_clusters_are_in_the_control_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let region = Region::at(dir.path());
+        let cluster = Region::at(&region.control().join("clusters/cluster-abcdefghijk"));
+        let dir = region.control().join("backups");
+        std::fs::create_dir_all(&dir).unwrap();
+        assert_eq!(backups_dir(&region), dir);
+        assert_eq!(backups_dir(&cluster), dir);
+        assert!(newest(&dir, "cluster-abcdefghijk").is_err());
+    }
+}

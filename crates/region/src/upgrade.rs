@@ -1,0 +1,67 @@
+//! `strongroom upgrade`: restarts a region's services and HSMs with the installed program.
+
+use std::fs::{File, TryLockError};
+
+use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::driver::supervisor;
+use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
+use strongroom_provisioner::{Error, Progress, driver};
+
+use crate::{control, gateway};
+
+/// Restarts the region's control plane, if `up` has started it, and all HSMs, those of the control plane's clusters
+/// too; with `raise`, their logs then use this version's new features.
+///
+/// # Errors
+/// If there are none, or one does not come back: the others go on as they were.
+pub fn run(region: &Region, raise: bool, progress: &mut Progress) -> Result<(), Error> {
+    let own = region.find()?.map(|description| (region.clone(), description));
+    let clusters: Vec<_> = own.iter().cloned().chain(region.api_clusters()?).collect();
+    if clusters.is_empty() {
+        return Err(Error::NoRegion(region.dir().to_owned()));
+    }
+    let _one_at_a_time = lock(region)?;
+    // The HSMs are upgraded even if an API does not come back.
+    let mut failures = Vec::new();
+    if let Some((_, description)) = &own {
+        supervisor::check_seal(&description.seal)?;
+        if control::stop(region)? {
+            failures.extend(control::start(region, description, false, progress).err());
+        }
+        if gateway::stop(region)? {
+            failures.extend(gateway::start(region, description, false, progress).err());
+        }
+    }
+    for (cluster, description) in &clusters {
+        progress.line(&description.cluster_id);
+        let hsms = description.staying();
+        if driver::statuses(cluster, &hsms).iter().all(Result::is_err) {
+            progress.step("none of its HSMs runs: the next start will use this program");
+            continue;
+        }
+        rolling_restart(cluster, description, &hsms, progress)?;
+        raise_level(cluster, &hsms, raise, progress)?;
+    }
+    Error::if_any(failures.iter().map(Error::to_string).collect())
+}
+
+/// Takes the lock that marks a running upgrade.
+///
+/// # Errors
+/// If another upgrade is running.
+fn lock(region: &Region) -> Result<File, Error> {
+    let path = region.dir().join("upgrade.lock");
+    let file = File::create(&path).map_err(Error::file(&path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => {
+            Err(Error::Usage("another `strongroom upgrade` is under way here".to_owned()))
+        }
+        Err(TryLockError::Error(e)) => Err(Error::file(&path)(e)),
+    }
+}
+
+/// Whether an upgrade is under way: HSMs that are gone come back.
+pub fn is_in_progress(region: &Region) -> bool {
+    lock(region).is_err()
+}

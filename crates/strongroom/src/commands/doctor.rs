@@ -1,0 +1,26 @@
+//! `strongroom doctor`: finds out why this machine's programs can't use a key.
+
+use clap::Args;
+use strongroom_provisioner::Error;
+
+use super::progress;
+use crate::commands::arguments::RegionOptions;
+
+#[derive(Args)]
+pub(crate) struct DoctorOptions {
+    #[command(flatten)]
+    region: RegionOptions,
+    /// Also check that the user has a key with this label
+    #[arg(long, value_name = "LABEL")]
+    key: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(options: &DoctorOptions) -> Result<(), Error> {
+    let report =
+        strongroom_diagnosis::doctor::run(&options.region.region(), options.key.as_deref());
+    report.print(options.json, &progress());
+    report.result()
+}

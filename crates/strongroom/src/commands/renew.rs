@@ -1,0 +1,42 @@
+//! `strongroom renew`: a later expiry date for customerCA's and clusters' certificates.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use strongroom_provisioner::operations::renew::{self, RenewalSource};
+use strongroom_provisioner::{Error, certificates};
+
+use super::progress;
+use crate::commands::arguments::RegionOptions;
+
+#[derive(Args)]
+pub(crate) struct RenewOptions {
+    #[command(flatten)]
+    region: RegionOptions,
+    /// customerCA's private key. If it is encrypted: --key <(openssl pkey -in customerCA.key)
+    #[arg(long, value_name = "FILE", required_unless_present = "certificate")]
+    key: Option<PathBuf>,
+    /// With --key: for how many days from now the certificates are valid
+    #[arg(long, default_value_t = 3652, value_parser = clap::value_parser!(u32).range(1..=36_525))]
+    days: u32,
+    /// Install certificates that you renewed elsewhere: customerCA's, a cluster's, or both
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["key", "days"])]
+    certificate: Vec<PathBuf>,
+    /// Other copies of customerCA.crt to replace, besides the region's and the one that client.json names
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    ca: Vec<PathBuf>,
+}
+
+pub(crate) fn run(options: &RenewOptions) -> Result<(), Error> {
+    let source = match &options.key {
+        Some(key) => {
+            RenewalSource::Key { key: certificates::read_key(key)?.into(), days: options.days }
+        }
+        None => {
+            let given =
+                options.certificate.iter().map(|file| certificates::parse_certificate(file));
+            RenewalSource::Given(given.collect::<Result<_, _>>()?)
+        }
+    };
+    renew::run(&options.region.region(), &source, &options.ca, &progress())
+}

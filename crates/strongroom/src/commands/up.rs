@@ -1,0 +1,112 @@
+//! `strongroom up` and `env`: a region on this machine, and the variables that a shell needs to use it.
+
+use std::net::IpAddr;
+
+use clap::Args;
+use strongroom_provisioner::Error;
+use strongroom_provisioner::directory::{Region, shell_quote};
+use strongroom_provisioner::seal::SealSetting;
+use strongroom_region::layout::HsmLayout;
+use strongroom_region::libraries::EmbeddedLibraries;
+use strongroom_region::up::UpSettings;
+
+use super::{print, progress};
+use crate::commands::arguments::{ModeArgument, RegionOptions};
+
+/// Each library's file name, and its bytes from cargo's build (`build.rs`).
+pub(crate) static LIBRARIES: EmbeddedLibraries = &[
+    (
+        "libstrongroom_pkcs11.so",
+        include_bytes!(concat!(env!("OUT_DIR"), "/../../../deps/libstrongroom_pkcs11.so")),
+    ),
+    (
+        "cloudhsm.so",
+        include_bytes!(concat!(env!("OUT_DIR"), "/../../../deps/libstrongroom_ossl.so")),
+    ),
+];
+
+#[derive(Args)]
+pub(crate) struct UpOptions {
+    #[command(flatten)]
+    pub(crate) region: RegionOptions,
+    /// The number of HSMs, 1 to 28. The region grows or shrinks to match [default: as many as it has; 3 for a new one]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=28))]
+    pub(crate) hsms: Option<u8>,
+    /// With two HSMs, add a third voter without keys, so that changes go on if one HSM is lost. It leaves when the
+    /// number of HSMs changes
+    #[arg(long)]
+    pub(crate) witness: bool,
+    /// Stay until the region is told to stop (SIGTERM, Ctrl-C, strongroom down)
+    #[arg(long)]
+    pub(crate) foreground: bool,
+    /// Don't set up or start the KMS gateway
+    #[arg(long, env = "STRONGROOM_NO_KMS", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) no_kms: bool,
+    /// The first HSM's address; the others get neighbouring ones. Moves a region that is down [default: its last
+    /// address, else 127.0.1.10]
+    #[arg(long, value_name = "IP")]
+    pub(crate) address: Option<IpAddr>,
+    /// The HSMs' seal from their next start on: file, passphrase, or the pkcs11: URI of a key in another token. The
+    /// passphrase comes from $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: unchanged; file for a new region]
+    #[arg(long, value_name = "SEAL")]
+    pub(crate) seal: Option<SealSetting>,
+    /// The mode of a new region's cluster. You can't change it later [default: NON_FIPS]
+    #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
+    pub(crate) mode: Option<ModeArgument>,
+    /// Added to ports 2223 and 2224, as with --address [default: its last value, else 0]
+    #[arg(long, value_name = "N")]
+    pub(crate) port_offset: Option<u16>,
+    /// For tests alone: a new region's users, admin and crypto_user, get the password `test-password`
+    #[arg(long, env = "STRONGROOM_TEST_CREDENTIALS",
+          value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) test_credentials: bool,
+}
+
+pub(crate) fn run(options: UpOptions) -> Result<(), Error> {
+    let UpOptions { witness, address, port_offset, foreground, seal, test_credentials, .. } =
+        options;
+    let settings = UpSettings {
+        layout: HsmLayout { count: options.hsms.map(usize::from), witness, address, port_offset },
+        seal,
+        fips: options.mode.map(|mode| mode == ModeArgument::Fips),
+        foreground,
+        kms: !options.no_kms,
+        test_credentials,
+        libraries: LIBRARIES,
+    };
+    strongroom_region::up::run(&options.region.region(), &settings, &mut progress())
+}
+
+/// Prints `export` lines, or a JSON object.
+///
+/// # Errors
+/// If there is no region, or it has no credentials yet.
+pub(crate) fn print_env(region: &Region, json: bool) -> Result<(), Error> {
+    let variables = strongroom_region::env::variables(region, LIBRARIES, |warning| {
+        eprintln!("strongroom: {warning}")
+    })?;
+    if json {
+        let object: serde_json::Map<String, serde_json::Value> =
+            variables.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect();
+        print(format_args!("{:#}", serde_json::Value::Object(object)));
+    } else {
+        if variables.iter().any(|(name, _)| *name == "AWS_ACCESS_KEY_ID") {
+            // AWS's tools would send another key's token with ours, and the API would refuse it.
+            print("unset AWS_SESSION_TOKEN AWS_SECURITY_TOKEN");
+        }
+        for (name, value) in variables {
+            print(format_args!("export {name}={}", shell_quote(&value)));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn embedded_libraries_were_built() {
+        for (name, library) in super::LIBRARIES {
+            assert!(library.starts_with(b"\x7fELF"), "{name} was not built");
+        }
+    }
+}
