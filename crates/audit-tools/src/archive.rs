@@ -186,7 +186,7 @@ impl Archive<'_> {
         match verify::verify_part(&self.trust, file, |_| {}) {
             Ok(stored) if stored == *report => Ok(()),
             _ => Err(Error::file(&path)(
-                "the bucket returns other bytes than it got: delete this object",
+                "the object read back from the bucket differs from the upload: delete this object",
             )),
         }
     }
@@ -213,7 +213,7 @@ fn skip_archived<'a>(
     let Some((last, hash)) = end else { return Ok(()) };
     let record = client.audit_records(&status.hsm_id, last)?.into_iter().next();
     let record = record.filter(|record| short(&record.hash) == hash).ok_or_else(|| {
-        Error::Usage(format!("its record {last} is not the archived one: does it run from an older copy of its disk? Keep this archive, and begin a new one"))
+        Error::Usage(format!("record {last} on the HSM differs from the archived one; the HSM may run from an older copy of its disk. Keep this archive, and start a new one"))
     })?;
     status.before_hash = record.hash;
     Ok(())

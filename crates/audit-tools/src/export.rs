@@ -125,7 +125,7 @@ pub fn prune(
             hash: last.hash.to_vec(),
         })?;
         progress.line(format_args!(
-            "{} has forgotten its records up to {}; {} is the only place that has them: keep it",
+            "{} has deleted its records up to {}; keep {}, which is now their only copy",
             report.hsm_id,
             last.sequence,
             path.display()

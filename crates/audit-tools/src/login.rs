@@ -38,7 +38,7 @@ pub fn connect(region: &Region) -> Result<Client, Error> {
         _ => {
             let credentials = region.credentials()?.ok_or_else(|| {
                 Error::Usage(
-                    "an audit log is for admins: set CLOUDHSM_ROLE=admin and \
+                    "only admins can read the audit log: set CLOUDHSM_ROLE=admin and \
                      CLOUDHSM_PIN=user:password"
                         .to_owned(),
                 )

@@ -24,9 +24,9 @@ pub(crate) fn each_line(
         if read == 0 {
             return Ok(());
         }
-        let line = line
-            .strip_suffix('\n')
-            .ok_or_else(|| Error::file(path)("its last line is cut off, or a line is too long"))?;
+        let line = line.strip_suffix('\n').ok_or_else(|| {
+            Error::file(path)("the last line is truncated, or a line is too long")
+        })?;
         with(line)?;
     }
 }
@@ -38,7 +38,7 @@ pub(crate) fn first_line(path: &Path) -> Result<FileHeader, Error> {
         .read_line(&mut line)
         .map_err(Error::file(path))?;
     if line.is_empty() {
-        return Err(Error::file(path)("it is empty"));
+        return Err(Error::file(path)("the file is empty"));
     }
     FileHeader::from_line(line.trim_end()).map_err(Error::file(path))
 }
@@ -61,9 +61,10 @@ pub(crate) fn each_record(
             return Ok(());
         }
         for record in page {
-            let record = record_of(record).ok_or_else(|| not_understood("a record"))?;
+            let record = record_of(record)
+                .ok_or_else(|| not_understood("the HSM sent a malformed audit record"))?;
             if record.sequence != next {
-                return Err(not_understood("the records' order"));
+                return Err(not_understood("the HSM sent audit records out of order"));
             }
             if next > last {
                 break;
@@ -95,10 +96,11 @@ pub(crate) fn header(status: &AuditStatusReply) -> Result<FileHeader, Error> {
     Ok(FileHeader {
         hsm_id: status.hsm_id.clone(),
         cluster_id: status.cluster_id.clone(),
-        chain_id: chain_id.map_err(|_| not_understood("a chain's name"))?,
+        chain_id: chain_id
+            .map_err(|_| not_understood("the HSM sent a malformed audit chain id"))?,
         before: ChainHead {
             sequence: status.first.saturating_sub(1),
-            hash: hash.map_err(|_| not_understood("a hash"))?,
+            hash: hash.map_err(|_| not_understood("the HSM sent a malformed audit hash"))?,
         },
         certificates: status.certificates.iter().map(certificates).collect(),
         heads: status

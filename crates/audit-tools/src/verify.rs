@@ -112,7 +112,10 @@ pub fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport, Error
     let report = verify_part(&trust, path, |_| {})?;
     check_beginning(&report, path)?;
     if report.cluster_id != region.description()?.cluster_id {
-        return Err(Error::file(path)(format!("it is a log of {}", report.cluster_id)));
+        return Err(Error::file(path)(format!(
+            "the log belongs to a different cluster, {}",
+            report.cluster_id
+        )));
     }
     match report.findings.iter().find(|finding| matches!(finding, Finding::TailMissing { .. })) {
         Some(missing) => Err(Error::file(path)(missing)),
@@ -138,7 +141,7 @@ pub(crate) fn verify_part(
         }
         Ok(())
     })?;
-    verifier.ok_or_else(|| Error::file(path)("it is empty"))?.finish_part().map_err(fault)
+    verifier.ok_or_else(|| Error::file(path)("the file is empty"))?.finish_part().map_err(fault)
 }
 
 pub(crate) fn check_beginning(report: &VerifyReport, path: &Path) -> Result<(), Error> {

@@ -19,10 +19,10 @@ use crate::health::ClientView;
 
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
-const FILE_SEAL: &str = "the seal is a file: anyone who can read the region's folder \
-                         can read the keys";
-const OTHER_SEAL: &str = "the folder alone gives no keys; root on a running HSM's host can \
-                          read them";
+const FILE_SEAL: &str =
+    "the seal is a file: anyone who can read the region's directory can read the keys";
+const OTHER_SEAL: &str =
+    "the directory alone does not reveal the keys; root on a running HSM's host can read them";
 
 /// One HSM's status.
 struct HsmStatus {
@@ -162,7 +162,7 @@ impl<'a> ClusterStatus<'a> {
         if let Some(best) = self.best {
             for request in &best.waiting {
                 warnings.insert(format!(
-                    "{} waits for admins to approve its fingerprint {}",
+                    "{} is waiting for admins to approve its fingerprint {}",
                     request.hsm_id,
                     hex(&request.fingerprint)
                 ));
@@ -171,13 +171,13 @@ impl<'a> ClusterStatus<'a> {
             let known = known.filter(|status| !status.witness).map(|status| status.level_known);
             if let Some(known) = known.min().filter(|known| *known > best.level) {
                 warnings.insert(format!(
-                    "the cluster's log is at level {}, and all HSMs know {known}: `strongroom upgrade \
-                     --raise` uses it",
+                    "the cluster's log is at level {}, and all HSMs support level {known}: `strongroom upgrade \
+             --raise` switches to it",
                     best.level
                 ));
             }
             if self.leader().is_none() && !best.members.is_empty() {
-                warnings.insert("no HSM leads: nothing can be changed".to_owned());
+                warnings.insert("the cluster has no leader, so it accepts no changes".to_owned());
             }
         }
         warnings.into_iter().collect()
@@ -295,7 +295,7 @@ impl<'a> ClusterStatus<'a> {
         let place = format!("{} on {} {}", hsm.hsm_id, hsm.client_address(), hsm.zone);
         match status {
             Err(Error::NotRunning(_)) => output.line(format_args!(
-                "  {}: does not run; {}",
+                "  {}: not running; {}",
                 place.trim_end(),
                 control::how_to_start(region)
             )),
@@ -341,7 +341,7 @@ fn phase(status: &StatusReply) -> &'static str {
 
 fn condition(state: HsmState) -> &'static str {
     match state {
-        HsmState::Serving => "serving",
+        HsmState::Serving => "cannot serve",
         HsmState::Waiting => "waiting",
         HsmState::CatchingUp => "catching-up",
         HsmState::CutOff => "cut-off",
@@ -429,7 +429,7 @@ mod tests {
         let cluster = ClusterStatus::of(&found);
         assert_eq!(cluster.leader(), None);
         let warnings = cluster.warnings().join("\n");
-        for expected in ["no HSM leads", "hsm-3 does not run", "hsm-1 is cut off"] {
+        for expected in ["has no leader", "hsm-3 is not running", "hsm-1 is cut off"] {
             assert!(warnings.contains(expected), "{expected} is not in: {warnings}");
         }
     }

@@ -21,11 +21,13 @@ pub fn add(
 ) -> Result<(), Error> {
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     if name.is_empty() || !name.bytes().all(is_name) {
-        return Err(Error::Usage("a host's name has letters, digits and hyphens".to_owned()));
+        return Err(Error::Usage(format!(
+            "invalid host name {name:?}: use letters, digits and hyphens"
+        )));
     }
     let hosts = HostRegistry::of(region);
     let mut line = Zeroizing::new(String::new());
-    read_token(&mut line).map_err(Error::io("reading the token"))?;
+    read_token(&mut line).map_err(Error::io("cannot read the token"))?;
     let token = EnrolmentToken::parse(&line)?;
     let host = EnrolledHost {
         name: name.to_owned(),
@@ -37,7 +39,9 @@ pub fn add(
     if let Some(known) = hosts.find(name)?
         && known.fingerprint != host.fingerprint
     {
-        return Err(Error::Usage(format!("there is another host {name}; remove it first")));
+        return Err(Error::Usage(format!(
+            "a different host is already enrolled as {name}; remove it first"
+        )));
     }
     let AgentReply::Capacity(capacity) =
         hosts.call_host(&host, &AgentRequest::Enrol(EnrolmentSecret(token.secret.clone())))?
@@ -54,8 +58,8 @@ pub fn list(region: &Region, progress: &Progress) -> Result<(), Error> {
     for host in hosts.all()? {
         let count = placed.iter().filter(|hsm| hsm.host.as_ref() == Some(&host.name)).count();
         let (capacity, answers) = match hosts.call_host(&host, &AgentRequest::Capacity) {
-            Ok(AgentReply::Capacity(capacity)) => (capacity, "answers".to_owned()),
-            Ok(_) => (host.capacity, "does not say what it offers".to_owned()),
+            Ok(AgentReply::Capacity(capacity)) => (capacity, "responds".to_owned()),
+            Ok(_) => (host.capacity, "did not report its capacity".to_owned()),
             Err(e) => (host.capacity, e.to_string()),
         };
         progress.line(format_args!(
@@ -75,13 +79,15 @@ fn describe(capacity: &HostCapacity) -> String {
 pub fn remove(region: &Region, name: &str, force: bool) -> Result<(), Error> {
     let hosts = HostRegistry::of(region);
     if hosts.find(name)?.is_none() {
-        return Err(Error::Usage(format!("there is no host {name}")));
+        return Err(Error::Usage(format!(
+            "there is no host {name}; `strongroom host list` lists them"
+        )));
     }
     let placed = placed(region)?;
     let mut here = placed.iter().filter(|hsm| hsm.host.as_deref() == Some(name));
     if let (Some(hsm), false) = (here.next(), force) {
         return Err(Error::Usage(format!(
-            "{name} has {}: delete it first. If the host is lost for ever, --force replaces its \
+            "{name} still runs {}: delete that HSM first. If the host is lost for ever, --force replaces its \
              HSMs",
             hsm.hsm_id
         )));

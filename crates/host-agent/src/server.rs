@@ -58,7 +58,7 @@ pub fn run(settings: AgentSettings, progress: &Progress) -> Result<(), Error> {
     let files = token::identity(region.dir());
     certificates::create_identity(&files, "Strongroom host")?;
     let tls = pinned_tls::server(&files)?;
-    let listening = format!("listening on {}", settings.listen);
+    let listening = format!("cannot listen on {}", settings.listen);
     let listener = TcpListener::bind(settings.listen).map_err(Error::io(listening))?;
     write_json(&region.dir().join(token::LISTEN), &settings.listen)?;
     progress.line(format_args!("This host's agent listens on {}", settings.listen));
@@ -67,18 +67,18 @@ pub fn run(settings: AgentSettings, progress: &Progress) -> Result<(), Error> {
         match listener.accept() {
             // Each connection's thread has one.
             Ok(_) if Arc::strong_count(&agent) > CONNECTIONS_MAX => {
-                tracing::warn!("refused: {CONNECTIONS_MAX} connections are open");
+                tracing::warn!("connection refused: the limit of {CONNECTIONS_MAX} is reached");
             }
             Ok((socket, peer)) => {
                 let (agent, tls) = (Arc::clone(&agent), Arc::clone(&tls));
                 std::thread::spawn(move || {
                     if let Err(e) = agent.serve(socket, tls) {
-                        tracing::info!(%peer, "closed: {e}");
+                        tracing::info!(%peer, "connection closed: {e}");
                     }
                 });
             }
             Err(e) => {
-                tracing::warn!("cannot accept: {e}");
+                tracing::warn!("cannot accept a connection: {e}");
                 std::thread::sleep(ACCEPT_PAUSE);
             }
         }
@@ -125,7 +125,9 @@ impl Agent {
             return Ok(AgentReply::Capacity(self.settings.capacity.clone()));
         }
         if read_json::<String>(&control)?.is_none_or(|known| known != caller) {
-            return Err(Error::Usage("it is not enrolled by this control plane".to_owned()));
+            return Err(Error::Usage(
+                "this host is not enrolled with this control plane".to_owned(),
+            ));
         }
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
@@ -171,13 +173,15 @@ impl Agent {
         position: &[u8],
     ) -> Result<bool, Error> {
         if !self.settings.capacity.addresses.contains(&hsm.address) {
-            let message = format!("HSMs can't have {}: --addresses has others", hsm.address);
+            let message = format!(
+                "cannot start an HSM on {}: that address is not in the agent's --addresses",
+                hsm.address
+            );
             return Err(Error::Usage(message));
         }
         if cluster.backup_key_dir.is_some() && self.settings.backup_key_dir.is_none() {
             return Err(Error::Usage(
-                "the region's HSMs restore one another's backups: copy the folder with their key here, and \
-                 pass it as --fleet"
+                "this host lacks the region's backup key: copy its directory here, and pass it as --fleet"
                     .to_owned(),
             ));
         }
@@ -243,7 +247,10 @@ fn check_id(hsm: &HsmDescription) -> Result<(), Error> {
     let id = hsm.hsm_id.strip_prefix("hsm-");
     match id.is_some_and(|id| !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric())) {
         true => Ok(()),
-        false => Err(Error::Usage("this is not an HSM's id".to_owned())),
+        false => Err(Error::Usage(format!(
+            "invalid HSM id {:?}: expected hsm- and letters or digits",
+            hsm.hsm_id
+        ))),
     }
 }
 

@@ -47,7 +47,7 @@ pub fn issue(dir: &Path) -> Result<Zeroizing<String>, Error> {
     let address: Option<SocketAddr> = read_json(&dir.join(LISTEN))?;
     let address = address.ok_or_else(|| {
         let dir = dir.display();
-        Error::Usage(format!("no agent has run in {dir}: `strongroom host run` first"))
+        Error::Usage(format!("no agent has run in {dir}: start `strongroom host run` first"))
     })?;
     let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
     strongroom_crypto::random(&mut *bytes).map_err(Error::other)?;
@@ -88,7 +88,8 @@ impl EnrolmentToken {
                 Ok(Self { address, fingerprint, secret })
             }
             _ => Err(Error::Usage(
-                "this is not a token: `strongroom host token` on the host prints one".to_owned(),
+                "invalid enrolment token: run `strongroom host token` on the host to get one"
+                    .to_owned(),
             )),
         }
     }

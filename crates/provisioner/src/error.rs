@@ -11,7 +11,7 @@ pub enum Error {
     #[error("{0}")]
     Usage(String),
     /// There is no region in the folder.
-    #[error("there is no region in {}; `strongroom up` makes one", .0.display())]
+    #[error("there is no region in {}; `strongroom up` creates one", .0.display())]
     NoRegion(PathBuf),
     /// A file of the region does not read.
     #[error("{}: {problem}", file.display())]
@@ -31,7 +31,7 @@ pub enum Error {
     /// A password or PIN from a file was refused, now or before.
     #[error(
         "{description} in {} was refused{cause}. It is not tried again until that file changes, because more tries would \
-         cause a lock-out: put the right one there",
+         cause a lock-out: correct the file",
         file.display()
     )]
     SecretRefused { description: String, file: PathBuf, cause: String },
@@ -39,19 +39,19 @@ pub enum Error {
     #[error("PKCS#11: C_Login: the PIN is incorrect")]
     PinIncorrect,
     /// The control plane or the gateway of `up` has failed to start.
-    #[error("{service} does not start: {problem}")]
+    #[error("{service} failed to start: {problem}")]
     ServiceStart { service: &'static str, problem: String },
     /// The HSM refused a request on port 2224.
-    #[error("the HSM refuses: {0}")]
+    #[error("the HSM refused the request: {0}")]
     Refused(String),
     /// Nothing listens on the HSM's port 2224.
-    #[error("{0} does not run")]
+    #[error("{0} is not running")]
     NotRunning(String),
     /// Port 2224 of an HSM does not answer, or is not the HSM's.
-    #[error("{hsm} does not answer on {address}: {problem}")]
+    #[error("{hsm} does not respond on {address}: {problem}")]
     Unreachable { hsm: String, address: String, problem: String },
     /// The agent of an enrolled host does not answer.
-    #[error("the host {host} does not answer: {problem}")]
+    #[error("the host {host} does not respond: {problem}")]
     HostUnreachable { host: String, problem: String },
     /// The agent of an enrolled host refused or failed a request.
     #[error("the host {host}: {problem}")]
@@ -106,7 +106,7 @@ impl Error {
 
     /// The region has no such HSM.
     pub fn unknown_hsm(hsm_id: &str) -> Self {
-        Self::Usage(format!("the region has no HSM {hsm_id}"))
+        Self::Usage(format!("the region has no HSM {hsm_id}; `strongroom status` lists its HSMs"))
     }
 
     /// For `map_err`: the control plane or a gateway has failed to start.

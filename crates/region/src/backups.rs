@@ -68,7 +68,7 @@ fn back_up(
                 && hsm["State"] != "ACTIVE"
                 && reported.insert(why.to_owned())
             {
-                warn(format!("the backup waits for {id}: {why}"));
+                warn(format!("the backup is waiting for {id}: {why}"));
             }
         }
         let found = call("DescribeBackups", json!({ "Filters": { "backupIds": [id] } }))?;
@@ -118,7 +118,10 @@ pub fn restoring_hsm(region: &Region) -> Result<AdminClient, Error> {
         waiting.extend(connected.filter_map(waits).take(1));
     }
     let hsm = waiting.pop().ok_or_else(|| {
-        Error::Usage("no HSM of this cluster waits for a backup: create one first".to_owned())
+        Error::Usage(
+            "no HSM is waiting for a backup's shares: create an HSM in the restored cluster first"
+                .to_owned(),
+        )
     })?;
     if !waiting.is_empty() {
         let message = "HSMs of several clusters are waiting; choose one with --dir DIR/control/clusters/cluster-…";

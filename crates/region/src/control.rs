@@ -73,7 +73,7 @@ pub fn start(
 ) -> Result<(), Error> {
     let Some(listen) = description.control else { return Ok(()) };
     if process(region).is_some() {
-        progress.step(format_args!("the region's API runs already on http://{listen}"));
+        progress.step(format_args!("the region's API is already running on http://{listen}"));
         announce_console(region, progress);
         return Ok(());
     }
@@ -187,7 +187,7 @@ pub fn is_running(region: &Region) -> bool {
 pub fn running_api(folder: &Region) -> Result<RegionApi, Error> {
     RegionApi::of(folder)?.filter(|_| is_running(&clusters::region_of(folder))).ok_or_else(|| {
         Error::Usage(format!(
-            "this needs the control plane, which does not run; {}",
+            "this command needs the control plane, which is not running; {}",
             how_to_start(folder)
         ))
     })
@@ -221,7 +221,7 @@ fn random(count: usize, of: &[u8]) -> Result<Zeroizing<String>, Error> {
 fn announce_console(region: &Region, progress: &mut Progress) {
     match RegionApi::of(region).ok().flatten().and_then(|api| api.console) {
         Some(url) => progress.step(format_args!("the console is on {url}")),
-        None => progress.step("! the console does not run; `strongroom console` says why"),
+        None => progress.step("! the console is not running; `strongroom console` says why"),
     }
 }
 

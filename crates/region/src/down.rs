@@ -22,7 +22,7 @@ pub fn run(region: &Region, progress: &mut Progress) -> Result<(), Error> {
         let hsms = description.hsms;
         for (hsm, result) in hsms.iter().zip(driver::stop_all(&cluster, &hsms)) {
             match result {
-                Ok(false) => progress.step(format_args!("{} does not run", hsm.hsm_id)),
+                Ok(false) => progress.step(format_args!("{} is not running", hsm.hsm_id)),
                 Ok(true) => {
                     progress.step(format_args!("{} stopped; its keys are kept", hsm.hsm_id));
                 }

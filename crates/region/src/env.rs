@@ -31,7 +31,7 @@ pub fn variables(
                 ("CLOUDHSM_ROLE", "crypto-user".to_owned()),
                 ("CLOUDHSM_PIN", credentials.pin.clone()),
             ]),
-            Err(e) => warn(format!("CLOUDHSM_PIN is left out: {e}")),
+            Err(e) => warn(format!("CLOUDHSM_PIN is not set: {e}")),
         }
     }
     if let Ok(cluster) = clusters::default(region) {

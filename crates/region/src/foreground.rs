@@ -16,7 +16,7 @@ use crate::{down, upgrade};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-const FAILED: &str = "waiting for the HSMs";
+const FAILED: &str = "cannot wait for the HSMs";
 
 /// The signals that this process receives.
 pub(crate) struct SignalListener {
@@ -64,9 +64,9 @@ pub(crate) fn supervise(
             match child.try_wait().map_err(Error::io(FAILED))? {
                 None => left.push((hsm, child)),
                 Some(status) => {
-                    progress.line(format_args!("{} has ended: {status}", hsm.hsm_id));
+                    progress.line(format_args!("{} exited: {status}", hsm.hsm_id));
                     if !status.success() {
-                        problems.push(format!("{} has ended: {status}", hsm.hsm_id));
+                        problems.push(format!("{} exited: {status}", hsm.hsm_id));
                     }
                 }
             }
@@ -78,7 +78,7 @@ pub(crate) fn supervise(
             // failure then.
             let failed = hsms.iter().filter(|hsm| !is_stopping && region.pid_file(hsm).exists());
             problems.extend(
-                failed.map(|hsm| format!("{} has ended without `strongroom down`", hsm.hsm_id)),
+                failed.map(|hsm| format!("{} exited without `strongroom down`", hsm.hsm_id)),
             );
             break;
         }

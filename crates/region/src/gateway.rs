@@ -67,7 +67,7 @@ pub fn start(
     };
     if !state_file(region).exists() && has_level_0() {
         progress.step(format_args!(
-            "! the KMS API does not start: it needs `strongroom upgrade --raise{}`, and then `up` again",
+            "! the KMS API was not started: it needs `strongroom upgrade --raise{}`, and then `up` again",
             region.dir_option()
         ));
         return Ok(());
@@ -132,7 +132,7 @@ pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> 
 pub fn log_in(region: &Region) -> Result<AccountOwner, Error> {
     let missing = || {
         Error::Usage(format!(
-            "this region has no KMS user: `strongroom up{}` makes one",
+            "this region has no KMS user: `strongroom up{}` creates one",
             region.dir_option()
         ))
     };
@@ -157,7 +157,7 @@ pub fn problems(region: &Region) -> Vec<Problem> {
 pub fn report(region: &Region, problems: &[Problem]) {
     let problems: Vec<_> = problems.iter().map(|it| (it.severity, &it.message)).collect();
     if let Err(e) = write_json(&health_file(region), &problems) {
-        tracing::warn!("`status` does not see this gateway's health: {e}");
+        tracing::warn!("cannot save this gateway's health for `strongroom status`: {e}");
     }
 }
 
@@ -211,7 +211,7 @@ fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
 fn first_state(region: &Region) -> Result<GatewayState, Error> {
     if users::user_exists(region, USER)? {
         return Err(Error::file(&state_file(region))(format!(
-            "it is missing, and has the password of {USER}: put it back"
+            "the file with the password of {USER} is missing: restore it from a copy"
         )));
     }
     let state = GatewayState {

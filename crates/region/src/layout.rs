@@ -34,8 +34,7 @@ pub(crate) fn resize(
 ) -> Result<(), Error> {
     if layout.witness && count != 2 {
         return Err(Error::Usage(format!(
-            "a witness is for two HSMs, which have no majority without each other, and not for \
-             {count}: --hsms 2 --witness"
+            "--witness needs exactly two HSMs, not {count}: use --hsms 2 --witness"
         )));
     }
     let staying = |hsm: &&mut HsmDescription| !hsm.witness && stays(hsm);
@@ -127,7 +126,7 @@ pub(crate) fn readdress(
         }
         if (Supervisor { region, hsm: old }).process().is_some() {
             return Err(Error::Usage(format!(
-                "{} runs on {from}; after `strongroom down{}` it can be moved to {to}",
+                "cannot move {} to {to} while it is running on {from}: run `strongroom down{}` first",
                 old.hsm_id,
                 region.dir_option()
             )));

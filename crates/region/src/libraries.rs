@@ -22,7 +22,7 @@ pub type EmbeddedLibraries = &'static [(&'static str, &'static [u8])];
 /// # Errors
 /// If the region's folder can't be written.
 pub fn module(region: &Region, embedded: EmbeddedLibraries) -> Result<PathBuf, Error> {
-    let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
+    let program = std::env::current_exe().map_err(Error::io("cannot find this program's file"))?;
     let beside = program.parent().unwrap_or(Path::new("/"));
     // As built, and as a package lays them out.
     let paths = [beside.join(MODULE), beside.join("../lib/strongroom").join(MODULE)];

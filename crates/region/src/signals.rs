@@ -8,7 +8,7 @@ use strongroom_provisioner::Error;
 
 /// Catches SIGTERM and SIGINT from now on. Returns a function that waits for one of them.
 pub fn catch_stop_signals() -> Result<impl FnOnce() + Send + 'static, Error> {
-    let failed = "waiting for signals";
+    let failed = "cannot install the signal handlers";
     let (mut receiver, sender) = UnixStream::pair().map_err(Error::io(failed))?;
     for signal in [SIGTERM, SIGINT] {
         let sender = sender.try_clone().map_err(Error::io(failed))?;

@@ -68,7 +68,7 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &mut Progress) -> R
             break done;
         }
         restarts += 1;
-        progress.step("an HSM has ended meanwhile");
+        progress.step("an HSM exited during start-up; trying again");
     };
     // If a service ended over one HSM, its manager would end the healthy ones too.
     let stays = settings.foreground && was_set_up;
@@ -124,7 +124,7 @@ fn describe(
     create_private_dir(region.dir())?;
     if let Some(before) = relocation::update_paths(region)? {
         progress.step(format_args!(
-            "the region has moved here from {}, and its paths with it",
+            "the region has moved here from {}; the paths in its files were updated",
             before.display()
         ));
     }
@@ -135,13 +135,13 @@ fn describe(
         }
         None if region.dir().join("hsms").exists() => {
             return Err(Error::file(region.dir())(
-                "it has HSMs but no region.json: put that file back, or choose another --dir for a new region",
+                "the directory has HSMs but no region.json: restore that file, or choose another --dir for a new region",
             ));
         }
         None => {
             certificates::create_provisioner_identity(&region.provisioner())?;
             let cluster_id = new_cluster_id()?;
-            progress.step(format_args!("region folder made, for {cluster_id}"));
+            progress.step(format_args!("region directory created for {cluster_id}"));
             let fips = settings.fips == Some(true);
             ClusterDescription { cluster_id, fips, ..ClusterDescription::default() }
         }
@@ -149,7 +149,7 @@ fn describe(
     if settings.fips.is_some_and(|fips| fips != description.fips) {
         let (is, dir) = (mode_name(description.fips), region.dir().display());
         return Err(Error::Usage(format!(
-            "the cluster in {dir} is in mode {is}, which never changes: make another region, with --dir"
+            "the cluster in {dir} is in mode {is}, which cannot be changed: create another region with --dir"
         )));
     }
     let before = description.clone();
@@ -189,9 +189,9 @@ fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
     let option = region.dir_option();
     let (dir, ms) = (region.dir().display(), progress.total_ms());
     let reads = match seal {
-        SealSetting::File => format!("its seal is a file: anyone who reads {dir} has the keys"),
+        SealSetting::File => format!("its seal is a file: anyone who can read {dir} has the keys"),
         SealSetting::Passphrase | SealSetting::Token(_) => {
-            format!("anyone who reads {dir} has its users' passwords")
+            format!("anyone who can read {dir} has its users' passwords")
         }
     };
     progress.line(format_args!(

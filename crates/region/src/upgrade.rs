@@ -36,7 +36,7 @@ pub fn run(region: &Region, raise: bool, progress: &mut Progress) -> Result<(), 
         progress.line(&description.cluster_id);
         let hsms = description.staying();
         if driver::statuses(cluster, &hsms).iter().all(Result::is_err) {
-            progress.step("none of its HSMs runs: the next start will use this program");
+            progress.step("none of its HSMs is running: the next start will use this program");
             continue;
         }
         rolling_restart(cluster, description, &hsms, progress)?;
@@ -54,9 +54,9 @@ fn lock(region: &Region) -> Result<File, Error> {
     let file = File::create(&path).map_err(Error::file(&path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            Err(Error::Usage("another `strongroom upgrade` is under way here".to_owned()))
-        }
+        Err(TryLockError::WouldBlock) => Err(Error::Usage(
+            "another `strongroom upgrade` is already running in this region".to_owned(),
+        )),
         Err(TryLockError::Error(e)) => Err(Error::file(&path)(e)),
     }
 }

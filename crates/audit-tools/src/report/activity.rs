@@ -51,7 +51,10 @@ pub(crate) fn gaps(
             .any(|other| other.hsm_id == *hsm && other.signed_ms > log.signed_ms);
         if is_newest && Some(log.signed_ms) < to && (members.is_empty() || members.contains(&hsm)) {
             add(
-                format!("{hsm}: its log ends at {}, before the period does", time(log.signed_ms)),
+                format!(
+                    "{hsm}: its log ends at {}, before the end of the period",
+                    time(log.signed_ms)
+                ),
                 at(log.last),
             );
         }
@@ -64,7 +67,10 @@ pub(crate) fn gaps(
         add(format!("{hsm} is a member, and these files have no record of it"), inventory);
     }
     if from.is_some_and(|from| from < summary.first_ms) {
-        add(format!("The logs begin at {}, after the period does", time(summary.first_ms)), None);
+        add(
+            format!("The logs begin at {}, after the start of the period", time(summary.first_ms)),
+            None,
+        );
     }
     match inventory.map(|at| at.time_ms.abs_diff(to.unwrap_or(summary.last_ms())) / DAY_MS) {
         None => add("The logs have no inventory of keys, users and HSMs. `audit export --archive` records one".into(), None),
@@ -90,7 +96,7 @@ fn mechanisms(summary: &LogSummary) -> ReportSection {
         id: "mechanisms",
         title: "Mechanisms in use",
         requirements: "PCI DSS 12.3.3",
-        note: "A sum names its first and last record.",
+        note: "Each total cites its first and last record.",
         rows: rows.collect(),
     }
 }
@@ -150,7 +156,7 @@ fn uses(summary: &LogSummary) -> ReportSection {
         id: "uses",
         title: "Uses by key",
         requirements: "HIPAA 164.312(b)",
-        note: "The sums of all HSMs.",
+        note: "Totals across all HSMs.",
         rows: rows.collect(),
     }
 }
@@ -163,7 +169,7 @@ fn failed_logins(summary: &LogSummary) -> ReportSection {
         id: "failed_logins",
         title: "Failed logins",
         requirements: "PCI DSS 10.2.1.4; HIPAA 164.308(a)(5)(ii)(C)",
-        note: "The names are those that clients gave, and need not exist.",
+        note: "User names are shown as clients sent them, and may not exist.",
         rows: rows.collect(),
     }
 }

@@ -81,7 +81,7 @@ fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> Re
         cluster.hsms.iter().filter_map(|hsm| summary.hsms.get_key_value(&hsm.hsm_id))
     {
         let mut seal = row(
-            &format!("A copy of the folder of {hsm} does not reveal keys"),
+            &format!("A copy of the directory of {hsm} does not reveal keys"),
             own.seal != "file",
             format!("seal: {}", own.seal),
         );

@@ -93,7 +93,7 @@ impl LogSummary {
                 header.ok_or_else(|| Error::file(&path)("a report needs files, not pipes"))?;
             if !summary.logs.is_empty() && summary.cluster_id != header.cluster_id {
                 return Err(Error::file(&path)(
-                    "it is another cluster's log: give one cluster's folder",
+                    "this log belongs to a different cluster: pass the logs of one cluster only",
                 ));
             }
             summary.cluster_id.clone_from(&header.cluster_id);
@@ -118,7 +118,7 @@ impl LogSummary {
         // A file's first line is not signed, and an inventory is.
         if summary.hsms.values().any(|(_, cluster)| cluster.cluster_id != summary.cluster_id) {
             return Err(Error::Usage(
-                "a file's first line names another cluster than its records do".into(),
+                "a file's header and its records name different clusters; the file may have been altered".into(),
             ));
         }
         summary.first_ms = summary.first_ms.min(summary.last_ms());

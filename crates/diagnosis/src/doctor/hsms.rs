@@ -14,7 +14,7 @@ use crate::doctor::report::{DoctorReport, Finding};
 /// Beyond this, the region's API refuses requests.
 const CLOCK_SECONDS_MAX: u64 = 300;
 const SET_CLOCK: &str =
-    "set the clock that is wrong, on this machine or the HSM's: `timedatectl set-ntp true`";
+    "correct the clock that is wrong, on this machine or the HSM's: `timedatectl set-ntp true`";
 const RENEW: &str = "run `strongroom renew --key customerCA.key` on the region's machine, and copy \
                      customerCA.crt to the clients";
 

@@ -106,10 +106,10 @@ fn available(
         return report.add(Finding::failed(
             PART,
             format!(
-                "the HSM is cut off from most of the cluster's {hsms}: keys can be used for a time, and none \
-                 made"
+                "the HSM is cut off from most of the cluster's {hsms} HSMs: existing keys work for a limited time, and \
+             none can be created"
             ),
-            "start the others, or let HSMs reach one another on port 2225; `strongroom recover` if they are lost for \
+            "start the other HSMs, or let HSMs reach one another on port 2225; `strongroom recover` if they are lost for \
              good",
         ));
     }
@@ -117,7 +117,7 @@ fn available(
         Some((_, Role::CryptoUser)) => match count(client, label) {
             Ok(keys) => Some(keys),
             Err(e) => {
-                return report.add(Finding::failed(PART, e.to_string(), "see the parts above"));
+                return report.add(Finding::failed(PART, e.to_string(), "see the checks above"));
             }
         },
         _ => None,
@@ -126,13 +126,13 @@ fn available(
     report.add(match (keys, label) {
         (Some(0), Some(label)) => Finding::failed(
             PART,
-            format!("{user} has no key of the label {label}"),
+            format!("{user} has no key with the label {label}"),
             "`cloudhsm-cli key list` shows your keys. To use another user's key, ask for: \
              `cloudhsm-cli key share`",
         ),
         _ if hsms == 1 => Finding::warning(
             PART,
-            "there is one HSM only: its keys are lost with it",
+            "there is one HSM only: if it fails, its keys are lost",
             "add another HSM: `aws cloudhsmv2 create-hsm`, or `strongroom up --hsms 3`",
         ),
         (Some(keys), _) => Finding::good(PART, format!("{keys} keys of {user}, on {hsms} HSMs")),

@@ -28,7 +28,7 @@ pub use self::report::DoctorReport;
 use crate::doctor::report::Finding;
 
 const PROGRAM: &str = concat!("strongroom doctor ", env!("CARGO_PKG_VERSION"));
-const IGNORED: &str = "correct or remove the member, unless it is meant for a newer version";
+const IGNORED: &str = "correct or remove that setting, unless it is meant for a newer version";
 
 /// Runs the checks. With `label`, the user must have a key with that label.
 pub fn run(region: &Region, label: Option<&str>) -> DoctorReport {

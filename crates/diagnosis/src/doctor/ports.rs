@@ -88,15 +88,15 @@ pub(crate) fn check(resolved: &[ResolvedServer], report: &mut DoctorReport) -> V
     let from = from.map_or_else(String::new, |from| format!(" from {from}"));
     let (what, remedy) = if rejected.is_empty() {
         (
-            format!("no answer at all{from}: {}", silent.join(", ")),
+            format!("no response{from}: {}", silent.join(", ")),
             "allow TCP 2223 to 2225 from this machine in every firewall on the way. If none of an HSM's \
              ports answers, its machine may be down",
         )
     } else {
         (
-            format!("turned away{from}: {}", rejected.join(", ")),
-            "let this machine's address in: `cloudhsm-cli cluster security-group set`, on a machine that \
-             is let in. A cluster that is not initialised turns all clients away",
+            format!("connection rejected{from}: {}", rejected.join(", ")),
+            "allow this machine's address: run `cloudhsm-cli cluster security-group set` on a machine that \
+             is allowed. A cluster that is not initialised rejects all clients",
         )
     };
     report.add(match (silent.is_empty() && rejected.is_empty(), open) {

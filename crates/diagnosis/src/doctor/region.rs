@@ -73,7 +73,7 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
     match driver::status(region, hsm) {
         Err(error @ Error::NotRunning(_)) => {
             let what = format!("{error}; {}", control::how_to_start(region));
-            report.add(Finding::failed("ports", what, "read in its log why it stopped"));
+            report.add(Finding::failed("ports", what, "read the HSM's log to see why it stopped"));
         }
         Err(error) => report.add(Finding::failed(
             "ports",
@@ -81,7 +81,10 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
             "read the HSM's log, and check its host",
         )),
         Ok(status) => {
-            report.add(Finding::good("ports", format!("it answers on {}", hsm.admin_address())));
+            report.add(Finding::good(
+                "ports",
+                format!("the HSM responds on {}", hsm.admin_address()),
+            ));
             let config = client_config::read(region)
                 .unwrap_or_else(|_| Config::cluster(region.customer_ca().certificate, Vec::new()));
             if let ConnectTarget::Cluster(cluster) = &config.target

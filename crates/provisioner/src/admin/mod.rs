@@ -228,7 +228,10 @@ impl AdminClient {
     }
 
     pub(crate) fn incomplete_reply(&self) -> Error {
-        unreachable(&self.hsm, &"its answer says nothing")
+        unreachable(
+            &self.hsm,
+            &"its reply is incomplete; check that the HSM and this program have the same version",
+        )
     }
 
     pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply, Error> {

@@ -11,28 +11,28 @@ pub fn impairment(region: &Region, hsm: &StatusReply) -> Option<String> {
     let (id, option) = (&hsm.hsm_id, region.dir_option());
     if let Some(entries) = hsm.older_by {
         return Some(format!(
-            "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It neither votes nor \
-             serves until the others have a leader: start them. If too few have current disks, `strongroom \
-             recover{option}` goes on with those. If the newer disks are lost for good, `strongroom accept-loss \
-             {id}{option}` gives the entries up"
+            "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It does not vote or \
+             serve until the other HSMs have a leader: start them. If too few have current disks, `strongroom \
+             recover{option}` continues with those. If the newer disks are lost for good, `strongroom accept-loss \
+             {id}{option}` discards the missing entries"
         ));
     }
     if hsm.ahead_by > 0 {
         let (entries, last) = (hsm.ahead_by, hsm.committed);
         return Some(format!(
             "{id} has acknowledged changes that the cluster lacks: {entries} log entries up to entry {last}, and {} \
-             objects in all. The others went on from older disks. `strongroom recover --survivors {id}{option}` keeps \
-             these changes and gives up the others' newer ones; `strongroom replace {id}{option}` does the opposite",
+             objects in all. The other HSMs restarted from older disks. `strongroom recover --survivors {id}{option}` keeps \
+             these changes and discards the other HSMs' newer ones; `strongroom replace {id}{option}` does the opposite",
             hsm.objects
         ));
     }
     if hsm.is_copy {
         return Some(format!(
-            "{id} is fenced: an HSM with the same identity has its seat, on {}. Stop one of the two, then restart the other",
+            "{id} is fenced: a second HSM with the same identity is active on {}. Stop one of the two, then restart the other",
             hsm.twin
         ));
     }
-    hsm.disk_full.then(|| format!("{id}: disk full. It uses keys, but neither votes nor takes changes. Free some space: it goes on by itself"))
+    hsm.disk_full.then(|| format!("{id}: disk full. Keys still work, but it does not vote or store changes. Free some space, and it recovers by itself"))
 }
 
 /// The same for `status`, which also names a copy that does no harm.
@@ -45,11 +45,11 @@ pub fn impairment_warning(region: &Region, hsm: &StatusReply) -> Option<String> 
 /// Completes "the HSM is …".
 pub fn state_text(state: HsmState) -> &'static str {
     match state {
-        HsmState::Serving => "serving",
-        HsmState::Waiting => "waiting to be let into a cluster",
+        HsmState::Serving => "cannot serve",
+        HsmState::Waiting => "waiting to join a cluster",
         HsmState::CatchingUp => "catching up",
         HsmState::CutOff => "cut off from the majority",
-        HsmState::Retired => "no member of the cluster any more",
+        HsmState::Retired => "no longer a member of the cluster",
     }
 }
 

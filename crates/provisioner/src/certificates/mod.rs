@@ -28,7 +28,7 @@ use crate::directory::{KeyFiles, Region};
 const FIRST_YEAR: i32 = 2020;
 const LAST_YEAR: i32 = 2049;
 /// The name of a join endorsement in errors.
-const ENDORSEMENT: &str = "owner's certificate of an HSM";
+const ENDORSEMENT: &str = "cannot certify the joining HSM";
 
 /// Makes the provisioner's key and certificate, if they are missing.
 pub fn create_provisioner_identity(files: &KeyFiles) -> Result<(), Error> {
@@ -39,7 +39,7 @@ pub fn create_provisioner_identity(files: &KeyFiles) -> Result<(), Error> {
 pub fn create_identity(files: &KeyFiles, common_name: &str) -> Result<(), Error> {
     let mut params = params_named(common_name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    create_self_signed(files, "certificate of a process", &params)
+    create_self_signed(files, "cannot create this process's certificate", &params)
 }
 
 /// Makes a TLS server's certificate for an address, in place of an older one. It is self-signed: a key under customerCA
@@ -124,8 +124,8 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
     }
     if !owner.key.exists() {
         return Err(Error::Usage(format!(
-            "the join policy is `owner`, and nothing here can speak for the owner: it enrols this host \
-             by {} and {}",
+            "cannot add an HSM: the join policy is `owner`, and customerCA.key is not here. Have the owner \
+             enrol this host with the files {} and {}",
             host.certificate.display(),
             host.key.display(),
         )));
@@ -145,12 +145,12 @@ fn enrolment_chain(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, Key
     let bad = |problem: String| Error::file(&host.certificate)(problem);
     let chain = read(&host.certificate, |file| pem::certificates(file, usize::MAX))
         .map_err(Error::file(&host.certificate))?;
-    let last = chain.last().ok_or_else(|| bad("it holds no certificate".to_owned()))?;
+    let last = chain.last().ok_or_else(|| bad("the file contains no certificate".to_owned()))?;
     let key = read_key(&host.key)?;
     let certified = Certificate::from_der(last).map_err(|e| bad(e.to_string()))?;
     if certified.public_key != key.subject_public_key_info() {
         return Err(bad(format!(
-            "its last certificate is for a different key than {}'s",
+            "the last certificate in the file does not match the key in {}",
             host.key.display()
         )));
     }

@@ -56,5 +56,8 @@ fn identity(own: &KeyFiles) -> Result<(CertificateDer<'static>, PrivateKeyDer<'s
 }
 
 fn failed(problem: rustls::Error) -> Error {
-    Error::Certificate { what: "TLS between own processes", problem: problem.to_string() }
+    Error::Certificate {
+        what: "cannot set up TLS to another Strongroom process",
+        problem: problem.to_string(),
+    }
 }

@@ -17,8 +17,10 @@ pub(crate) fn with_lifetime(
     key: &KeyPair,
     days: u32,
 ) -> Result<Certificate, Error> {
-    resign(old, key, days)
-        .map_err(|e| Error::Certificate { what: "renewed certificate", problem: e.to_string() })
+    resign(old, key, days).map_err(|e| Error::Certificate {
+        what: "cannot renew the certificate",
+        problem: e.to_string(),
+    })
 }
 
 fn resign(old: &Certificate, key: &KeyPair, days: u32) -> Result<Certificate, ResignError> {
@@ -56,5 +58,5 @@ fn parts<const N: usize>(sequence: &Any) -> der::Result<[Any; N]> {
 /// They are the first and the third sequence, with or without a version in front.
 fn algorithm_and_validity(fields: &mut [Any]) -> Result<(&mut Any, &mut Any), ResignError> {
     let mut sequences = fields.iter_mut().filter(|field| field.tag() == Tag::Sequence);
-    Ok(sequences.next().zip(sequences.nth(1)).ok_or("it has no validity")?)
+    Ok(sequences.next().zip(sequences.nth(1)).ok_or("the certificate has no validity period")?)
 }

@@ -53,7 +53,7 @@ impl BackupOperations for ProcessProvisioner {
 
         let Some(hsm) = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id).cloned()
         else {
-            return Err(ProvisionError::Later("it has left meanwhile".to_owned()));
+            return Err(ProvisionError::Later("the HSM was removed in the meantime".to_owned()));
         };
         self.start(&region, &description, &hsm)?;
         let mut admin = driver::connect(&region, &hsm).map_err(retryable)?;

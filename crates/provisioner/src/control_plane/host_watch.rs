@@ -62,7 +62,7 @@ impl HostWatch {
         match answer {
             Ok(reply) => {
                 if state.silent.take().is_some() {
-                    tracing::info!(host = host.name, "answers again");
+                    tracing::info!(host = host.name, "the host responds again");
                 }
                 if let AgentReply::Capacity(capacity) = reply {
                     state.capacity = Some(capacity);
@@ -82,7 +82,7 @@ impl HostWatch {
 
     fn known(&self) -> Vec<EnrolledHost> {
         self.hosts.all().unwrap_or_else(|e| {
-            tracing::error!("the enrolled hosts: {e}");
+            tracing::error!("cannot read the enrolled hosts: {e}");
             Vec::new()
         })
     }

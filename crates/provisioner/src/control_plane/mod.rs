@@ -93,7 +93,7 @@ impl ProcessProvisioner {
         let hosts = HostWatch::start(HostRegistry::of(region), host_lost);
         let (region, children) = (region.clone(), Mutex::default());
         if let Err(e) = apply_seal(&region, &seal) {
-            tracing::error!("existing HSMs keep their old seal: {e}");
+            tracing::error!("cannot change the seal of existing HSMs: {e}");
         }
         Self {
             region,
@@ -157,7 +157,7 @@ impl ProcessProvisioner {
         let host = self.hosts.of(place.address).map_err(retryable)?;
         if host.is_none() && self.here_max == 0 {
             return Err(ProvisionError::Later(format!(
-                "no host has the address {}",
+                "no enrolled host has the address {}",
                 place.address
             )));
         }
@@ -255,7 +255,7 @@ impl Provisioner for ProcessProvisioner {
             Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
             Some(Ok(status)) => Err(ProvisionError::Later(state_text(status.state()).to_owned())),
             Some(Err(e)) => Err(retryable(e)),
-            None => Err(ProvisionError::Later("it has left meanwhile".to_owned())),
+            None => Err(ProvisionError::Later("the HSM was removed in the meantime".to_owned())),
         }
     }
 
@@ -311,7 +311,7 @@ impl Provisioner for ProcessProvisioner {
             Err(_) => match self.restart_hsm(cluster_id, hsm_id) {
                 Ok(()) => {
                     return Err(ProvisionError::Later(
-                        "it is started, to leave by itself".to_owned(),
+                        "the HSM was restarted so that it can leave the cluster cleanly".to_owned(),
                     ));
                 }
                 Err(ProvisionError::Away(message)) if !self.hosts.has_lost(hsm.host.as_deref()) => {

@@ -30,7 +30,7 @@ pub fn hsm_location(first: IpAddr, number: usize) -> Result<HsmLocation, Error> 
     let zone = ZONES[number % ZONES.len()];
     let none = || {
         Error::Usage(format!(
-            "there is no room for {} HSMs from {first} on: choose another --address of 127.0.0.0/8",
+            "cannot assign addresses to {} HSMs starting at {first}: choose another --address in 127.0.0.0/8",
             number + 1,
         ))
     };

@@ -22,7 +22,7 @@ pub fn all(region: &Region) -> Result<Vec<(Region, ClusterDescription)>, Error> 
 pub fn default(region: &Region) -> Result<Region, Error> {
     match all(region)?.as_slice() {
         [] => Err(Error::Usage(
-            "the region has no cluster yet; `aws cloudhsmv2 create-cluster` makes one".to_owned(),
+            "the region has no cluster yet; `aws cloudhsmv2 create-cluster` creates one".to_owned(),
         )),
         [(first, _), rest @ ..] if rest.is_empty() || first.dir() == region.dir() => {
             Ok(first.clone())

@@ -21,11 +21,13 @@ pub fn create_private_dir(path: &Path) -> Result<(), Error> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(what.clone()))?;
     let metadata = path.metadata().map_err(Error::io(what))?;
     if metadata.uid() != rustix::process::geteuid().as_raw() {
-        return Err(Error::file(path)("it belongs to another user"));
+        return Err(Error::file(path)(
+            "the directory belongs to another user; run the command as that user",
+        ));
     }
     if metadata.mode() & 0o077 != 0 {
         return Err(Error::file(path)(format!(
-            "others have access to it (mode {:04o}); close it with chmod 700",
+            "other users have access to the directory (mode {:04o}); run chmod 700 on it",
             metadata.mode() & 0o7777
         )));
     }

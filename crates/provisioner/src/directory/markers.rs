@@ -28,7 +28,7 @@ pub(crate) fn record_position(region: &Region, hsm: &HsmDescription, status: &St
     if let (Some(_), Some(disk), None) = (&hsm.host, status.disk, status.older_by)
         && let Err(e) = save(region, hsm, &disk)
     {
-        tracing::warn!("the position of {} is not noted: {e}", hsm.hsm_id);
+        tracing::warn!("cannot record the disk position of {}: {e}", hsm.hsm_id);
     }
 }
 
@@ -49,8 +49,8 @@ pub(crate) fn check_backup_key(region: &Region, folder: &Path) -> Result<(), Err
     let mark = remembered.join(HAS_BACKUP_KEY);
     match (folder.join(BACKUP_KEY_FILE).exists(), mark.exists()) {
         (false, true) => Err(Error::Usage(format!(
-            "the region's backup key is missing from {}: put that folder back. To make a new key, which opens none of \
-             the older backups, remove {}",
+            "the region's backup key is missing from {}: restore that directory. To create a new key, which cannot \
+             open the older backups, remove {}",
             folder.display(),
             mark.display()
         ))),

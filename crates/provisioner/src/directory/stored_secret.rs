@@ -67,7 +67,7 @@ impl StoredSecret {
         });
         if written.is_none() {
             tracing::warn!(
-                "can't write {}: the next command will try again",
+                "cannot write {}, so the next command will try the refused secret again",
                 self.marker.display()
             );
         }

@@ -86,5 +86,10 @@ pub struct EnrolmentSecret(pub String);
 
 /// The error for a reply of the wrong kind.
 pub fn unexpected_reply(host: &str) -> Error {
-    Error::Host { host: host.to_owned(), problem: "its answer does not fit the request".to_owned() }
+    Error::Host {
+        host: host.to_owned(),
+        problem:
+            "its agent sent an unexpected reply; check that both machines run the same version"
+                .to_owned(),
+    }
 }

@@ -100,7 +100,7 @@ impl HostRegistry {
     pub fn call(&self, name: &str, request: &AgentRequest) -> Result<AgentReply, Error> {
         let host = self.find(name)?.ok_or_else(|| Error::HostUnreachable {
             host: name.to_owned(),
-            problem: "it is not enrolled any more".to_owned(),
+            problem: "it is no longer enrolled".to_owned(),
         })?;
         self.call_host(&host, request)
     }

@@ -68,7 +68,7 @@ impl Process {
     fn signal(&self, signal: Signal) -> Result<(), Error> {
         match pidfd_send_signal(&self.descriptor, signal) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-            Err(e) => Err(Error::io("stopping the HSM")(e)),
+            Err(e) => Err(Error::io("cannot signal the process")(e)),
         }
     }
 
@@ -80,7 +80,7 @@ impl Process {
             match poll(&mut polled, timeout.as_ref()) {
                 Ok(ready) => return Ok(ready > 0),
                 Err(rustix::io::Errno::INTR) => {}
-                Err(e) => return Err(Error::io("waiting for the HSM")(e)),
+                Err(e) => return Err(Error::io("cannot wait for the process")(e)),
             }
         }
     }

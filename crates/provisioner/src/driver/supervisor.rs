@@ -48,7 +48,7 @@ impl Driver for Supervisor<'_> {
         if self.is_running()? {
             if foreground {
                 return Err(Error::Usage(format!(
-                    "{} runs already; `strongroom down{}` stops it",
+                    "{} is already running; `strongroom down{}` stops it",
                     hsm.hsm_id,
                     region.dir_option()
                 )));
@@ -97,7 +97,9 @@ impl Driver for Supervisor<'_> {
         let data = self.region.hsm_dir(self.hsm);
         // The process would go on serving from memory.
         if is_locked(&data.join("lock")) {
-            return Err(Error::file(&data)("a process still runs on this folder: stop it first"));
+            return Err(Error::file(&data)(
+                "cannot erase the directory while an HSM is using it: stop that process first",
+            ));
         }
         for dir in [&data, self.region.rollback_marker(self.hsm).folder()] {
             match std::fs::remove_dir_all(dir) {
@@ -190,7 +192,7 @@ impl Supervisor<'_> {
                     if !process.wait_for_exit(POLL_INTERVAL)? && Instant::now() > deadline {
                         let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
                         let problem = format!(
-                            "the process of {id} does not answer; `strongroom down{option}` ends it"
+                            "the process of {id} does not respond; `strongroom down{option}` stops it"
                         );
                         return Err(Error::Program { program: "the HSM", problem });
                     }
@@ -216,7 +218,7 @@ pub fn check_seal_change(
     use SealSetting::{File, Passphrase, Token};
     match (&cluster.seal, new) {
         (Passphrase | Token(_), File) | (Token(_), Passphrase) => Err(Error::Usage(format!(
-            "the HSMs have a stronger seal, and are not sealed by a {} again",
+            "cannot change to --seal {}: the HSMs already have a stronger seal",
             new.name()
         ))),
         (old, Token(uri)) if old != new => try_seal_once(region, new, || {
@@ -248,8 +250,8 @@ pub fn check_seal(seal: &SealSetting) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Usage(
-        "the HSMs are sealed with a passphrase, which the service manager gives them: it has to be in \
-         $CREDENTIALS_DIRECTORY/strongroom-passphrase. For a service, use `systemctl restart`"
+        "the HSMs are sealed with a passphrase, but $CREDENTIALS_DIRECTORY/strongroom-passphrase does not \
+             exist. If they run as a service, use `systemctl restart`"
             .to_owned(),
     ))
 }

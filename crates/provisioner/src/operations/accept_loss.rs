@@ -25,12 +25,12 @@ pub fn run(region: &Region, hsm_ids: &[String], progress: &Progress) -> Result<(
         markers::save(region, hsm, &DiskPosition { loss_accepted: true, ..noted })?;
         driver::of(region, hsm).stop()?;
         progress.line(format_args!(
-            "accepted: {id} goes on without {lost}, up to entry {}",
+            "accepted: {id} continues without {lost}, up to entry {}",
             noted.last
         ));
     }
     progress.line(format_args!(
-        "`strongroom up` starts what is stopped; a control plane restarts its HSMs by itself."
+        "Run `strongroom up` to start the stopped HSMs. A control plane restarts its HSMs by itself."
     ));
     Ok(())
 }

@@ -23,7 +23,7 @@ pub fn run(region: &Region, progress: &Progress) -> Result<(), Error> {
             let is_off = |time: &u64| time.abs_diff(calendar::now()) > CLOCK_SKEW_SECONDS_MAX;
             if let Some(time) = status.time_seconds.filter(is_off) {
                 let offset = clock_offset(&status.hsm_id, time);
-                return Err(Error::Usage(format!("{offset}: set the wrong clock first")));
+                return Err(Error::Usage(format!("{offset}: correct the wrong clock first")));
             }
         }
         confirmable.push(members::connect_to_leader(&cluster, &hsms)?);
@@ -39,6 +39,8 @@ pub fn run(region: &Region, progress: &Progress) -> Result<(), Error> {
         strongroom_control::confirm_clock(&control)?;
     }
     let now = calendar::extended_time(calendar::now());
-    progress.line(format_args!("Confirmed that it is {now}. What was due by then is deleted now."));
+    progress.line(format_args!(
+        "Confirmed that it is {now}. Deletions that were due by then now go ahead."
+    ));
     Ok(())
 }

@@ -42,8 +42,9 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &mut Progress) ->
     let temporary = TemporaryCluster::new(region, &description)?;
     let contents = temporary.restore(file)?;
     let BackupContents { users, objects, digest, .. } = &contents;
-    progress
-        .step(format_args!("restored: {users} users, {objects} keys and other objects, all open"));
+    progress.step(format_args!(
+        "restored: {users} users, {objects} keys and other objects, all of which decrypt"
+    ));
     if contents.scheduled_deletions > 0 {
         progress.step(format_args!(
             "{} KMS keys or other records are scheduled for deletion: after a restore each waits 30 days again",
@@ -56,22 +57,22 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &mut Progress) ->
         let problem = format!("the restored state differs from the backup: {problem}");
         return Err(Error::Program { program: "the drill", problem });
     }
-    progress.step("compared: the restored cluster has what the backup has");
+    progress.step("compared: the restored cluster matches the backup");
     drop(temporary);
 
     let live = members::connect_to_leader(region, &description.hsms)
         .and_then(|(mut hsm, _)| hsm.send_backup(file, false));
     match live {
         Ok(live) if live.differences.is_empty() => {
-            progress.step("the cluster has not changed since")
+            progress.step("the cluster has not changed since the backup")
         }
         Ok(live) => {
-            progress.step(format_args!("{} changes since:", live.differences.len()));
+            progress.step(format_args!("{} changes since the backup:", live.differences.len()));
             live.differences
                 .iter()
                 .for_each(|line| progress.line(format_args!("             {line}")));
         }
-        Err(e) => progress.step(format_args!("the cluster itself does not answer: {e}")),
+        Err(e) => progress.step(format_args!("cannot compare with the live cluster: {e}")),
     }
     progress.line(format_args!(
         "The backup is good: {age} old, restored in {} ms.",
@@ -116,7 +117,7 @@ impl TemporaryCluster {
         let deadline = Instant::now() + SERVING_TIMEOUT;
         while hsm.status()?.state() != HsmState::Serving {
             if Instant::now() > deadline {
-                let problem = "the restored HSM does not serve".to_owned();
+                let problem = "the restored HSM did not become ready in time".to_owned();
                 return Err(Error::Program { program: "the drill", problem });
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -134,7 +135,7 @@ impl Drop for TemporaryCluster {
         let ended = driver::of(&self.region, &self.hsm).force_stop();
         let removed = std::fs::remove_dir_all(self.region.dir());
         if let Err(e) = ended.and_then(|()| removed.map_err(Error::file(self.region.dir()))) {
-            eprintln!("strongroom: the throw-away cluster of the drill could not be deleted: {e}");
+            eprintln!("strongroom: cannot delete the drill's temporary cluster: {e}");
         }
     }
 }
@@ -148,7 +149,7 @@ fn free_address(port_offset: u16) -> Result<IpAddr, Error> {
         IpAddr::from([127, 50 + (b as u8), c as u8, d as u8])
     });
     addresses.find(|address| addresses::is_free(*address, port_offset)).ok_or_else(|| {
-        Error::Usage("there is no free loopback address for a throw-away HSM".to_owned())
+        Error::Usage("there is no free loopback address for the drill's temporary HSM".to_owned())
     })
 }
 

@@ -60,7 +60,7 @@ pub fn run(
     }
     admin.recover(statement, signatures)?;
     progress.line(format_args!(
-        "The cluster goes on with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
+        "The cluster continues with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
         clusters::how_to_replace(&region, "HSM-ID"),
@@ -75,7 +75,7 @@ fn prepare(
     survivors: &[HsmDescription],
 ) -> Result<(AdminClient, RecoveryStatementReply), Error> {
     let ids: Vec<String> = survivors.iter().map(|hsm| hsm.hsm_id.clone()).collect();
-    let nothing = "no HSM of the region answers: there is nothing left";
+    let nothing = "cannot recover: no HSM of the region responds. Start one, or restore a backup";
     let mut refused = Error::NoLeader(nothing.to_owned());
     for hsm in survivors {
         let mut admin = driver::connect(region, hsm)?;
@@ -130,12 +130,12 @@ fn signature_from(pair: &str) -> Result<RecoverySignature, Error> {
 fn how_to_sign(region: &Region, statement: &Path, threshold: u32) -> String {
     let option = region.dir_option();
     format!(
-        "\nNothing is changed yet. It takes the signatures of {threshold} of the recovery keys (of \
+        "\nNothing has changed yet. Recovery needs the signatures of {threshold} of the recovery keys (of \
          customerCA if none are set) over {file}:\n  \
          openssl dgst -sha256 -sign KEY.pem -out KEY.sig {file}\n  \
          openssl pkey -in KEY.pem -pubout -out KEY.pub\n  \
          strongroom recover{option} --signature KEY.pub:KEY.sig …\n\
-         or, if the keys are here (customerCA.key of a region for trying out):\n  \
+         or, if the keys are here (such as the customerCA.key that `up` created):\n  \
          strongroom recover{option} --sign-with KEY.pem …",
         file = statement.display(),
     )

@@ -31,7 +31,7 @@ pub fn replace(region: &Region, hsm_id: &str, progress: &mut Progress) -> Result
         description.hsms.iter().filter(|hsm| hsm.hsm_id != hsm_id).cloned().collect();
     if others.iter().all(|other| other.witness) && !hsm.witness {
         return Err(Error::Usage(format!(
-            "{hsm_id} is the only HSM: the keys would be lost. `strongroom up --hsms 2{}` first",
+            "{hsm_id} is the only HSM, so replacing it would lose the keys. Run `strongroom up --hsms 2{}` first",
             region.dir_option()
         )));
     }
@@ -59,7 +59,7 @@ pub fn zeroise(
     let is_last = description.serving().iter().all(|other| other.hsm_id == hsm_id);
     if is_last && !hsm.witness && !force {
         return Err(Error::Usage(format!(
-            "{hsm_id} is the only HSM with the keys: with --force they are lost for ever"
+            "{hsm_id} is the only HSM with the keys: add --force to destroy them for ever"
         )));
     }
     let record = region.zeroised_record(hsm);

@@ -92,7 +92,7 @@ fn copies(
 fn renew_file(file: &Path, source: &RenewalSource, progress: &Progress) -> Result<bool, Error> {
     let old = certificates::parse_certificate(file)?;
     let Some(new) = source.renewed(&old, &old)? else {
-        progress.line(format_args!("{}: skipped, it has another key or name", file.display()));
+        progress.line(format_args!("{}: skipped, it has a different key or name", file.display()));
         return Ok(false);
     };
     if new.expires() > old.expires() {
@@ -113,7 +113,7 @@ fn renew_cluster(
     let (id, hsms) = (&cluster.cluster_id, cluster.serving());
     let statuses = driver::statuses(folder, &hsms);
     let Some(old) = statuses.iter().flatten().find_map(expiry::cluster_certificate) else {
-        progress.line(format_args!("{id}: skipped, no HSM newer than 0.1.0 runs"));
+        progress.line(format_args!("{id}: skipped, no HSM newer than 0.1.0 is running"));
         return Ok(false);
     };
     // The owner chose its lifetime: a key extends it only when the end is near.
@@ -177,7 +177,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     // Another block in the file may be the only copy of the key.
     if !strongroom_files::read(path, |file| Ok(pem::certificate(file)? == *pem::binary(file)?))? {
         return Err(io::Error::other(
-            "it holds more than the certificate: move the rest into another file",
+            "the file contains more than the certificate: move the rest into another file",
         ));
     }
     let (old, next) =

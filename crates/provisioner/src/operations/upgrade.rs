@@ -64,14 +64,15 @@ pub fn raise_level(
         let level = statuses.iter().map(|status| status.level).max().unwrap_or_default();
         let known = statuses.iter().map(|status| status.level_known).min().unwrap_or_default();
         if known <= level {
-            progress
-                .step(format_args!("the log is at level {level}, the newest that all HSMs know"));
+            progress.step(format_args!(
+                "the log is at level {level}, the highest that all HSMs support"
+            ));
             return Ok(());
         }
         if !raise {
             progress.step(format_args!(
-                "the log stays at level {level}, so that the older version can come back; `strongroom \
-                 upgrade --raise{}` goes on to level {known}",
+                "the log stays at level {level}, so that you can still downgrade; `strongroom \
+             upgrade --raise{}` raises it to level {known}",
                 region.dir_option()
             ));
             return Ok(());

@@ -89,7 +89,7 @@ fn open_own(region: &Region, description: &ClusterDescription) -> (ConfigDocumen
     }
     document.set_cluster_keys(&[]);
     document.set_certified_id(None);
-    (document, Some(format!("it named {}", named.concat())))
+    (document, Some(format!("it was for another cluster, {}", named.concat())))
 }
 
 /// Signs the key that the cluster made after a possible leak, and pins it. Both keys are pinned at first, so running

@@ -57,9 +57,9 @@ pub fn connect_to_leader(
         if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
             return Err(Error::NoLeader(format!(
-                "no majority: of {} HSMs {count} answer as members, and none of them has a leader. \
+                "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. \
                  `strongroom up{option}` starts stopped HSMs. If they are lost for ever, \
-                 `strongroom recover{option}` goes on without them",
+                 `strongroom recover{option}` continues without them",
                 hsms.len(),
                 option = region.dir_option(),
             )));
@@ -107,8 +107,8 @@ pub fn join(
             && known.fingerprint != certificates::key_of_device(&certificate)?
         {
             return Err(Error::Multiple(vec![format!(
-                "{id} has lost its data, and the cluster knows it by another key: `strongroom \
-                 replace {id}{option}` makes a new one in its place",
+                "{id} has lost its data, and its new device key is unknown to the cluster: `strongroom \
+                 replace {id}{option}` creates a new HSM in its place",
                 id = hsm.hsm_id,
                 option = region.dir_option()
             )]));
@@ -122,7 +122,7 @@ pub fn join(
             let reply = leader.add(device.clone(), endorsement.clone())?;
             match reply.admission() {
                 Admission::Welcomed => {
-                    progress.step(format_args!("{} let into the cluster", hsm.hsm_id));
+                    progress.step(format_args!("{} joined the cluster", hsm.hsm_id));
                     break;
                 }
                 Admission::Waiting => {
@@ -177,7 +177,7 @@ pub(crate) fn wait_until_ready(
         for hsm in with_outdated_membership(hsms, &statuses) {
             if !reintroduced.contains(&hsm.hsm_id) && reintroduce(region, cluster_id, hsm, hsms)? {
                 reintroduced.insert(hsm.hsm_id.clone());
-                progress.step(format_args!("{} told who the members are now", hsm.hsm_id));
+                progress.step(format_args!("{} received the current member list", hsm.hsm_id));
             }
         }
         let behind: Vec<String> = hsms
@@ -189,7 +189,9 @@ pub(crate) fn wait_until_ready(
                         Some(format!("{} has not caught up", hsm.hsm_id))
                     }
                     HsmState::Serving if !status.changing => None,
-                    HsmState::Serving => Some("the voters are still changing".to_owned()),
+                    HsmState::Serving => {
+                        Some("a change of the voting members is still in progress".to_owned())
+                    }
                     state => Some(format!("{} is not ready: {}", hsm.hsm_id, state_text(state))),
                 },
                 Err(e) => Some(e.to_string()),
@@ -302,7 +304,7 @@ pub fn leave(
             let how = remove(&mut leader, &hsm, leaving.force)?;
             // As long as its vote counts it may be needed, to take that very vote away.
             if !wait_until_removed(&mut leader, &hsm, LEADER_TIMEOUT)? {
-                let problem = format!("the cluster still counts on {}", hsm.hsm_id);
+                let problem = format!("{} is still a voting member of the cluster", hsm.hsm_id);
                 return Err(Error::Program { program: "the removal", problem });
             }
             progress.step(format_args!("{} {how}", hsm.hsm_id));

@@ -59,11 +59,11 @@ impl Reconciler {
             let address = hsm.client_address();
             match started {
                 Ok(StartOutcome::AlreadyRunning) => {
-                    progress.step(format_args!("{} runs already on {address}", hsm.hsm_id));
+                    progress.step(format_args!("{} is already running on {address}", hsm.hsm_id));
                     any = true;
                 }
                 Ok(StartOutcome::Remote) => {
-                    progress.step(format_args!("{} runs on {address}", hsm.hsm_id));
+                    progress.step(format_args!("{} is running on {address}", hsm.hsm_id));
                     any = true;
                 }
                 Ok(StartOutcome::Spawned(child)) => {
@@ -110,7 +110,7 @@ impl Reconciler {
             let (id, option) = (&status.hsm_id, region.dir_option());
             if leader.members.iter().all(|member| member.hsm_id != *id) {
                 let message = format!(
-                    "{id} is no longer a member: `strongroom replace {id}{option}` makes a new HSM in its place"
+                    "{id} is no longer a member: `strongroom replace {id}{option}` creates a new HSM in its place"
                 );
                 self.failures.insert(id.clone(), message);
             }
@@ -187,13 +187,13 @@ fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String
         .map_or_else(|| error.to_string(), |problem| format!("{problem} ({error})"));
     let remedy = match error {
         Error::Hsm(strongroom_hsm::Error::Lost(_)) => {
-            format!("`strongroom replace {id}{option}` makes a new one in its place")
+            format!("`strongroom replace {id}{option}` creates a new HSM in its place")
         }
-        _ => format!(
-            "Its data is untouched. Remove the cause, then run `strongroom up{option}` again"
-        ),
+        _ => {
+            format!("Its data is untouched. Fix the cause, then run `strongroom up{option}` again")
+        }
     };
-    format!("{id} does not start: {cause}\n{remedy}")
+    format!("{id} failed to start: {cause}\n{remedy}")
 }
 
 /// Creates customerCA and certifies the cluster.
@@ -216,10 +216,10 @@ fn initialise(
         let mut admin = driver::connect(region, hsm)?;
         let files = region.customer_ca();
         certificates::create_customer_ca(&files)?;
-        progress.step("customerCA made: the region's owner");
+        progress.step("customerCA created: the CA of the region's owner");
         let request = admin.cluster_request()?;
         let certificate = certificates::sign_cluster(&files, &request)?;
-        progress.step("the cluster's request signed with customerCA");
+        progress.step("the cluster's certificate request signed with customerCA");
         let anchor =
             strongroom_files::read(&files.certificate, strongroom_files::pem::strict_certificates)
                 .map_err(Error::file(&files.certificate))?;

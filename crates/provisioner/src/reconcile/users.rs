@@ -30,7 +30,7 @@ pub fn expect_test_password(region: &Region) -> Result<(), Error> {
         None => region.save_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
         Some(found) if found.crypto_user.password == TEST_PASSWORD => Ok(()),
         Some(_) => Err(Error::Usage(format!(
-            "the region in {} has passwords of its own: test credentials are for a new one, with --dir",
+            "the region in {} already has other passwords: --test-credentials needs a new region, so choose another --dir",
             region.dir().display()
         ))),
     }
@@ -123,7 +123,7 @@ fn create(client: &Client, login: &Login) -> Result<bool, Error> {
 /// New passwords would be wrong ones, and would lock the users out.
 fn missing(region: &Region) -> Error {
     Error::file(&region.credentials_file())(
-        "it is missing, and the cluster's users have passwords: put it back. The HSMs run",
+        "the file with the users' passwords is missing: restore it from a copy. The HSMs are running",
     )
 }
 

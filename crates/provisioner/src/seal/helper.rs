@@ -46,7 +46,7 @@ pub fn run(uri: &KeyUri, cluster_id: &str) -> Result<(), Error> {
         }
         socket.shutdown(std::net::Shutdown::Write)
     };
-    serve().map_err(Error::io("answering the HSM"))
+    serve().map_err(Error::io("cannot reply to the HSM"))
 }
 
 fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> UnsealResult {
@@ -62,7 +62,7 @@ fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Unseal
         let Some(wrapped) = wrapped else { return key.wrap_new() };
         Ok((
             key.decrypt(&wrapped).map_err(failed(
-                "its key does not open this HSM, so another key may have sealed it",
+                "the token's key cannot unseal this HSM; it may have been sealed with a different key",
             ))?,
             wrapped,
         ))
@@ -72,7 +72,8 @@ fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Unseal
 }
 
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
-    let slots = module.get_slots_with_initialized_token().map_err(failed("listing tokens"))?;
+    let slots =
+        module.get_slots_with_initialized_token().map_err(failed("cannot list the tokens"))?;
     let tokens: Vec<_> = slots
         .into_iter()
         .filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)))
@@ -98,19 +99,22 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, St
     }
     if token.user_pin_final_try() {
         return Err(pin_refused(
-            "its PIN has one try left, which Strongroom won't spend. Correct the PIN file, and log in once by hand",
+            "the token's PIN has one try left, which Strongroom won't use. Correct the PIN file, and log in once by hand",
         ));
     }
     let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
         .map_err(failed(uri.pin_file.display()))?;
-    let pin = pin.lines().find(|line| !line.is_empty()).ok_or("its PIN file is empty")?;
+    let pin = pin.lines().find(|line| !line.is_empty()).ok_or("the PIN file is empty")?;
     let session = module.open_ro_session(*slot).map_err(failed("C_OpenSession"))?;
     session.login(UserType::User, Some(&AuthPin::from(pin))).map_err(|error| match error {
         Pkcs11Error::Pkcs11(RvError::DeviceRemoved | RvError::TokenNotPresent, _) => {
             format!("C_Login: {error}")
         }
         // Modules differ in their code for a wrong PIN, so any other failure may have cost a try.
-        _ => pin_refused(format_args!("it refuses the PIN in {}: {error}", uri.pin_file.display())),
+        _ => pin_refused(format_args!(
+            "the token refuses the PIN in {}: {error}",
+            uri.pin_file.display()
+        )),
     })?;
     Ok(session)
 }
@@ -161,7 +165,7 @@ impl TokenKey {
             session,
             handle,
             public: public.ok_or(
-                "its key must have 2048 to 4096 bits, and show its modulus and public exponent",
+                "the token's key must have 2048 to 4096 bits, and a readable modulus and public exponent",
             )?,
         })
     }
@@ -169,10 +173,10 @@ impl TokenKey {
     /// A new key, once the token has shown that it can decrypt it.
     fn wrap_new(&self) -> UnsealResult {
         let mut key = SecretBytes::zeroed(TokenSeal::KEY_BYTES);
-        strongroom_crypto::random(key.as_mut_bytes()).map_err(failed("making a key"))?;
+        strongroom_crypto::random(key.as_mut_bytes()).map_err(failed("cannot generate a key"))?;
         let oaep =
             mechanism::find(*MechanismType::RSA_PKCS_OAEP).ok_or("this build lacks RSA-OAEP")?;
-        let mut problem = "it returns other bytes".to_owned();
+        let mut problem = "the token decrypted the seal's key incorrectly".to_owned();
         for (index, (hash, ..)) in (0..).zip(HASHES) {
             let params = Params::Oaep { hash, mgf: hash, label: &[] };
             let encrypted = strongroom_crypto::encrypt(&self.public, oaep, &params, key.as_bytes())
@@ -186,7 +190,7 @@ impl TokenKey {
                 Err(refusal) => problem = refusal,
             }
         }
-        Err(format!("its key must be allowed to decrypt with CKM_RSA_PKCS_OAEP: {problem}"))
+        Err(format!("the token's key must be allowed to decrypt with CKM_RSA_PKCS_OAEP: {problem}"))
     }
 
     fn decrypt(&self, wrapped: &WrappedKey) -> Result<SecretBytes, String> {
@@ -199,7 +203,7 @@ impl TokenKey {
             .map_err(|error| error.to_string())?;
         Some(SecretBytes::new(key))
             .filter(|key| key.len() == TokenSeal::KEY_BYTES)
-            .ok_or_else(|| "it returns other bytes".into())
+            .ok_or_else(|| "the token decrypted the seal's key incorrectly".into())
     }
 
     /// `Key` takes no modulus above 4,096 bits, so this is at least 1.

@@ -47,7 +47,7 @@ impl FromStr for SealSetting {
             "file" => Ok(Self::File),
             "passphrase" => Ok(Self::Passphrase),
             _ if text.starts_with("pkcs11") => Ok(Self::Token(Box::new(text.parse()?))),
-            _ => Err("give file, passphrase, or a URI that begins with pkcs11:".into()),
+            _ => Err("expected file, passphrase, or a URI that begins with pkcs11:".into()),
         }
     }
 }

@@ -42,7 +42,7 @@ impl FromStr for KeyUri {
             match name {
                 "token" | "serial" | "manufacturer" | "model" | "object" | "id" => {
                     if uri.path.insert(name.to_owned(), value).is_some() {
-                        return Err(format!("it has {name} twice"));
+                        return Err(format!("the URI has {name} twice"));
                     }
                 }
                 "type" if text == "private" => {}
@@ -52,7 +52,7 @@ impl FromStr for KeyUri {
                     let (name, value) = text.split_once('=').ok_or("write x-env=NAME=VALUE")?;
                     uri.environment.push((name.to_owned(), value.to_owned()));
                 }
-                "pin-value" => return Err("other users can read a command line: put the PIN into a file, and give pin-source".into()),
+                "pin-value" => return Err("pin-value is not allowed, because other users can read a command line: put the PIN into a file, and use pin-source".into()),
                 _ => return Err(format!("the attribute {name} is not supported here: {FORM}")),
             }
         }

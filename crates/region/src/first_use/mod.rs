@@ -36,7 +36,7 @@ const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.\n";
 /// # Errors
 /// If that process failed; it has said why.
 pub fn start(region: &Region, module: &Path) -> Result<(), Error> {
-    let program = std::env::current_exe().map_err(Error::io("finding this program"))?;
+    let program = std::env::current_exe().map_err(Error::io("cannot find this program's file"))?;
     let status = Command::new(program)
         .args(["first-use", "--dir"])
         .arg(region.dir())
@@ -48,11 +48,11 @@ pub fn start(region: &Region, module: &Path) -> Result<(), Error> {
         .env_remove("STRONGROOM_PERSONALITY")
         .stdin(Stdio::null())
         .status()
-        .map_err(Error::io("starting the first use"))?;
+        .map_err(Error::io("cannot start the test signature"))?;
     if status.success() {
         Ok(())
     } else {
-        Err(Error::Program { program: "the first use of the region", problem: status.to_string() })
+        Err(Error::Program { program: "the test signature", problem: status.to_string() })
     }
 }
 
@@ -68,7 +68,7 @@ pub fn run(
         return Ok(());
     }
     let module = libraries::module(region, embedded)?;
-    let pkcs11 = Pkcs11::new(&module).map_err(failed("loading the module"))?;
+    let pkcs11 = Pkcs11::new(&module).map_err(failed("cannot load the module"))?;
     pkcs11
         .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
         .map_err(failed("C_Initialize"))?;
@@ -122,7 +122,7 @@ fn make_aes(session: &Session, progress: &mut Progress) -> Result<(), Error> {
         Attribute::Decrypt(true),
     ];
     session.generate_key(&Mechanism::AesKeyGen, &template).map_err(failed("AES generation"))?;
-    progress.step(format_args!("AES-256 key `{AES}` made in the HSM"));
+    progress.step(format_args!("AES-256 key `{AES}` generated in the HSM"));
     Ok(())
 }
 
@@ -143,7 +143,7 @@ fn make_rsa(session: &Session, progress: &mut Progress) -> Result<(), Error> {
     session
         .generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)
         .map_err(failed("RSA generation"))?;
-    progress.step(format_args!("RSA-2048 key pair `{RSA}` made in the HSM"));
+    progress.step(format_args!("RSA-2048 key pair `{RSA}` generated in the HSM"));
     Ok(())
 }
 
@@ -156,7 +156,7 @@ fn make_ec(
     let public = find(session, EC, ObjectClass::PUBLIC_KEY)?;
     let private = find(session, EC, ObjectClass::PRIVATE_KEY)?;
     if let (Some(public), Some(private)) = (public, private) {
-        progress.step("the keys are there");
+        progress.step("the example keys already exist");
         return Ok((public, private));
     }
     let public = [
@@ -172,7 +172,7 @@ fn make_ec(
         .generate_key_pair(&Mechanism::EccKeyPairGen, &public, &private)
         .map_err(failed("P-256 generation"))?;
     if keep {
-        progress.step(format_args!("P-256 key pair `{EC}` made in the HSM"));
+        progress.step(format_args!("P-256 key pair `{EC}` generated in the HSM"));
     }
     Ok(pair)
 }
@@ -226,12 +226,12 @@ fn verify(folder: &Path, progress: &mut Progress) -> Result<(), Error> {
         }
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
             progress.step(format_args!(
-                "not verified outside: there is no openssl here. In {}: {COMMAND}",
+                "signature not verified, because openssl is not installed. To verify it, run in {}: {COMMAND}",
                 folder.display()
             ));
             Ok(())
         }
-        Err(e) => Err(Error::io("starting openssl")(e)),
+        Err(e) => Err(Error::io("cannot start openssl")(e)),
     }
 }
 

@@ -7,7 +7,7 @@ use strongroom_provisioner::directory::Region;
 
 #[derive(Args)]
 pub(crate) struct RegionOptions {
-    /// The region's folder [default: $STRONGROOM_DIR, else region beside the build, else
+    /// The region's directory [default: $STRONGROOM_DIR, else region beside the build, else
     /// ~/.local/share/strongroom/region]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -38,5 +38,5 @@ pub(crate) fn hex_bytes(text: &str) -> Result<Box<[u8]>, &'static str> {
     let digits = text.trim_start_matches("0x").replace(':', "");
     strongroom_files::from_hex(&digits)
         .filter(|_| !digits.is_empty())
-        .ok_or("give pairs of hexadecimal digits, as in 0x01ab")
+        .ok_or("expected pairs of hexadecimal digits, as in 0x01ab")
 }

@@ -43,7 +43,7 @@ pub(crate) fn run(
     match nonce {
         Some(nonce) => require(
             claims["transaction"]["nonce"] == hex(nonce),
-            "it has another nonce: ask for new evidence",
+            "the evidence has a different nonce: ask for new evidence",
         )?,
         None => eprintln!("warning: without --nonce, the evidence may be old"),
     }
@@ -51,7 +51,7 @@ pub(crate) fn run(
         let expected = read(path, key::public).map_err(Error::file(path))?;
         require(
             claims["key"]["spki"] == pem::encode("PUBLIC KEY", &expected),
-            "it is about another key",
+            "the evidence is about a different key",
         )?;
     }
     if *made_inside {

@@ -33,13 +33,13 @@ pub(crate) enum BackupCommand {
     Show {
         #[command(flatten)]
         backup: BackupOptions,
-        /// Write the share of each key holder into this folder, sealed as it is
+        /// Write each key holder's share, still encrypted, into this directory
         #[arg(long, value_name = "DIR")]
         shares: Option<PathBuf>,
     },
-    /// Say which keys and users a restore would bring back, and which it would lose
+    /// List the keys and users that a restore would bring back or lose
     Compare(BackupOptions),
-    /// Restore the last backup into a throw-away cluster, check it, and say how old it is and how long it took
+    /// Test a backup: restore it into a temporary cluster, and report its age and the time taken
     Drill(BackupOptions),
     /// Give a restoring HSM the key holders' shares. Without shares, print the key to seal them to
     Share {
@@ -97,16 +97,18 @@ fn show(file: &Path, shares: Option<&Path>) -> Result<(), Error> {
     ));
     print(format_args!("  about {users} users, {objects} keys and other objects"));
     if description.fleet {
-        print("  opened by: the HSMs of its region");
+        print("  can be opened by: the HSMs of its region");
     }
     let Some(domain) = &description.domain else {
         return match shares {
-            Some(_) => Err(Error::Usage("its cluster has no security domain".to_owned())),
+            Some(_) => Err(Error::Usage(
+                "the backup has no shares: its cluster has no security domain".to_owned(),
+            )),
             None => Ok(()),
         };
     };
     let count = domain.holders.len();
-    print(format_args!("  opened by: {} of {count} key holders", domain.threshold));
+    print(format_args!("  can be opened by: {} of {count} key holders", domain.threshold));
     let Some(folder) = shares else { return Ok(()) };
     create_private_dir(folder)?;
     for (number, (holder, share)) in (1..).zip(domain.holders.iter().zip(&domain.shares)) {
@@ -144,6 +146,6 @@ fn share(region: &Region, shares: &[PathBuf]) -> Result<(), Error> {
             strongroom_files::read(path, pem::binary).map_err(Error::file(path))?.to_vec(),
         )?;
     }
-    print(format_args!("{} of {} shares are there", shares_status.given, shares_status.needed));
+    print(format_args!("{} of {} shares received", shares_status.given, shares_status.needed));
     Ok(())
 }

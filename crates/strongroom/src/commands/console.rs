@@ -28,7 +28,7 @@ pub(crate) fn run(options: &ConsoleOptions) -> Result<(), Error> {
     let [(access_key_id, secret_access_key)] = keys[..] else {
         let (file, count) = (api.region_file.display(), keys.len());
         return Err(Error::Usage(format!(
-            "{file} has {count} access keys for this user; give --user the id of one key"
+            "{file} has {count} access keys for this user; pass the id of one key as --user"
         )));
     };
     let control = ControlPlane {

@@ -20,7 +20,7 @@ pub(crate) enum HostCommand {
     Run(HostOptions),
     /// On the host: print a token that enrols it, once and within 15 minutes
     Token {
-        /// The agent's folder
+        /// The agent's directory
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
@@ -50,7 +50,7 @@ pub(crate) enum HostCommand {
 
 #[derive(Args)]
 pub(crate) struct HostOptions {
-    /// The agent's folder, with the data of its HSMs
+    /// The agent's directory, with the data of its HSMs
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
     /// Where the control plane reaches the agent
@@ -69,7 +69,7 @@ pub(crate) struct HostOptions {
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealSetting,
-    /// The folder with the region's backup key, copied from the control plane's machine
+    /// The directory with the region's backup key, copied from the control plane's machine
     #[arg(long = "fleet", visible_alias = "backup-key-dir", value_name = "DIR")]
     pub(crate) backup_key_dir: Option<PathBuf>,
 }

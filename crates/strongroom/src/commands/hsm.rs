@@ -17,22 +17,22 @@ use crate::commands::arguments::ModeArgument;
 
 #[derive(Args)]
 pub(crate) struct HsmOptions {
-    /// The data folder, made at the first start
+    /// The data directory, made at the first start
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
     /// A private HSM of this user on a UNIX socket in DIR; returns when it listens
     #[arg(long, conflicts_with_all = ["listen", "provisioner"])]
     pub(crate) local: bool,
-    /// With --local: end after this many seconds without a connection
+    /// With --local: exit after this many seconds without a connection
     #[arg(long, value_name = "S", default_value_t = 60)]
     pub(crate) idle_seconds: u64,
     /// The address to listen on, at ports 2223 (clients), 2224 (administration) and 2225 (HSMs)
     #[arg(long, value_name = "IP", required_unless_present = "local")]
     pub(crate) listen: Option<IpAddr>,
-    /// Beside an IPv4 address: an IPv6 address to listen on too
+    /// An IPv6 address to listen on, in addition to an IPv4 --listen
     #[arg(long, value_name = "IP", requires = "listen")]
     pub(crate) listen_v6: Option<Ipv6Addr>,
-    /// Added to the ports
+    /// A number that is added to all three ports
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) port_offset: u16,
     /// PEM file: the certificate whose key may administer this HSM
@@ -60,17 +60,17 @@ pub(crate) struct HsmOptions {
     /// The availability zone. Clients prefer HSMs in their own zone
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     pub(crate) zone: String,
-    /// At the first start: wait for a cluster that lets this HSM in, instead of making one
+    /// At the first start: wait to join an existing cluster, instead of creating one
     #[arg(long, conflicts_with_all = ["local", "cluster_id"])]
     pub(crate) join: bool,
     /// With --join: only vote, and get no keys
     #[arg(long, requires = "join")]
     pub(crate) witness: bool,
-    /// At the first start of a cluster's first HSM: who may let others join
+    /// At the first start of a cluster's first HSM: who may approve new HSMs
     #[arg(long, value_enum, value_name = "WHO", default_value_t = JoinPolicyArgument::Owner)]
     pub(crate) join_policy: JoinPolicyArgument,
-    /// The folder with the region's backup key, which this HSM needs to restore the region's backups.
-    /// A new HSM creates a missing key. Anyone who can read this folder and a backup can read the keys
+    /// The directory with the region's backup key, which this HSM needs to restore the region's backups.
+    /// A new HSM creates a missing key. Anyone who can read this directory and a backup can read the keys
     #[arg(long = "fleet", visible_alias = "backup-key-dir", value_name = "DIR")]
     pub(crate) backup_key_dir: Option<PathBuf>,
     /// Destroy this HSM's secrets when this file reads 1: a chassis switch, a GPIO's value
@@ -80,7 +80,7 @@ pub(crate) struct HsmOptions {
     #[arg(long, value_name = "N", default_value_t = 16 * 1024 * 1024 * 1024,
           env = "STRONGROOM_AUDIT_BYTES_MAX")]
     pub(crate) audit_bytes_max: u64,
-    /// A folder on another disk in which the HSM records its progress, to detect an older copy of --dir [default: the
+    /// A directory on another disk in which the HSM records its progress, to detect an older copy of --dir [default: the
     /// region's, for an HSM of a region]
     #[arg(
         long = "notes",
@@ -89,7 +89,7 @@ pub(crate) struct HsmOptions {
         conflicts_with = "local"
     )]
     pub(crate) marker_dir: Option<PathBuf>,
-    /// With --local: do not return, and log here
+    /// With --local: stay in the foreground, and log to standard error
     #[arg(long)]
     pub(crate) foreground: bool,
     /// Started by another Strongroom process
@@ -137,7 +137,7 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
     let seal = match &options.seal {
         SealSetting::File if options.passphrase_fd.is_some() => {
-            return Err(Error::Usage("--passphrase-fd goes with --seal passphrase".to_owned()));
+            return Err(Error::Usage("--passphrase-fd requires --seal passphrase".to_owned()));
         }
         SealSetting::File => SealKind::File,
         SealSetting::Passphrase => SealKind::Passphrase(passphrase),

@@ -21,7 +21,7 @@ const PROGRAM: &str = concat!("strongroom import ", env!("CARGO_PKG_VERSION"));
 pub(crate) struct ImportOptions {
     #[command(subcommand)]
     source: ImportSource,
-    /// Import. Without this, you only get the report
+    /// Really import. Without this option, only print the report
     #[arg(long, global = true)]
     apply: bool,
     /// Print the report as JSON
@@ -33,7 +33,7 @@ pub(crate) struct ImportOptions {
 enum ImportSource {
     /// A SoftHSM2 token store, with the keys that are not extractable
     Softhsm2 {
-        /// The folder that softhsm2.conf names as directories.tokendir
+        /// The directory that softhsm2.conf names as directories.tokendir
         #[arg(long, value_name = "DIR")]
         tokens: PathBuf,
         /// Only the token with this label. You can repeat it [default: all tokens]
@@ -45,7 +45,7 @@ enum ImportSource {
     /// Keys and certificates in PKCS#12, PEM or DER files
     #[command(visible_aliases = ["pkcs12", "pem"])]
     Files {
-        /// Files, or folders to search
+        /// Files, or directories to search
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
         /// The label, if there is one key [default: its name in PKCS#12, else its file's name]
@@ -62,7 +62,7 @@ enum ImportSource {
     },
     /// Keys that AWS CloudHSM has wrapped for this cluster
     Cloudhsm {
-        /// The folder with the list of keys and the files KEY-REFERENCE.wrapped
+        /// The directory with the list of keys and the files KEY-REFERENCE.wrapped
         #[arg(value_name = "DIR")]
         export: PathBuf,
         /// The label of this cluster's RSA key that they are wrapped for
@@ -83,7 +83,7 @@ struct PasswordOptions {
 /// # Errors
 /// The source or the cluster can't be opened, or an object is refused.
 pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
-    memory::harden_process().map_err(Error::io("switching core dumps off"))?;
+    memory::harden_process().map_err(Error::io("cannot disable core dumps"))?;
     memory::wipe_freed_blocks();
     let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).map_err(|_| {
         Error::Usage("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN".into())
@@ -151,7 +151,9 @@ fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Res
     match (refused, new + imported + present) {
         (0, 0) => Err(Error::Usage("the source has nothing to import".into())),
         (0, _) => Ok(()),
-        _ => Err(Error::Usage(format!("{refused} refused: the report says why. Keep the source"))),
+        _ => Err(Error::Usage(format!(
+            "{refused} refused: the report gives the reasons. Do not delete the source"
+        ))),
     }
 }
 

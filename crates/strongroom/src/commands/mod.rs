@@ -52,10 +52,11 @@ those names to this program).\nSTRONGROOM_LOG sets what is logged: error, warn, 
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Set up and run a region on this machine, or start it again: HSMs, their owner's CA, an admin,
-    /// a crypto user, keys, a first signature
+    /// Create or restart a region on this machine
+    ///
+    /// A new region gets its HSMs, the owner's CA, an admin, a crypto user and example keys, and makes a test signature.
     Up(up::UpOptions),
-    /// Stop the region; its keys stay in its folder
+    /// Stop the region. Its keys stay in its directory
     Down(RegionOptions),
     /// Show the state of the region and its HSMs
     Status {
@@ -73,7 +74,7 @@ pub(crate) enum Command {
     },
     /// Print a link that signs you in to the web console
     Console(console::ConsoleOptions),
-    /// Restart the HSMs one by one with the installed program. Applications keep running
+    /// Restart the HSMs one by one with the installed version, without downtime
     Upgrade {
         #[command(flatten)]
         region: RegionOptions,
@@ -89,7 +90,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// Let HSMs go on with older copies of their disks, and give up the changes that those lack
+    /// Let HSMs continue from older copies of their disks, and lose the newer changes
     AcceptLoss {
         /// The HSMs that `up` or `status` has named
         #[arg(value_name = "hsm-…", required = true)]
@@ -97,11 +98,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// Unlock an admin whom failed logins have locked, with customerCA's key
+    /// Unlock a locked-out admin, with customerCA's key
     Unlock(unlock::UnlockOptions),
-    /// Confirm that the clocks are right, and so release the deletions that `status` shows as held
+    /// Confirm that the clocks are right, which releases the deletions on hold
     ConfirmClock(RegionOptions),
-    /// Remove one HSM: it hands over its work, destroys its secrets and signs a receipt
+    /// Remove one HSM cleanly. It destroys its secrets and signs a receipt
     Leave {
         /// The HSM to remove
         #[arg(value_name = "hsm-…")]
@@ -109,7 +110,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// Destroy one HSM's secrets at once, as a tamper input does; `replace` makes a new one
+    /// Destroy one HSM's secrets at once, as a tamper switch does
     Zeroise {
         /// The HSM to zeroise
         #[arg(value_name = "hsm-…")]
@@ -120,17 +121,19 @@ pub(crate) enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Rebuild the cluster from the surviving HSMs, after you have lost the majority for good
+    /// Rebuild a cluster from its surviving HSMs after the majority is lost
     Recover(recover::RecoverOptions),
-    /// Save the intact keys and users of a lone HSM or local token whose store is damaged
+    /// Rescue the keys and users from a single HSM's or local token's damaged store
     Salvage(salvage::SalvageOptions),
-    /// Find out why programs on this machine can't use their keys. Checks name resolution, ports, security group,
-    /// certificates, clock, version, login, key availability
+    /// Find out why programs on this machine can't use their keys
+    ///
+    /// Checks name resolution, ports, security group, certificates, clock, version, login, key availability
     Doctor(doctor::DoctorOptions),
-    /// Renew customerCA's certificate with the same key, and clusters' certificates that expire within 90 days.
-    /// Nothing restarts
+    /// Renew the certificates of customerCA and of clusters, without a restart
+    ///
+    /// Keys stay the same. With --key, a cluster's certificate is renewed only if it expires within 90 days.
     Renew(renew::RenewOptions),
-    /// Print what a shell needs to use the region: eval "$(strongroom env)"
+    /// Print the variables for using the region: eval "$(strongroom env)"
     Env {
         #[command(flatten)]
         region: RegionOptions,
@@ -148,16 +151,16 @@ pub(crate) enum Command {
     Attest(attest::AttestCommand),
     /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
     Import(import::ImportOptions),
-    /// Create, inspect and test backups, and restore them with their key holders
+    /// Create, inspect and test backups, and supply key holders' shares
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Run one HSM
     Hsm(hsm::HsmOptions),
-    /// Run a region's control plane: AWS's CloudHSM API, and the HSMs that it is asked for
+    /// Run a control plane: AWS's CloudHSM API, which starts HSMs on request
     Control(control::ControlOptions),
-    /// Run a gateway for AWS's KMS API, its external key store or Kubernetes; or manage its access keys
+    /// Run or manage a gateway for AWS's KMS API, XKS or Kubernetes
     Kms(Box<kms::KmsOptions>),
-    /// Run, enrol, list or remove hosts: machines that run HSMs for a control plane
+    /// Run or manage hosts: machines that run HSMs for a control plane
     #[command(subcommand)]
     Host(host::HostCommand),
     /// Print a script that completes commands and options in your shell

@@ -13,7 +13,7 @@ use crate::commands::arguments::RegionOptions;
 pub(crate) struct RecoverOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// The HSMs to go on with [default: those that answer]
+    /// The HSMs to continue with [default: those that respond]
     #[arg(long, value_name = "hsm-…", value_delimiter = ',')]
     pub(crate) survivors: Vec<String>,
     /// Sign with this private key: a PEM file of P-256, P-384 or RSA

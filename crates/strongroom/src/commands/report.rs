@@ -14,7 +14,7 @@ use crate::commands::audit::TrustOptions;
 pub(crate) struct ReportOptions {
     #[command(flatten)]
     trust: TrustOptions,
-    /// One cluster's exported logs, or folders of them, as `audit export --archive` writes
+    /// One cluster's exported logs, or directories of them, as `audit export --archive` writes
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// The period's first day, or a time in UTC: 2027-01-01, 2027-01-01T12:00:00Z [default: where the logs begin]
@@ -43,10 +43,10 @@ pub(crate) fn run(
         eprintln!("warning: the logs have gaps. The report lists them first");
     }
     let text = if json {
-        let json = serde_json::to_string_pretty(&report).map_err(Error::io("writing JSON"))?;
+        let json = serde_json::to_string_pretty(&report).map_err(Error::io("cannot write JSON"))?;
         strongroom_files::escape::lines(&json).into_owned()
     } else {
         report.to_html()
     };
-    writeln!(std::io::stdout(), "{text}").map_err(Error::io("writing the report"))
+    writeln!(std::io::stdout(), "{text}").map_err(Error::io("cannot write the report"))
 }

@@ -12,7 +12,7 @@ use super::print;
 
 #[derive(Args)]
 pub(crate) struct SalvageOptions {
-    /// The folder of a local token, of an HSM, or of a region with one HSM [default: as for `up`]
+    /// The directory of a local token, of an HSM, or of a region with one HSM [default: as for `up`]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Only list what would be kept and lost
@@ -21,7 +21,7 @@ pub(crate) struct SalvageOptions {
     /// Read the seal's passphrase from this open descriptor instead of asking
     #[arg(long, value_name = "N")]
     passphrase_fd: Option<u32>,
-    /// The URI of the key, if another token seals the folder
+    /// The URI of the key, if another token seals the directory
     #[arg(long, value_name = "pkcs11:…")]
     seal: Option<KeyUri>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct SalvageOptions {
 /// Lists the losses, then replaces the store.
 ///
 /// # Errors
-/// If the folder is not that of a stopped, lone HSM, or nothing is safe to keep.
+/// If the directory is not that of a stopped, lone HSM, or nothing is safe to keep.
 pub(crate) fn run(options: &SalvageOptions) -> Result<(), Error> {
     let folder = data_folder(&options.dir.as_deref().map_or_else(Region::default, Region::at))?;
     let passphrase = options
@@ -70,7 +70,7 @@ fn data_folder(region: &Region) -> Result<PathBuf, Error> {
         [hsm] => match &hsm.host {
             None => Ok(region.hsm_dir(hsm)),
             Some(host) => Err(Error::Usage(format!(
-                "{} runs on {host}: run this command there, with the HSM's folder as --dir",
+                "{} runs on {host}: run this command there, with the HSM's directory as --dir",
                 hsm.hsm_id
             ))),
         },

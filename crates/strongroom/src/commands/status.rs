@@ -10,7 +10,7 @@ use strongroom_region::{control, gateway};
 
 use super::{print, progress};
 
-/// Prints the state. Succeeds if every HSM answers, and, in a folder without a cluster of `up`, the API runs. With
+/// Prints the state. Succeeds if every HSM answers, and, in a directory without a cluster of `up`, the API runs. With
 /// `ready`, the clusters that the API made don't count, and `up` must have finished.
 pub(crate) fn run(
     region: &Region,

@@ -54,6 +54,6 @@ pub(crate) fn run(options: &UnlockOptions) -> Result<(), Error> {
         }
     };
     hsm.unlock_admin(UnlockAdmin { admin: Some(admin), signature })?;
-    print(format_args!("{name} is unlocked, and has the same password."));
+    print(format_args!("{name} is unlocked. The password is unchanged."));
     Ok(())
 }

@@ -32,11 +32,11 @@ pub(crate) struct UpOptions {
     /// The number of HSMs, 1 to 28. The region grows or shrinks to match [default: as many as it has; 3 for a new one]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=28))]
     pub(crate) hsms: Option<u8>,
-    /// With two HSMs, add a third voter without keys, so that changes go on if one HSM is lost. It leaves when the
+    /// With two HSMs, add a third voter without keys, so that changes still work if one HSM is lost. It is removed when the
     /// number of HSMs changes
     #[arg(long)]
     pub(crate) witness: bool,
-    /// Stay until the region is told to stop (SIGTERM, Ctrl-C, strongroom down)
+    /// Stay in the foreground until the region is stopped (SIGTERM, Ctrl-C, strongroom down)
     #[arg(long)]
     pub(crate) foreground: bool,
     /// Don't set up or start the KMS gateway
@@ -53,10 +53,10 @@ pub(crate) struct UpOptions {
     /// The mode of a new region's cluster. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
-    /// Added to ports 2223 and 2224, as with --address [default: its last value, else 0]
+    /// A number that is added to all ports. Changing it moves a region that is down [default: its last value, else 0]
     #[arg(long, value_name = "N")]
     pub(crate) port_offset: Option<u16>,
-    /// For tests alone: a new region's users, admin and crypto_user, get the password `test-password`
+    /// For tests only: a new region's users, admin and crypto_user, get the password `test-password`
     #[arg(long, env = "STRONGROOM_TEST_CREDENTIALS",
           value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) test_credentials: bool,

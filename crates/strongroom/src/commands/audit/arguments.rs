@@ -11,7 +11,7 @@ use crate::commands::arguments::RegionOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Show the length of each HSM's log, and how much of it the cluster has agreed on
+    /// Show the length of each HSM's log, and how much of it the cluster has committed
     Status(StatusOptions),
     /// Write each HSM's log to a signed file
     Export(ExportOptions),
@@ -46,10 +46,10 @@ pub(crate) struct ExportOptions {
     /// Only these HSMs' logs
     #[arg(long = "hsm", value_name = "hsm-…")]
     pub(crate) hsms: Vec<String>,
-    /// Where the files go: OUT/hsm-….audit [default: audit in the region's folder]
+    /// Where the files go: OUT/hsm-….audit [default: audit in the region's directory]
     #[arg(long, value_name = "OUT")]
     pub(crate) out: Option<PathBuf>,
-    /// Record an inventory, then verify the new records and add them to this folder or s3://BUCKET/PREFIX
+    /// Record an inventory, then verify the new records and add them to this directory or s3://BUCKET/PREFIX
     #[arg(long, value_name = "PLACE", conflicts_with = "out")]
     pub(crate) archive: Option<String>,
     /// Keep running, and export this often: 30m, 1h, 1d
@@ -97,7 +97,7 @@ pub(crate) struct VerifyOptions {
     /// An HSM of which you have no file, because it was lost before its log was exported. Repeat it for more
     #[arg(long, value_name = "hsm-…")]
     pub(crate) allow_missing: Vec<String>,
-    /// Exported logs, or folders of them. Together they show which records of a lost HSM are missing
+    /// Exported logs, or directories of them. Together they show which records of a lost HSM are missing
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 }
@@ -115,7 +115,7 @@ pub(crate) struct PruneOptions {
 pub(crate) struct TailOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// The HSM to read [default: the first that answers]
+    /// The HSM to read [default: the first that responds]
     #[arg(long, value_name = "hsm-…", default_value = "", hide_default_value = true)]
     pub(crate) hsm: String,
     /// The number of records
@@ -136,7 +136,7 @@ pub(crate) struct QueryOptions {
     /// Exported logs [default: an HSM's, over the network]
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The HSM to read if you give no file [default: the first that answers]
+    /// The HSM to read if you give no file [default: the first that responds]
     #[arg(long, value_name = "hsm-…", default_value = "", hide_default_value = true)]
     pub(crate) hsm: String,
     #[command(flatten)]

@@ -115,6 +115,6 @@ fn print_record(record: &Record, filter: &RecordFilter, as_text: bool) -> Result
     match written {
         // The reader has closed the pipe.
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-        written => written.map_err(Error::io("writing")),
+        written => written.map_err(Error::io("cannot print the records")),
     }
 }

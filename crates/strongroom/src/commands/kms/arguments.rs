@@ -50,7 +50,7 @@ pub(crate) struct GatewayOptions {
     /// The key that encrypts for Kubernetes: an alias, id or ARN
     #[arg(long, value_name = "KEY", default_value = "alias/kubernetes")]
     pub(crate) kubernetes_key: String,
-    /// Write an event for each call to files in this folder
+    /// Write an event for each call to files in this directory
     #[arg(long, value_name = "DIR")]
     pub(crate) events: Option<PathBuf>,
     /// Delete the oldest event files beyond this size [default: keep all]
@@ -176,7 +176,7 @@ fn prefix(text: &str) -> Result<String, &'static str> {
         {
             Ok(format!("/{path}"))
         }
-        _ => Err("a prefix has at most 116 letters, digits and /_-"),
+        _ => Err("expected at most 116 letters, digits and /_-"),
     }
 }
 
@@ -185,5 +185,5 @@ fn socket(text: &str) -> Result<PathBuf, &'static str> {
         .strip_prefix("unix://")
         .filter(|path| path.starts_with('/') && !path.starts_with("/@"));
     path.map(PathBuf::from)
-        .ok_or("give a file's absolute path, as in unix:///run/strongroom-kms/kms.sock")
+        .ok_or("expected an absolute path, as in unix:///run/strongroom-kms/kms.sock")
 }

@@ -26,7 +26,7 @@ const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
 /// Runs the command, or a gateway until it is told to stop.
 pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
     let is_locked = strongroom_crypto::memory::protect_plaintext()
-        .map_err(Error::io("protecting this process"))?;
+        .map_err(Error::io("cannot protect this process's memory"))?;
     let region = options.dir.as_deref().map(Region::at);
     if let Some(command) = &options.command {
         return account::run(&log_in(region.as_ref())?, command);
@@ -37,7 +37,7 @@ pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
         parent.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
     }
     let (gateway, wait_for_stop) = started?;
-    gateway.serve(wait_for_stop).map_err(Error::io("serving"))?;
+    gateway.serve(wait_for_stop).map_err(Error::io("cannot serve"))?;
     tracing::info!("stopped");
     Ok(())
 }
