@@ -69,7 +69,7 @@ fn a_cluster_is_initialised_once_and_only_with_what_its_owner_signed() {
         signed_certificate: owner.trust_anchor.clone(),
         trust_anchor: owner.trust_anchor.clone(),
     };
-    assert!(refused(swapped).contains("not over this cluster's key"));
+    assert!(refused(swapped).contains("not for this cluster's key"));
     assert!(refused(Initialize::default()).contains("PEM"));
     assert_eq!(hsm.status().phase(), ClusterPhase::Uninitialized);
     assert!(hsm.client().is_err());
@@ -182,7 +182,7 @@ fn other_options_than_the_first_starts_are_refused() {
     hsm.child.wait().unwrap();
     for (options, part) in [
         (["--personality", "token"], "personality"),
-        (["--hsm-id", "hsm-abcdefghijk"], "lives there"),
+        (["--hsm-id", "hsm-abcdefghijk"], "check the directory and the HSM id"),
         (["--cluster-id", "cluster-abcdefghijk"], "belongs to cluster-"),
         (["--seal", "passphrase"], "terminal"),
     ] {

@@ -150,6 +150,6 @@ fn down_after_a_kill_finds_nothing_left_to_stop() {
     let region = Region::up();
     region.kill();
     let said = region.ok("down");
-    assert!(said.contains("does not run") || said.contains("stopped"), "{said}");
-    assert!(region.ok("down").contains("does not run"));
+    assert!(said.contains("is not running") || said.contains("stopped"), "{said}");
+    assert!(region.ok("down").contains("is not running"));
 }
