@@ -42,14 +42,10 @@ pub struct StoredRange {
 
 /// Reads the audit records that are committed to disk, from any thread, beside the writer.
 pub struct AuditReader {
-    readers: ReaderPool,
+    pub(crate) readers: ReaderPool,
 }
 
 impl AuditReader {
-    pub(crate) fn new(readers: ReaderPool) -> Self {
-        Self { readers }
-    }
-
     /// Consecutive records starting at `from`, up to `bytes_max` bytes of bodies but at least one.
     ///
     /// # Errors
@@ -100,6 +96,7 @@ pub(crate) fn check(
     head: &StoreHead,
     from: u64,
 ) -> Result<(), Error> {
+    let tampered = |sequence, reason| Error::tampered("audit", sequence, reason);
     let mut chain = head.audit_pruned;
     let from = from.max(chain.sequence + 1);
     if from > chain.sequence + 1 {
@@ -115,18 +112,13 @@ pub(crate) fn check(
             return Err(missing(chain.sequence + 1));
         }
         if !record.follows(&chain) {
-            return Err(Error::tampered(
-                "audit",
-                record.sequence,
-                "the audit hash chain is broken",
-            ));
+            return Err(tampered(record.sequence, "the audit hash chain is broken"));
         }
         chain = record.chain();
         Ok(())
     })?;
     if chain != head.audit {
-        return Err(Error::tampered(
-            "audit",
+        return Err(tampered(
             head.audit.sequence,
             "the audit chain does not end at the position recorded in the store's head",
         ));

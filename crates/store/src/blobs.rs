@@ -8,14 +8,10 @@ use crate::{Error, ReaderPool, database};
 
 /// Reads the blobs that are committed to disk.
 pub struct BlobReader {
-    readers: ReaderPool,
+    pub(crate) readers: ReaderPool,
 }
 
 impl BlobReader {
-    pub(crate) fn new(readers: ReaderPool) -> Self {
-        Self { readers }
-    }
-
     /// The masked object, `None` if no committed entry left one.
     ///
     /// # Errors

@@ -107,7 +107,7 @@ pub fn read_kept_row(plaintext: &[u8]) -> Option<Vec<u8>> {
 pub fn read_chunks(mut file: &[u8]) -> (Vec<Vec<u8>>, bool) {
     let mut chunks = Vec::new();
     loop {
-        match snapshot_inbox::read_chunk(&mut file) {
+        match snapshot_inbox::read_chunk(&mut file, "fuzz input".as_ref()) {
             Ok(Some(chunk)) => chunks.push(chunk),
             Ok(None) => return (chunks, true),
             Err(_) => return (chunks, false),

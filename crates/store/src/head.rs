@@ -8,11 +8,11 @@ use zeroize::Zeroize;
 
 use crate::audit::{ChainHead, Checkpoint};
 use crate::multiset_hash::MultisetHash;
-use crate::sealing::{RowAddress, Table};
+use crate::sealing::Table;
 use crate::{Error, LogPosition, LogState};
 
 const FORMAT: u32 = 2;
-const NAME: &str = "head";
+pub(crate) const NAME: &str = "head";
 
 /// Bytes of a record's key in the database.
 pub(crate) const RECORD_KEY_BYTES: usize = 16;
@@ -118,18 +118,12 @@ impl StoreHead {
         }
     }
 
-    /// The head's place.
-    pub(crate) fn place() -> RowAddress<'static> {
-        RowAddress { table: Table::Meta, key: NAME.as_bytes(), version: 0 }
-    }
-
-    /// Its row's name.
-    pub(crate) fn name() -> &'static str {
-        NAME
+    /// The error for a head that fails a check.
+    pub(crate) fn tampered(reason: &'static str) -> Error {
+        Error::tampered("meta", NAME, reason)
     }
 
     pub(crate) fn to_message(&self) -> HeadMessage {
-        let position = |position: Option<LogPosition>| position.map(PositionMessage::from);
         HeadMessage {
             format: FORMAT,
             index: self.index.0,
@@ -140,10 +134,10 @@ impl StoreHead {
             clean: self.clean,
             names_key: self.keys.names.to_vec(),
             tally_key: self.keys.tally.to_vec(),
-            applied: position(self.applied),
-            purged: position(self.log.purged),
-            last: position(self.log.last),
-            committed: position(self.committed),
+            applied: self.applied,
+            purged: self.log.purged,
+            last: self.log.last,
+            committed: self.committed,
             vote: self.vote.clone(),
             memberships: self.memberships,
             kept: self.kept,
@@ -161,25 +155,18 @@ impl StoreHead {
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
-        let wrong = || Error::tampered("meta", NAME, "the data cannot be decoded");
+        let wrong = || Self::tampered("the data cannot be decoded");
         let message = HeadMessage::decode(bytes).map_err(|_| wrong())?;
         if message.format != FORMAT {
-            return Err(Error::tampered(
-                "meta",
-                NAME,
-                "its format version differs from the database's",
-            ));
+            return Err(Self::tampered("its format version differs from the database's"));
         }
         let tally = |sum: &[u8], rows| MultisetHash::from_parts(sum, rows).ok_or_else(wrong);
         let hash = |bytes: &[u8]| bytes.try_into().map_err(|_| wrong());
         Ok(Self {
             index: LogIndex(message.index),
-            applied: message.applied.map(LogPosition::from),
-            log: LogState {
-                purged: message.purged.map(LogPosition::from),
-                last: message.last.map(LogPosition::from),
-            },
-            committed: message.committed.map(LogPosition::from),
+            applied: message.applied,
+            log: LogState { purged: message.purged, last: message.last },
+            committed: message.committed,
             vote: message.vote.clone(),
             memberships: message.memberships,
             kept: message.kept,
@@ -225,13 +212,13 @@ pub(crate) struct HeadMessage {
     #[prost(bytes = "vec", tag = "10")]
     tally_key: Vec<u8>,
     #[prost(message, optional, tag = "11")]
-    applied: Option<PositionMessage>,
+    applied: Option<LogPosition>,
     #[prost(message, optional, tag = "12")]
-    purged: Option<PositionMessage>,
+    purged: Option<LogPosition>,
     #[prost(message, optional, tag = "13")]
-    last: Option<PositionMessage>,
+    last: Option<LogPosition>,
     #[prost(message, optional, tag = "14")]
-    committed: Option<PositionMessage>,
+    committed: Option<LogPosition>,
     #[prost(bytes = "vec", optional, tag = "15")]
     vote: Option<Vec<u8>>,
     #[prost(uint64, tag = "16")]
@@ -265,28 +252,5 @@ impl Drop for HeadMessage {
     fn drop(&mut self) {
         self.names_key.zeroize();
         self.tally_key.zeroize();
-    }
-}
-
-/// A [`LogPosition`], in heads and in snapshots.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct PositionMessage {
-    #[prost(uint64, tag = "1")]
-    index: u64,
-    #[prost(uint64, tag = "2")]
-    term: u64,
-    #[prost(uint64, tag = "3")]
-    leader: u64,
-}
-
-impl From<LogPosition> for PositionMessage {
-    fn from(position: LogPosition) -> Self {
-        Self { index: position.index, term: position.term, leader: position.leader }
-    }
-}
-
-impl From<PositionMessage> for LogPosition {
-    fn from(message: PositionMessage) -> Self {
-        Self { index: message.index, term: message.term, leader: message.leader }
     }
 }

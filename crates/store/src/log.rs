@@ -16,13 +16,16 @@ use crate::{Error, ReaderPool};
 const NUMBERS_BYTES: usize = 16;
 
 /// Raft's log id: an entry's index, term and leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
 pub struct LogPosition {
     /// Its number, from 0.
+    #[prost(uint64, tag = "1")]
     pub index: u64,
     /// The term of the leader that wrote it.
+    #[prost(uint64, tag = "2")]
     pub term: u64,
     /// That leader's node number.
+    #[prost(uint64, tag = "3")]
     pub leader: u64,
 }
 
@@ -137,14 +140,10 @@ fn clamped(end: u64) -> i64 {
 
 /// Reads the log entries that are committed to disk, from any thread, beside the writer.
 pub struct LogReader {
-    readers: ReaderPool,
+    pub(crate) readers: ReaderPool,
 }
 
 impl LogReader {
-    pub(crate) fn new(readers: ReaderPool) -> Self {
-        Self { readers }
-    }
-
     /// Consecutive entries of `range`, up to `bytes_max` bytes but at least one. Omits purged and unwritten entries.
     ///
     /// # Errors

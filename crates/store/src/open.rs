@@ -11,7 +11,7 @@ use strongroom_vault::{State, codec};
 
 use crate::audit::{self, StartRecord};
 use crate::database::{self, DatabasePresence, signed, unsigned};
-use crate::head::StoreHead;
+use crate::head::{self, StoreHead};
 use crate::multiset_hash::{BackgroundHasher, MultisetHash, RowHash};
 use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
@@ -72,7 +72,7 @@ impl Store {
         snapshot_inbox::clean(folder.path(), kept_file.as_deref())?;
 
         let opener = Arc::new(opener);
-        let reader = BlobReader::new(ReaderPool::new(path.clone(), opener.clone()));
+        let reader = BlobReader { readers: ReaderPool::new(path.clone(), opener.clone()) };
         let store = Self {
             connection,
             inbox: SnapshotInbox::new(folder.path()),
@@ -92,11 +92,8 @@ impl Store {
 }
 
 pub(crate) fn boots(connection: &Connection) -> Result<Vec<BootRow>, Error> {
-    let mut statement =
-        connection.prepare("SELECT boot, salt, state_epoch, audit_epoch FROM boots")?;
-    let mut rows = statement.query([])?;
     let mut boots = Vec::new();
-    while let Some(row) = rows.next()? {
+    each(connection, "SELECT boot, salt, state_epoch, audit_epoch FROM boots", |row| {
         let number = unsigned(row.get(0)?);
         let salt = row.get::<_, Vec<u8>>(1)?;
         let salt = salt
@@ -107,7 +104,8 @@ pub(crate) fn boots(connection: &Connection) -> Result<Vec<BootRow>, Error> {
             state_epoch: unsigned(row.get(2)?),
             audit_epoch: unsigned(row.get(3)?),
         });
-    }
+        Ok(())
+    })?;
     Ok(boots)
 }
 
@@ -131,7 +129,7 @@ pub(crate) fn check(
     opener: &RowOpener,
     path: &Path,
 ) -> Result<(StoreHead, State), Error> {
-    let head = StoreHead::from_bytes(head_row(connection, opener)?.as_bytes())?;
+    let head = read_head(connection, opener)?;
     let mut state = State::new();
     std::thread::scope(|scope| {
         let check_blobs = || blobs(&database::open_reader(path)?, opener, &head);
@@ -149,35 +147,31 @@ pub(crate) fn check(
             Err(_) => blobs(connection, opener, &head),
         }
     })?;
-    check_audit_and_index(connection, opener, &head, &state)?;
+    let checked_from = head.audit.sequence.saturating_sub(AUDIT_ROWS_CHECKED) + 1;
+    audit::check(connection, opener, &head, checked_from)?;
+    if state.applied() != head.index {
+        return Err(StoreHead::tampered("the records do not match the recorded log index"));
+    }
     Ok((head, state))
 }
 
-/// The head's plaintext.
-pub(crate) fn head_row(connection: &Connection, opener: &RowOpener) -> Result<SecretBytes, Error> {
-    let sealed: Vec<u8> = connection
-        .query_row("SELECT sealed FROM meta WHERE name = ?1", [StoreHead::name()], |row| row.get(0))
-        .optional()?
-        .ok_or_else(|| Error::tampered("meta", StoreHead::name(), "the data is missing"))?;
-    opener.open(&StoreHead::place(), &sealed)
+/// Reads and decodes the head.
+pub(crate) fn read_head(connection: &Connection, opener: &RowOpener) -> Result<StoreHead, Error> {
+    StoreHead::from_bytes(meta_row(connection, opener, head::NAME, 0)?.as_bytes())
 }
 
-fn check_audit_and_index(
+/// Reads and decrypts a row of the table `meta`, which must have this version.
+pub(crate) fn meta_row(
     connection: &Connection,
     opener: &RowOpener,
-    head: &StoreHead,
-    state: &State,
-) -> Result<(), Error> {
-    let checked_from = head.audit.sequence.saturating_sub(AUDIT_ROWS_CHECKED) + 1;
-    audit::check(connection, opener, head, checked_from)?;
-    if state.applied() != head.index {
-        return Err(Error::tampered(
-            "meta",
-            StoreHead::name(),
-            "the records do not match the recorded log index",
-        ));
-    }
-    Ok(())
+    name: &str,
+    version: u64,
+) -> Result<SecretBytes, Error> {
+    let sealed: Vec<u8> = connection
+        .query_row("SELECT sealed FROM meta WHERE name = ?1", [name], |row| row.get(0))
+        .optional()?
+        .ok_or_else(|| Error::tampered("meta", name, "the data is missing"))?;
+    opener.open(&RowAddress::meta(name, version), &sealed)
 }
 
 /// Checks the vault's records, and hands each to `load`.
@@ -247,16 +241,16 @@ fn check_log(connection: &Connection, opener: &RowOpener, head: &StoreHead) -> R
     let within = applied.is_none_or(|applied| applied < head.log.next_index())
         && head.log.purged.is_none_or(|purged| applied >= Some(purged.index));
     if !within {
-        return Err(Error::tampered(
-            "meta",
-            StoreHead::name(),
-            "the applied position is outside the log",
-        ));
+        return Err(StoreHead::tampered("the applied position is outside the log"));
     }
     Ok(())
 }
 
-fn same(found: MultisetHash, head: MultisetHash, table: &'static str) -> Result<(), Error> {
+pub(crate) fn same(
+    found: MultisetHash,
+    head: MultisetHash,
+    table: &'static str,
+) -> Result<(), Error> {
     if found == head {
         return Ok(());
     }

@@ -9,11 +9,12 @@ use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use prost::Message;
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::Connection;
 use strongroom_crypto::{Hash, Hasher};
 
-use crate::head::{PositionMessage, StoreHead};
-use crate::sealing::{RowAddress, RowOpener, Table};
+use crate::head::StoreHead;
+use crate::open::meta_row;
+use crate::sealing::RowOpener;
 use crate::snapshot_inbox::{FileChunks, PREFIX};
 use crate::{Error, LogPosition, ReceivedSnapshot, Store};
 
@@ -84,29 +85,21 @@ impl Store {
         std::fs::rename(received.path(), &path).map_err(Error::io(&path))?;
         self.folder.sync_file(&path)?;
         let (membership, secrets) = (membership.to_vec(), secrets.to_vec());
-        let kept = RetainedSnapshot { path, position, membership, secrets };
-        let row = RetainedSnapshotMessage {
-            length,
-            digest,
-            position,
-            membership: kept.membership.clone(),
-            secrets: kept.secrets.clone(),
-        };
-        let row = row.encode();
+        let row =
+            RetainedSnapshotRow { length, digest, position: Some(position), membership, secrets };
         let written = self.transact(false, |writer| {
-            writer.membership(&kept.membership)?;
-            writer.kept(&row)?;
-            writer.forget_log_up_to(position)?;
-            writer.stands_at(position);
-            Ok(())
+            writer.membership(&row.membership)?;
+            writer.kept(&row.encode_to_vec())?;
+            writer.stands_at(position)
         });
         if matches!(written, Err(Error::Full)) {
             // For the next attempt.
-            std::fs::rename(&kept.path, received.path()).map_err(Error::io(&kept.path))?;
+            std::fs::rename(&path, received.path()).map_err(Error::io(&path))?;
         }
         written?;
-        self.membership = Some(kept.membership.clone());
-        self.kept = Some(kept);
+        let RetainedSnapshotRow { membership, secrets, .. } = row;
+        self.membership = Some(membership.clone());
+        self.kept = Some(RetainedSnapshot { path, position, membership, secrets });
         if version > 1 {
             let old = self.folder.path().join(file_name(version - 1));
             // The next start removes any leftover.
@@ -120,11 +113,6 @@ impl Store {
     pub fn kept(&self) -> Option<&RetainedSnapshot> {
         self.kept.as_ref()
     }
-}
-
-/// The row's place.
-pub(crate) fn place(version: u64) -> RowAddress<'static> {
-    RowAddress { table: Table::Meta, key: NAME.as_bytes(), version }
 }
 
 /// The file of a version.
@@ -142,13 +130,10 @@ pub(crate) fn read(
     if head.kept == 0 {
         return Ok(None);
     }
-    let wrong = |reason| Error::tampered("meta", NAME, reason);
-    let sealed: Vec<u8> = connection
-        .query_row("SELECT sealed FROM meta WHERE name = ?1", [NAME], |row| row.get(0))
-        .optional()?
-        .ok_or_else(|| wrong("the data is missing"))?;
-    let row = parse(opener.open(&place(head.kept), &sealed)?.as_bytes())
-        .ok_or_else(|| wrong("the data cannot be decoded"))?;
+    let wrong = || Error::tampered("meta", NAME, "the data cannot be decoded");
+    let row = meta_row(connection, opener, NAME, head.kept)?;
+    let row = RetainedSnapshotRow::decode(row.as_bytes()).map_err(|_| wrong())?;
+    let position = row.position.ok_or_else(wrong)?;
     let name = file_name(head.kept);
     let path = folder.join(&name);
     let other = |reason| Error::tampered("file", &name, reason);
@@ -158,43 +143,14 @@ pub(crate) fn read(
     if digest(&path)? != (row.length, row.digest) {
         return Err(other("the snapshot file does not match its recorded length and hash"));
     }
-    let RetainedSnapshotMessage { position, membership, secrets, .. } = row;
+    let RetainedSnapshotRow { membership, secrets, .. } = row;
     Ok(Some(RetainedSnapshot { path, position, membership, secrets }))
 }
 
-/// The row's plaintext taken apart.
-fn parse(bytes: &[u8]) -> Option<RetainedSnapshotMessage> {
-    let RetainedSnapshotRow { length, digest, position, membership, secrets } =
-        RetainedSnapshotRow::decode(bytes).ok()?;
-    Some(RetainedSnapshotMessage {
-        length,
-        digest,
-        position: position?.into(),
-        membership,
-        secrets,
-    })
-}
-
-/// The row as [`parse`] takes it, and as it is written.
+/// A valid row, encoded again.
 pub(crate) fn rewritten(bytes: &[u8]) -> Option<Vec<u8>> {
-    parse(bytes).map(|row| row.encode())
-}
-
-/// The row's content.
-struct RetainedSnapshotMessage {
-    length: u64,
-    digest: Vec<u8>,
-    position: LogPosition,
-    membership: Vec<u8>,
-    secrets: Vec<u8>,
-}
-
-impl RetainedSnapshotMessage {
-    fn encode(self) -> Vec<u8> {
-        let Self { length, digest, position, membership, secrets } = self;
-        let position = Some(position.into());
-        RetainedSnapshotRow { length, digest, position, membership, secrets }.encode_to_vec()
-    }
+    let row = RetainedSnapshotRow::decode(bytes).ok()?;
+    row.position.map(|_| row.encode_to_vec())
 }
 
 /// A file's length and SHA-256.
@@ -220,7 +176,7 @@ struct RetainedSnapshotRow {
     #[prost(bytes = "vec", tag = "2")]
     digest: Vec<u8>,
     #[prost(message, optional, tag = "3")]
-    position: Option<PositionMessage>,
+    position: Option<LogPosition>,
     #[prost(bytes = "vec", tag = "4")]
     membership: Vec<u8>,
     /// Empty in an older store.

@@ -203,7 +203,7 @@ impl DamagedStore {
             return Err(Error::Unsalvageable("the store is empty"));
         }
         let opener = RowOpener::new(Arc::clone(secrets), open::boots(&connection)?);
-        let head = StoreHead::from_bytes(open::head_row(&connection, &opener)?.as_bytes())?;
+        let head = open::read_head(&connection, &opener)?;
         let mut blob_rows = HashMap::new();
         damage(each(&connection, "SELECT id, rowid FROM blobs NOT INDEXED", |row| {
             if let Ok(id) = row.get(0) {

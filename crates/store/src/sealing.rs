@@ -64,7 +64,12 @@ pub struct RowAddress<'a> {
     pub version: u64,
 }
 
-impl RowAddress<'_> {
+impl<'a> RowAddress<'a> {
+    /// A row of the table `meta`.
+    pub(crate) fn meta(name: &'a str, version: u64) -> Self {
+        Self { table: Table::Meta, key: name.as_bytes(), version }
+    }
+
     /// The row for messages to people: text as text, numbers as numbers, others in hexadecimal.
     fn name(&self) -> String {
         match (self.table, self.key.try_into()) {

@@ -22,6 +22,7 @@ const FORMAT: u32 = 2;
 
 /// The alphabet of AWS's identifiers: `[2-7a-z]`, 5 bits each.
 const ID_ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
+/// Characters after `hsm-` and `cluster-`: AWS's pattern is `[2-7a-zA-Z]{11,16}`.
 const ID_CHARS: usize = 11;
 
 /// The root secrets of one HSM.
@@ -306,7 +307,7 @@ fn locked(bytes: &[u8]) -> Result<LockedBytes, Error> {
 ///
 /// # Errors
 /// If the backend fails.
-pub fn random_id(prefix: &str) -> Result<String, Error> {
+pub fn random_id(prefix: &str) -> Result<String, strongroom_crypto::Error> {
     let mut bytes = Zeroizing::new([0; ID_CHARS]);
     random(&mut *bytes)?;
     let chars = bytes.iter().map(|byte| char::from(ID_ALPHABET[usize::from(byte % 32)]));

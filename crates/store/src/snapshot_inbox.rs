@@ -47,11 +47,7 @@ impl SnapshotInbox {
             .mode(0o600)
             .open(&path)
             .map_err(Error::io(&path))?;
-        Ok(IncomingSnapshot {
-            temporary: TemporaryFile(path),
-            file: BufWriter::new(file),
-            chunks: 0,
-        })
+        Ok(IncomingSnapshot { temporary: TemporaryFile(path), file: BufWriter::new(file) })
     }
 }
 
@@ -59,16 +55,9 @@ impl SnapshotInbox {
 pub struct IncomingSnapshot {
     temporary: TemporaryFile,
     file: BufWriter<File>,
-    chunks: u64,
 }
 
 impl IncomingSnapshot {
-    /// How many chunks have come.
-    #[must_use]
-    pub fn chunks(&self) -> u64 {
-        self.chunks
-    }
-
     /// Adds the next chunk, as its sender sealed it.
     ///
     /// # Errors
@@ -80,7 +69,6 @@ impl IncomingSnapshot {
         let path = &self.temporary.0;
         self.file.write_all(&(chunk.len() as u32).to_be_bytes()).map_err(Error::io(path))?;
         self.file.write_all(chunk).map_err(Error::io(path))?;
-        self.chunks += 1;
         Ok(())
     }
 
@@ -140,43 +128,27 @@ impl FileChunks {
 }
 
 /// The next chunk of a file; `None` at its end.
-pub(crate) fn read_chunk(file: &mut impl Read) -> Result<Option<Vec<u8>>, ChunkError> {
+pub(crate) fn read_chunk(file: &mut impl Read, path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let mut length = [0; 4];
     // No bytes mean the end; a partial length is an error.
-    if file.read(&mut length[..1])? == 0 {
+    if file.read(&mut length[..1]).map_err(Error::io(path))? == 0 {
         return Ok(None);
     }
-    file.read_exact(&mut length[1..])?;
+    file.read_exact(&mut length[1..]).map_err(Error::io(path))?;
     let length = u32::from_be_bytes(length) as usize;
     if length > SEALED_CHUNK_BYTES_MAX {
-        return Err(ChunkError::TooLong);
+        return Err(Error::Snapshot("a chunk is too long"));
     }
     let mut chunk = vec![0; length];
-    file.read_exact(&mut chunk)?;
+    file.read_exact(&mut chunk).map_err(Error::io(path))?;
     Ok(Some(chunk))
-}
-
-/// Why a file has no further chunk.
-pub(crate) enum ChunkError {
-    TooLong,
-    Io(std::io::Error),
-}
-
-impl From<std::io::Error> for ChunkError {
-    fn from(error: std::io::Error) -> Self {
-        Self::Io(error)
-    }
 }
 
 impl Iterator for FileChunks {
     type Item = Result<Vec<u8>, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let chunk = read_chunk(&mut self.file).map_err(|error| match error {
-            ChunkError::TooLong => Error::Snapshot("a chunk is too long"),
-            ChunkError::Io(error) => Error::io(&self.path)(error),
-        });
-        chunk.transpose()
+        read_chunk(&mut self.file, &self.path).transpose()
     }
 }
 

@@ -98,7 +98,7 @@ impl Store {
     /// A reader of the log, for other threads.
     #[must_use]
     pub fn log_reader(&self) -> LogReader {
-        LogReader::new(ReaderPool::new(self.path.clone(), self.opener.clone()))
+        LogReader { readers: ReaderPool::new(self.path.clone(), self.opener.clone()) }
     }
 
     /// The inbox for peers' snapshots, for other threads.
@@ -118,7 +118,7 @@ impl Store {
     /// A reader of the audit chain, for other threads.
     #[must_use]
     pub fn audit_reader(&self) -> AuditReader {
-        AuditReader::new(ReaderPool::new(self.path.clone(), self.opener.clone()))
+        AuditReader { readers: ReaderPool::new(self.path.clone(), self.opener.clone()) }
     }
 
     /// The audit chain's extent.

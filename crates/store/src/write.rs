@@ -8,9 +8,11 @@ use rusqlite::{Connection, ErrorCode, OptionalExtension};
 use strongroom_vault::{LogIndex, ObjectId, StateChange};
 use zeroize::Zeroizing;
 
-use crate::audit::{AllowanceRecord, ChangeRecord, PruneRequest, PrunedRecord, RecordKind};
+use crate::audit::{
+    AllowanceRecord, ChangeRecord, InstallRecord, PruneRequest, PrunedRecord, RecordKind,
+};
 use crate::database::{signed, unsigned};
-use crate::head::StoreHead;
+use crate::head::{self, StoreHead};
 use crate::multiset_hash::{MultisetHash, RowHash};
 use crate::sealing::{RowAddress, RowOpener, RowSealer, Table};
 use crate::signer::AuditSigner;
@@ -119,10 +121,7 @@ impl<'a> TransactionWriter<'a> {
         if let Some(time_ms) = batch.checkpoint_ms {
             self.checkpoint(time_ms)?;
         }
-        match batch.purge_to {
-            Some(position) => self.purge(position),
-            None => Ok(()),
-        }
+        batch.purge_to.map_or(Ok(()), |position| self.purge(position))
     }
 
     /// Truncates the log from `from`.
@@ -188,10 +187,9 @@ impl<'a> TransactionWriter<'a> {
             self.clear()?;
         }
         for (key, latest) in net.records {
-            match latest {
-                Some((value, index)) => self.put_record(key, value, index)?,
-                None => self.put(Table::Records, &self.head.record_key(key), None)?,
-            }
+            let record = latest.map(|(value, index)| (join_record(key, value), index));
+            let latest = record.as_ref().map(|(plaintext, index)| (plaintext.as_slice(), *index));
+            self.put(Table::Records, &self.head.record_key(key), latest)?;
         }
         for (id, latest) in net.blobs {
             self.put(Table::Blobs, &id.0, latest)?;
@@ -219,31 +217,40 @@ impl<'a> TransactionWriter<'a> {
             return Err(Error::Bug("an applied entry is not in the log"));
         }
         self.head.applied = Some(position);
-        match membership {
-            Some(membership) => self.membership(membership),
-            None => Ok(()),
-        }
+        membership.map_or(Ok(()), |membership| self.membership(membership))
     }
 
     pub(crate) fn membership(&mut self, membership: &[u8]) -> Result<(), Error> {
         self.head.memberships += 1;
-        let sealed = self.sealer.seal(&membership::place(self.head.memberships), membership)?;
-        self.meta(membership::NAME, sealed)
+        self.meta(membership::NAME, self.head.memberships, membership)
     }
 
     /// Writes the row of a witness's snapshot.
     pub(crate) fn kept(&mut self, row: &[u8]) -> Result<(), Error> {
         self.head.kept += 1;
-        let sealed = self.sealer.seal(&retained_snapshot::place(self.head.kept), row)?;
-        self.meta(retained_snapshot::NAME, sealed)
+        self.meta(retained_snapshot::NAME, self.head.kept, row)
     }
 
-    /// A snapshot has taken the state's place.
-    pub(crate) fn stands_at(&mut self, snapshot: LogPosition) {
+    /// Records an installed snapshot and its members, and moves the store to its position.
+    pub(crate) fn installed(
+        &mut self,
+        record: &InstallRecord,
+        membership: &[u8],
+        position: LogPosition,
+    ) -> Result<(), Error> {
+        self.membership(membership)?;
+        self.audit(RecordKind::Install, &record.encode_to_vec())?;
+        self.stands_at(position)
+    }
+
+    /// A snapshot has taken the state's place, and that of the log up to it.
+    pub(crate) fn stands_at(&mut self, snapshot: LogPosition) -> Result<(), Error> {
+        self.forget_log_up_to(snapshot)?;
         self.head.applied = Some(snapshot);
         if self.head.committed.is_none_or(|committed| committed.index < snapshot.index) {
             self.head.committed = Some(snapshot);
         }
+        Ok(())
     }
 
     /// Appends the record of a change or an event, numbered if it is a management record.
@@ -336,7 +343,7 @@ impl<'a> TransactionWriter<'a> {
     }
 
     /// Trims the log after a snapshot. Later entries stay only if the log has the snapshot's entry.
-    pub(crate) fn forget_log_up_to(&mut self, snapshot: LogPosition) -> Result<(), Error> {
+    fn forget_log_up_to(&mut self, snapshot: LogPosition) -> Result<(), Error> {
         let LogState { purged, last } = self.head.log;
         let (first, next) = (self.head.log.first_index(), self.head.log.next_index());
         let has_it = purged == Some(snapshot)
@@ -369,23 +376,17 @@ impl<'a> TransactionWriter<'a> {
     }
 
     /// Writes the head: the last thing before the commit.
-    pub(crate) fn finish(self) -> Result<(), Error> {
+    pub(crate) fn finish(mut self) -> Result<(), Error> {
         let plaintext = Zeroizing::new(self.head.to_message().encode_to_vec());
-        let sealed = self.sealer.seal(&StoreHead::place(), &plaintext)?;
-        self.meta(StoreHead::name(), sealed)
+        self.meta(head::NAME, 0, &plaintext)
     }
 
-    fn meta(&self, name: &str, sealed: Vec<u8>) -> Result<(), Error> {
+    fn meta(&mut self, name: &str, version: u64, plaintext: &[u8]) -> Result<(), Error> {
+        let sealed = self.sealer.seal(&RowAddress::meta(name, version), plaintext)?;
         self.connection
             .prepare_cached("INSERT OR REPLACE INTO meta(name, sealed) VALUES (?1, ?2)")?
             .execute((name, sealed))?;
         Ok(())
-    }
-
-    /// Writes or replaces a record.
-    fn put_record(&mut self, key: &[u8], value: &[u8], index: LogIndex) -> Result<(), Error> {
-        let plaintext = join_record(key, value);
-        self.put(Table::Records, &self.head.record_key(key), Some((&plaintext, index)))
     }
 
     /// Writes a record of a snapshot, which has each once.

@@ -1,5 +1,6 @@
 //! Reading a snapshot out of a store, beside its writer.
 
+use std::mem::{replace, take};
 use std::sync::Arc;
 
 use rusqlite::Connection;
@@ -10,7 +11,7 @@ use super::stream::SnapshotEncoder;
 use crate::database::{self, unsigned};
 use crate::head::StoreHead;
 use crate::multiset_hash::{MultisetHash, RowHash};
-use crate::open::head_row;
+use crate::open::{read_head, same};
 use crate::sealing::{RowAddress, RowOpener, Table};
 use crate::{Error, Store, membership};
 
@@ -52,7 +53,7 @@ impl SnapshotReader {
     fn new(connection: Connection, opener: Arc<RowOpener>) -> Result<Option<Self>, Error> {
         // Lasts until the connection is closed; the first read fixes what it sees.
         connection.execute_batch("BEGIN")?;
-        let head = StoreHead::from_bytes(head_row(&connection, &opener)?.as_bytes())?;
+        let head = read_head(&connection, &opener)?;
         let Some(position) = head.applied else { return Ok(None) };
         let membership = membership::read(&connection, &opener, &head)?.unwrap_or_default();
         let header = SnapshotHeader {
@@ -76,7 +77,7 @@ impl SnapshotReader {
     fn next_chunk(&mut self) -> Result<Option<SecretBytes>, Error> {
         while !self.encoder.is_full() {
             // An error leaves the stage as `Failed`.
-            self.stage = match std::mem::replace(&mut self.stage, ReadStage::Failed) {
+            self.stage = match replace(&mut self.stage, ReadStage::Failed) {
                 ReadStage::Records(after) => self.records(after)?,
                 ReadStage::Blobs(after) => self.blobs(after)?,
                 ReadStage::Rest => {
@@ -107,7 +108,7 @@ impl SnapshotReader {
                 return Ok(ReadStage::Records(after));
             }
         }
-        same(&mut self.tally, self.head.records, "records")?;
+        same(take(&mut self.tally), self.head.records, "records")?;
         Ok(ReadStage::Blobs(0))
     }
 
@@ -126,18 +127,10 @@ impl SnapshotReader {
                 return Ok(ReadStage::Blobs(row.get(0)?));
             }
         }
-        same(&mut self.tally, self.head.blobs, "blobs")?;
+        same(take(&mut self.tally), self.head.blobs, "blobs")?;
         self.encoder.finish()?;
         Ok(ReadStage::Rest)
     }
-}
-
-/// Whether all rows of a table came; the next table's are counted from zero.
-fn same(found: &mut MultisetHash, head: MultisetHash, table: &'static str) -> Result<(), Error> {
-    if std::mem::take(found) == head {
-        return Ok(());
-    }
-    Err(Error::tampered(table, "all", "a row is missing, outdated or from another store"))
 }
 
 impl Iterator for SnapshotReader {

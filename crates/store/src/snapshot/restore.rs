@@ -1,14 +1,13 @@
 //! Initialises a store from a backup.
 
-use prost::Message;
 use strongroom_crypto::SecretBytes;
 use strongroom_vault::{ObjectId, State};
 
 use super::SnapshotHeader;
 use super::stream::{SnapshotDecoder, SnapshotItem};
-use crate::audit::{InstallRecord, RecordKind};
+use crate::audit::InstallRecord;
 use crate::sealing::Table;
-use crate::{DataDirectory, Error, LogPosition, Store, database};
+use crate::{Error, LogPosition, Store, database};
 
 /// A restored store's initial content.
 pub struct InitialContent {
@@ -35,8 +34,9 @@ impl Store {
         database::widen_cache(&self.connection)?;
         let restored = self.transact(false, |writer| {
             writer.clear()?;
-            let (mut state, mut blobs) = (State::new(), 0);
-            let (header, digest) = read(chunks, &mut state, |header, id, blob| {
+            let mut blobs = 0;
+            let (state, header, digest) = read(chunks, |header, item| {
+                let SnapshotItem::Blob { id, blob } = item else { return Ok(()) };
                 blobs += 1;
                 writer.insert(Table::Blobs, &id.0, blob, header.index)
             })?;
@@ -51,10 +51,7 @@ impl Store {
             }
             let record =
                 InstallRecord { before: 0, index: header.index.0, digest: digest.to_vec() };
-            writer.membership(&membership)?;
-            writer.audit(RecordKind::Install, &record.encode_to_vec())?;
-            writer.forget_log_up_to(position)?;
-            writer.stands_at(position);
+            writer.installed(&record, &membership, position)?;
             writer.head.vote = None;
             writer.head.committed = Some(position);
             writer.head.index = state.applied();
@@ -63,12 +60,6 @@ impl Store {
         database::usual_cache(&self.connection)?;
         self.membership = Some(restored?);
         Ok(())
-    }
-
-    /// Whether a folder has a store, open or not.
-    #[must_use]
-    pub fn exists(folder: &DataDirectory) -> bool {
-        folder.path().join(database::FILE).exists()
     }
 }
 
@@ -80,38 +71,36 @@ pub fn read_state(
     chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
     mut body: impl FnMut(ObjectId, &[u8]),
 ) -> Result<State, Error> {
-    let mut state = State::new();
-    read(chunks, &mut state, |_, id, blob| {
-        body(id, blob);
+    let (state, ..) = read(chunks, |_, item| {
+        if let SnapshotItem::Blob { id, blob } = item {
+            body(id, blob);
+        }
         Ok(())
     })?;
     Ok(state)
 }
 
-/// Reads all of a snapshot: its records into `state`, its blobs to `blob`. Gives its header and digest.
-fn read(
+/// Reads and checks all of a snapshot, and passes each item to `visit`. Returns its state, header and digest.
+pub(super) fn read(
     chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
-    state: &mut State,
-    mut blob: impl FnMut(&SnapshotHeader, ObjectId, &[u8]) -> Result<(), Error>,
-) -> Result<(SnapshotHeader, [u8; 32]), Error> {
-    let mut decoder = SnapshotDecoder::new();
+    mut visit: impl FnMut(&SnapshotHeader, SnapshotItem<'_>) -> Result<(), Error>,
+) -> Result<(State, SnapshotHeader, [u8; 32]), Error> {
+    let (mut decoder, mut state) = (SnapshotDecoder::new(), State::new());
     let (mut header, mut digest) = (None, None);
     for chunk in chunks {
         decoder.push(chunk?.as_bytes())?;
         while let Some(item) = decoder.next()? {
-            match item {
-                SnapshotItem::Header(found) => header = Some(found),
+            match &item {
+                SnapshotItem::Header(found) => header = Some(found.clone()),
                 SnapshotItem::Record { key, value } => state.load(key, value).map_err(|_| {
                     Error::Snapshot("it contains a record that this version cannot read")
                 })?,
-                SnapshotItem::Blob { id, blob: body } => {
-                    let header = header
-                        .as_ref()
-                        .ok_or(Error::Bug("a snapshot row came before the header"))?;
-                    blob(header, id, body)?;
-                }
-                SnapshotItem::End { digest: found } => digest = Some(found),
+                SnapshotItem::Blob { .. } => {}
+                SnapshotItem::End { digest: found } => digest = Some(*found),
             }
+            let header =
+                header.as_ref().ok_or(Error::Bug("a snapshot row came before the header"))?;
+            visit(header, item)?;
         }
     }
     let (Some(header), Some(digest)) = (header, digest.filter(|_| decoder.has_ended())) else {
@@ -121,5 +110,5 @@ fn read(
     if state.applied() != header.index {
         return Err(Error::Snapshot("the records do not match the recorded log index"));
     }
-    Ok((header, digest))
+    Ok((state, header, digest))
 }

@@ -15,9 +15,8 @@ use strongroom_vault::{LogIndex, ObjectId};
 use zeroize::Zeroizing;
 
 use super::SnapshotHeader;
-use crate::Error;
-use crate::head::PositionMessage;
 use crate::write::split_record;
+use crate::{Error, LogPosition};
 
 /// A chunk's size limit.
 pub const CHUNK_BYTES_MAX: usize = 1024 * 1024;
@@ -70,7 +69,7 @@ impl SnapshotEncoder {
         let mut encoder = Self { buffer, hasher: Hasher::new(Hash::Sha256) };
         encoder.put(MAGIC);
         let message = HeaderMessage {
-            position: Some(header.position.into()),
+            position: Some(header.position),
             membership: header.membership.clone(),
             index: header.index.0,
             records: header.records,
@@ -283,7 +282,7 @@ impl SnapshotDecoder {
 fn header(bytes: &[u8]) -> Option<SnapshotHeader> {
     let message = HeaderMessage::decode(bytes).ok()?;
     Some(SnapshotHeader {
-        position: message.position?.into(),
+        position: message.position?,
         membership: message.membership,
         index: LogIndex(message.index),
         records: message.records,
@@ -294,7 +293,7 @@ fn header(bytes: &[u8]) -> Option<SnapshotHeader> {
 #[derive(Clone, PartialEq, Message)]
 struct HeaderMessage {
     #[prost(message, optional, tag = "1")]
-    position: Option<PositionMessage>,
+    position: Option<LogPosition>,
     #[prost(bytes = "vec", tag = "2")]
     membership: Vec<u8>,
     #[prost(uint64, tag = "3")]

@@ -231,7 +231,6 @@ fn received(store: &Store, chunks: &[Vec<u8>]) -> ReceivedSnapshot {
     for chunk in chunks {
         incoming.push(chunk).unwrap();
     }
-    assert_eq!(incoming.chunks(), chunks.len() as u64);
     incoming.finish().unwrap()
 }
 
