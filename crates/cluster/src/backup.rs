@@ -6,6 +6,7 @@ use strongroom_vault::{NodeId, ReplicationError, Replicator as _};
 use crate::disk::{OutgoingChunks, SnapshotSource};
 use crate::node::alone;
 use crate::raft::StoredMembership;
+use crate::storage::DiskJob;
 use crate::{Node, Peer, payload};
 
 /// A restored cluster's log begins after this entry. A joining HSM has none of it, so it gets a snapshot.
@@ -27,7 +28,7 @@ impl Node {
     /// If this node is not in touch, has no state of its own, or its disk fails.
     pub fn read_all(&self) -> Result<SnapshotSource, ReplicationError> {
         self.read_barrier()?;
-        let taken = self.shared.storage.snapshot().blocking_recv();
+        let taken = self.shared.storage.request(DiskJob::Snapshot).blocking_recv();
         let source = taken.map_err(|_| ReplicationError::Stopping)?;
         source.filter(|source| matches!(source.chunks, OutgoingChunks::Plain(_))).ok_or_else(|| {
             ReplicationError::Storage(

@@ -31,6 +31,16 @@ pub(crate) fn from_wire_vote(ballot: &peer::Vote) -> Vote {
     }
 }
 
+/// A vote that a message must have.
+pub(crate) fn required_vote(vote: Option<peer::Vote>) -> Result<Vote, Error> {
+    vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("the vote field is missing"))
+}
+
+/// A log id that a message must have.
+pub(crate) fn required_log_id(place: Option<peer::LogId>) -> Result<LogId, Error> {
+    place.as_ref().map(from_wire_log_id).ok_or(Error::Peer("the log id is missing"))
+}
+
 pub(crate) fn to_append(
     request: AppendEntriesRequest<TypeConfig>,
     kept: Option<LogId>,
@@ -58,17 +68,12 @@ pub(crate) fn to_append(
 pub(crate) fn from_append(
     append: AppendEntries,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
-    let vote =
-        append.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("the vote field is missing"))?;
+    let vote = required_vote(append.vote)?;
     let prev_log_id = append.previous.as_ref().map(from_wire_log_id);
     let mut next = prev_log_id.as_ref().map_or(Some(0), |id| id.index.checked_add(1));
     let mut entries = Vec::with_capacity(append.entries.len());
     for entry in append.entries {
-        let log_id = entry
-            .place
-            .as_ref()
-            .map(from_wire_log_id)
-            .ok_or(Error::Peer("the log id is missing"))?;
+        let log_id = required_log_id(entry.place)?;
         if Some(log_id.index) != next {
             return Err(Error::Peer("the log entries are not consecutive"));
         }
@@ -109,11 +114,7 @@ pub(crate) fn to_request_vote(request: &VoteRequest<u64>) -> RequestVote {
 /// # Errors
 /// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_request_vote(request: &RequestVote) -> Result<VoteRequest<u64>, Error> {
-    let vote = request
-        .vote
-        .as_ref()
-        .map(from_wire_vote)
-        .ok_or(Error::Peer("the vote field is missing"))?;
+    let vote = required_vote(request.vote)?;
     Ok(VoteRequest::new(vote, request.last.as_ref().map(from_wire_log_id)))
 }
 
@@ -128,8 +129,7 @@ pub(crate) fn to_vote_reply(response: &VoteResponse<u64>) -> VoteReply {
 /// # Errors
 /// [`Error::Peer`] if the vote is missing.
 pub(crate) fn from_vote_reply(reply: &VoteReply) -> Result<VoteResponse<u64>, Error> {
-    let vote =
-        reply.vote.as_ref().map(from_wire_vote).ok_or(Error::Peer("the vote field is missing"))?;
+    let vote = required_vote(reply.vote)?;
     Ok(VoteResponse::new(vote, reply.last.as_ref().map(from_wire_log_id), reply.granted))
 }
 

@@ -22,7 +22,7 @@ use crate::convert::{from_wire_log_id, to_wire_log_id};
 use crate::log::RaftLog;
 use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Raft};
-use crate::shared::{NodeShared, is_quorum, known_voters, voters};
+use crate::shared::{NodeShared, is_quorum, is_witness, known_voters, voters};
 use crate::startup_check::StartupCheck;
 
 /// The timer's resolution.
@@ -147,8 +147,8 @@ impl ElectionDriver {
             .leader_silence()
             .map_or(since_start_or_attempt, |silence| silence.min(since_start_or_attempt));
         // An HSM that has all of the log should be first.
-        let after_hsms =
-            if self.is_witness(metrics) { self.shared.timing.election_max } else { Duration::ZERO };
+        let witness = is_witness(metrics, self.shared.node);
+        let after_hsms = if witness { self.shared.timing.election_max } else { Duration::ZERO };
         silence >= self.timeout + after_hsms
             || (only_voter && metrics.state != ServerState::Candidate)
     }
@@ -163,14 +163,6 @@ impl ElectionDriver {
             self.timeout = self.shared.jitter.between(timing.heartbeat, timing.election_min);
         }
         self.quiet_since = Instant::now();
-    }
-
-    fn is_witness(&self, metrics: &Metrics) -> bool {
-        metrics
-            .membership_config
-            .membership()
-            .get_node(&self.shared.node)
-            .is_some_and(|p| p.witness)
     }
 
     /// Runs a pre-vote.
@@ -217,9 +209,8 @@ pub(crate) fn would_grant(
         return false;
     }
     let theirs = question.last.as_ref().map(from_wire_log_id);
-    let witness = metrics.membership_config.membership().get_node(&from).is_some_and(|p| p.witness);
     // A witness may lead only to bring an HSM up to date.
-    if witness { theirs > last } else { theirs >= last }
+    if is_witness(metrics, from) { theirs > last } else { theirs >= last }
 }
 
 fn ms(duration: Duration) -> u64 {

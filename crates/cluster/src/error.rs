@@ -69,4 +69,9 @@ impl Error {
     pub(crate) fn fatal(_: Fatal<u64>) -> Self {
         Self::Stopped
     }
+
+    /// A change that the cluster cannot make now.
+    pub(crate) fn not_now(reason: impl ToString) -> Self {
+        Self::NotNow(reason.to_string())
+    }
 }

@@ -26,7 +26,8 @@ use crate::options::ExitReason;
 use crate::raft::{Metrics, Raft, TypeConfig};
 use crate::shared::NodeShared;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};
-use crate::{DeviceKeyHash, Error, Peer, elections, payload, proposer};
+use crate::storage::DiskJob;
+use crate::{DeviceKeyHash, Error, Peer, elections, proposer};
 
 /// Answers peers.
 pub(crate) struct PeerHandler {
@@ -237,10 +238,7 @@ impl PeerHandler {
             acknowledged_term: seen.acknowledged.map_or(0, |(term, _)| term),
             leader: self.heard_leader(&metrics),
             membership: metrics.membership_config.log_id().as_ref().map(to_wire_log_id),
-            members: membership
-                .nodes()
-                .map(|(node, peer)| payload::to_member(*node, peer))
-                .collect(),
+            members: membership.nodes().map(|(node, peer)| peer.to_member(*node)).collect(),
         })
     }
 
@@ -335,9 +333,9 @@ impl PeerHandler {
         };
         let (position, keep) = (inbox.position(), inbox.kept()?);
         // Applied entries must be on disk first, or the snapshot would be ahead of it.
-        self.shared.storage.flush().await.map_err(|_| Error::Stopped)?;
-        let kept = self.shared.storage.install(position, keep).await;
-        kept.map_err(|_| Error::Stopped)??;
+        self.shared.storage.request(DiskJob::Flush).await.map_err(|_| Error::Stopped)?;
+        let kept = self.shared.storage.request(|done| DiskJob::Install(position, keep, done));
+        kept.await.map_err(|_| Error::Stopped)??;
         self.raft.trigger().snapshot().await.map_err(Error::fatal)?;
         let vote = self.raft.metrics().borrow().vote;
         Ok(PeerResult::Installed(SnapshotInstalled { vote: Some(to_wire_vote(&vote)) }))

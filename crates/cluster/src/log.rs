@@ -17,7 +17,7 @@ use crate::disk::{Disk, DiskReader};
 use crate::payload;
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
 use crate::shared::RecoveryFence;
-use crate::storage::Storage;
+use crate::storage::{DiskJob, Storage};
 
 /// Entries in memory, in bytes: they are read at once to be sent and applied.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -241,7 +241,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         self.inner.lock().vote = Some(*vote);
-        let flushed = self.inner.storage.vote(payload::encode_vote(vote, self.inner.fence.get()));
+        let encoded = payload::encode_vote(vote, self.inner.fence.get());
+        let flushed = self.inner.storage.request(|done| DiskJob::Vote(encoded, done));
         flushed.await.map_err(|_| StorageIOError::write_vote(gone()).into())
     }
 
@@ -252,7 +253,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         if let Some(committed) = committed {
             self.inner.lock().committed = Some(committed);
-            self.inner.storage.committed(payload::position(&committed));
+            self.inner.storage.add(DiskJob::Committed(payload::position(&committed)));
         }
         Ok(())
     }
@@ -282,7 +283,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             state.shrink(on_disk);
         }
-        self.inner.storage.append(rows, callback);
+        self.inner.storage.add(DiskJob::Append(rows, callback));
         Ok(())
     }
 
@@ -293,7 +294,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 state.cache_bytes -= size(&entry);
             }
         }
-        let flushed = self.inner.storage.truncate(from.index);
+        let flushed = self.inner.storage.request(|done| DiskJob::Truncate(from.index, done));
         flushed.await.map_err(|_| StorageIOError::write_logs(gone()))?;
         let before = match from.index.checked_sub(1) {
             Some(index) => self.read((index, from.index), usize::MAX)?.pop().map(|e| e.log_id),
@@ -319,7 +320,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 state.last = Some(upto);
             }
         }
-        self.inner.storage.purge(payload::position(&upto));
+        self.inner.storage.add(DiskJob::Purge(payload::position(&upto)));
         Ok(())
     }
 }

@@ -105,7 +105,7 @@ async fn append(
 /// answered before a majority has it.
 #[cfg(feature = "early-ack")]
 async fn early_ack(
-    shared: Arc<Shared>,
+    shared: Arc<NodeShared>,
     to: u64,
     peer: Peer,
     request: AppendEntriesRequest<TypeConfig>,
@@ -142,10 +142,7 @@ impl RaftNetwork<TypeConfig> for PeerLink {
             let _turn = turn;
             append(&shared, to, &peer, request).await
         });
-        match call.await {
-            Ok(response) => response,
-            Err(_) => Err(unexpected_reply()),
-        }
+        call.await.map_err(|_| unexpected_reply())?
     }
 
     async fn vote(

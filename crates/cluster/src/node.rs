@@ -28,12 +28,12 @@ use crate::network::NetworkFactory;
 use crate::options::{MemberRole, MemberStatus, NodeOptions, NodeStatus};
 use crate::overlay::{OverlayLookup, WriteOverlay};
 use crate::proposals::{PendingResult, ProposalQueue};
-use crate::raft::{self, Membership, Metrics, Raft, StoredMembership};
+use crate::raft::{self, Membership, Metrics, Raft};
 use crate::random::Jitter;
 use crate::reads::PendingReads;
 use crate::shared::{LogKeys, NodeShared, RecoveryFence, check_level, voters};
 use crate::state_machine::StateMachine;
-use crate::storage::{AuditWork, Storage};
+use crate::storage::{AuditWork, DiskJob, Storage};
 use crate::{
     DeviceKeyHash, Error, Peer, Transport, payload, proposer, startup_check, voter_selection,
 };
@@ -93,14 +93,12 @@ impl Node {
         let fence = Arc::new(RecoveryFence::default());
         let log = RaftLog::open(&*disk, fence.clone())?;
         let applied = disk.applied();
-        let members = match &applied.members {
-            Some(bytes) => payload::decode_stored(bytes)?,
-            None => StoredMembership::default(),
-        };
+        let members = applied.members.as_deref().map(payload::decode_stored);
+        let members = members.transpose()?.unwrap_or_default();
         let applied = applied.position.as_ref().map(payload::log_id);
         let newcomer = disk.log_state().last.is_none();
         let (boot, reader) = (disk.boot(), disk.reader());
-        let proposals = Arc::new(ProposalQueue::new());
+        let proposals = Arc::new(ProposalQueue::default());
         let fatal: Arc<dyn Fn(&Error) + Send + Sync> = {
             let (told, proposals) = (options.fatal, proposals.clone());
             Arc::new(move |error: &Error| {
@@ -406,7 +404,7 @@ impl Node {
 
     /// Queues an audit event that has no log entry. It becomes durable with the key-use records.
     pub fn append_event(&self, event: ChangeRecord) {
-        self.shared.storage.append_event(event);
+        self.shared.storage.add(DiskJob::Event(Box::new(event)));
     }
 
     /// Durably notes that up to `uses_max` key uses may lack a record. Call this and the methods below from outside the
@@ -439,7 +437,7 @@ impl Node {
 
     fn audit_work(&self, work: AuditWork) -> Result<(), ReplicationError> {
         self.shared.storage.is_open()?;
-        let done = self.shared.storage.audit(work);
+        let done = self.shared.storage.request(|done| DiskJob::Audit(work, done));
         done.blocking_recv().map_err(|_| match self.shared.storage.is_open() {
             Ok(()) => ReplicationError::Storage(strongroom_store::Error::Full.to_string()),
             Err(_) => ReplicationError::Stopping,

@@ -8,7 +8,7 @@ use strongroom_vault::{LEVEL, MajorityContact, NodeId, State};
 use strongroom_wire::limits::LOG_ENTRIES_KEPT;
 use strongroom_wire::position::DiskPosition;
 
-use crate::{DeviceKeyHash, Error, Peer};
+use crate::{Error, Peer};
 
 /// Milliseconds since 1970: for stamps alone, never for a decision.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -225,12 +225,4 @@ pub struct NodeStatus {
     pub members: Vec<MemberStatus>,
     /// Whether it is in touch with the majority.
     pub contact: MajorityContact,
-}
-
-impl NodeStatus {
-    /// A member's number by its device key.
-    #[must_use]
-    pub fn node_of(&self, device_key: &DeviceKeyHash) -> Option<NodeId> {
-        self.members.iter().find(|member| member.peer.device_key == *device_key).map(|m| m.node)
-    }
 }

@@ -137,13 +137,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<EntryPayload<TypeConfig>, Error> {
 
 /// A row of the store's log.
 pub(crate) fn to_row(entry: &Entry) -> LogRow {
-    let place = position(&entry.log_id);
-    LogRow {
-        index: place.index,
-        term: place.term,
-        leader: place.leader,
-        payload: encode(&entry.payload),
-    }
+    let LogPosition { index, term, leader } = position(&entry.log_id);
+    LogRow { index, term, leader, payload: encode(&entry.payload) }
 }
 
 /// The reverse of [`to_row`].
@@ -203,18 +198,6 @@ pub(crate) fn decode_stored(bytes: &[u8]) -> Result<StoredMembership, Error> {
     ))
 }
 
-/// A peer as a message.
-pub(crate) fn to_member(node: u64, peer: &Peer) -> PeerMember {
-    PeerMember {
-        node,
-        hsm_id: peer.hsm_id.clone(),
-        address: peer.address.clone(),
-        device_key: peer.device_key.to_vec(),
-        witness: peer.witness,
-        zone: peer.zone.clone(),
-    }
-}
-
 /// The reverse of [`to_member`].
 ///
 /// # Errors
@@ -232,7 +215,7 @@ fn members(membership: &Membership) -> LogMembers {
     let voters = membership.get_joint_config().iter();
     LogMembers {
         voters: voters.map(|set| VoterSet { nodes: set.iter().copied().collect() }).collect(),
-        members: membership.nodes().map(|(node, peer)| to_member(*node, peer)).collect(),
+        members: membership.nodes().map(|(node, peer)| peer.to_member(*node)).collect(),
     }
 }
 
@@ -290,7 +273,7 @@ mod tests {
     #[test]
     fn a_voter_that_is_no_member_is_refused() {
         let voters = vec![VoterSet { nodes: vec![1, 9] }];
-        let members = vec![to_member(1, &peer("a"))];
+        let members = vec![peer("a").to_member(1)];
         let payload = LogPayload { batch: None, members: Some(LogMembers { voters, members }) }
             .encode_to_vec();
         assert!(decode(&payload).is_err());

@@ -18,3 +18,13 @@ pub struct Peer {
     /// Availability zone; may be empty.
     pub zone: String,
 }
+
+impl Peer {
+    /// The peer as member `node`, in the form of messages and of the log.
+    #[must_use]
+    pub fn to_member(&self, node: u64) -> strongroom_wire::peer::PeerMember {
+        let Self { hsm_id, address, device_key, witness, zone } = self.clone();
+        let device_key = device_key.to_vec();
+        strongroom_wire::peer::PeerMember { node, hsm_id, address, device_key, witness, zone }
+    }
+}

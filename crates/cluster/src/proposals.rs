@@ -61,6 +61,7 @@ pub(crate) struct RemoteProposal {
 }
 
 /// All pending proposals.
+#[derive(Default)]
 pub(crate) struct ProposalQueue {
     waiting: Mutex<PendingProposals>,
     /// Signals a new proposal or a new leader.
@@ -78,10 +79,6 @@ struct PendingProposals {
 }
 
 impl ProposalQueue {
-    pub(crate) fn new() -> Self {
-        Self { waiting: Mutex::default(), arrived: Notify::new(), counter: AtomicU64::new(0) }
-    }
-
     /// Adds a local proposal. Returns its number and its future answer.
     pub(crate) fn add(
         &self,
@@ -162,19 +159,11 @@ impl ProposalQueue {
         waiting.names_in_order.clear();
     }
 
-    /// Answers a local proposal that was applied.
-    pub(crate) fn applied(&self, counter: u64, committed: CommittedEntry) {
+    /// Answers a local proposal that was applied, or has failed.
+    pub(crate) fn answer(&self, counter: u64, result: ProposalResult) {
         let own = self.lock().own.remove(&counter);
         if let Some(own) = own {
-            own.answer.give(Ok(committed));
-        }
-    }
-
-    /// Fails a local proposal.
-    pub(crate) fn refuse(&self, counter: u64, reason: ReplicationError) {
-        let own = self.lock().own.remove(&counter);
-        if let Some(own) = own {
-            own.answer.give(Err(reason));
+            own.answer.give(result);
         }
     }
 
@@ -242,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_leader_gets_a_proposal_once_and_the_next_one_again() {
-        let proposals = ProposalQueue::new();
+        let proposals = ProposalQueue::default();
         for _ in 0..3 {
             proposals.add(entry()).unwrap();
         }
@@ -255,18 +244,18 @@ mod tests {
 
     #[test]
     fn who_proposed_gets_the_answer_of_what_was_applied() {
-        let proposals = ProposalQueue::new();
+        let proposals = ProposalQueue::default();
         let (counter, answer) = proposals.add(entry()).unwrap();
         assert_eq!(answer.wait(Duration::ZERO), None);
         let committed = CommittedEntry { index: LogIndex(7), result: Ok(Outcome::Done) };
-        proposals.applied(counter, committed.clone());
+        proposals.answer(counter, Ok(committed.clone()));
         assert_eq!(answer.wait(Duration::ZERO), Some(Ok(committed)));
         assert!(proposals.is_empty());
     }
 
     #[test]
     fn what_another_member_hands_over_twice_is_taken_once() {
-        let proposals = ProposalQueue::new();
+        let proposals = ProposalQueue::default();
         let handed = |counter| vec![RemoteProposal { node: 2, boot: 1, counter, entry: entry() }];
         assert!(proposals.hand(handed(1)));
         assert!(proposals.hand(handed(1)));
@@ -282,7 +271,7 @@ mod tests {
 
     #[test]
     fn all_that_wait_hear_of_the_end() {
-        let proposals = ProposalQueue::new();
+        let proposals = ProposalQueue::default();
         let (_, answer) = proposals.add(entry()).unwrap();
         proposals.refuse_new(ReplicationError::Stopping);
         assert_eq!(proposals.add(entry()).map(drop), Err(ReplicationError::Stopping));

@@ -116,7 +116,7 @@ impl ProposalBatch {
                 batch.own.push(counter);
             } else {
                 let reason = "the entry is longer than a log may hold".to_owned();
-                shared.proposals.refuse(counter, ReplicationError::Storage(reason));
+                shared.proposals.answer(counter, Err(ReplicationError::Storage(reason)));
             }
         }
         while batch.has_room() {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use strongroom_crypto::sealing::seal_to;
 use strongroom_store::{ClusterSecrets, RootSecrets, RotationReason};
-use strongroom_vault::{Actor, ClientId, Command, Entry, NodeId, Replicator, State};
+use strongroom_vault::{Command, Entry, NodeId, Replicator, State};
 
 use crate::Error;
 
@@ -88,16 +88,9 @@ impl SecretRotator {
 
 /// Proposes a system entry. It is not retried, so it has no idempotency key. The leader stamps it.
 fn propose(replicator: &dyn Replicator, command: Command) -> Result<(), Error> {
-    let entry = Entry {
-        time_ms: 0,
-        client: ClientId::default(),
-        sequence: 0,
-        lowest_unanswered: 0,
-        actor: Actor::System,
-        command,
-    };
-    let committed = replicator.propose(entry).map_err(|e| Error::NotNow(e.to_string()))?;
-    committed.result.map(drop).map_err(|refusal| Error::NotNow(refusal.to_string()))
+    let entry = Entry::of_system(command);
+    let committed = replicator.propose(entry).map_err(Error::not_now)?;
+    committed.result.map(drop).map_err(Error::not_now)
 }
 
 impl RotationPlan {

@@ -231,6 +231,11 @@ pub(crate) fn voters(metrics: &Metrics) -> BTreeSet<u64> {
     metrics.membership_config.membership().voter_ids().collect()
 }
 
+/// Whether the membership lists `node` as a witness.
+pub(crate) fn is_witness(metrics: &Metrics, node: u64) -> bool {
+    metrics.membership_config.membership().get_node(&node).is_some_and(|peer| peer.witness)
+}
+
 /// The voters, as this node's log has them.
 pub(crate) fn known_voters(metrics: &Metrics) -> BTreeMap<u64, Peer> {
     let membership = metrics.membership_config.membership();

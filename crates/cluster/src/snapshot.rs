@@ -14,7 +14,9 @@ use strongroom_wire::peer::{
 };
 use zeroize::Zeroizing;
 
-use crate::convert::{from_wire_log_id, from_wire_vote, to_wire_log_id, to_wire_vote};
+use crate::convert::{
+    from_wire_log_id, from_wire_vote, required_log_id, required_vote, to_wire_log_id, to_wire_vote,
+};
 use crate::disk::{OutgoingChunks, SnapshotSource, SnapshotSpool};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 use crate::shared::NodeShared;
@@ -25,6 +27,9 @@ use crate::{Error, Peer, payload, sealing};
 const CHUNK_ANSWER: Duration = Duration::from_secs(30);
 /// The receiver installs all of it before it answers the last message.
 const INSTALL_ANSWER: Duration = Duration::from_secs(20 * 60);
+
+const UNEXPECTED_REPLY: Error =
+    Error::Peer("unexpected reply to a snapshot transfer; check that the HSMs' versions match");
 
 /// A snapshot as openraft holds it.
 pub(crate) enum SnapshotData {
@@ -71,6 +76,10 @@ pub(crate) async fn send(
     vote: Vote,
     snapshot: openraft::Snapshot<TypeConfig>,
 ) -> Result<Vote, Error> {
+    let ask = async |operation, timeout| match shared.call(to, peer, operation, timeout).await? {
+        result @ (PeerResult::Received(SnapshotAck {}) | PeerResult::Installed(_)) => Ok(result),
+        _ => Err(UNEXPECTED_REPLY),
+    };
     let id = snapshot.meta.snapshot_id;
     let SnapshotData::Source(chunks, secrets) = *snapshot.snapshot else {
         return Err(Error::Options("the snapshot is malformed"));
@@ -88,7 +97,7 @@ pub(crate) async fn send(
         membership: payload::encode_membership(stored.membership()),
         id: id.clone(),
     };
-    ask(shared, to, peer, PeerOperation::SnapshotBegin(begin), CHUNK_ANSWER).await?;
+    ask(PeerOperation::SnapshotBegin(begin), CHUNK_ANSWER).await?;
     let chunks = sealed(shared, &id, chunks)?;
     let mut number = 0;
     for sealed in chunks {
@@ -98,15 +107,13 @@ pub(crate) async fn send(
             }
         });
         let chunk = SnapshotChunk { id: id.clone(), number, sealed: sealed? };
-        ask(shared, to, peer, PeerOperation::SnapshotChunk(chunk), CHUNK_ANSWER).await?;
+        ask(PeerOperation::SnapshotChunk(chunk), CHUNK_ANSWER).await?;
         number += 1;
     }
     let end = PeerOperation::SnapshotEnd(SnapshotEnd { id: id.clone(), chunks: number });
-    match ask(shared, to, peer, end, INSTALL_ANSWER).await? {
+    match ask(end, INSTALL_ANSWER).await? {
         PeerResult::Installed(SnapshotInstalled { vote: Some(vote) }) => Ok(from_wire_vote(&vote)),
-        _ => Err(Error::Peer(
-            "unexpected reply to a snapshot transfer; check that the HSMs' versions match",
-        )),
+        _ => Err(UNEXPECTED_REPLY),
     }
 }
 
@@ -143,24 +150,6 @@ fn sealed<'a>(
     })))
 }
 
-async fn ask(
-    shared: &NodeShared,
-    to: u64,
-    peer: &Peer,
-    operation: PeerOperation,
-    timeout: Duration,
-) -> Result<PeerResult, Error> {
-    match shared.call(to, peer, operation, timeout).await {
-        Ok(result @ (PeerResult::Received(SnapshotAck {}) | PeerResult::Installed(_))) => {
-            Ok(result)
-        }
-        Ok(_) => Err(Error::Peer(
-            "unexpected reply to a snapshot transfer; check that the HSMs' versions match",
-        )),
-        Err(error) => Err(Error::Transport(error)),
-    }
-}
-
 /// Prefixes a chunk with its snapshot's name and its number, so that it can't pass for another.
 fn labelled(id: &str, number: u64, part: &[u8]) -> Vec<u8> {
     let length = u32::try_from(id.len()).unwrap_or(u32::MAX);
@@ -194,16 +183,8 @@ impl SnapshotReceiver {
     /// # Errors
     /// If something is missing or malformed.
     pub(crate) fn open(begin: SnapshotBegin, spool: SnapshotSpool) -> Result<Self, Error> {
-        let vote = begin
-            .vote
-            .as_ref()
-            .map(from_wire_vote)
-            .ok_or(Error::Peer("the vote field is missing"))?;
-        let last = begin
-            .last
-            .as_ref()
-            .map(from_wire_log_id)
-            .ok_or(Error::Peer("the log id is missing"))?;
+        let vote = required_vote(begin.vote)?;
+        let last = required_log_id(begin.last)?;
         let openraft::EntryPayload::Membership(membership) = payload::decode(&begin.membership)?
         else {
             return Err(Error::Peer("the snapshot has no member list"));
@@ -249,9 +230,7 @@ impl SnapshotReceiver {
         let snapshot = Box::new(SnapshotData::Received(self));
         Ok((vote, openraft::Snapshot { meta, snapshot }))
     }
-}
 
-impl SnapshotReceiver {
     /// Its log position.
     pub(crate) fn position(&self) -> LogPosition {
         self.position

@@ -291,12 +291,7 @@ impl StartupCheck {
     /// A known member knows newer members: they may speak to this node, which is behind.
     fn learn_members(&self, metrics: &Metrics, reply: &StartupProbeReply) {
         let own = metrics.membership_config.log_id().as_ref().map(to_wire_log_id);
-        let newer = match (reply.membership, own) {
-            (Some(theirs), Some(own)) => newer(&theirs, &own),
-            (Some(_), None) => true,
-            (None, _) => false,
-        };
-        if newer {
+        if reply.membership.is_some_and(|theirs| own.is_none_or(|own| newer(&theirs, &own))) {
             let members: Result<BTreeMap<u64, Peer>, _> =
                 reply.members.iter().cloned().map(payload::from_member).collect();
             if let Ok(members) = members {

@@ -18,6 +18,7 @@ use crate::raft::{
 };
 use crate::shared::{NodeShared, check_level};
 use crate::snapshot::{self, SnapshotData};
+use crate::storage::DiskJob;
 use crate::{Error, audit_records, sealing};
 
 type Snapshot = openraft::Snapshot<TypeConfig>;
@@ -65,13 +66,14 @@ impl StateMachine {
         self.applied = Some(last);
         let shared = &self.shared;
         let index = left.applied.last().map(|applied| applied.index);
-        shared.storage.applied(left.applied, payload::position(&last), members, left.bytes);
+        let (to, bytes) = (payload::position(&last), left.bytes);
+        shared.storage.add(DiskJob::Applied { entries: left.applied, to, members, bytes });
         if let Some(index) = index {
             shared.state.publish(index);
         }
         shared.applied_to(&last);
         for (counter, committed) in left.answers {
-            shared.proposals.applied(counter, committed);
+            shared.proposals.answer(counter, Ok(committed));
         }
         if left.topology
             && let Some(observer) = &shared.observer
@@ -175,8 +177,9 @@ impl StateMachine {
             Some(keys) => inbox.opened(keys.secrets.clone())?,
             None => inbox.kept()?,
         };
-        let installed = self.shared.storage.install(position, incoming).await;
-        let (state, log) = installed.map_err(|_| Error::Stopped)??;
+        let installed =
+            self.shared.storage.request(|done| DiskJob::Install(position, incoming, done));
+        let (state, log) = installed.await.map_err(|_| Error::Stopped)??;
         self.log.replaced(&log);
         self.applied = Some(last);
         self.members = meta.last_membership.clone();
@@ -201,11 +204,8 @@ impl StateMachine {
     fn catch_up_secrets(&self, state: &State) -> Result<(), Error> {
         let Some(keys) = &self.shared.keys else { return Ok(()) };
         let epoch = keys.secrets.cluster()?.epoch();
-        let missed: Vec<(u64, Vec<u8>)> = state
-            .rotations(NodeId(self.shared.node), epoch)
-            .map(|(epoch, sealed)| (epoch, sealed.to_vec()))
-            .collect();
-        missed.iter().try_for_each(|(epoch, sealed)| self.rotate(*epoch, sealed))
+        let mut missed = state.rotations(NodeId(self.shared.node), epoch);
+        missed.try_for_each(|(epoch, sealed)| self.rotate(epoch, sealed))
     }
 
     fn failed(&self, error: Error) -> StorageError {
@@ -281,7 +281,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if self.applied.is_none() {
             return Ok(None);
         }
-        let source = self.shared.storage.snapshot().await;
+        let source = self.shared.storage.request(DiskJob::Snapshot).await;
         let source = source.map_err(|_| StorageIOError::read_snapshot(None, gone()))?;
         // A witness has no state of its own to show.
         let shown = source.filter(|source| {
@@ -301,11 +301,11 @@ pub(crate) struct SnapshotBuilder {
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let flushed = self.shared.storage.flush().await;
+        let flushed = self.shared.storage.request(DiskJob::Flush).await;
         flushed.map_err(|_| StorageIOError::read_snapshot(None, gone()))?;
         if self.shared.keys.is_none() {
             // A witness has only the snapshot that it was sent.
-            let kept = self.shared.storage.snapshot().await.ok().flatten();
+            let kept = self.shared.storage.request(DiskJob::Snapshot).await.ok().flatten();
             let kept = kept.filter(|kept| matches!(kept.chunks, OutgoingChunks::Sealed(_)));
             let meta = kept.map(snapshot::of_source).transpose().ok().flatten();
             let meta = meta.map(|snapshot| snapshot.meta).unwrap_or_default();

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 
 use crate::convert::{to_wire_log_id, to_wire_vote};
 use crate::raft::{Metrics, Raft};
-use crate::shared::{NodeShared, voters};
+use crate::shared::{NodeShared, is_witness, voters};
+use crate::storage::DiskJob;
 use crate::{Error, Peer, snapshot};
 
 /// The check interval.
@@ -97,7 +98,9 @@ impl WitnessSnapshots {
             let (node, peer) = (*node, peer.clone());
             let vote = metrics.vote;
             tokio::spawn(async move {
-                let Ok(Some(source)) = shared.storage.snapshot().await else { return };
+                let Ok(Some(source)) = shared.storage.request(DiskJob::Snapshot).await else {
+                    return;
+                };
                 let sent = match snapshot::of_source(source) {
                     Ok(snapshot) => snapshot::send(&shared, node, &peer, vote, snapshot).await,
                     Err(error) => Err(error),
@@ -154,8 +157,7 @@ fn joint_target(metrics: &Metrics) -> BTreeSet<u64> {
 
 /// A witness hands over, and so does a leader whose clock is wrong or that was removed.
 fn gives_up(shared: &NodeShared, metrics: &Metrics) -> bool {
-    let membership = metrics.membership_config.membership();
-    let witness = membership.get_node(&shared.node).is_some_and(|peer| peer.witness);
+    let witness = is_witness(metrics, shared.node);
     let removed = {
         let state = shared.state.read();
         state.members().next().is_some()
@@ -308,8 +310,8 @@ pub(crate) async fn add_learner(raft: &Raft, node: u64, peer: Peer) -> Result<()
 
 pub(crate) async fn remove(shared: &NodeShared, raft: &Raft, node: u64) -> Result<(), Error> {
     if node == shared.node {
-        return Err(Error::NotNow(
-            "this HSM is the leader and cannot remove itself; transfer leadership first".to_owned(),
+        return Err(Error::not_now(
+            "this HSM is the leader and cannot remove itself; transfer leadership first",
         ));
     }
     let gone = BTreeSet::from([node]);
@@ -336,12 +338,10 @@ async fn change_members(
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::Fatal(fatal))) => Err(Error::fatal(fatal)),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
-            Err(Error::NotNow("another HSM is the leader".to_owned()))
+            Err(Error::not_now("another HSM is the leader"))
         }
-        Ok(Err(RaftError::APIError(error))) => Err(Error::NotNow(error.to_string())),
-        Err(_) => {
-            Err(Error::NotNow("timed out waiting for a majority to commit the change".to_owned()))
-        }
+        Ok(Err(RaftError::APIError(error))) => Err(Error::not_now(error)),
+        Err(_) => Err(Error::not_now("timed out waiting for a majority to commit the change")),
     }
 }
 
@@ -360,10 +360,9 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
         return Ok(());
     }
     let successor = successor(shared, &metrics)
-        .ok_or_else(|| Error::NotNow("no other HSM is ready to become the leader".to_owned()))?;
+        .ok_or_else(|| Error::not_now("no other HSM is ready to become the leader"))?;
     let peer = metrics.membership_config.membership().get_node(&successor).cloned();
-    let peer = peer
-        .ok_or_else(|| Error::NotNow("the chosen new leader is no longer a member".to_owned()))?;
+    let peer = peer.ok_or_else(|| Error::not_now("the chosen new leader is no longer a member"))?;
     tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat).await;
     let metrics = raft.metrics().borrow().clone();
     let last =
@@ -373,12 +372,9 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
         last: last.as_ref().map(to_wire_log_id),
     };
     let stand = PeerOperation::Stand(stand);
-    match shared.call(successor, &peer, stand, shared.timing.answer).await {
-        Ok(PeerResult::Standing(_)) => {}
-        Ok(_) => {
-            return Err(Error::Peer("unexpected reply type; check that the HSMs' versions match"));
-        }
-        Err(error) => return Err(Error::Transport(error)),
+    let reply = shared.call(successor, &peer, stand, shared.timing.answer).await?;
+    if !matches!(reply, PeerResult::Standing(_)) {
+        return Err(Error::Peer("unexpected reply type; check that the HSMs' versions match"));
     }
     // Poll, because the proposer waits on this channel too. tokio wakes two waiters in random order, which would make
     // the simulation unrepeatable.
@@ -386,9 +382,7 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let asked = Instant::now();
     while leads() {
         if asked.elapsed() > TRANSFER_TIMEOUT {
-            return Err(Error::NotNow(
-                "timed out waiting for another HSM to become the leader".to_owned(),
-            ));
+            return Err(Error::not_now("timed out waiting for another HSM to become the leader"));
         }
         tokio::time::sleep(TRANSFER_LOOK).await;
     }

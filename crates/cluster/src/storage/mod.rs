@@ -12,20 +12,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use openraft::storage::LogFlushed;
 use strongroom_crypto::SecretBytes;
-use strongroom_store::audit::{ChangeRecord, Checkpoint, PruneRequest, StoredRange};
-use strongroom_store::{AppliedEntry, LogPosition, LogRow, LogState};
+use strongroom_store::LogState;
+use strongroom_store::audit::{Checkpoint, PruneRequest, StoredRange};
 use strongroom_vault::{ReplicationError, State};
 use strongroom_wire::position::DiskPosition;
 use tokio::sync::oneshot;
 
-use self::transaction::DiskJob;
+pub(crate) use self::transaction::DiskJob;
 use self::worker::DiskWorker;
-use crate::disk::{Disk, SnapshotSource, SpooledSnapshot};
+use crate::disk::{Disk, SpooledSnapshot};
 use crate::options::StorageExecutor;
 use crate::overlay::WriteOverlay;
-use crate::raft::{LogId, TypeConfig, Vote};
+use crate::raft::{LogId, Vote};
 use crate::{Error, payload};
 
 /// A caller that a slow disk holds up looks again after this long.
@@ -127,69 +126,19 @@ impl Storage {
         Ok(Self { owner, thread: Mutex::new(thread) })
     }
 
-    /// Truncates the log. On disk when it resolves.
-    pub(crate) fn truncate(&self, from: u64) -> oneshot::Receiver<()> {
-        let (done, flushed) = oneshot::channel();
-        self.owner.add(DiskJob::Truncate(from, done));
-        flushed
+    /// Queues a job.
+    pub(crate) fn add(&self, job: DiskJob) {
+        self.owner.add(job);
     }
 
-    /// Appends to the log; openraft is told when it is on disk.
-    pub(crate) fn append(&self, rows: Vec<LogRow>, flushed: LogFlushed<TypeConfig>) {
-        self.owner.add(DiskJob::Append(rows, flushed));
-    }
-
-    /// Keeps the vote. On disk when it resolves.
-    pub(crate) fn vote(&self, vote: Vec<u8>) -> oneshot::Receiver<()> {
-        let (done, flushed) = oneshot::channel();
-        self.owner.add(DiskJob::Vote(vote, done));
-        flushed
-    }
-
-    /// Queues a write of the commit position.
-    pub(crate) fn committed(&self, position: LogPosition) {
-        self.owner.add(DiskJob::Committed(position));
-    }
-
-    /// Queues the rows of applied entries.
-    pub(crate) fn applied(
+    /// Queues a job that answers when it is done. The receiver fails if the job is dropped.
+    pub(crate) fn request<T>(
         &self,
-        entries: Vec<AppliedEntry>,
-        to: LogPosition,
-        members: Option<Vec<u8>>,
-        bytes: usize,
-    ) {
-        self.owner.add(DiskJob::Applied { entries, to, members, bytes });
-    }
-
-    /// Forgets the log's beginning, soon.
-    pub(crate) fn purge(&self, to: LogPosition) {
-        self.owner.add(DiskJob::Purge(to));
-    }
-
-    /// Resolves when everything before is on disk.
-    pub(crate) fn flush(&self) -> oneshot::Receiver<()> {
-        let (done, flushed) = oneshot::channel();
-        self.owner.add(DiskJob::Flush(done));
-        flushed
-    }
-
-    /// The state as it is on disk.
-    pub(crate) fn snapshot(&self) -> oneshot::Receiver<Option<SnapshotSource>> {
-        let (done, taken) = oneshot::channel();
-        self.owner.add(DiskJob::Snapshot(done));
-        taken
-    }
-
-    /// Replaces the state with a snapshot.
-    pub(crate) fn install(
-        &self,
-        position: LogPosition,
-        incoming: IncomingSnapshot,
-    ) -> oneshot::Receiver<InstalledSnapshot> {
-        let (done, installed) = oneshot::channel();
-        self.owner.add(DiskJob::Install(position, incoming, done));
-        installed
+        job: impl FnOnce(oneshot::Sender<T>) -> DiskJob,
+    ) -> oneshot::Receiver<T> {
+        let (done, answer) = oneshot::channel();
+        self.add(job(done));
+        answer
     }
 
     /// Adds a block of key-use records. If a slow disk has left no room, waits until it has caught up: keys are then
@@ -213,18 +162,6 @@ impl Storage {
                 waiting.closed.is_some() || waiting.has_room_for(bytes)
             });
         }
-    }
-
-    /// Adds an event of the audit log, with the records of key use.
-    pub(crate) fn append_event(&self, event: ChangeRecord) {
-        self.owner.add(DiskJob::Event(Box::new(event)));
-    }
-
-    /// Runs an audit command. On disk when it resolves.
-    pub(crate) fn audit(&self, work: AuditWork) -> oneshot::Receiver<()> {
-        let (done, flushed) = oneshot::channel();
-        self.owner.add(DiskJob::Audit(work, done));
-        flushed
     }
 
     /// The positions on disk.

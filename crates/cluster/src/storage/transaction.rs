@@ -12,11 +12,16 @@ use crate::disk::{SnapshotSource, WriteBatch};
 use crate::raft::TypeConfig;
 
 /// A piece of disk work.
-pub(super) enum DiskJob {
+pub(crate) enum DiskJob {
+    /// Truncates the log. Answers when that is on disk.
     Truncate(u64, oneshot::Sender<()>),
+    /// Appends to the log; openraft is told when it is on disk.
     Append(Vec<LogRow>, LogFlushed<TypeConfig>),
+    /// Saves the vote. Answers when it is on disk.
     Vote(Vec<u8>, oneshot::Sender<()>),
+    /// Saves the commit position, soon.
     Committed(LogPosition),
+    /// Writes the rows of applied entries, soon.
     Applied {
         entries: Vec<AppliedEntry>,
         to: LogPosition,
@@ -24,13 +29,17 @@ pub(super) enum DiskJob {
         bytes: usize,
     },
     Uses(Vec<u8>),
+    /// An event of the audit log, written with the records of key use.
     Event(Box<ChangeRecord>),
     /// An audit command, and its waiting caller.
     Audit(AuditWork, oneshot::Sender<()>),
+    /// Forgets the log's beginning, soon.
     Purge(LogPosition),
     /// Waits until all earlier work is on disk.
     Flush(oneshot::Sender<()>),
+    /// Reads the state as it is on disk.
     Snapshot(oneshot::Sender<Option<SnapshotSource>>),
+    /// Replaces the state with a snapshot.
     Install(LogPosition, IncomingSnapshot, oneshot::Sender<InstalledSnapshot>),
 }
 

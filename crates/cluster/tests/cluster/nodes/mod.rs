@@ -173,5 +173,6 @@ fn roles_and_lag_show_in_the_status() {
         let status = cluster.node(1).status();
         status.members.iter().all(|member| member.lag == Some(0))
     });
-    assert_eq!(status.node_of(&peer(2).device_key), Some(NodeId(2)));
+    let second = status.members.iter().find(|member| member.peer.device_key == peer(2).device_key);
+    assert_eq!(second.map(|member| member.node), Some(NodeId(2)));
 }
