@@ -7,10 +7,12 @@ use rcgen::SigningKey as _;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
 use strongroom_wire::incoming::ReadBuffer;
 
+use crate::certificates::client_chain::{anchor_of, check_trust_anchor};
 use crate::certificates::{
     CertificateError, CertificateRole, LeafContent, P256Key, check_owner, device_certificate,
     pem_certificate, public_key_of,
 };
+use crate::cluster::joining::check_endorsement;
 use crate::hsm::device_statement::verified;
 
 /// As Initialize, checks the cluster's certificate and its anchor, both PEM, for a cluster's key (SubjectPublicKeyInfo)
@@ -134,29 +136,18 @@ pub fn frames(stream: &[u8], step: usize, limit: usize) -> Vec<Vec<u8>> {
 /// Whether an HSM would join under these certificates (DER): the join certificate first, and the device's last.
 #[must_use]
 pub fn endorsement(chain: &[Vec<u8>], trust_anchor: &[u8], device_key: &[u8]) -> bool {
-    crate::cluster::joining::check_endorsement(
-        chain,
-        Some(trust_anchor),
-        device_key,
-        SystemTime::now(),
-    )
-    .is_ok()
+    check_endorsement(chain, Some(trust_anchor), device_key, SystemTime::now()).is_ok()
 }
 
 /// Whether a TLS client with this chain (DER, its own certificate first) may connect under this trust anchor.
 #[must_use]
 pub fn client_chain(chain: &[Vec<u8>], trust_anchor: &[u8]) -> bool {
     let Ok(anchor) = strongroom_pki::Certificate::from_der(trust_anchor) else { return false };
-    crate::certificates::client_chain::anchor_of(
-        &[(1, &anchor)],
-        chain,
-        strongroom_pki::calendar::now(),
-    )
-    .is_ok()
+    anchor_of(&[(1, &anchor)], chain, strongroom_pki::calendar::now()).is_ok()
 }
 
 /// Whether an admin could register this chain (PEM) as a trust anchor.
 #[must_use]
 pub fn trust_anchor(pem: &str) -> bool {
-    crate::certificates::client_chain::check_trust_anchor(pem, SystemTime::now()).is_ok()
+    check_trust_anchor(pem, SystemTime::now()).is_ok()
 }

@@ -26,6 +26,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_crypto::SecretBytes;
 use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
@@ -37,6 +38,7 @@ pub(crate) use writer::BackupWriter;
 pub use self::backup_key::BACKUP_KEY_FILE;
 use crate::Error;
 use crate::hsm::{Hsm, Member, MembershipState};
+use crate::os::clock::now_ms;
 use shares::ReceivedShares;
 
 /// A backup on its way in, in the data folder.
@@ -158,4 +160,10 @@ pub(crate) fn from_parts(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
 /// The client service of a member that has keys.
 fn service(member: &Member) -> Result<&crate::hsm::ClientComponents, BackupError> {
     member.service.as_ref().ok_or(BackupError::Part("this HSM is a witness and has no keys"))
+}
+
+/// Writes an action of the HSM itself to its audit log.
+fn record_event(member: &Member, command: &str) {
+    let (time_ms, actor, command) = (now_ms(), ActorKind::System.into(), command.to_owned());
+    member.node.append_event(ChangeRecord { time_ms, actor, command, ..ChangeRecord::default() });
 }

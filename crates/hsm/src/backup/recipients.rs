@@ -10,8 +10,8 @@ use super::format::{BackupError, BackupHeader, BackupRecipient};
 use crate::hsm::Hsm;
 
 /// The region's HSMs; the security domain; the cluster itself.
-const REGION: u32 = 1;
-const DOMAIN: u32 = 2;
+pub(super) const REGION: u32 = 1;
+pub(super) const DOMAIN: u32 = 2;
 const CLUSTER: u32 = 3;
 
 /// The HPKE `info` of the backup key.
@@ -24,25 +24,8 @@ fn key_id(public_key: &[u8]) -> Vec<u8> {
     Hash::Sha256.digest(public_key)[..16].to_vec()
 }
 
-/// The backup key for the region's HSMs.
-pub(super) fn for_region(
-    region_key: &SealingKeyPair,
-    hash: &[u8; 32],
-    key: &SecretBytes,
-) -> Result<BackupRecipient, BackupError> {
-    sealed_to(REGION, region_key.public_key(), hash, key)
-}
-
-/// The backup key for a security domain.
-pub(super) fn for_domain(
-    public_key: &[u8],
-    hash: &[u8; 32],
-    key: &SecretBytes,
-) -> Result<BackupRecipient, BackupError> {
-    sealed_to(DOMAIN, public_key, hash, key)
-}
-
-fn sealed_to(
+/// The backup's key, sealed to the public key of the [`REGION`] or of the security [`DOMAIN`].
+pub(super) fn sealed_to(
     kind: u32,
     public_key: &[u8],
     hash: &[u8; 32],

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_cluster::Node;
 use strongroom_crypto::SecretBytes;
 use strongroom_engine::MaskedObjectChecker;
@@ -169,12 +168,7 @@ fn restored(member: &Member) {
     if !member.node.ready(READY_TIMEOUT) {
         tracing::warn!("timed out waiting for this HSM to commit its own Raft log");
     }
-    member.node.append_event(ChangeRecord {
-        time_ms: clock::now_ms(),
-        actor: ActorKind::System.into(),
-        command: "restore-backup".to_owned(),
-        ..ChangeRecord::default()
-    });
+    super::record_event(member, "restore-backup");
     tracing::warn!(cluster = member.membership.cluster_id, "restored from a backup");
 }
 

@@ -1,7 +1,6 @@
 //! Makes a backup from a running member's disk.
 
 use prost::Message as _;
-use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_cluster::disk::OutgoingChunks;
 use strongroom_crypto::{SecretBytes, random};
 use strongroom_vault::{Phase, Replicator as _, SecurityDomain, State};
@@ -10,7 +9,8 @@ use strongroom_wire::backup::BackupPart;
 use super::format::{
     BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
 };
-use super::{BackupKeys, recipients, service};
+use super::recipients::{self, DOMAIN, REGION};
+use super::{BackupKeys, record_event, service};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 
@@ -67,17 +67,12 @@ impl BackupWriter {
         random(backup_key.as_mut_bytes())?;
         let mut recipients = vec![recipients::for_cluster(&secrets, &hash, &backup_key)?];
         if let Some(fleet) = fleet {
-            recipients.push(recipients::for_region(fleet, &hash, &backup_key)?);
+            recipients.push(recipients::sealed_to(REGION, fleet.public_key(), &hash, &backup_key)?);
         }
         if let Some(domain) = domain {
-            recipients.push(recipients::for_domain(&domain, &hash, &backup_key)?);
+            recipients.push(recipients::sealed_to(DOMAIN, &domain, &hash, &backup_key)?);
         }
-        member.node.append_event(ChangeRecord {
-            time_ms: clock::now_ms(),
-            actor: ActorKind::System.into(),
-            command: "make-backup".to_owned(),
-            ..ChangeRecord::default()
-        });
+        record_event(member, "make-backup");
         let key = PartKey::new(&backup_key, hash)?;
         let writer = Self { key, next: Some(secrets.to_bytes()), rest: Box::new(chunks) };
         let bytes = BackupHeader::encode(&description, recipients);

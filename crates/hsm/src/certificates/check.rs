@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, SignatureError};
+use strongroom_vault::Command;
 
 use super::{CertificateError, CertificateRole, parse, pem_certificate};
 
@@ -13,6 +14,14 @@ pub(crate) struct OwnerCertificates {
     pub(crate) cluster_certificate: Vec<u8>,
     /// DER.
     pub(crate) trust_anchor: Vec<u8>,
+}
+
+impl OwnerCertificates {
+    /// The command that gives a cluster this owner.
+    pub(crate) fn into_command(self) -> Command {
+        let Self { cluster_certificate, trust_anchor } = self;
+        Command::InitialiseCluster { cluster_certificate, trust_anchor }
+    }
 }
 
 /// Checks the owner's certificates at initialisation, both PEM.
@@ -77,12 +86,8 @@ fn check(
     now: SystemTime,
 ) -> Result<(), CertificateError> {
     let is_ours = cluster.public_key == public_key;
-    match chain::verify(
-        ChainProfile::Cluster { cluster_id },
-        anchor,
-        &[cluster],
-        Some(seconds(now)),
-    ) {
+    let profile = ChainProfile::Cluster { cluster_id };
+    match chain::verify(profile, anchor, &[cluster], Some(seconds(now))) {
         // Another cluster's certificate has another name too, but the key is the better hint.
         Ok(()) | Err(ChainError { fault: ChainFault::Name(_), .. }) if !is_ours => {
             Err(CertificateError::OtherKey)

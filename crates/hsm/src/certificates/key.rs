@@ -36,6 +36,15 @@ impl P256Key {
     pub(crate) fn public_key(&self) -> Vec<u8> {
         self.subject_public_key_info()
     }
+
+    /// Signs a message, which an error calls `what`.
+    pub(crate) fn sign_as(
+        &self,
+        what: &'static str,
+        message: &[u8],
+    ) -> Result<Vec<u8>, CertificateError> {
+        self.sign(message).map_err(|e| CertificateError::Making { what, problem: e.to_string() })
+    }
 }
 
 impl PublicKeyData for P256Key {

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::encoding::{AsDer as _, PublicKeyX509Der};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
 use der::asn1::{BitString, Ia5String, ObjectIdentifier, OctetString};
 use der::{Decode, Encode, Sequence};
@@ -72,31 +73,39 @@ impl LeafContent {
     ) -> Result<CertifiedKey, CertificateError> {
         let key =
             EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).map_err(creation_error)?;
-        let issuer = Certificate::from_der(cluster_certificate).map_err(creation_error)?;
-        let issuer = issuer.tbs_certificate().subject().clone();
-        let tbs_certificate = self.to_be_signed(issuer, &key, now).map_err(creation_error)?;
-        let chain = vec![
-            CertificateDer::from(sign(cluster_key, tbs_certificate)?),
-            CertificateDer::from(cluster_certificate.to_vec()),
-        ];
+        let public_key: PublicKeyX509Der<'_> = key.public_key().as_der().map_err(creation_error)?;
+        let validity = (now - CLOCK_TOLERANCE, now + VALIDITY);
+        let extensions = self.extensions().map_err(creation_error)?;
+        let leaf = self.certify(
+            cluster_key,
+            cluster_certificate,
+            public_key.as_ref(),
+            validity,
+            extensions,
+        )?;
+        let chain = vec![leaf.into(), cluster_certificate.to_vec().into()];
         let pkcs8 = key.to_pkcs8v1().map_err(creation_error)?;
         certified(chain, pkcs8.as_ref()).map_err(creation_error)
     }
 
-    fn to_be_signed(
+    /// A certificate over `key` (SubjectPublicKeyInfo) under the cluster's certificate. All three are DER.
+    fn certify(
         &self,
-        issuer: Name,
-        key: &EcdsaKeyPair,
-        now: SystemTime,
-    ) -> Result<LeafTbs, der::Error> {
-        let key = public_key_info(key)?;
-        self.tbs(issuer, key, (now - CLOCK_TOLERANCE, now + VALIDITY), self.extensions()?)
+        cluster_key: &P256Key,
+        cluster_certificate: &[u8],
+        key: &[u8],
+        validity: (SystemTime, SystemTime),
+        extensions: Extensions,
+    ) -> Result<Vec<u8>, CertificateError> {
+        let issuer = Certificate::from_der(cluster_certificate).map_err(creation_error)?;
+        let issuer = issuer.tbs_certificate().subject().clone();
+        sign(cluster_key, self.tbs(issuer, key, validity, extensions).map_err(creation_error)?)
     }
 
     fn tbs(
         &self,
         issuer: Name,
-        key: SubjectPublicKeyInfoOwned,
+        key: &[u8],
         (not_before, not_after): (SystemTime, SystemTime),
         extensions: Extensions,
     ) -> Result<LeafTbs, der::Error> {
@@ -111,7 +120,7 @@ impl LeafContent {
             issuer,
             validity: Validity::new(Time::try_from(not_before)?, Time::try_from(not_after)?),
             subject: Name::from_str(&format!("CN={},O=Strongroom", self.hsm_id))?,
-            subject_public_key_info: key,
+            subject_public_key_info: SubjectPublicKeyInfoOwned::from_der(key)?,
             extensions,
         })
     }
@@ -139,9 +148,7 @@ impl LeafContent {
             extension("2.5.29.17", false, &SubjectAltName(names))?,
         ])
     }
-}
 
-impl LeafContent {
     /// Certifies the HSM's audit key (SubjectPublicKeyInfo, DER). The certificate is long-lived, since logs are checked
     /// for years. No client accepts its name as a server's.
     ///
@@ -154,7 +161,7 @@ impl LeafContent {
         audit_key: &[u8],
     ) -> Result<Vec<u8>, CertificateError> {
         let extensions = self.signer_extensions("audit").map_err(creation_error)?;
-        self.issue_lasting(cluster_key, cluster_certificate, audit_key, extensions)
+        self.certify(cluster_key, cluster_certificate, audit_key, lasting(), extensions)
     }
 
     /// Evidence, as DER. A one-time key signs it, so the cluster's key never signs what a user has chosen.
@@ -170,28 +177,14 @@ impl LeafContent {
             extension("2.5.29.37", true, &ExtendedKeyUsage(vec![ATTESTATION_KEY_USAGE]))
                 .map_err(creation_error)?,
         );
+        let public_key = key.public_key();
         let certificate =
-            self.issue_lasting(cluster_key, cluster_certificate, &key.public_key(), extensions)?;
-        claims.public_key(Claim::AK_SPKI, &key.public_key());
+            self.certify(cluster_key, cluster_certificate, &public_key, lasting(), extensions)?;
+        claims.public_key(Claim::AK_SPKI, &public_key);
         let claims = claims.to_der().map_err(creation_error)?;
         let signature = key.sign(&claims).map_err(creation_error)?;
         strongroom_attestation::assemble(&claims, &signature, &certificate, cluster_certificate)
             .map_err(creation_error)
-    }
-
-    fn issue_lasting(
-        &self,
-        cluster_key: &P256Key,
-        cluster_certificate: &[u8],
-        key: &[u8],
-        extensions: Extensions,
-    ) -> Result<Vec<u8>, CertificateError> {
-        let issuer = Certificate::from_der(cluster_certificate).map_err(creation_error)?;
-        let issuer = issuer.tbs_certificate().subject().clone();
-        let key = SubjectPublicKeyInfoOwned::from_der(key).map_err(creation_error)?;
-        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let validity = (at(AUDIT_FROM_SECONDS), at(AUDIT_UNTIL_SECONDS));
-        sign(cluster_key, self.tbs(issuer, key, validity, extensions).map_err(creation_error)?)
     }
 
     fn signer_extensions(&self, purpose: &str) -> Result<Extensions, der::Error> {
@@ -258,11 +251,10 @@ fn ecdsa_sha256() -> AlgorithmIdentifierOwned {
     AlgorithmIdentifierOwned { oid: ECDSA_SHA256, parameters: None }
 }
 
-fn public_key_info(key: &EcdsaKeyPair) -> Result<SubjectPublicKeyInfoOwned, der::Error> {
-    use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
-    let info: PublicKeyX509Der<'_> =
-        key.public_key().as_der().map_err(|_| der::Error::from(der::ErrorKind::Failed))?;
-    SubjectPublicKeyInfoOwned::from_der(info.as_ref())
+/// The validity of a certificate that is not a server's.
+fn lasting() -> (SystemTime, SystemTime) {
+    let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+    (at(AUDIT_FROM_SECONDS), at(AUDIT_UNTIL_SECONDS))
 }
 
 fn extension(oid: &str, critical: bool, value: &impl Encode) -> Result<Extension, der::Error> {

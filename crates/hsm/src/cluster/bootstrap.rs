@@ -61,31 +61,22 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
     if let Some(device) = &hsm.device
         && replicator.state().read().members().next().is_none()
     {
-        propose(
-            replicator,
-            Command::AddMember {
-                member: device.as_member(),
-                endorsement: Endorsement::Provisioner,
-                replaces: None,
-            },
-        )?;
+        let (member, endorsement) = (device.as_member(), Endorsement::Provisioner);
+        propose(replicator, Command::AddMember { member, endorsement, replaces: None })?;
     }
     own_local_cluster(config, replicator, &hsm.secrets)
 }
 
 /// Whether the options are those of the cluster that was found.
 fn check(config: &Config, (cluster_id, personality): (String, Personality)) -> Result<(), Error> {
+    let refuse = |problem: String| Err(Error::folder(&config.folder, problem));
     if config.cluster_id.as_ref().is_some_and(|asked| *asked != cluster_id) {
-        return Err(Error::folder(
-            &config.folder,
-            format!("its HSM belongs to {cluster_id}, not to the requested cluster"),
-        ));
+        return refuse(format!("its HSM belongs to {cluster_id}, not to the requested cluster"));
     }
     if personality != config.personality {
         let (is, asked) = (name(personality), name(config.personality));
-        return Err(Error::folder(
-            &config.folder,
-            format!("its HSM has personality {is}, not {asked}; the personality cannot be changed"),
+        return refuse(format!(
+            "its HSM has personality {is}, not {asked}; the personality cannot be changed"
         ));
     }
     Ok(())
@@ -107,14 +98,7 @@ fn own_local_cluster(
         return Ok(());
     }
     let owner = local_owner(&cluster_key(secrets, 1)?, &cluster_id)?;
-    propose(
-        replicator,
-        Command::InitialiseCluster {
-            cluster_certificate: owner.cluster_certificate,
-            trust_anchor: owner.trust_anchor,
-        },
-    )
-    .map(drop)
+    propose(replicator, owner.into_command()).map(drop)
 }
 
 fn name(personality: Personality) -> &'static str {

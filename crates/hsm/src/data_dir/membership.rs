@@ -50,6 +50,14 @@ struct KnownPeer {
     witness: bool,
 }
 
+impl KnownPeer {
+    /// `None` if the member's device key has the wrong length.
+    fn of(member: &PeerMember) -> Option<Self> {
+        let PeerMember { node, hsm_id, address, device_key, witness, .. } = member.clone();
+        Some(Self { node, hsm_id, address, device_key: device_key.try_into().ok()?, witness })
+    }
+}
+
 impl Membership {
     /// The membership of a cluster's first HSM.
     pub(crate) fn first(cluster_id: String) -> Self {
@@ -63,15 +71,7 @@ impl Membership {
         witness: bool,
         members: &[PeerMember],
     ) -> Self {
-        let peers = members.iter().take(MEMBERS_MAX).filter_map(|member| {
-            Some(KnownPeer {
-                node: member.node,
-                hsm_id: member.hsm_id.clone(),
-                address: member.address.clone(),
-                device_key: member.device_key.as_slice().try_into().ok()?,
-                witness: member.witness,
-            })
-        });
+        let peers = members.iter().take(MEMBERS_MAX).filter_map(KnownPeer::of);
         Self { cluster_id, node, witness, took_part: false, peers: peers.collect() }
     }
 
@@ -88,16 +88,8 @@ impl Membership {
     /// The same, with the members that there are now.
     pub(crate) fn with_peers(&self, state: &State) -> Self {
         let peers = state.members().filter(|member| member.node.0 != self.node);
-        let peers = peers.filter_map(|member| {
-            let peer = peer_of(member)?;
-            Some(KnownPeer {
-                node: member.node.0,
-                hsm_id: peer.hsm_id,
-                address: peer.address,
-                device_key: peer.device_key,
-                witness: peer.witness,
-            })
-        });
+        let peers =
+            peers.filter_map(|member| KnownPeer::of(&peer_of(member)?.to_member(member.node.0)));
         Self { peers: peers.take(MEMBERS_MAX).collect(), ..self.clone() }
     }
 

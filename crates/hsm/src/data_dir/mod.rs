@@ -29,9 +29,6 @@ pub const SOCKET_POINTER_FILE: &str = "socket";
 /// The key of seal `file`.
 pub(crate) const SEAL_KEY_FILE: &str = "seal.key";
 
-/// Characters after `hsm-` and `cluster-`: AWS's pattern is `[2-7a-zA-Z]{11,16}`.
-const ID_CHARS: usize = 11;
-
 /// Makes the folder if it is missing, checks that it is ours alone, and locks it.
 ///
 /// # Errors
@@ -80,16 +77,7 @@ pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
 /// # Errors
 /// If the system gives no random bytes.
 pub fn new_hsm_id() -> Result<String, Error> {
-    new_id("hsm-")
-}
-
-/// A new random id.
-pub(crate) fn new_id(prefix: &str) -> Result<String, Error> {
-    const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-    let mut random = [0; ID_CHARS];
-    strongroom_crypto::random(&mut random)?;
-    let id = random.iter().map(|byte| char::from(ALPHABET[usize::from(byte % 32)]));
-    Ok(prefix.chars().chain(id).collect())
+    id_or_new(None, "hsm-")
 }
 
 /// The id that was given, or a new one.
@@ -102,7 +90,7 @@ pub(crate) fn id_or_new(given: Option<&str>, prefix: &str) -> Result<String, Err
         Some(id) => Err(Error::Configuration(format!(
             "{id} is not a valid id: expected {prefix} followed by 11 to 16 characters of a-z, A-Z, 2-7"
         ))),
-        None => new_id(prefix),
+        None => Ok(strongroom_store::random_id(prefix)?),
     }
 }
 

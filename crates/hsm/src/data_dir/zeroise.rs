@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rcgen::SigningKey as _;
 use strongroom_files::{from_hex, hex};
 use strongroom_pki::verify_message;
 use strongroom_store::RootSecrets;
@@ -88,9 +87,7 @@ fn record(secrets: &RootSecrets, reason: &str, now_ms: u64) -> Result<String, Er
     // One line each, whatever the reason says.
     let reason = reason.replace(char::is_control, " ");
     let text = format!("hsm: {}\ntime-ms: {now_ms}\nreason: {reason}\n", secrets.hsm_id);
-    let signature = key.sign([CONTEXT, &text].concat().as_bytes()).map_err(|e| {
-        crate::CertificateError::Making { what: "zeroisation record", problem: e.to_string() }
-    })?;
+    let signature = key.sign_as("zeroisation record", [CONTEXT, &text].concat().as_bytes())?;
     Ok(format!("{CONTEXT}{text}signature: {}\n", hex(&signature)))
 }
 

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use der::Decode as _;
 use prost::Message;
-use rcgen::SigningKey as _;
 use strongroom_vault::Member;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
 use strongroom_wire::limits::{CERTIFICATE_BYTES_MAX, PEER_TEXT_BYTES_MAX};
@@ -35,9 +34,8 @@ pub(crate) fn sign_statement(
     key: &P256Key,
 ) -> Result<SignedDevice, CertificateError> {
     let statement = statement.encode_to_vec();
-    let signature = key.sign(&[DEVICE_CONTEXT, &statement].concat()).map_err(|e| {
-        CertificateError::Making { what: "signed device statement", problem: e.to_string() }
-    })?;
+    let signature =
+        key.sign_as("signed device statement", &[DEVICE_CONTEXT, &statement].concat())?;
     Ok(SignedDevice { statement, signature })
 }
 

@@ -12,12 +12,10 @@ mod replica;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Instant;
 
-use strongroom_cluster::{
-    DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator, Transport,
-};
+use strongroom_cluster::{DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator};
 use strongroom_engine::{Engine, HsmIdentity, Options};
 use strongroom_store::{DataDirectory, DiskReserve, RootSecrets};
 use strongroom_vault::Replicator;
@@ -28,7 +26,7 @@ use crate::data_dir::membership::{Membership, peer_of};
 use crate::data_dir::zeroise::Zeroiser;
 use crate::hsm::device::Device;
 use crate::hsm::invitation::Invitation;
-use crate::net::peers::{NoTransport, PeerTransport, PeerVersions};
+use crate::net::peers::{PeerTransport, PeerVersions};
 use crate::os::stop::StopHandle;
 use crate::service::audit::{AuditLog, KeyUseAudit};
 use crate::service::client_tls::ClientTrust;
@@ -147,13 +145,8 @@ impl Hsm {
             components;
         let versions = Arc::new(PeerVersions::default());
         let transport = device.as_ref().map(|device| {
-            let identity = device.identity.clone();
-            PeerTransport::new(
-                runtime.clone(),
-                identity,
-                Arc::clone(&versions),
-                device.location.address,
-            )
+            let (identity, source) = (device.identity.clone(), device.location.address);
+            PeerTransport::new(runtime.clone(), identity, Arc::clone(&versions), source)
         });
         Arc::new(Self {
             unlocked_memory: OnceLock::new(),
@@ -230,7 +223,7 @@ impl Hsm {
     /// # Errors
     /// If the HSM is a member of another cluster, or was one.
     pub(crate) fn invite(&self, invitation: Invitation) -> Result<(), String> {
-        let mut state = self.membership_state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.write_membership_state();
         match &*state {
             MembershipState::Waiting(_) => {
                 *state = MembershipState::Waiting(Some(Arc::new(invitation)));
@@ -265,8 +258,7 @@ impl Hsm {
             });
         };
         let member = Arc::new(self.open_member(taken, membership, None)?);
-        *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
-            MembershipState::Member(Arc::clone(&member));
+        *self.write_membership_state() = MembershipState::Member(Arc::clone(&member));
         Ok(member)
     }
 
@@ -291,8 +283,7 @@ impl Hsm {
         membership.save(&self.path)?;
         prepare(&folder)?;
         let member = Arc::new(self.open_member(folder, membership, fence)?);
-        *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
-            MembershipState::Member(member);
+        *self.write_membership_state() = MembershipState::Member(member);
         Ok(())
     }
 
@@ -331,8 +322,7 @@ impl Hsm {
     /// Stops taking part, and refuses all further requests with this reason.
     pub(crate) fn retire(&self, why: &'static str) {
         tracing::warn!("this HSM stopped serving: {why}");
-        *self.membership_state.write().unwrap_or_else(PoisonError::into_inner) =
-            MembershipState::Retired(why);
+        *self.write_membership_state() = MembershipState::Retired(why);
     }
 
     /// Whether it admits this device key: a member's, or while it has no cluster, an invited welcomer's.
@@ -352,40 +342,22 @@ impl Hsm {
         membership: Membership,
         fence: Option<u64>,
     ) -> Result<Member, Error> {
-        let witness = membership.witness;
-        let me = self.peer();
+        let remembered = self.lock_rollback_marker().as_ref().and_then(RollbackMarker::position);
         let options = NodeOptions {
             node: membership.node(),
             observer: Some((self.new_observer)(self, membership.taking_part())),
             // The signers of a recovery have accepted this disk as it is.
-            remembered: self
-                .lock_rollback_marker()
-                .as_ref()
-                .and_then(RollbackMarker::position)
-                .filter(|_| fence.is_none()),
-            address: me.address.clone(),
+            remembered: remembered.filter(|_| fence.is_none()),
+            address: self.peer().address,
             welcomed_by: membership.peers().collect(),
             ..NodeOptions::default()
         };
-        let transport: Arc<dyn Transport> = match &self.transport {
-            Some(transport) => transport.clone(),
-            None => Arc::new(NoTransport),
-        };
-        let node = replica::open(
-            folder,
-            &self.secrets,
-            &membership,
-            &me,
-            fence,
-            transport,
-            &self.runtime,
-            options,
-        )?;
+        let node = self.open_node(folder, &membership, fence, options)?;
         self.save_position(&node);
         if !membership.took_part() {
             membership.taking_part().save(&self.path)?;
         }
-        let service = if witness { None } else { Some(self.service(&node)?) };
+        let service = if membership.witness { None } else { Some(self.service(&node)?) };
         Ok(Member { membership, node, service, invitation: Mutex::default() })
     }
 
@@ -437,5 +409,9 @@ impl Hsm {
 
     fn lock_folder(&self) -> MutexGuard<'_, Option<DataDirectory>> {
         self.folder.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write_membership_state(&self) -> RwLockWriteGuard<'_, MembershipState> {
+        self.membership_state.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

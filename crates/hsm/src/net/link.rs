@@ -319,7 +319,7 @@ mod tests {
             .with_no_client_auth();
         let anyone = ClientAnchors::of(&strongroom_vault::State::new());
         let anyone = Arc::new(verifier(Arc::new(anyone)));
-        (tls::for_clients(leaf, anyone).unwrap(), Arc::new(client))
+        (tls::server(anyone, Arc::new(leaf)).unwrap(), Arc::new(client))
     }
 
     fn pair() -> (Arc<Socket>, TcpStream) {

@@ -16,6 +16,10 @@ use strongroom_wire::spin::SpinBudget;
 
 use crate::net::link::Link;
 
+/// The message in the reply to a frame that is not a request.
+pub(crate) const MALFORMED_REQUEST: &str =
+    "cannot decode the request; check the port and that both sides' versions match";
+
 /// Answers the requests on a port.
 pub(crate) trait RequestHandler {
     type Request: Message + Default;

@@ -3,29 +3,16 @@
 
 use std::sync::Arc;
 
+use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
 use rustls::pki_types::CertificateDer;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WantsServerCert};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ConfigBuilder, ServerConfig};
 use strongroom_pki::tls::TlsVerifier;
 
 use crate::Error;
 use crate::certificates::public_key_of;
-
-/// TLS for clients (2223): the leaf certificate, and client certificates if a trust anchor is registered. Passwords and
-/// tickets identify the user.
-///
-/// # Errors
-/// If rustls does not take the certificate.
-pub(crate) fn for_clients(
-    leaf: CertifiedKey,
-    verifier: Arc<dyn ClientCertVerifier>,
-) -> Result<Arc<ServerConfig>, Error> {
-    Ok(finish(builder()?.with_client_cert_verifier(verifier), Arc::new(leaf)))
-}
 
 /// TLS for administration (2224): the device's certificate, and a client that holds the private
 /// key of the provisioner's certificate.
@@ -39,18 +26,7 @@ pub(crate) fn for_administration(
     // The pin is on the key. To replace it, the operator restarts the HSM with another file.
     let key = public_key_of(provisioner)?;
     let verifier = TlsVerifier::accepting(move |shown| shown.public_key == key);
-    Ok(finish(builder()?.with_client_cert_verifier(Arc::new(verifier)), Arc::new(device)))
-}
-
-/// TLS for other HSMs (2225): the device's certificate, and a caller that `verifier` takes.
-///
-/// # Errors
-/// If rustls does not take the configuration.
-pub(crate) fn for_peers(
-    verifier: Arc<dyn ClientCertVerifier>,
-    device: Arc<CertifiedKey>,
-) -> Result<Arc<ServerConfig>, Error> {
-    Ok(finish(builder()?.with_client_cert_verifier(verifier), device))
+    server(Arc::new(verifier), Arc::new(device))
 }
 
 /// The offered algorithms.
@@ -65,20 +41,25 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-type Builder<State> = ConfigBuilder<ServerConfig, State>;
-
-fn builder() -> Result<Builder<rustls::WantsVerifier>, Error> {
-    Ok(ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&rustls::version::TLS13])?)
-}
-
-fn finish(builder: Builder<WantsServerCert>, identity: Arc<CertifiedKey>) -> Arc<ServerConfig> {
-    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+/// TLS for a port that presents `identity`, and accepts the callers that `verifier` accepts. For clients (2223) that is
+/// the leaf certificate, and client certificates if a trust anchor is registered: passwords and tickets identify the
+/// user. For other HSMs (2225) it is the devices' certificates.
+///
+/// # Errors
+/// If rustls does not take the configuration.
+pub(crate) fn server(
+    verifier: Arc<TlsVerifier>,
+    identity: Arc<CertifiedKey>,
+) -> Result<Arc<ServerConfig>, Error> {
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.ignore_client_order = true;
     // Each connection proves the certificate again: a resumed one would outlive a changed certificate, and early data
     // could be replayed. Connections are long; there is little to save.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
-    Arc::new(config)
+    Ok(Arc::new(config))
 }

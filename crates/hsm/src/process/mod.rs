@@ -36,9 +36,7 @@ use crate::hsm::device::{Device, DeviceLocation};
 use crate::hsm::{Components, Hsm, Member};
 use crate::os::detach::ParentLink;
 use crate::os::sandbox;
-use crate::os::stop::{
-    self, {PeriodicThread, StopRequest},
-};
+use crate::os::stop::{self, PeriodicThread, StopRequest};
 use crate::process::local::take_or_join;
 use crate::server::health;
 use crate::server::listener::accept_until_stopped;

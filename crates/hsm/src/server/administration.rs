@@ -20,7 +20,7 @@ use crate::cluster::joining::admit;
 use crate::cluster::{recovery, removal};
 use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
-use crate::net::request_loop::RequestHandler;
+use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
 use crate::server::status::status;
 use crate::server::{reports, unlock};
 use crate::service::propose;
@@ -40,56 +40,102 @@ impl AdminService {
         Self { hsm, backup_keys, writer: None, receiver: None }
     }
 
-    /// Handles backup operations, which keep state between requests.
-    fn backups(&mut self, operation: &mut Option<AdminOperation>) -> Option<AdminResult> {
-        let done = AdminReply::default();
+    /// Runs a request. The caller adds the HSM's status to the reply.
+    fn answer(&mut self, request: AdminRequest) -> Result<AdminReply, Box<dyn std::error::Error>> {
+        check_level(&request)?;
+        let operation = request.operation.ok_or(
+            "unknown administration request; check that the HSM and provisioner versions match",
+        )?;
         let (hsm, keys) = (&self.hsm, &*self.backup_keys);
-        let given = |part| AdminReply { backup: Some(part), ..AdminReply::default() };
-        Some(match operation.take()? {
-            AdminOperation::MakeBackup(request) => member(hsm).and_then(|member| {
-                let begun = BackupWriter::begin(hsm, keys, &member, request.fleet)
-                    .map_err(|e| e.to_string())?;
-                self.writer = Some(begun.0);
-                Ok(given(begun.1))
-            }),
+        let member = || member(hsm);
+        let mut reply = AdminReply::default();
+        match operation {
+            AdminOperation::Status(_) => {}
+            AdminOperation::ClusterCsr(_) => {
+                reply.cluster_csr = service(&*member()?)?.ownership.request()?.pem
+            }
+            AdminOperation::Initialize(given) => initialise(&*member()?, &given)?,
+            AdminOperation::Shutdown(_) => {
+                tracing::info!("stopping at the provisioner's request");
+                // The accept loop lets this reply leave before it closes the connection.
+                hsm.stop.request();
+            }
+            AdminOperation::DeviceInfo(_) => {
+                let device = hsm.device.as_ref().ok_or("a local HSM cannot join a cluster")?;
+                reply.device = Some(device.statement()?);
+            }
+            AdminOperation::Join(join) => {
+                hsm.invite(Invitation::new(&join)?)?;
+                tracing::info!(
+                    cluster = join.cluster_id,
+                    "waiting for a cluster member to admit this HSM"
+                );
+            }
+            AdminOperation::AddHsm(request) => {
+                reply.added = Some(admit(hsm, &*member()?, &request)?)
+            }
+            AdminOperation::UpdateAddress(moved) => update_address(hsm, &*member()?, &moved)?,
+            AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users }) => {
+                let quota = Quota { keys, asymmetric_keys, users };
+                propose(&*member()?.node, Command::SetQuota { quota })?;
+            }
+            AdminOperation::TransferLeadership(_) => transfer_leadership(&*member()?)?,
+            AdminOperation::RaiseLevel(_) => raise_level(&*member()?)?,
+            AdminOperation::ConfirmClock(_) => {
+                let node = &*member()?.node;
+                // Before the log has the command: an older HSM would stop at it.
+                node.state().read().require_level(HAS_RUNNING_TIME).map_err(|e| e.message)?;
+                propose(node, Command::ConfirmClock)?;
+            }
+            AdminOperation::UnlockAdmin(request) => unlock::unlock_admin(&*member()?, &request)?,
+            AdminOperation::RemoveHsm(request) => {
+                reply.removed = Some(removal::remove(hsm, &*member()?, &request)?)
+            }
+            AdminOperation::Leave(request) => {
+                check_addressee(hsm, &request.hsm_id)?;
+                reply.removed = Some(removal::leave_by_itself(hsm, &*member()?)?);
+            }
+            AdminOperation::Zeroise(request) => {
+                check_addressee(hsm, &request.hsm_id)?;
+                // There is no reply. The closed connection and the record in the folder confirm it.
+                hsm.zeroiser().zeroise("its provisioner says so")
+            }
+            AdminOperation::RecoveryStatement(request) => {
+                reply.recovery = Some(recovery::prepare(hsm, &*member()?, &request)?)
+            }
+            AdminOperation::Recover(request) => recovery::recover(hsm, member()?, &request)?,
+            AdminOperation::ManagementLog(request) => {
+                reply.management_log = Some(reports::management_log(&*member()?, request.from)?)
+            }
+            AdminOperation::Load(_) => reply.load = Some(reports::load(&*member()?)?),
+            AdminOperation::MakeBackup(request) => {
+                let (writer, part) = BackupWriter::begin(hsm, keys, &*member()?, request.fleet)?;
+                self.writer = Some(writer);
+                reply.backup = Some(part);
+            }
             AdminOperation::NextBackupPart(_) => {
-                let writer = self
+                // The last part ends the backup, and so does an error.
+                let mut writer = self
                     .writer
-                    .as_mut()
-                    .ok_or("no backup is in progress on this connection; send MakeBackup first");
-                let next = writer
-                    .map_err(str::to_owned)
-                    .and_then(|writer| writer.next().map_err(|e| e.to_string()));
-                if next.as_ref().is_ok_and(|part| !part.last) {
-                    return Some(next.map(given));
-                }
-                self.writer = None;
-                next.map(given)
+                    .take()
+                    .ok_or("no backup is in progress on this connection; send MakeBackup first")?;
+                let part = writer.next()?;
+                self.writer = (!part.last).then_some(writer);
+                reply.backup = Some(part);
             }
             AdminOperation::GiveBackupPart(part) => {
-                backup::receive_part(hsm, keys, &mut self.receiver, part)
-                    .map(|contents| AdminReply { contents, ..done })
+                reply.contents = backup::receive_part(hsm, keys, &mut self.receiver, part)?
             }
-            AdminOperation::DomainKey(_) => {
-                let standing = keys.shares().describe().map_err(|e| e.to_string());
-                standing.map(|shares| AdminReply { shares: Some(shares), ..done })
-            }
+            AdminOperation::DomainKey(_) => reply.shares = Some(keys.shares().describe()?),
             AdminOperation::GiveShare(share) => {
                 let mut shares = keys.shares();
-                let taken = shares.take(&share.sealed).and_then(|()| shares.describe());
-                taken
-                    .map(|shares| AdminReply { shares: Some(shares), ..done })
-                    .map_err(|e| e.to_string())
+                shares.take(&share.sealed)?;
+                reply.shares = Some(shares.describe()?);
             }
-            other => {
-                *operation = Some(other);
-                return None;
-            }
-        })
+        }
+        Ok(reply)
     }
 }
-
-type AdminResult = Result<AdminReply, String>;
 
 impl RequestHandler for AdminService {
     type Request = AdminRequest;
@@ -105,25 +151,18 @@ impl RequestHandler for AdminService {
         None
     }
 
-    fn handle(&mut self, mut request: AdminRequest) -> AdminReply {
+    fn handle(&mut self, request: AdminRequest) -> AdminReply {
         let digest =
             matches!(&request.operation, Some(AdminOperation::Status(request)) if request.digest);
-        let answered = check_level(&request).err().map(Err);
-        let answered = answered.or_else(|| self.backups(&mut request.operation));
-        let reply =
-            answered.unwrap_or_else(|| answer(&self.hsm, request)).unwrap_or_else(|error| {
-                tracing::warn!("administration: {error}");
-                AdminReply { error, ..AdminReply::default() }
-            });
+        let reply = self.answer(request).unwrap_or_else(|error| {
+            tracing::warn!("administration: {error}");
+            AdminReply { error: error.to_string(), ..AdminReply::default() }
+        });
         AdminReply { status: Some(status(&self.hsm, digest)), ..reply }
     }
 
     fn malformed(&self) -> AdminReply {
-        AdminReply {
-            error: "cannot decode the request; check the port and that both sides' versions match"
-                .to_owned(),
-            ..AdminReply::default()
-        }
+        AdminReply { error: MALFORMED_REQUEST.to_owned(), ..AdminReply::default() }
     }
 }
 
@@ -135,113 +174,6 @@ fn check_level(request: &AdminRequest) -> Result<(), String> {
         "unsupported API level {}: this HSM supports {API_LEVEL_MIN} to {API_LEVEL_MAX}; upgrade the older side",
         request.api_level
     ))
-}
-
-/// Runs a request. The caller adds the HSM's status to the reply.
-fn answer(hsm: &Arc<Hsm>, request: AdminRequest) -> Result<AdminReply, String> {
-    let done = AdminReply::default();
-    match request.operation {
-        Some(AdminOperation::Status(_)) => Ok(done),
-        Some(AdminOperation::ClusterCsr(_)) => {
-            let member = member(hsm)?;
-            let request = service(&member).and_then(|service| service.ownership.request());
-            Ok(AdminReply { cluster_csr: request.map_err(|e| e.to_string())?.pem, ..done })
-        }
-        Some(AdminOperation::Initialize(given)) => {
-            initialise(&*member(hsm)?, &given).map_err(|e| e.to_string())?;
-            Ok(done)
-        }
-        Some(AdminOperation::Shutdown(_)) => {
-            tracing::info!("stopping at the provisioner's request");
-            // The accept loop lets this reply leave before it closes the connection.
-            hsm.stop.request();
-            Ok(done)
-        }
-        Some(AdminOperation::DeviceInfo(_)) => {
-            let device = hsm.device.as_ref().ok_or("a local HSM cannot join a cluster")?;
-            let device = device.statement().map_err(|e| e.to_string())?;
-            Ok(AdminReply { device: Some(device), ..done })
-        }
-        Some(AdminOperation::Join(join)) => {
-            hsm.invite(Invitation::new(&join)?)?;
-            tracing::info!(
-                cluster = join.cluster_id,
-                "waiting for a cluster member to admit this HSM"
-            );
-            Ok(done)
-        }
-        Some(AdminOperation::AddHsm(request)) => {
-            let added = admit(hsm, &*member(hsm)?, &request)?;
-            Ok(AdminReply { added: Some(added), ..done })
-        }
-        Some(AdminOperation::UpdateAddress(moved)) => {
-            update_address(hsm, &*member(hsm)?, &moved)?;
-            Ok(done)
-        }
-        Some(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users })) => {
-            let quota = Quota { keys, asymmetric_keys, users };
-            let set = propose(&*member(hsm)?.node, Command::SetQuota { quota });
-            set.map(|_| done).map_err(|e| e.to_string())
-        }
-        Some(AdminOperation::TransferLeadership(_)) => {
-            transfer_leadership(hsm, &*member(hsm)?)?;
-            Ok(done)
-        }
-        Some(AdminOperation::RaiseLevel(_)) => {
-            raise_level(&*member(hsm)?)?;
-            Ok(done)
-        }
-        Some(AdminOperation::ConfirmClock(_)) => {
-            let node = &*member(hsm)?.node;
-            // Before the log has the command: an older HSM would stop at it.
-            node.state().read().require_level(HAS_RUNNING_TIME).map_err(|e| e.message)?;
-            propose(node, Command::ConfirmClock).map(|_| done).map_err(|e| e.to_string())
-        }
-        Some(AdminOperation::UnlockAdmin(request)) => {
-            unlock::unlock_admin(&*member(hsm)?, &request)?;
-            Ok(done)
-        }
-        Some(AdminOperation::RemoveHsm(request)) => {
-            let removed = removal::remove(hsm, &*member(hsm)?, &request)?;
-            Ok(AdminReply { removed: Some(removed), ..done })
-        }
-        Some(AdminOperation::Leave(request)) => {
-            check_addressee(hsm, &request.hsm_id)?;
-            let removed = removal::leave_by_itself(hsm, &*member(hsm)?)?;
-            Ok(AdminReply { removed: Some(removed), ..done })
-        }
-        Some(AdminOperation::Zeroise(request)) => {
-            check_addressee(hsm, &request.hsm_id)?;
-            // There is no reply. The closed connection and the record in the folder confirm it.
-            hsm.zeroiser().zeroise("its provisioner says so")
-        }
-        Some(AdminOperation::RecoveryStatement(request)) => {
-            let recovery = recovery::prepare(hsm, &*member(hsm)?, &request)?;
-            Ok(AdminReply { recovery: Some(recovery), ..done })
-        }
-        Some(AdminOperation::Recover(request)) => {
-            recovery::recover(hsm, member(hsm)?, &request)?;
-            Ok(done)
-        }
-        Some(AdminOperation::ManagementLog(request)) => {
-            let log = reports::management_log(&*member(hsm)?, request.from)?;
-            Ok(AdminReply { management_log: Some(log), ..done })
-        }
-        Some(AdminOperation::Load(_)) => {
-            Ok(AdminReply { load: Some(reports::load(&*member(hsm)?)?), ..done })
-        }
-        Some(
-            AdminOperation::MakeBackup(_)
-            | AdminOperation::NextBackupPart(_)
-            | AdminOperation::GiveBackupPart(_)
-            | AdminOperation::DomainKey(_)
-            | AdminOperation::GiveShare(_),
-        )
-        | None => {
-            Err("unknown administration request; check that the HSM and provisioner versions match"
-                .to_owned())
-        }
-    }
 }
 
 /// A request that destroys secrets must name this HSM.
@@ -295,13 +227,7 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
         &given.trust_anchor,
         SystemTime::now(),
     )?;
-    propose(
-        &*member.node,
-        Command::InitialiseCluster {
-            cluster_certificate: owner.cluster_certificate,
-            trust_anchor: owner.trust_anchor,
-        },
-    )?;
+    propose(&*member.node, owner.into_command())?;
     tracing::info!(cluster = cluster_id, "cluster initialised: clients can connect now");
     Ok(())
 }
@@ -335,12 +261,12 @@ fn update_address(hsm: &Hsm, member: &Member, moved: &UpdateAddress) -> Result<(
     Ok(())
 }
 
-fn transfer_leadership(hsm: &Hsm, member: &Member) -> Result<(), String> {
+fn transfer_leadership(member: &Member) -> Result<(), String> {
     let status = member.node.status();
     if status.leader != Some(status.node) {
         return Err("cannot transfer leadership: this HSM is not the leader".to_owned());
     }
-    hsm.runtime.block_on(member.node.transfer_leadership()).map_err(|e| e.to_string())
+    member.node.hand_over().map_err(|e| e.to_string())
 }
 
 /// Raises the log's level to the highest that all HSMs know.

@@ -8,7 +8,7 @@ use strongroom_wire::limits::{
 };
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
 
-use crate::net::request_loop::RequestHandler;
+use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
 use crate::server::metrics::CounterGuard;
 
 /// The cores that this process may use. Read it before confinement, which hides a container's quota.
@@ -67,12 +67,7 @@ impl RequestHandler for ClientService {
     fn malformed(&self) -> Reply {
         // PKCS#11's CKR_ARGUMENTS_BAD, for a malformed request.
         const CKR_ARGUMENTS_BAD: u64 = 0x07;
-        Reply {
-            status: CKR_ARGUMENTS_BAD,
-            message:
-                "cannot decode the request; check the port and that both sides' versions match"
-                    .to_owned(),
-            ..Reply::default()
-        }
+        let message = MALFORMED_REQUEST.to_owned();
+        Reply { status: CKR_ARGUMENTS_BAD, message, ..Reply::default() }
     }
 }

@@ -12,7 +12,7 @@ use crate::backup::BackupKeys;
 use crate::certificates::{CertificateRole, pem_certificate};
 use crate::hsm::Hsm;
 use crate::net::local_socket::LocalSocket;
-use crate::net::peers::PeerServer;
+use crate::net::peers::{IDLE_TIMEOUT, PeerServer};
 use crate::net::tls;
 use crate::server::listener::{Listener, bind};
 use crate::server::peer_requests::PeerRequests;
@@ -122,6 +122,7 @@ impl StartupResources {
                         &device.identity,
                         Arc::clone(&hsm.versions),
                         Arc::new(PeerRequests(Arc::clone(hsm))),
+                        IDLE_TIMEOUT,
                     )?);
                 }
                 Ok(Listeners { polled, peers: servers })

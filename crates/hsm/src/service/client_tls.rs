@@ -72,14 +72,9 @@ impl ClientTrust {
         };
         let anchors = Arc::new(ClientAnchors::of(state));
         let verifier = Arc::new(client_chain::verifier(Arc::clone(&anchors)));
-        let config = tls::for_clients(leaf.issue(&key, certificate, now)?, verifier)?;
-        let cluster_certificate = certificate.to_vec();
-        let next = ActiveTlsConfig {
-            config,
-            anchors,
-            cluster_certificate,
-            renewal: LeafContent::renewal(now),
-        };
+        let config = tls::server(verifier, Arc::new(leaf.issue(&key, certificate, now)?))?;
+        let (cluster_certificate, renewal) = (certificate.to_vec(), LeafContent::renewal(now));
+        let next = ActiveTlsConfig { config, anchors, cluster_certificate, renewal };
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Some(next);
         tracing::info!(
             generation = state.certified_generation(),

@@ -122,14 +122,10 @@ fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeA
     if !record.witness {
         let secrets = hsm.secrets.cluster().map_err(|e| e.to_string())?.to_bytes();
         let bound = message.bound(&record.fingerprint());
-        message.sealed_secrets =
-            seal_to(&record.sealing_key, WELCOME_INFO, &bound, secrets.as_bytes()).map_err(
-                |e| {
-                    format!(
-                        "cannot encrypt the cluster's secrets to the new HSM's sealing key: {e}"
-                    )
-                },
-            )?;
+        let sealed = seal_to(&record.sealing_key, WELCOME_INFO, &bound, secrets.as_bytes());
+        message.sealed_secrets = sealed.map_err(|e| {
+            format!("cannot encrypt the cluster's secrets to the new HSM's sealing key: {e}")
+        })?;
     }
     let operation = PeerOperation::Welcome(Welcome { request: message.encode_to_vec() });
     match call_member(hsm, member, record, operation, WELCOME_TIMEOUT)? {
@@ -139,13 +135,5 @@ fn welcome(hsm: &Hsm, member: &Member, record: &MemberRecord) -> Result<WelcomeA
 }
 
 pub(crate) fn peer_member(member: &MemberRecord) -> Option<PeerMember> {
-    let peer = peer_of(member)?;
-    Some(PeerMember {
-        node: member.node.0,
-        hsm_id: peer.hsm_id,
-        address: peer.address,
-        device_key: peer.device_key.to_vec(),
-        witness: peer.witness,
-        zone: peer.zone,
-    })
+    Some(peer_of(member)?.to_member(member.node.0))
 }

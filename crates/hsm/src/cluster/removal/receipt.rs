@@ -2,7 +2,6 @@
 //! key and certificate stay as they are; without it they are replaced.
 
 use prost::Message as _;
-use rcgen::SigningKey as _;
 use strongroom_pki::verify_message;
 use strongroom_vault::Member;
 use strongroom_wire::leaving::{RECEIPT_CONTEXT, ReceiptStatement, ZeroisationReceipt};
@@ -23,10 +22,7 @@ pub(crate) fn sign_receipt(
     device_key: &P256Key,
 ) -> Result<Vec<u8>, CertificateError> {
     let statement = statement.encode_to_vec();
-    let signature = device_key.sign(&signed(&statement)).map_err(|e| CertificateError::Making {
-        what: "removal receipt",
-        problem: e.to_string(),
-    })?;
+    let signature = device_key.sign_as("removal receipt", &signed(&statement))?;
     Ok(ZeroisationReceipt { statement, signature }.encode_to_vec())
 }
 

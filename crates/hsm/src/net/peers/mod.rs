@@ -17,7 +17,7 @@ mod transport;
 mod versions;
 
 pub(crate) use no_transport::NoTransport;
-pub(crate) use server::{PeerServer, Responder, ResponseFuture};
+pub(crate) use server::{IDLE_TIMEOUT, PeerServer, Responder, ResponseFuture};
 pub(crate) use tls::DeviceIdentity;
 pub(crate) use transport::PeerTransport;
 pub(crate) use versions::PeerVersions;

@@ -39,7 +39,7 @@ const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection is closed after this idle time, which exceeds the caller's. A running request, such as a large
 /// snapshot's installation, keeps it open.
-const IDLE: Duration = Duration::from_secs(60);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A caller that takes no reply for this long is gone.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after accept ran out of descriptors, so that connections can end.
@@ -64,22 +64,11 @@ pub(crate) trait Responder: Send + Sync + 'static {
 pub(crate) struct PeerServer(AbortHandle);
 
 impl PeerServer {
-    /// Starts serving on `listener`.
+    /// Starts serving on `listener`. A connection closes after `idle` without a request.
     ///
     /// # Errors
     /// If TLS or the listener cannot be set up.
     pub(crate) fn start(
-        runtime: &Handle,
-        listener: TcpListener,
-        identity: &DeviceIdentity,
-        versions: Arc<PeerVersions>,
-        responder: Arc<dyn Responder>,
-    ) -> Result<Self, Error> {
-        Self::start_with(runtime, listener, identity, versions, responder, IDLE)
-    }
-
-    /// The same with a different idle time-out.
-    pub(super) fn start_with(
         runtime: &Handle,
         listener: TcpListener,
         identity: &DeviceIdentity,

@@ -86,8 +86,15 @@ fn listener() -> (TcpListener, SocketAddr) {
 fn serve(identity: &DeviceIdentity, responder: Arc<Echo>) -> (PeerServer, Peer) {
     let (listener, address) = listener();
     let versions = Arc::default();
-    let server =
-        PeerServer::start(&Handle::current(), listener, identity, versions, responder).unwrap();
+    let server = PeerServer::start(
+        &Handle::current(),
+        listener,
+        identity,
+        versions,
+        responder,
+        super::IDLE_TIMEOUT,
+    )
+    .unwrap();
     (server, peer(identity, address))
 }
 
@@ -134,8 +141,7 @@ async fn a_connection_lasts_while_a_request_is_under_way() {
     let gate = Arc::clone(&responder.gate);
     let (listener, address) = listener();
     let (runtime, versions) = (Handle::current(), Arc::default());
-    let _server =
-        PeerServer::start_with(&runtime, listener, &b, versions, responder, IDLE).unwrap();
+    let _server = PeerServer::start(&runtime, listener, &b, versions, responder, IDLE).unwrap();
     let (transport, at) = (transport(&a), peer(&b, address));
     let end = asks(7, PeerOperation::SnapshotEnd(SnapshotEnd::default()));
     let answered = async { ask(&transport, &at, end).await };
@@ -240,8 +246,15 @@ async fn a_lost_connection_is_made_anew() {
     };
     listener.set_nonblocking(true).unwrap();
     let responder = Echo::for_member(&a);
-    let _server =
-        PeerServer::start(&Handle::current(), listener, &b, Arc::default(), responder).unwrap();
+    let _server = PeerServer::start(
+        &Handle::current(),
+        listener,
+        &b,
+        Arc::default(),
+        responder,
+        super::IDLE_TIMEOUT,
+    )
+    .unwrap();
     ask_until_answered(&transport, &at, 2).await;
 }
 

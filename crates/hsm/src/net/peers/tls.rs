@@ -53,7 +53,7 @@ impl DeviceIdentity {
     /// # Errors
     /// If rustls does not take the configuration.
     pub(super) fn server(&self) -> Result<Arc<ServerConfig>, Error> {
-        tls::for_peers(devices(|_| true), Arc::clone(&self.certified))
+        tls::server(devices(|_| true), Arc::clone(&self.certified))
     }
 
     /// The configuration for a connection to the HSM of this key, and no other.
@@ -61,15 +61,13 @@ impl DeviceIdentity {
     /// # Errors
     /// If rustls does not take the configuration.
     pub(super) fn client(&self, expected: DeviceKeyHash) -> Result<Arc<ClientConfig>, Error> {
+        let verifier = devices(move |shown| shown.public_key_sha256() == expected);
+        let identity = SingleCertAndKey::from(Arc::clone(&self.certified));
         let mut config = ClientConfig::builder_with_provider(tls::provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(devices(move |shown| {
-                shown.public_key_sha256() == expected
-            }))
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
-                &self.certified,
-            ))));
+            .with_custom_certificate_verifier(verifier)
+            .with_client_cert_resolver(Arc::new(identity));
         config.resumption = Resumption::disabled();
         config.enable_sni = false;
         Ok(Arc::new(config))
