@@ -269,9 +269,9 @@ impl Disk for StoreDisk {
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {
         if let Some(kept) = self.store.kept() {
             return Ok(Some(SnapshotSource {
-                position: kept.position(),
-                members: kept.membership().to_vec(),
-                secrets: kept.secrets().to_vec(),
+                position: kept.position,
+                members: kept.membership.clone(),
+                secrets: kept.secrets.clone(),
                 chunks: OutgoingChunks::Sealed(Box::new(kept.chunks()?)),
             }));
         }
@@ -299,14 +299,10 @@ impl Disk for StoreDisk {
         chunks: &SpooledSnapshot,
     ) -> Result<(), Error> {
         self.reserve.make_room();
-        match chunks {
-            SpooledSnapshot::File(received) => {
-                self.store.keep(position, members, secrets, received)
-            }
-            SpooledSnapshot::Memory(_) => {
-                Err(Error::Snapshot("its chunks were not spooled to a file"))
-            }
-        }
+        let SpooledSnapshot::File(received) = chunks else {
+            return Err(Error::Snapshot("its chunks were not spooled to a file"));
+        };
+        self.store.keep(position, members, secrets, received)
     }
 
     fn audit(&self) -> (StoredRange, Option<Checkpoint>) {

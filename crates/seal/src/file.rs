@@ -42,13 +42,10 @@ impl FileSeal {
     fn read(path: &Path, metadata: &std::fs::Metadata) -> Result<SecretBytes, Error> {
         let foreign = metadata.uid() != rustix::process::geteuid().as_raw();
         if foreign || metadata.permissions().mode() & 0o077 != 0 {
-            return Err(Error::Io {
-                path: path.to_owned(),
-                source: std::io::Error::new(
-                    ErrorKind::PermissionDenied,
-                    "other users can read this key file: it must be owned by you, with mode 0600",
-                ),
-            });
+            return Err(Error::io(path)(std::io::Error::new(
+                ErrorKind::PermissionDenied,
+                "other users can read this key file: it must be owned by you, with mode 0600",
+            )));
         }
         let key = read_bounded(path, KEY_BYTES as u64)?.map(SecretBytes::new);
         key.filter(|key| key.as_bytes().len() == KEY_BYTES)

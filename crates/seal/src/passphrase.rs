@@ -102,13 +102,8 @@ pub(crate) fn parse(sealed: &[u8]) -> Result<(ParsedBlob<'_>, Argon2Cost), Error
 }
 
 impl Argon2Cost {
-    pub(crate) fn to_bytes(self) -> [u8; PARAMETERS_BYTES] {
-        let mut bytes = [0; PARAMETERS_BYTES];
-        let numbers = [self.memory_kib, self.passes, self.lanes];
-        for (chunk, number) in bytes.chunks_exact_mut(4).zip(numbers) {
-            chunk.copy_from_slice(&number.to_be_bytes());
-        }
-        bytes
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        [self.memory_kib, self.passes, self.lanes].map(u32::to_be_bytes).concat()
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {

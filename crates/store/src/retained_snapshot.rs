@@ -28,30 +28,15 @@ const READ_BYTES: usize = 64 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetainedSnapshot {
     path: PathBuf,
-    position: LogPosition,
-    membership: Vec<u8>,
-    secrets: Vec<u8>,
+    /// The last log entry that it covers.
+    pub position: LogPosition,
+    /// The members up to there, in the replication's form.
+    pub membership: Vec<u8>,
+    /// The secrets that each HSM needs to open it, in the replication's form; a witness can't open that either.
+    pub secrets: Vec<u8>,
 }
 
 impl RetainedSnapshot {
-    /// The last log entry that it covers.
-    #[must_use]
-    pub fn position(&self) -> LogPosition {
-        self.position
-    }
-
-    /// The members up to there, in the replication's form.
-    #[must_use]
-    pub fn membership(&self) -> &[u8] {
-        &self.membership
-    }
-
-    /// The secrets that each HSM needs to open it, in the replication's form; a witness can't open that either.
-    #[must_use]
-    pub fn secrets(&self) -> &[u8] {
-        &self.secrets
-    }
-
     /// Its chunks in order, as they were sealed. Once opened, they stay whole though a newer snapshot
     /// takes this one's place.
     ///

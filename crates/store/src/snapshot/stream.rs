@@ -231,10 +231,19 @@ impl SnapshotDecoder {
         let too_many = || Error::Snapshot("it has more rows than its header declares");
         match kind {
             ItemKind::Header => {
-                let header = header(body).ok_or(Error::Snapshot("its header is malformed"))?;
+                let malformed = || Error::Snapshot("its header is malformed");
+                let HeaderMessage { position, membership, index, records, blobs } =
+                    HeaderMessage::decode(body).map_err(|_| malformed())?;
+                let (position, index) = (position.ok_or_else(malformed)?, LogIndex(index));
                 self.stage = DecodeStage::Rows;
-                (self.records, self.blobs) = (header.records, header.blobs);
-                Ok(SnapshotItem::Header(header))
+                (self.records, self.blobs) = (records, blobs);
+                Ok(SnapshotItem::Header(SnapshotHeader {
+                    position,
+                    membership,
+                    index,
+                    records,
+                    blobs,
+                }))
             }
             ItemKind::Record => {
                 self.records = self.records.checked_sub(1).ok_or_else(too_many)?;
@@ -277,17 +286,6 @@ impl SnapshotDecoder {
     pub(crate) fn has_ended(&self) -> bool {
         self.stage == DecodeStage::Ended && self.used == self.buffer.len()
     }
-}
-
-fn header(bytes: &[u8]) -> Option<SnapshotHeader> {
-    let message = HeaderMessage::decode(bytes).ok()?;
-    Some(SnapshotHeader {
-        position: message.position?,
-        membership: message.membership,
-        index: LogIndex(message.index),
-        records: message.records,
-        blobs: message.blobs,
-    })
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -297,8 +297,8 @@ fn a_witness_keeps_the_newest_snapshot_as_it_came() {
 
     let witness = Hsm::open(&path);
     let kept = witness.store.kept().unwrap();
-    assert_eq!((kept.position(), kept.membership()), (at(7), &b"others"[..]));
-    assert_eq!(kept.secrets(), b"copies");
+    assert_eq!((kept.position, &kept.membership[..]), (at(7), &b"others"[..]));
+    assert_eq!(kept.secrets, b"copies");
     assert_eq!(kept_chunks(kept), new);
     assert_eq!(witness.store.applied(), (Some(at(7)), Some(&b"others"[..]), LogIndex(0)));
     assert_eq!(witness.store.log_state(), LogState { purged: Some(at(7)), last: Some(at(9)) });
