@@ -2,14 +2,14 @@
 //! simulation controls it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_wire::limits::CUT_OFF_MS;
 use strongroom_wire::peer::{LogId, Vote};
 use tokio::time::Instant;
 
-use crate::Peer;
+use crate::{Peer, lock};
 
 /// A copy says every two seconds that it runs; after this long it has stopped.
 const TWIN_SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ impl PeerContacts {
     /// Records a message from a leader that last heard a majority `silence` ago.
     pub(crate) fn heard_leader(&self, silence: Duration) {
         let now = Instant::now();
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         inner.leader_heard = Some(now);
         // A silence longer than this machine's uptime counts as no contact at all.
         inner.majority_heard = inner.majority_heard.max(now.checked_sub(silence));
@@ -64,17 +64,17 @@ impl PeerContacts {
 
     /// The time since a leader was heard.
     pub(crate) fn leader_silence(&self) -> Option<Duration> {
-        self.lock().leader_heard.map(|heard| heard.elapsed())
+        lock(&self.inner).leader_heard.map(|heard| heard.elapsed())
     }
 
     /// The time since a leader reported contact with a majority.
     pub(crate) fn majority_silence(&self) -> Option<Duration> {
-        self.lock().majority_heard.map(|heard| heard.elapsed())
+        lock(&self.inner).majority_heard.map(|heard| heard.elapsed())
     }
 
     /// `node` answered.
     pub(crate) fn answered(&self, node: u64, its_clock_ms: u64) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         let other = inner.others.entry(node).or_default();
         other.answered = Some(Instant::now());
         if its_clock_ms != 0 {
@@ -84,29 +84,29 @@ impl PeerContacts {
 
     /// `node` sent or took entries, or a heartbeat.
     pub(crate) fn took_part(&self, node: u64) {
-        self.lock().others.entry(node).or_default().took_part = Some(Instant::now());
+        lock(&self.inner).others.entry(node).or_default().took_part = Some(Instant::now());
     }
 
     /// Whether `node` has done so within a second.
     pub(crate) fn takes_part(&self, node: u64) -> bool {
-        let last = self.lock().others.get(&node).and_then(|other| other.took_part);
+        let last = lock(&self.inner).others.get(&node).and_then(|other| other.took_part);
         last.is_some_and(|last| last.elapsed() < Duration::from_millis(CUT_OFF_MS))
     }
 
     /// Another HSM with this node's identity runs at `address`.
     pub(crate) fn met_twin(&self, address: &str) {
-        self.lock().twin = Some((address.to_owned(), Instant::now()));
+        lock(&self.inner).twin = Some((address.to_owned(), Instant::now()));
     }
 
     /// Its address, while it runs.
     pub(crate) fn twin(&self) -> Option<String> {
-        let (address, met) = self.lock().twin.clone()?;
+        let (address, met) = lock(&self.inner).twin.clone()?;
         (met.elapsed() < TWIN_SILENCE_MAX).then_some(address)
     }
 
     /// How long ago `node` answered.
     pub(crate) fn silence(&self, node: u64) -> Option<Duration> {
-        self.lock().others.get(&node).and_then(|other| other.answered).map(|at| at.elapsed())
+        lock(&self.inner).others.get(&node).and_then(|other| other.answered).map(|at| at.elapsed())
     }
 
     /// The offset between our clock and the median of all known clocks, ours included. Their readings are extrapolated,
@@ -118,7 +118,7 @@ impl PeerContacts {
         this: u64,
         our_clock_ms: u64,
     ) -> i64 {
-        let inner = self.lock();
+        let inner = lock(&self.inner);
         let others = members.filter(|member| *member != this).filter_map(|member| {
             let (told_ms, when) = inner.others.get(&member).and_then(|other| other.clock)?;
             let passed = i128::try_from(when.elapsed().as_millis()).unwrap_or(0);
@@ -135,7 +135,7 @@ impl PeerContacts {
     /// `node` acknowledged an entry to the leader of `term`. A later leader may truncate it, so acknowledgements to
     /// earlier leaders no longer count.
     pub(crate) fn acknowledged(&self, node: u64, term: u64, place: LogId) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         let seen = &mut inner.others.entry(node).or_default().seen;
         let is_news = seen.acknowledged.is_none_or(|(known_term, known)| {
             term > known_term || (term == known_term && newer(&place, &known))
@@ -147,7 +147,7 @@ impl PeerContacts {
 
     /// `node` voted, or asked for votes.
     pub(crate) fn voted(&self, node: u64, ballot: Vote) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         let seen = &mut inner.others.entry(node).or_default().seen;
         let order = |ballot: &Vote| (ballot.term, ballot.node);
         if seen.vote.as_ref().is_none_or(|known| order(&ballot) > order(known)) {
@@ -157,19 +157,19 @@ impl PeerContacts {
 
     /// `node` started for the `boot`th time.
     pub(crate) fn started(&self, node: u64, boot: u64) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         let seen = &mut inner.others.entry(node).or_default().seen;
         seen.boot = seen.boot.max(boot);
     }
 
     /// The observations of `node`.
     pub(crate) fn seen(&self, node: u64) -> PeerObservation {
-        self.lock().others.get(&node).map(|other| other.seen.clone()).unwrap_or_default()
+        lock(&self.inner).others.get(&node).map(|other| other.seen.clone()).unwrap_or_default()
     }
 
     /// A known member says that those are members. Numbers only rise, so a list that lacks the newest is an older one.
     pub(crate) fn introduce(&self, members: BTreeMap<u64, Peer>) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         if members.keys().next_back() >= inner.introduced.keys().next_back() {
             inner.introduced = members;
         }
@@ -177,21 +177,17 @@ impl PeerContacts {
 
     /// Members that known members told of.
     pub(crate) fn introduced(&self) -> BTreeMap<u64, Peer> {
-        self.lock().introduced.clone()
+        lock(&self.inner).introduced.clone()
     }
 
     /// Whether a known member said that `node` is a member with this device key.
     pub(crate) fn is_introduced(&self, node: u64, device_key: &[u8; 32]) -> bool {
-        self.lock().introduced.get(&node).is_some_and(|peer| peer.device_key == *device_key)
+        lock(&self.inner).introduced.get(&node).is_some_and(|peer| peer.device_key == *device_key)
     }
 
     /// Whether a known member said that somebody with this device key is a member.
     pub(crate) fn has_introduced(&self, device_key: &[u8; 32]) -> bool {
-        self.lock().introduced.values().any(|peer| peer.device_key == *device_key)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ContactState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner).introduced.values().any(|peer| peer.device_key == *device_key)
     }
 }
 

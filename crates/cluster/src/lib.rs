@@ -59,3 +59,8 @@ pub use peer::{DeviceKeyHash, Peer};
 pub use random::SplitMix64;
 pub use secret_rotation::{SecretRotator, take_rotation};
 pub use transport::{CallFuture, Transport, TransportError};
+
+/// Locks a mutex, even if a former holder has panicked.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, LogState, RaftLogReader, StorageIOError};
@@ -11,13 +11,13 @@ use strongroom_crypto::Hash;
 use strongroom_wire::limits::BATCH_BYTES_ENOUGH;
 use strongroom_wire::peer::EntryDigest;
 
-use crate::Error;
 use crate::convert::to_wire_log_id;
 use crate::disk::{Disk, DiskReader};
 use crate::payload;
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
 use crate::shared::RecoveryFence;
 use crate::storage::{DiskJob, Storage};
+use crate::{Error, lock};
 
 /// Entries in memory, in bytes: they are read at once to be sent and applied.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -82,12 +82,12 @@ impl RaftLog {
 
     /// The last entry.
     pub(crate) fn last(&self) -> Option<LogId> {
-        self.inner.lock().last
+        lock(&self.inner.state).last
     }
 
     /// The last entry that is known to be committed.
     pub(crate) fn committed(&self) -> Option<LogId> {
-        self.inner.lock().committed
+        lock(&self.inner.state).committed
     }
 
     /// The index of the first of a current leader's entries that differs from a committed one here.
@@ -115,7 +115,7 @@ impl RaftLog {
 
     /// `None` if it is not committed, is purged, or does not read; Raft reports the last when it needs the entry.
     fn committed_entry(&self, index: u64) -> Option<Entry> {
-        let purged = self.inner.lock().purged;
+        let purged = lock(&self.inner.state).purged;
         if index > self.committed()?.index || purged.is_some_and(|purged| index <= purged.index) {
             return None;
         }
@@ -124,7 +124,7 @@ impl RaftLog {
 
     /// A snapshot took the place of the log, or of its beginning.
     pub(crate) fn replaced(&self, log: &strongroom_store::LogState) {
-        let mut state = self.inner.lock();
+        let mut state = lock(&self.inner.state);
         state.purged = log.purged.as_ref().map(payload::log_id);
         state.last = log.last.as_ref().map(payload::log_id);
         state.committed = state.committed.max(state.purged);
@@ -141,7 +141,7 @@ impl RaftLog {
     fn read(&self, range: (u64, u64), bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
         let (start, end) = range;
         {
-            let state = self.inner.lock();
+            let state = lock(&self.inner.state);
             let first = state.cache.keys().next().copied();
             if first.is_some_and(|first| first <= start) || start >= end {
                 let mut bytes = 0;
@@ -160,12 +160,6 @@ impl RaftLog {
             .map(payload::from_row)
             .collect::<Result<_, _>>()
             .map_err(|error| StorageIOError::read_logs(AnyError::new(&error)).into())
-    }
-}
-
-impl LogShared {
-    fn lock(&self) -> MutexGuard<'_, LogCache> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -231,7 +225,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let state = self.inner.lock();
+        let state = lock(&self.inner.state);
         Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last })
     }
 
@@ -240,26 +234,26 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        self.inner.lock().vote = Some(*vote);
+        lock(&self.inner.state).vote = Some(*vote);
         let encoded = payload::encode_vote(vote, self.inner.fence.get());
         let flushed = self.inner.storage.request(|done| DiskJob::Vote(encoded, done));
         flushed.await.map_err(|_| StorageIOError::write_vote(gone()).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.inner.lock().vote)
+        Ok(lock(&self.inner.state).vote)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         if let Some(committed) = committed {
-            self.inner.lock().committed = Some(committed);
+            lock(&self.inner.state).committed = Some(committed);
             self.inner.storage.add(DiskJob::Committed(payload::position(&committed)));
         }
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
-        Ok(self.inner.lock().committed)
+        Ok(lock(&self.inner.state).committed)
     }
 
     async fn append<I>(
@@ -273,7 +267,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     {
         let mut rows = Vec::new();
         {
-            let mut state = self.inner.lock();
+            let mut state = lock(&self.inner.state);
             // Earlier entries were flushed: openraft waits for each append.
             let on_disk = state.last.map_or(0, |last| last.index + 1);
             for entry in entries {
@@ -289,7 +283,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn truncate(&mut self, from: LogId) -> Result<(), StorageError> {
         {
-            let mut state = self.inner.lock();
+            let mut state = lock(&self.inner.state);
             for (_, entry) in state.cache.split_off(&from.index) {
                 state.cache_bytes -= size(&entry);
             }
@@ -300,14 +294,14 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             Some(index) => self.read((index, from.index), usize::MAX)?.pop().map(|e| e.log_id),
             None => None,
         };
-        let mut state = self.inner.lock();
+        let mut state = lock(&self.inner.state);
         state.last = before.or(state.purged);
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError> {
         {
-            let mut state = self.inner.lock();
+            let mut state = lock(&self.inner.state);
             if state.purged.is_some_and(|purged| purged.index >= upto.index) {
                 return Ok(());
             }

@@ -30,17 +30,12 @@ const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 /// Extra time for each MiB of entries, allowing for a slow network.
 const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
 
-/// Makes connections.
-pub(crate) struct NetworkFactory {
-    pub(crate) shared: Arc<NodeShared>,
-}
-
-impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+impl RaftNetworkFactory<TypeConfig> for Arc<NodeShared> {
     type Network = PeerLink;
 
     async fn new_client(&mut self, target: u64, peer: &Peer) -> PeerLink {
         PeerLink {
-            shared: self.shared.clone(),
+            shared: self.clone(),
             to: target,
             peer: peer.clone(),
             on_its_way: Arc::default(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use strongroom_store::audit::{ChangeRecord, Checkpoint, PruneRequest, Record, StoredRange};
@@ -24,7 +24,6 @@ use crate::disk::Disk;
 use crate::elections::ElectionDriver;
 use crate::handler::PeerHandler;
 use crate::log::RaftLog;
-use crate::network::NetworkFactory;
 use crate::options::{MemberRole, MemberStatus, NodeOptions, NodeStatus};
 use crate::overlay::{OverlayLookup, WriteOverlay};
 use crate::proposals::{PendingResult, ProposalQueue};
@@ -35,7 +34,7 @@ use crate::shared::{LogKeys, NodeShared, RecoveryFence, check_level, voters};
 use crate::state_machine::StateMachine;
 use crate::storage::{AuditWork, DiskJob, Storage};
 use crate::{
-    DeviceKeyHash, Error, Peer, Transport, payload, proposer, startup_check, voter_selection,
+    DeviceKeyHash, Error, Peer, Transport, lock, payload, proposer, startup_check, voter_selection,
 };
 
 /// A stop waits this long for pending proposals.
@@ -148,8 +147,7 @@ impl Node {
             );
         }
         let machine = StateMachine { shared: shared.clone(), log: log.clone(), applied, members };
-        let network = NetworkFactory { shared: shared.clone() };
-        let raft = Raft::new(node, config, network, log.clone(), machine);
+        let raft = Raft::new(node, config, shared.clone(), log.clone(), machine);
         let raft = raft.await.map_err(Error::fatal)?;
         let reads = Arc::new(PendingReads::default());
         let mut tasks = vec![
@@ -222,9 +220,8 @@ impl Node {
         }
         let last = disk.log_state().last;
         let term = vote.leader_id.term.max(last.map_or(0, |last| last.term)) + 1;
-        let nodes: BTreeMap<u64, Peer> =
-            members.iter().map(|(node, peer)| (node.0, peer.clone())).collect();
-        let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+        let nodes = members.iter().map(|(node, peer)| (node.0, peer.clone()));
+        let membership = all_voting(nodes.collect());
         let row = LogRow {
             index: last.map_or(0, |last| last.index + 1),
             term,
@@ -490,7 +487,7 @@ impl Node {
         }
         self.shared.proposals.close(&ReplicationError::Stopping);
         self.reads.close(&ReplicationError::Stopping);
-        for task in self.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for task in lock(&self.tasks).drain(..) {
             task.abort();
         }
         if self.disk_is_full() {
@@ -529,13 +526,17 @@ impl Node {
 }
 
 pub(crate) fn alone(node: NodeId, me: &Peer) -> Membership {
-    let nodes = BTreeMap::from([(node.0, me.clone())]);
+    all_voting(BTreeMap::from([(node.0, me.clone())]))
+}
+
+/// A membership in which every node votes.
+fn all_voting(nodes: BTreeMap<u64, Peer>) -> Membership {
     Membership::new(vec![nodes.keys().copied().collect()], nodes)
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        for task in self.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for task in lock(&self.tasks).drain(..) {
             task.abort();
         }
         self.shared.storage.close();

@@ -150,8 +150,7 @@ impl Default for NodeOptions {
 }
 
 fn now_ms() -> u64 {
-    let since_1970 =
-        std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let since_1970 = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
 }
 

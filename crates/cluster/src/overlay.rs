@@ -1,9 +1,11 @@
 //! Masked objects that are applied and not on disk yet.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use strongroom_vault::{LogIndex, ObjectId, StateChange};
+
+use crate::lock;
 
 /// The result of a look-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +34,7 @@ struct OverlayState {
 impl WriteOverlay {
     /// Records an entry's changes.
     pub(crate) fn apply(&self, index: LogIndex, changes: &[StateChange]) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         for change in changes {
             match change {
                 StateChange::PutBlob { id, blob } => {
@@ -52,7 +54,7 @@ impl WriteOverlay {
 
     /// The disk has everything up to `index`.
     pub(crate) fn written(&self, index: LogIndex) {
-        let mut inner = self.lock();
+        let mut inner = lock(&self.inner);
         inner.latest.retain(|_, (wrote, _)| *wrote > index);
         if inner.cleared.is_some_and(|cleared| cleared <= index) {
             inner.cleared = None;
@@ -61,21 +63,17 @@ impl WriteOverlay {
 
     /// Empties the overlay after a snapshot was installed.
     pub(crate) fn reset(&self) {
-        *self.lock() = OverlayState::default();
+        *lock(&self.inner) = OverlayState::default();
     }
 
     pub(crate) fn find(&self, id: ObjectId) -> OverlayLookup {
-        let inner = self.lock();
+        let inner = lock(&self.inner);
         match inner.latest.get(&id) {
             Some((_, Some(blob))) => OverlayLookup::Blob(blob.clone()),
             Some((_, None)) => OverlayLookup::Gone,
             None if inner.cleared.is_some() => OverlayLookup::Gone,
             None => OverlayLookup::OnDisk,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, OverlayState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

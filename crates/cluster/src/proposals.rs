@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use strongroom_vault::{CommittedEntry, Entry, ReplicationError, WaitCondition};
 use tokio::sync::Notify;
+
+use crate::lock;
 
 /// The most forwarded proposals that may wait.
 const HANDED_MAX: usize = 65_536;
@@ -25,7 +27,7 @@ impl<T> PendingResult<T> {
     }
 
     pub(crate) fn give(&self, value: T) {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(value);
+        lock(&self.slot).get_or_insert(value);
         self.gate.notify();
     }
 
@@ -33,8 +35,8 @@ impl<T> PendingResult<T> {
     pub(crate) fn wait(&self, timeout: Duration) -> Option<T> {
         let taken = Mutex::new(None);
         self.gate.wait(timeout, || {
-            let mut taken = taken.lock().unwrap_or_else(PoisonError::into_inner);
-            *taken = self.slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let mut taken = lock(&taken);
+            *taken = lock(&self.slot).take();
             taken.is_some()
         });
         taken.into_inner().unwrap_or_else(PoisonError::into_inner)
@@ -84,7 +86,7 @@ impl ProposalQueue {
         &self,
         entry: Entry,
     ) -> Result<(u64, Arc<PendingResult<ProposalResult>>), ReplicationError> {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         if let Some(reason) = &waiting.closed {
             return Err(reason.clone());
         }
@@ -99,12 +101,12 @@ impl ProposalQueue {
 
     /// Nobody waits for it any more.
     pub(crate) fn forget(&self, counter: u64) {
-        self.lock().own.remove(&counter);
+        lock(&self.waiting).own.remove(&counter);
     }
 
     /// Queues forwarded proposals, skipping duplicates. Returns whether there was room.
     pub(crate) fn hand(&self, proposals: Vec<RemoteProposal>) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         if waiting.closed.is_some() || waiting.handed.len() + proposals.len() > HANDED_MAX {
             return false;
         }
@@ -127,7 +129,7 @@ impl ProposalQueue {
 
     /// Takes the first local proposal above `after` that this leader has not been given.
     pub(crate) fn give(&self, leader: Leadership, after: u64) -> Option<(u64, Arc<Entry>)> {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         let (counter, own) = waiting
             .own
             .range_mut(after.saturating_add(1)..)
@@ -138,7 +140,7 @@ impl ProposalQueue {
 
     /// Marks proposals for resending, since they may not have arrived.
     pub(crate) fn take_back(&self, counters: &[u64]) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         for counter in counters {
             if let Some(own) = waiting.own.get_mut(counter) {
                 own.given_to = None;
@@ -148,12 +150,12 @@ impl ProposalQueue {
 
     /// The next forwarded proposal.
     pub(crate) fn handed(&self) -> Option<RemoteProposal> {
-        self.lock().handed.pop_front()
+        lock(&self.waiting).handed.pop_front()
     }
 
     /// This node does not lead: the proposers send their commands again to the leader.
     pub(crate) fn drop_handed(&self) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         waiting.handed.clear();
         waiting.names.clear();
         waiting.names_in_order.clear();
@@ -161,7 +163,7 @@ impl ProposalQueue {
 
     /// Answers a local proposal that was applied, or has failed.
     pub(crate) fn answer(&self, counter: u64, result: ProposalResult) {
-        let own = self.lock().own.remove(&counter);
+        let own = lock(&self.waiting).own.remove(&counter);
         if let Some(own) = own {
             own.answer.give(result);
         }
@@ -169,7 +171,7 @@ impl ProposalQueue {
 
     /// A snapshot carries no answers, so resend all pending proposals.
     pub(crate) fn take_all_back(&self) {
-        for own in self.lock().own.values_mut() {
+        for own in lock(&self.waiting).own.values_mut() {
             own.given_to = None;
         }
         self.arrived.notify_one();
@@ -177,7 +179,7 @@ impl ProposalQueue {
 
     /// Refuses new proposals, and fails the pending ones.
     pub(crate) fn close(&self, reason: &ReplicationError) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.waiting);
         waiting.closed.get_or_insert(reason.clone());
         waiting.handed.clear();
         let own = std::mem::take(&mut waiting.own);
@@ -189,16 +191,12 @@ impl ProposalQueue {
 
     /// Refuses new local proposals. Pending ones go on.
     pub(crate) fn refuse_new(&self, reason: ReplicationError) {
-        self.lock().closed.get_or_insert(reason);
+        lock(&self.waiting).closed.get_or_insert(reason);
     }
 
     /// Whether nobody waits.
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().own.is_empty()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingProposals> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting).own.is_empty()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Randomness for time-outs. It differs between nodes, and repeats for a seed.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::Error;
+use crate::{Error, lock};
 
 /// The SplitMix64 generator and its state: uniform, not cryptographic. The simulation uses it too.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Jitter {
     pub(crate) fn between(&self, min: Duration, max: Duration) -> Duration {
         let micros = |d: Duration| u64::try_from(d.as_micros()).unwrap_or(u64::MAX);
         let span = micros(max).saturating_sub(micros(min)).max(1);
-        let random = self.0.lock().unwrap_or_else(PoisonError::into_inner).draw();
+        let random = lock(&self.0).draw();
         Duration::from_micros(micros(min) + random % span)
     }
 }

@@ -1,13 +1,14 @@
 //! Reads that must not be stale: the leader makes sure that it still leads, says how far the log is committed, and this
 //! node applies up to there (Raft's ReadIndex). Concurrent readers share one round.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_vault::{LogIndex, ReplicationError};
 use strongroom_wire::peer::{PeerOperation, PeerResult, ReadIndex};
 use tokio::sync::Notify;
 
+use crate::lock;
 use crate::proposals::PendingResult;
 use crate::raft::Raft;
 use crate::shared::NodeShared;
@@ -29,13 +30,13 @@ pub(crate) struct PendingReads {
 impl PendingReads {
     pub(crate) fn add(&self) -> Arc<PendingResult<ReadIndexResult>> {
         let answer = PendingResult::new();
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push(answer.clone());
+        lock(&self.waiting).push(answer.clone());
         self.arrived.notify_one();
         answer
     }
 
     fn take(&self) -> Vec<Arc<PendingResult<ReadIndexResult>>> {
-        std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.waiting))
     }
 
     /// Answers all that wait.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use strongroom_crypto::sealing::seal_to;
 use strongroom_store::{ClusterSecrets, RootSecrets, RotationReason};
-use strongroom_vault::{Command, Entry, NodeId, Replicator, State};
+use strongroom_vault::{Command, Entry, Replicator};
 
 use crate::Error;
 
@@ -40,14 +40,6 @@ pub struct SecretRotator {
     secrets: Arc<RootSecrets>,
 }
 
-/// The inputs of the next rotation.
-struct RotationPlan {
-    present: Arc<ClusterSecrets>,
-    rotation: RotationReason,
-    /// The HSMs that hold secrets, with their sealing keys.
-    holders: Vec<(NodeId, Vec<u8>)>,
-}
-
 impl SecretRotator {
     /// Creates one HSM's custodian.
     #[must_use]
@@ -71,11 +63,25 @@ impl SecretRotator {
     /// # Errors
     /// If the new ones were not agreed on.
     pub fn rotate(&self) -> Result<bool, Error> {
-        let plan = RotationPlan::of(&self.replicator.state().read(), self.secrets.cluster()?);
-        let Some(plan) = plan else { return Ok(false) };
-        let next = plan.present.next(plan.rotation)?;
+        let state = self.replicator.state().read();
+        let present = self.secrets.cluster()?;
+        if present.epoch() != state.secrets_epoch() {
+            return Ok(false);
+        }
+        let generation = state.generation();
+        // The HSMs that hold secrets, with their sealing keys.
+        let holders = state.members().filter(|member| !member.witness);
+        let holders: Vec<_> =
+            holders.map(|member| (member.node, member.sealing_key.clone())).collect();
+        drop(state);
+
+        let next = present.next(if generation > present.generation() {
+            RotationReason::Exposed { generation }
+        } else {
+            RotationReason::Routine
+        })?;
         let (epoch, plaintext) = (next.epoch(), next.to_bytes());
-        let sealed = plan.holders.iter().map(|(node, key)| {
+        let sealed = holders.iter().map(|(node, key)| {
             let copy = seal_to(key, ROTATION, &epoch.to_be_bytes(), plaintext.as_bytes())?;
             Ok((*node, copy))
         });
@@ -93,32 +99,14 @@ fn propose(replicator: &dyn Replicator, command: Command) -> Result<(), Error> {
     committed.result.map(drop).map_err(Error::not_now)
 }
 
-impl RotationPlan {
-    /// `None` if these secrets are not the state's present ones.
-    fn of(state: &State, present: Arc<ClusterSecrets>) -> Option<Self> {
-        if present.epoch() != state.secrets_epoch() {
-            return None;
-        }
-        let generation = state.generation();
-        let rotation = if generation > present.generation() {
-            RotationReason::Exposed { generation }
-        } else {
-            RotationReason::Routine
-        };
-        let holders = state.members().filter(|member| !member.witness);
-        let holders = holders.map(|member| (member.node, member.sealing_key.clone())).collect();
-        Some(Self { present, rotation, holders })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
 
     use strongroom_crypto::sealing::SealingKeyPair;
     use strongroom_vault::{
-        CommittedEntry, Endorsement, JoinPolicy, LogIndex, Member, ObjectId, Personality,
-        ReplicationError, SharedState,
+        CommittedEntry, Endorsement, JoinPolicy, LogIndex, Member, NodeId, ObjectId, Personality,
+        ReplicationError, SharedState, State,
     };
 
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use strongroom_store::{BootInfo, RootSecrets};
 use strongroom_vault::{ReplicationError, SharedState, State};
@@ -21,7 +21,7 @@ use crate::raft::{LogId, Metrics};
 use crate::random::Jitter;
 use crate::sealing::EntrySealer;
 use crate::storage::Storage;
-use crate::{Error, Peer, Transport, TransportError};
+use crate::{Error, Peer, Transport, TransportError, lock};
 
 /// How often the cluster was recovered.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl LogKeys {
     }
 
     pub(crate) fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, Error> {
-        self.sealer.lock().unwrap_or_else(PoisonError::into_inner).seal(plaintext)
+        lock(&self.sealer).seal(plaintext)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::error::{ClientWriteError, RaftError};
@@ -20,7 +20,7 @@ use crate::convert::{to_wire_log_id, to_wire_vote};
 use crate::raft::{Metrics, Raft};
 use crate::shared::{NodeShared, is_witness, voters};
 use crate::storage::DiskJob;
-use crate::{Error, Peer, snapshot};
+use crate::{Error, Peer, lock, snapshot};
 
 /// The check interval.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -77,10 +77,6 @@ pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft, log_entries_kept: u
 struct WitnessSnapshots(Arc<Mutex<BTreeMap<u64, u64>>>);
 
 impl WitnessSnapshots {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A witness makes no snapshot, and its log would grow for ever: it gets one now and then.
     fn relieve(&self, shared: &Arc<NodeShared>, metrics: &Metrics, log_entries_kept: u64) {
         let purged = metrics.purged.map_or(0, |id| id.index);
@@ -88,12 +84,12 @@ impl WitnessSnapshots {
             return;
         }
         for (node, peer) in metrics.membership_config.membership().nodes() {
-            let sent = self.lock().get(node).copied();
+            let sent = lock(&self.0).get(node).copied();
             let due = sent.is_none_or(|sent| purged >= sent.saturating_add(log_entries_kept));
             if !peer.witness || !due {
                 continue;
             }
-            self.lock().insert(*node, purged);
+            lock(&self.0).insert(*node, purged);
             let (this, shared) = (Self(self.0.clone()), shared.clone());
             let (node, peer) = (*node, peer.clone());
             let vote = metrics.vote;
@@ -107,7 +103,7 @@ impl WitnessSnapshots {
                 };
                 if let Err(error) = sent {
                     tracing::debug!(%error, node, "cannot send a snapshot to a witness; will retry");
-                    this.lock().remove(&node);
+                    lock(&this.0).remove(&node);
                 }
             });
         }
@@ -189,11 +185,16 @@ fn follow_the_vault(shared: &NodeShared, metrics: &Metrics) -> Option<ChangeMemb
         }
     }
     let gone = present.into_keys().find(|node| !wanted.contains_key(node))?;
-    let gone = BTreeSet::from([gone]);
-    if voters(metrics).is_disjoint(&gone) {
-        Some(ChangeMembers::RemoveNodes(gone))
+    Some(removal(metrics, gone))
+}
+
+/// The change that removes a node, whether it votes or not.
+fn removal(metrics: &Metrics, node: u64) -> ChangeMembers<u64, Peer> {
+    let gone = BTreeSet::from([node]);
+    if voters(metrics).contains(&node) {
+        ChangeMembers::RemoveVoters(gone)
     } else {
-        Some(ChangeMembers::RemoveVoters(gone))
+        ChangeMembers::RemoveNodes(gone)
     }
 }
 
@@ -314,12 +315,7 @@ pub(crate) async fn remove(shared: &NodeShared, raft: &Raft, node: u64) -> Resul
             "this HSM is the leader and cannot remove itself; transfer leadership first",
         ));
     }
-    let gone = BTreeSet::from([node]);
-    let change = if voters(&raft.metrics().borrow()).contains(&node) {
-        ChangeMembers::RemoveVoters(gone)
-    } else {
-        ChangeMembers::RemoveNodes(gone)
-    };
+    let change = removal(&raft.metrics().borrow(), node);
     change_members(raft, change, false).await
 }
 

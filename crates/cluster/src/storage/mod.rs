@@ -8,7 +8,7 @@ mod transaction;
 mod worker;
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use crate::disk::{Disk, SpooledSnapshot};
 use crate::options::StorageExecutor;
 use crate::overlay::WriteOverlay;
 use crate::raft::{LogId, Vote};
-use crate::{Error, payload};
+use crate::{Error, lock, payload};
 
 /// A caller that a slow disk holds up looks again after this long.
 const HELD_UP: Duration = Duration::from_secs(3600);
@@ -147,7 +147,7 @@ impl Storage {
         let bytes = block.len();
         loop {
             {
-                let mut waiting = self.owner.lock();
+                let mut waiting = lock(&self.owner.queue);
                 if let Some(reason) = &waiting.closed {
                     return Err(reason.clone());
                 }
@@ -158,7 +158,7 @@ impl Storage {
                 }
             }
             self.owner.emptied.wait(HELD_UP, || {
-                let waiting = self.owner.lock();
+                let waiting = lock(&self.owner.queue);
                 waiting.closed.is_some() || waiting.has_room_for(bytes)
             });
         }
@@ -166,7 +166,7 @@ impl Storage {
 
     /// The positions on disk.
     pub(crate) fn durable(&self) -> DurablePositions {
-        self.owner.durable.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.owner.durable).clone()
     }
 
     /// Whether the disk is full.
@@ -176,13 +176,13 @@ impl Storage {
 
     /// Takes the disk for full before a write has failed.
     pub(crate) fn found_full(&self) {
-        self.owner.lock().found_full();
+        lock(&self.owner.queue).found_full();
         self.owner.wake();
     }
 
     /// Whether more records of key use can be kept.
     pub(crate) fn takes_uses(&self) -> bool {
-        !self.is_full() || self.owner.lock().takes_uses()
+        !self.is_full() || lock(&self.owner.queue).takes_uses()
     }
 
     /// Uses of keys whose records are on disk, since the start.
@@ -192,12 +192,12 @@ impl Storage {
 
     /// Whether the disk takes more.
     pub(crate) fn is_open(&self) -> Result<(), ReplicationError> {
-        self.owner.lock().closed.clone().map_or(Ok(()), Err)
+        lock(&self.owner.queue).closed.clone().map_or(Ok(()), Err)
     }
 
     /// The last appended entry that is on disk; `None` after a start or a truncation.
     pub(crate) fn kept(&self) -> Option<LogId> {
-        *self.owner.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.owner.kept)
     }
 
     /// Transactions since the start.
@@ -207,7 +207,7 @@ impl Storage {
 
     /// Refuses new work, writes the pending work, and closes the disk.
     pub(crate) fn close(&self) {
-        let mut waiting = self.owner.lock();
+        let mut waiting = lock(&self.owner.queue);
         waiting.closed.get_or_insert(ReplicationError::Stopping);
         self.owner.wake();
         drop(waiting);
@@ -216,7 +216,7 @@ impl Storage {
 
     /// Waits until the disk is closed, if it has a thread.
     pub(crate) fn join(&self) {
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = lock(&self.thread).take();
         if let Some(thread) = thread {
             // The thread catches its panics, and has reported them.
             let _ = thread.join();

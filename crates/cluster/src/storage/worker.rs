@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 
 use strongroom_audit::uses;
 use strongroom_store::Error as DiskError;
@@ -17,11 +17,11 @@ use crate::disk::Disk;
 use crate::options::DiskLatency;
 use crate::overlay::WriteOverlay;
 use crate::raft::LogId;
-use crate::{Error, payload};
+use crate::{Error, lock, payload};
 
 /// The state that the owner shares with its handle.
 pub(super) struct DiskWorker {
-    queue: Mutex<WriteQueue>,
+    pub(super) queue: Mutex<WriteQueue>,
     arrived: Condvar,
     arrived_in_task: Notify,
     /// Work was taken, or the queue closed.
@@ -61,7 +61,7 @@ impl DiskWorker {
     }
 
     pub(super) fn add(&self, work: DiskJob) {
-        let mut queue = self.lock();
+        let mut queue = lock(&self.queue);
         // After the end the caller sees its sender dropped.
         if !self.ended.load(Ordering::Acquire) {
             queue.push(work);
@@ -74,14 +74,10 @@ impl DiskWorker {
         self.arrived_in_task.notify_one();
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, WriteQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn run_thread(&self, mut disk: Box<dyn Disk>) {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             loop {
-                let mut queue = self.lock();
+                let mut queue = lock(&self.queue);
                 match self.next(&mut queue) {
                     NextAction::Write(transaction) => {
                         drop(queue);
@@ -104,7 +100,7 @@ impl DiskWorker {
 
     pub(super) async fn run_task(&self, mut disk: Box<dyn Disk>, latency: DiskLatency) {
         let ended = loop {
-            let next = self.next(&mut self.lock());
+            let next = self.next(&mut lock(&self.queue));
             match next {
                 NextAction::Write(transaction) => {
                     tokio::time::sleep(latency(&transaction.batch)).await;
@@ -137,7 +133,7 @@ impl DiskWorker {
 
     fn look_for_room(&self, disk: &mut dyn Disk) {
         if disk.refill_reserve() {
-            self.lock().found_room();
+            lock(&self.queue).found_room();
         }
     }
 
@@ -147,8 +143,8 @@ impl DiskWorker {
             match self.try_write(disk, &mut transaction) {
                 Ok(()) => break transaction.answer(),
                 Err(DiskError::Full) if transaction.essential && disk.spend_reserve() => {}
-                Err(DiskError::Full) if self.lock().closed.is_none() => {
-                    break self.lock().hold(transaction);
+                Err(DiskError::Full) if lock(&self.queue).closed.is_none() => {
+                    break lock(&self.queue).hold(transaction);
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -170,7 +166,7 @@ impl DiskWorker {
                 batch.purge_to = Some(to);
             } else {
                 // A snapshot that is not installed yet: this one comes after it.
-                self.lock().purge_to.get_or_insert(to);
+                lock(&self.queue).purge_to.get_or_insert(to);
             }
         }
         if transaction.written {
@@ -180,14 +176,14 @@ impl DiskWorker {
             self.uses_kept.fetch_add(uses, Ordering::AcqRel);
             let appended = batch.append.last().map(|last| payload::log_id(&last.position()));
             if appended.is_some() || batch.truncate_from.is_some() {
-                *self.kept.lock().unwrap_or_else(PoisonError::into_inner) = appended;
+                *lock(&self.kept) = appended;
             }
             if let Some(last) = batch.applied.last() {
                 self.overlay.written(last.index);
             }
         }
         work_alone(disk, &mut transaction.alone)?;
-        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = DurablePositions::of(disk);
+        *lock(&self.durable) = DurablePositions::of(disk);
         Ok(())
     }
 
@@ -208,12 +204,12 @@ impl DiskWorker {
             Err(error) => {
                 // The disk's content is unknown, so no caller may get an answer. The handler ends the process.
                 (self.fatal)(&error);
-                self.lock().closed = Some(ReplicationError::Storage(error.to_string()));
+                lock(&self.queue).closed = Some(ReplicationError::Storage(error.to_string()));
             }
         }
         self.ended.store(true, Ordering::Release);
         // Dropping the senders wakes the waiters.
-        self.lock().clear();
+        lock(&self.queue).clear();
         self.emptied.notify();
     }
 }
@@ -221,14 +217,14 @@ impl DiskWorker {
 /// Reads or installs a snapshot. The work stays in place if the disk is full.
 fn work_alone(disk: &mut dyn Disk, work: &mut Option<DiskJob>) -> Result<(), DiskError> {
     let installed = match work {
-        Some(DiskJob::Install(position, IncomingSnapshot::Install(read), _)) => {
-            read().and_then(|mut chunks| disk.install(*position, &mut chunks)).map(Some)
-        }
-        Some(DiskJob::Install(
-            position,
-            IncomingSnapshot::Keep { members, secrets, chunks },
-            _,
-        )) => disk.keep(*position, members, secrets, chunks).map(|()| None),
+        Some(DiskJob::Install(position, incoming, _)) => match incoming {
+            IncomingSnapshot::Install(read) => {
+                read().and_then(|mut chunks| disk.install(*position, &mut chunks)).map(Some)
+            }
+            IncomingSnapshot::Keep { members, secrets, chunks } => {
+                disk.keep(*position, members, secrets, chunks).map(|()| None)
+            }
+        },
         _ => Ok(None),
     };
     if matches!(installed, Err(DiskError::Full)) {
