@@ -64,3 +64,8 @@ pub use process::salvage::examine_store;
 pub use server::health::unlocked_memory;
 pub use server::status::SETUP_WARNINGS;
 pub use strongroom_store::DiskReserve;
+
+/// Locks a mutex, even if a former holder has panicked.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

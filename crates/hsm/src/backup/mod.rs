@@ -67,7 +67,7 @@ impl BackupKeys {
 
     /// Shares that were given.
     pub(crate) fn shares(&self) -> std::sync::MutexGuard<'_, ReceivedShares> {
-        self.shares.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        crate::lock(&self.shares)
     }
 }
 

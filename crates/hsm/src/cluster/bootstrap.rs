@@ -41,18 +41,15 @@ pub(crate) fn create_cluster(config: &Config, hsm: &Hsm, member: &Member) -> Res
         None => {
             let cluster_id = member.membership.cluster_id.clone();
             tracing::info!(cluster = cluster_id, "creating the cluster");
-            propose(
-                replicator,
-                Command::CreateCluster {
-                    masking_domain: hsm.secrets.cluster()?.masking_domain,
-                    cluster_id,
-                    personality: config.personality,
-                    join_policy: match config.join_policy {
-                        FirstJoinPolicy::Automatic => JoinPolicy::Automatic,
-                        FirstJoinPolicy::Owner => JoinPolicy::Owner,
-                    },
-                },
-            )?;
+            let masking_domain = hsm.secrets.cluster()?.masking_domain;
+            let personality = config.personality;
+            let join_policy = match config.join_policy {
+                FirstJoinPolicy::Automatic => JoinPolicy::Automatic,
+                FirstJoinPolicy::Owner => JoinPolicy::Owner,
+            };
+            let command =
+                Command::CreateCluster { masking_domain, cluster_id, personality, join_policy };
+            propose(replicator, command)?;
         }
         Some(found) => check(config, found)?,
     }

@@ -1,7 +1,7 @@
 //! Handles the node's events: new secrets, changed members, and the end of its membership.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use strongroom_cluster::{Error, ExitReason, NodeObserver, take_rotation};
@@ -11,6 +11,7 @@ use strongroom_vault::State;
 use crate::cluster::{hand_over, recovery, rejoin};
 use crate::data_dir::membership::Membership;
 use crate::hsm::Hsm;
+use crate::lock;
 
 /// The pause between checks whether the others can do without this HSM.
 const REDUNDANCY_CHECK_PAUSE: Duration = Duration::from_secs(2);
@@ -34,12 +35,6 @@ pub(crate) fn new_observer(hsm: &Arc<Hsm>, membership: Membership) -> Arc<dyn No
     })
 }
 
-impl NodeEventHandler {
-    fn membership(&self) -> std::sync::MutexGuard<'_, Membership> {
-        self.membership.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl NodeObserver for NodeEventHandler {
     fn secrets_rotated(&self, epoch: u64, sealed: &[u8]) -> Result<(), Error> {
         if let Some(hsm) = self.hsm.upgrade() {
@@ -50,7 +45,7 @@ impl NodeObserver for NodeEventHandler {
 
     fn members_changed(&self, state: &State) {
         let Some(hsm) = self.hsm.upgrade() else { return };
-        let mut membership = self.membership();
+        let mut membership = lock(&self.membership);
         let now = membership.with_peers(state);
         // A state that does not list this member yet is older than the list of its welcome.
         if now != *membership && state.member(membership.node()).is_some() {
@@ -63,7 +58,7 @@ impl NodeObserver for NodeEventHandler {
 
     fn ended(&self, why: ExitReason) {
         let Some(hsm) = self.hsm.upgrade() else { return };
-        let membership = self.membership().clone();
+        let membership = lock(&self.membership).clone();
         // The caller is a task of the node, which is about to be stopped.
         let spawned = std::thread::Builder::new()
             .name("ended".to_owned())
@@ -79,7 +74,7 @@ impl NodeObserver for NodeEventHandler {
         if self.repairing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (membership, repairing) = (self.membership().clone(), Arc::clone(&self.repairing));
+        let (membership, repairing) = (lock(&self.membership).clone(), Arc::clone(&self.repairing));
         // The calling thread has a client waiting.
         let spawned = std::thread::Builder::new().name("damaged".to_owned()).spawn(move || {
             repair(&hsm, membership);

@@ -47,27 +47,24 @@ pub(crate) fn open(path: &Path) -> Result<DataDirectory, Error> {
 /// [`Error::Folder`] if it is another user's, or others could have written into it.
 pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
     let path = std::path::absolute(path).map_err(Error::io(path.display().to_string()))?;
+    let refusal = |problem: String| Error::folder(&path, problem);
     let metadata = match path.metadata() {
         Ok(metadata) => metadata,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(path),
-        Err(e) => return Err(Error::folder(&path, e.to_string())),
+        Err(e) => return Err(refusal(e.to_string())),
     };
-    let user = rustix::process::geteuid().as_raw();
-    if metadata.uid() != user {
-        return Err(Error::folder(
-            &path,
-            format!("it belongs to user {}, but the HSM runs as user {user}", metadata.uid()),
-        ));
+    let (owner, user) = (metadata.uid(), rustix::process::geteuid().as_raw());
+    if owner != user {
+        return Err(refusal(format!(
+            "it belongs to user {owner}, but the HSM runs as user {user}"
+        )));
     }
-    let empty = path.read_dir().map_err(|e| Error::folder(&path, e.to_string()))?.next().is_none();
+    let empty = path.read_dir().map_err(|e| refusal(e.to_string()))?.next().is_none();
     if metadata.mode() & 0o022 != 0 && !empty {
-        return Err(Error::folder(
-            &path,
-            format!(
-                "others can write to it (mode {:04o}), so its content cannot be trusted",
-                metadata.mode() & 0o7777
-            ),
-        ));
+        return Err(refusal(format!(
+            "others can write to it (mode {:04o}), so its content cannot be trusted",
+            metadata.mode() & 0o7777
+        )));
     }
     Ok(path)
 }

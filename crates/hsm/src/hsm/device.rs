@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
 
-use rustls::sign::CertifiedKey;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{LEVEL, Member, NodeId};
 use strongroom_wire::admin::{DeviceStatement, SignedDevice};
@@ -43,7 +42,6 @@ pub(crate) struct Device {
     pub(crate) witness: bool,
     key: P256Key,
     certificate: Vec<u8>,
-    certified: CertifiedKey,
     pub(crate) identity: DeviceIdentity,
     sealing_key: Vec<u8>,
 }
@@ -71,16 +69,11 @@ impl Device {
             }
         };
         let certified = certified(vec![certificate.clone().into()], pkcs8)?;
-        let identity = DeviceIdentity::new(certified.clone())?;
+        let identity = DeviceIdentity::new(certified)?;
         let sealing_key =
             if witness { Vec::new() } else { secrets.sealing_key.public_key().to_vec() };
         let hsm_id = secrets.hsm_id.clone();
-        Ok(Self { hsm_id, location, witness, key, certificate, certified, identity, sealing_key })
-    }
-
-    /// The TLS certificate and key for port 2224.
-    pub(crate) fn certified(&self) -> CertifiedKey {
-        self.certified.clone()
+        Ok(Self { hsm_id, location, witness, key, certificate, identity, sealing_key })
     }
 
     /// Its signed self-description.

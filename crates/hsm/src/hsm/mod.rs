@@ -12,7 +12,7 @@ mod replica;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Instant;
 
 use strongroom_cluster::{DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator};
@@ -34,7 +34,7 @@ use crate::service::engine_host::EngineHost;
 use crate::service::engine_keys::EngineKeys;
 use crate::service::failed_logins::FailedLoginStore;
 use crate::service::ownership::Ownership;
-use crate::{Error, RollbackMarker};
+use crate::{Config, Error, RollbackMarker, lock};
 
 /// An HSM's components at its start.
 pub(crate) struct Components {
@@ -46,11 +46,6 @@ pub(crate) struct Components {
     pub(crate) stop: StopHandle,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
-    /// The audit log counts as full from this many bytes on.
-    pub(crate) audit_bytes_max: u64,
-    /// The mode of a cluster that it may begin; `None`: any.
-    pub(crate) fips_mode: Option<bool>,
-    pub(crate) rollback_marker: Option<RollbackMarker>,
     pub(crate) new_observer: ObserverFactory,
 }
 
@@ -71,6 +66,7 @@ pub(crate) struct Hsm {
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
     new_observer: ObserverFactory,
+    /// The audit log counts as full from this many bytes on.
     audit_bytes_max: u64,
     /// Locked while a position is saved, so that an older one never follows a newer.
     rollback_marker: Mutex<Option<RollbackMarker>>,
@@ -123,7 +119,7 @@ impl Member {
     ///
     /// A removed member is admitted too, so that it can learn of its removal.
     fn admits(&self, device: &DeviceKeyHash) -> bool {
-        let invitation = self.invitation.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let invitation = lock(&self.invitation).clone();
         if invitation.is_some_and(|invitation| invitation.welcomers.contains(device)) {
             return true;
         }
@@ -139,10 +135,8 @@ impl Member {
 
 impl Hsm {
     /// An HSM that is not a member yet.
-    pub(crate) fn new(components: Components) -> Arc<Self> {
+    pub(crate) fn new(config: &Config, components: Components) -> Arc<Self> {
         let Components { folder, secrets, device, seal, stop, started, runtime, .. } = components;
-        let Components { audit_bytes_max, fips_mode, rollback_marker, new_observer, .. } =
-            components;
         let versions = Arc::new(PeerVersions::default());
         let transport = device.as_ref().map(|device| {
             let (identity, source) = (device.identity.clone(), device.location.address);
@@ -157,10 +151,10 @@ impl Hsm {
             started,
             runtime,
             versions,
-            fips_mode,
-            new_observer,
-            audit_bytes_max,
-            rollback_marker: Mutex::new(rollback_marker),
+            fips_mode: config.fips_mode,
+            new_observer: components.new_observer,
+            audit_bytes_max: config.audit_bytes_max,
+            rollback_marker: Mutex::new(config.notes.clone()),
             transport,
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
@@ -182,7 +176,7 @@ impl Hsm {
 
     /// Saves the disk's log position in the rollback marker.
     pub(crate) fn save_position(&self, node: &Node) {
-        let marker = self.lock_rollback_marker();
+        let marker = lock(&self.rollback_marker);
         let status = node.status();
         if let (Some(marker), None) = (&*marker, status.older_than)
             && !node.disk_is_full()
@@ -232,7 +226,7 @@ impl Hsm {
             MembershipState::Member(member)
                 if member.membership.cluster_id == invitation.cluster_id =>
             {
-                let mut current = member.invitation.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut current = lock(&member.invitation);
                 *current = Some(Arc::new(invitation));
                 Ok(())
             }
@@ -251,11 +245,9 @@ impl Hsm {
         self: &Arc<Self>,
         membership: Membership,
     ) -> Result<Arc<Member>, Error> {
-        let mut folder = self.lock_folder();
+        let mut folder = lock(&self.folder);
         let Some(taken) = folder.take() else {
-            return self.member().ok_or_else(|| {
-                Error::Start("this HSM is already a member of a cluster".to_owned())
-            });
+            return self.member().ok_or_else(already_member);
         };
         let member = Arc::new(self.open_member(taken, membership, None)?);
         *self.write_membership_state() = MembershipState::Member(Arc::clone(&member));
@@ -273,7 +265,7 @@ impl Hsm {
         membership: Membership,
         prepare: impl FnOnce(&DataDirectory) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let _one_at_a_time = self.lock_folder();
+        let _one_at_a_time = lock(&self.folder);
         if let Some(old) = self.member() {
             self.retire("it is restarting as a cluster member");
             old.node.stop();
@@ -295,10 +287,8 @@ impl Hsm {
         &self,
         change: impl FnOnce(DataDirectory) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut folder = self.lock_folder();
-        let taken = folder.take();
-        let taken = taken
-            .ok_or_else(|| Error::Start("this HSM is already a member of a cluster".to_owned()))?;
+        let mut folder = lock(&self.folder);
+        let taken = folder.take().ok_or_else(already_member)?;
         let changed = change(taken);
         *folder = Some(DataDirectory::open(&self.path).map_err(Error::from)?);
         changed
@@ -307,7 +297,7 @@ impl Hsm {
     /// A member has said that this HSM was removed. After it has left by itself there is nothing more to
     /// destroy on disk; else its secrets go now.
     pub(crate) fn was_removed(&self) {
-        if self.left.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+        if lock(&self.left).is_some() {
             self.stop.request();
         } else {
             self.zeroiser().zeroise("it was removed from its cluster");
@@ -342,7 +332,7 @@ impl Hsm {
         membership: Membership,
         fence: Option<u64>,
     ) -> Result<Member, Error> {
-        let remembered = self.lock_rollback_marker().as_ref().and_then(RollbackMarker::position);
+        let remembered = lock(&self.rollback_marker).as_ref().and_then(RollbackMarker::position);
         let options = NodeOptions {
             node: membership.node(),
             observer: Some((self.new_observer)(self, membership.taking_part())),
@@ -375,7 +365,7 @@ impl Hsm {
         let audit = Arc::new(audit?);
         let host = EngineHost {
             node: Arc::clone(node),
-            ownership,
+            ownership: ownership.clone(),
             audit: Arc::clone(&audit),
             seal: self.seal,
         };
@@ -394,24 +384,18 @@ impl Hsm {
             Arc::new(KeyUseAudit::new(Arc::clone(node), self.stop.clone())),
             options,
         );
-        let trust = self
-            .device
-            .as_ref()
-            .map(|device| ClientTrust::new(Arc::clone(&self.secrets), device.location.addresses()));
-        let rotator = SecretRotator::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
-        let ownership = Ownership::new(replicator, Arc::clone(&self.secrets));
+        let addresses = self.device.as_ref().map(|device| device.location.addresses());
+        let trust =
+            addresses.map(|addresses| ClientTrust::new(Arc::clone(&self.secrets), addresses));
+        let rotator = SecretRotator::new(replicator, Arc::clone(&self.secrets));
         Ok(ClientComponents { engine, trust, rotator, ownership, audit })
-    }
-
-    fn lock_rollback_marker(&self) -> MutexGuard<'_, Option<RollbackMarker>> {
-        self.rollback_marker.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock_folder(&self) -> MutexGuard<'_, Option<DataDirectory>> {
-        self.folder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn write_membership_state(&self) -> RwLockWriteGuard<'_, MembershipState> {
         self.membership_state.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn already_member() -> Error {
+    Error::Start("this HSM is already a member of a cluster".to_owned())
 }

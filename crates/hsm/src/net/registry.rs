@@ -1,9 +1,10 @@
 //! Tracks open connections: limits their number, stops them, and measures idle time.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::lock;
 use crate::net::link::Socket;
 
 /// The open connections of a process.
@@ -38,7 +39,7 @@ impl ConnectionRegistry {
         socket: &Arc<Socket>,
         max: usize,
     ) -> Option<ConnectionGuard> {
-        let mut open = self.lock();
+        let mut open = lock(&self.open);
         if open.stopping || open.sockets.len() >= max {
             return None;
         }
@@ -50,14 +51,14 @@ impl ConnectionRegistry {
 
     /// The idle time; `None` while a connection is open.
     pub(crate) fn idle_for(&self) -> Option<Duration> {
-        let open = self.lock();
+        let open = lock(&self.open);
         open.sockets.is_empty().then(|| open.idle_since.elapsed())
     }
 
     /// Refuses new connections, lets running requests finish, and closes all. Returns whether that ended within
     /// `timeout`.
     pub(crate) fn stop(&self, timeout: Duration) -> bool {
-        let mut open = self.lock();
+        let mut open = lock(&self.open);
         open.stopping = true;
         for socket in open.sockets.values() {
             socket.stop_reading();
@@ -67,10 +68,6 @@ impl ConnectionRegistry {
             .wait_timeout_while(open, timeout, |open| !open.sockets.is_empty())
             .unwrap_or_else(PoisonError::into_inner);
         open.sockets.is_empty()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, OpenConnections> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -82,7 +79,7 @@ pub(crate) struct ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        let mut open = self.connections.lock();
+        let mut open = lock(&self.connections.open);
         open.sockets.remove(&self.id);
         if open.sockets.is_empty() {
             open.idle_since = Instant::now();

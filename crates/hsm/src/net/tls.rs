@@ -6,7 +6,6 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
-use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use strongroom_pki::tls::TlsVerifier;
@@ -20,13 +19,13 @@ use crate::certificates::public_key_of;
 /// # Errors
 /// If rustls does not take the certificate, or `provisioner` is malformed.
 pub(crate) fn for_administration(
-    device: CertifiedKey,
-    provisioner: &CertificateDer<'_>,
+    device: Arc<CertifiedKey>,
+    provisioner: &[u8],
 ) -> Result<Arc<ServerConfig>, Error> {
     // The pin is on the key. To replace it, the operator restarts the HSM with another file.
     let key = public_key_of(provisioner)?;
     let verifier = TlsVerifier::accepting(move |shown| shown.public_key == key);
-    server(Arc::new(verifier), Arc::new(device))
+    server(Arc::new(verifier), device)
 }
 
 /// The offered algorithms.

@@ -31,17 +31,13 @@ pub fn start_local(
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
 ) -> Result<(), Error> {
     let path = data_dir::check(&config.folder)?;
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&path)
-        .map_err(|e| Error::folder(&path, e.to_string()))?;
+    let failed = |e: std::io::Error| Error::folder(&path, e.to_string());
+    DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(failed)?;
     if listens(&path) {
         return Ok(());
     }
     // Checked just now; from here on nobody else can put anything into it.
-    std::fs::set_permissions(&path, Permissions::from_mode(0o700))
-        .map_err(|e| Error::folder(&path, e.to_string()))?;
+    std::fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(failed)?;
     let inherited = match config.seal {
         SealKind::Passphrase(PassphraseSource::Descriptor(descriptor))
         | SealKind::Token(_, PassphraseSource::Descriptor(descriptor)) => Some(descriptor),

@@ -154,19 +154,10 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         .enable_all()
         .build()
         .map_err(Error::io("cannot start the cluster's threads"))?;
-    let hsm = Hsm::new(Components {
-        folder,
-        secrets,
-        device,
-        seal: seal_name,
-        stop,
-        started,
-        runtime: runtime.handle().clone(),
-        audit_bytes_max: config.audit_bytes_max,
-        fips_mode: config.fips_mode,
-        rollback_marker: config.notes.clone(),
-        new_observer,
-    });
+    let (seal, handle) = (seal_name, runtime.handle().clone());
+    let components =
+        Components { folder, secrets, device, seal, stop, started, runtime: handle, new_observer };
+    let hsm = Hsm::new(config, components);
     if let (Some(device), None) = (&hsm.device, &membership) {
         let fingerprint = device.identity.key();
         tracing::info!(fingerprint = hex(fingerprint), "waiting to be admitted to a cluster");
@@ -180,7 +171,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     if let Some(member) = member.filter(|_| is_founder) {
         create_cluster(config, &hsm, &member)?;
     }
-    let listeners = resources.open(&hsm, &Arc::new(backup_keys))?;
+    let listeners = resources.open(&hsm, Arc::new(backup_keys))?;
     let housekeeping = housekeeping::start(Arc::clone(&hsm))?;
     let zeroiser = hsm.zeroiser();
     let tamper_input = config
@@ -286,13 +277,12 @@ fn open_secrets(
         return Err(Error::folder(folder.path(), problem));
     }
     match &config.hsm_id {
-        Some(id) if *id != secrets.hsm_id => Err(Error::folder(
-            folder.path(),
-            format!(
-                "it belongs to {}, not {id}; check the directory and the HSM id",
-                secrets.hsm_id
-            ),
-        )),
+        Some(id) if *id != secrets.hsm_id => {
+            let own = &secrets.hsm_id;
+            let problem =
+                format!("it belongs to {own}, not {id}; check the directory and the HSM id");
+            Err(Error::folder(folder.path(), problem))
+        }
         _ => Ok(secrets),
     }
 }

@@ -25,18 +25,14 @@ pub fn examine_store(
 ) -> Result<Option<SalvagedStore>, Error> {
     sandbox::harden()?;
     refuse_zeroised(path)?;
-    let no_store = || {
-        Error::folder(
-            path,
-            "it has no store: pass the directory of a region, HSM or token to --dir",
-        )
-    };
+    let refusal = |problem: &str| Error::folder(path, problem);
+    let no_store =
+        || refusal("it has no store: pass the directory of a region, HSM or token to --dir");
     if !SalvagedStore::has_store(path) {
         return Err(no_store());
     }
     let has_peers = || {
-        Error::folder(
-            path,
+        refusal(
             "salvage is not needed: this HSM has peers, and rebuilds a damaged store from them; run \
              `strongroom up`",
         )
@@ -45,23 +41,20 @@ pub fn examine_store(
         return Err(has_peers());
     }
     let folder = data_dir::open(path).map_err(|error| match error {
-        Error::Running(_) => Error::folder(
-            path,
-            "its HSM is running. Stop a region with `strongroom down`; a local token stops by itself \
+        Error::Running(_) => refusal("its HSM is running. Stop a region with `strongroom down`; a local token stops by itself \
              after its last client has exited",
         ),
         other => other,
     })?;
     let key_file = folder.path().join(SEAL_KEY_FILE);
-    let seal: Arc<dyn Seal> = if let Some(wrapped) =
-        TokenSeal::wrapped_key(&RootSecrets::file(&folder))?
-    {
-        Arc::new(token.ok_or_else(|| Error::folder(path, NEEDS_TOKEN))?.open(Some(wrapped), "")?)
-    } else if key_file.exists() {
-        Arc::new(FileSeal::open_or_create(&key_file)?)
-    } else {
-        Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
-    };
+    let seal: Arc<dyn Seal> =
+        if let Some(wrapped) = TokenSeal::wrapped_key(&RootSecrets::file(&folder))? {
+            Arc::new(token.ok_or_else(|| refusal(NEEDS_TOKEN))?.open(Some(wrapped), "")?)
+        } else if key_file.exists() {
+            Arc::new(FileSeal::open_or_create(&key_file)?)
+        } else {
+            Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
+        };
     let secrets = RootSecrets::load(&folder, seal)?.ok_or_else(no_store)?;
     let salvage = SalvagedStore::examine(folder, Arc::new(secrets))?;
     // The membership file is not sealed. A member with a smaller state would diverge from its peers.

@@ -18,7 +18,7 @@ use crate::Error;
 use crate::backup::BackupKeys;
 use crate::certificates::client_chain::ClientAnchors;
 use crate::hsm::Hsm;
-use crate::net::link::{Link, Socket, TlsLink, UnixLink};
+use crate::net::link::{Socket, TlsLink, UnixLink};
 use crate::net::local_socket::LocalSocket;
 use crate::net::registry::{ConnectionGuard, ConnectionRegistry};
 use crate::net::request_loop::{CloseReason, serve};
@@ -41,14 +41,17 @@ pub(crate) enum Listener {
     /// Port 2223.
     Clients { listener: TcpListener, hsm: Arc<Hsm> },
     /// Port 2224.
-    Administration {
-        listener: TcpListener,
-        hsm: Arc<Hsm>,
-        tls: Arc<rustls::ServerConfig>,
-        backup_keys: Arc<BackupKeys>,
-    },
+    Administration { listener: TcpListener, port: AdminPort },
     /// The UNIX socket of a local HSM, which ends after `idle` without a connection.
     Local { socket: LocalSocket, hsm: Arc<Hsm>, idle: Duration },
+}
+
+/// What the connections to port 2224 share.
+#[derive(Clone)]
+pub(crate) struct AdminPort {
+    pub(crate) hsm: Arc<Hsm>,
+    pub(crate) tls: Arc<rustls::ServerConfig>,
+    pub(crate) backup_keys: Arc<BackupKeys>,
 }
 
 /// Binds a TCP listener for the accept loop.
@@ -170,8 +173,8 @@ impl Listener {
     ) -> bool {
         let accepted = match self {
             Self::Clients { listener, hsm } => accept_from(listener, |from| hsm.lets_in(from)),
-            Self::Administration { listener, hsm, .. } => {
-                accept_from(listener, |from| hsm.allows_management_from(from))
+            Self::Administration { listener, port } => {
+                accept_from(listener, |from| port.hsm.allows_management_from(from))
             }
             Self::Local { socket, .. } => socket.accept(),
         };
@@ -195,11 +198,13 @@ impl Listener {
     }
 
     fn spawn(&self, socket: Arc<Socket>, peer: String, guard: ConnectionGuard) {
-        let name = match self {
-            Self::Administration { .. } => "administrator",
-            _ => "client",
+        let (name, context) = match self {
+            Self::Clients { hsm, .. } => ("client", ConnectionContext::Client(Arc::clone(hsm))),
+            Self::Local { hsm, .. } => ("client", ConnectionContext::Local(Arc::clone(hsm))),
+            Self::Administration { port, .. } => {
+                ("administrator", ConnectionContext::Administrator(port.clone()))
+            }
         };
-        let context = self.context();
         let spawned =
             Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
                 let _guard = guard;
@@ -212,20 +217,6 @@ impl Listener {
             });
         if let Err(e) = spawned {
             tracing::warn!("refused a connection: cannot start its thread: {e}");
-        }
-    }
-
-    fn context(&self) -> ConnectionContext {
-        match self {
-            Self::Clients { hsm, .. } => ConnectionContext::Client { hsm: Arc::clone(hsm) },
-            Self::Administration { hsm, tls, backup_keys, .. } => {
-                ConnectionContext::Administrator {
-                    hsm: Arc::clone(hsm),
-                    tls: Arc::clone(tls),
-                    backup_keys: Arc::clone(backup_keys),
-                }
-            }
-            Self::Local { hsm, .. } => ConnectionContext::Local { hsm: Arc::clone(hsm) },
         }
     }
 }
@@ -261,9 +252,9 @@ fn retry_accept(error: &io::Error) -> bool {
 
 /// The state for a connection's thread.
 enum ConnectionContext {
-    Client { hsm: Arc<Hsm> },
-    Administrator { hsm: Arc<Hsm>, tls: Arc<rustls::ServerConfig>, backup_keys: Arc<BackupKeys> },
-    Local { hsm: Arc<Hsm> },
+    Client(Arc<Hsm>),
+    Administrator(AdminPort),
+    Local(Arc<Hsm>),
 }
 
 impl ConnectionContext {
@@ -276,15 +267,16 @@ impl ConnectionContext {
         socket.prepare()?;
         let mut received = ReadBuffer::default();
         match self {
-            Self::Client { hsm } => {
+            Self::Client(hsm) => {
                 let (engine, tls, anchors) = client_service(&hsm)?;
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
                 let binding = link.channel_binding().map_err(io::Error::other)?;
                 let anchor = link.anchor(&anchors)?;
                 let channel = Channel { binding, local: false, peer: peer.to_owned(), anchor };
-                Ok(serve_client(&mut link, &engine, channel, received, deadline))
+                let mut service = ClientService::new(engine.connect(channel));
+                Ok(serve(&mut link, &mut service, received, deadline))
             }
-            Self::Local { hsm } => {
+            Self::Local(hsm) => {
                 let member = hsm.member();
                 let service = member.as_ref().and_then(|member| member.service.as_ref());
                 let engine = &service.ok_or_else(not_served)?.engine;
@@ -292,9 +284,10 @@ impl ConnectionContext {
                 strongroom_crypto::random(&mut binding).map_err(io::Error::other)?;
                 let channel = Channel { binding, local: true, peer: peer.to_owned(), anchor: None };
                 let mut link = UnixLink::new(socket);
-                Ok(serve_client(&mut link, engine, channel, received, deadline))
+                let mut service = ClientService::new(engine.connect(channel));
+                Ok(serve(&mut link, &mut service, received, deadline))
             }
-            Self::Administrator { hsm, tls, backup_keys } => {
+            Self::Administrator(AdminPort { hsm, tls, backup_keys }) => {
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
                 let mut service = AdminService::new(hsm, backup_keys);
                 Ok(serve(&mut link, &mut service, received, deadline))
@@ -322,15 +315,4 @@ fn client_service(
 
 fn not_served() -> io::Error {
     io::Error::other("this HSM does not accept clients now; run `strongroom status` to see why")
-}
-
-fn serve_client(
-    link: &mut impl Link,
-    engine: &Arc<Engine>,
-    channel: Channel,
-    received: ReadBuffer,
-    deadline: Instant,
-) -> CloseReason {
-    let mut service = ClientService::new(engine.connect(channel));
-    serve(link, &mut service, received, deadline)
 }

@@ -4,10 +4,12 @@
 //! and no cache line that another thread writes. They are added up when the provisioner asks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_wire::admin::LatencyCount;
+
+use crate::lock;
 
 /// Four for each doubling, from a microsecond to a quarter of a minute.
 const BUCKETS: usize = 96;
@@ -69,7 +71,7 @@ impl CounterTotals {
 
 /// The totals over all connections.
 pub(crate) fn sum() -> CounterTotals {
-    let meters = lock();
+    let meters = lock(&METERS);
     let mut sum = meters.ended.clone();
     meters.open.iter().for_each(|meter| sum.add(meter));
     sum
@@ -86,7 +88,7 @@ impl CounterGuard {
             microseconds: AtomicU64::new(0),
             buckets: [const { AtomicU64::new(0) }; BUCKETS],
         });
-        lock().open.push(Arc::clone(&meter));
+        lock(&METERS).open.push(Arc::clone(&meter));
         Self(meter)
     }
 
@@ -106,14 +108,10 @@ impl CounterGuard {
 
 impl Drop for CounterGuard {
     fn drop(&mut self) {
-        let mut meters = lock();
+        let mut meters = lock(&METERS);
         meters.ended.add(&self.0);
         meters.open.retain(|meter| !Arc::ptr_eq(meter, &self.0));
     }
-}
-
-fn lock() -> MutexGuard<'static, CounterRegistry> {
-    METERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The bucket of a latency: its power of two, and the two bits behind the first.

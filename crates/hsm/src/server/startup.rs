@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::CertificateDer;
 use strongroom_files::pem::strict_certificates;
 
 use crate::backup::BackupKeys;
@@ -14,7 +13,7 @@ use crate::hsm::Hsm;
 use crate::net::local_socket::LocalSocket;
 use crate::net::peers::{IDLE_TIMEOUT, PeerServer};
 use crate::net::tls;
-use crate::server::listener::{Listener, bind};
+use crate::server::listener::{AdminPort, Listener, bind};
 use crate::server::peer_requests::PeerRequests;
 use crate::{Config, Endpoint, Error};
 
@@ -101,20 +100,18 @@ impl StartupResources {
     pub(crate) fn open(
         self,
         hsm: &Arc<Hsm>,
-        backup_keys: &Arc<BackupKeys>,
+        backup_keys: Arc<BackupKeys>,
     ) -> Result<Listeners, Error> {
         match (self, &hsm.device) {
             (Self::Network { listeners, provisioner, .. }, Some(device)) => {
-                let provisioner = CertificateDer::from(provisioner);
-                let tls = tls::for_administration(device.certified(), &provisioner)?;
+                let tls = tls::for_administration(device.identity.certified.clone(), &provisioner)?;
+                let port = AdminPort { hsm: Arc::clone(hsm), tls, backup_keys };
                 let (mut polled, mut servers) = (Vec::new(), Vec::new());
                 for [clients, administration, peers] in listeners {
                     polled.push(Listener::Clients { listener: clients, hsm: Arc::clone(hsm) });
                     polled.push(Listener::Administration {
                         listener: administration,
-                        hsm: Arc::clone(hsm),
-                        tls: Arc::clone(&tls),
-                        backup_keys: Arc::clone(backup_keys),
+                        port: port.clone(),
                     });
                     servers.push(PeerServer::start(
                         &hsm.runtime,

@@ -1,6 +1,6 @@
 //! This HSM's audit log: records key uses, signs the log, commits its head, and handles a full log.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use prost::Message as _;
 use strongroom_audit::SigningKey;
@@ -12,11 +12,11 @@ use strongroom_vault::{
     AuditHead, Command, MajorityContact, NodeId, ReplicationError, Replicator as _,
 };
 
-use crate::Error;
 use crate::certificates::LeafContent;
 use crate::os::clock;
 use crate::os::stop::StopHandle;
 use crate::service::{cluster_key, propose};
+use crate::{Error, lock};
 
 /// How often a grown log's head is signed and committed.
 const PERIOD_MS: u64 = 10_000;
@@ -133,7 +133,7 @@ impl AuditLog {
     pub(crate) fn checkpoint_if_due(&self, node: NodeId, now_ms: u64) -> Result<(), Error> {
         let full = self.is_full();
         {
-            let mut last_checkpoint = self.last_checkpoint();
+            let mut last_checkpoint = lock(&self.last_checkpoint);
             let due = now_ms.abs_diff(last_checkpoint.at_ms) >= PERIOD_MS
                 || last_checkpoint.committed.is_some_and(|(_, was_full)| was_full != full);
             if !due {
@@ -158,7 +158,7 @@ impl AuditLog {
 
     fn commit(&self, node: NodeId, checkpoint: &Checkpoint, full: bool) -> Result<(), Error> {
         let newest = Some((checkpoint.sequence, full));
-        if self.last_checkpoint().committed == newest {
+        if lock(&self.last_checkpoint).committed == newest {
             return Ok(());
         }
         let Some(chain) = checkpoint.chain() else { return Ok(()) };
@@ -173,7 +173,7 @@ impl AuditLog {
             full,
         };
         propose(&*self.node, Command::CommitAuditHead { node, head: Box::new(head) })?;
-        self.last_checkpoint().committed = newest;
+        lock(&self.last_checkpoint).committed = newest;
         Ok(())
     }
 
@@ -193,7 +193,8 @@ impl AuditLog {
             (certificate, state.certified_generation(), state.cluster_id().to_owned())
         };
         let Some(cluster) = certificate else { return Ok(None) };
-        let known = self.last_checkpoint().certificate.clone().filter(|(_, by)| *by == cluster);
+        let known =
+            lock(&self.last_checkpoint).certificate.clone().filter(|(_, by)| *by == cluster);
         if known.is_some() {
             return Ok(known);
         }
@@ -202,12 +203,8 @@ impl AuditLog {
         let key = cluster_key(&self.secrets, generation)?;
         let audit = leaf.issue_for_audit(&key, &cluster, &self.key)?;
         let made = Some((audit, cluster));
-        self.last_checkpoint().certificate.clone_from(&made);
+        lock(&self.last_checkpoint).certificate.clone_from(&made);
         Ok(made)
-    }
-
-    fn last_checkpoint(&self) -> std::sync::MutexGuard<'_, LastCheckpoint> {
-        self.last_checkpoint.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -13,6 +13,7 @@ use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal,
 use crate::service::{cluster_key, propose};
 
 /// Handles the owner's certificates.
+#[derive(Clone)]
 pub(crate) struct Ownership {
     replicator: Arc<dyn Replicator>,
     secrets: Arc<RootSecrets>,
@@ -111,11 +112,8 @@ impl Ownership {
     /// As [`Ownership::check_certificate`], or if it was not committed.
     pub(crate) fn install(&self, pem: &str) -> Result<(), Error> {
         let (cluster_certificate, generation) = self.check_certificate(pem)?;
-        propose(
-            &*self.replicator,
-            Command::InstallClusterCertificate { generation, cluster_certificate },
-        )
-        .map(drop)
+        let command = Command::InstallClusterCertificate { generation, cluster_certificate };
+        propose(&*self.replicator, command).map(drop)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The joining HSM's side: it checks a member's welcome against its invitation, and becomes a member.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use rcgen::PublicKeyData as _;
@@ -14,6 +14,7 @@ use crate::certificates::{P256Key, check_cluster_certificate};
 use crate::data_dir::membership::Membership;
 use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
+use crate::lock;
 
 /// Accepts a welcome: a new HSM becomes a member, and a member learns the current members. It stores everything first,
 /// so a crash loses nothing. A welcome can be repeated.
@@ -77,7 +78,7 @@ fn update_members(
     from: &DeviceKeyHash,
     message: &WelcomeMessage,
 ) -> Result<(), String> {
-    let invitation = member.invitation.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let invitation = lock(&member.invitation).clone();
     let Some(invitation) = invitation.filter(|invited| invited.welcomers.contains(from)) else {
         return Ok(());
     };

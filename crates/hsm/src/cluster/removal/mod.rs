@@ -11,7 +11,7 @@
 
 mod receipt;
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
@@ -22,12 +22,12 @@ use strongroom_wire::leaving::{LeaveAnswer, LeaveMessage, ReceiptStatement};
 use strongroom_wire::peer::{Leave, PeerOperation, PeerResult};
 
 use self::receipt::{check_receipt, sign_receipt};
-use crate::Error;
 use crate::certificates::P256Key;
 use crate::cluster::{UNEXPECTED_REPLY, call_member, hand_over};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 use crate::service::propose;
+use crate::{Error, lock};
 
 /// The time for a leaver to hand over leadership, destroy its secrets and say so.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -139,7 +139,7 @@ pub(crate) fn leave(
     member: &Member,
     message: &LeaveMessage,
 ) -> Result<Vec<u8>, String> {
-    let mut left = hsm.left.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut left = lock(&hsm.left);
     if let Some(receipt) = &*left {
         return Ok(receipt.clone());
     }

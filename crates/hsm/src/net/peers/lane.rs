@@ -27,6 +27,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::PeerVersions;
 use super::frames::{FrameReader, send};
+use crate::lock;
 
 /// The connect time-out. A local network needs milliseconds, and TCP repeats its SYN only after a second.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(800);
@@ -229,10 +230,4 @@ async fn write(
             Err(_) => return std::io::Error::from(std::io::ErrorKind::TimedOut).into(),
         }
     }
-}
-
-fn lock(
-    waiting: &PendingCalls,
-) -> std::sync::MutexGuard<'_, VecDeque<(Instant, oneshot::Sender<PeerCallResult>)>> {
-    waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }

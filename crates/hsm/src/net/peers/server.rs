@@ -10,7 +10,7 @@ use std::future::Future;
 use std::net::{IpAddr, TcpListener};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_cluster::DeviceKeyHash;
@@ -31,7 +31,7 @@ use tokio_rustls::server::TlsStream;
 use super::frames::{FrameReader, send};
 use super::tls::device_key;
 use super::{DeviceIdentity, PeerVersions};
-use crate::Error;
+use crate::{Error, lock};
 
 /// Handshakes and greetings under way.
 const HANDSHAKES_MAX: usize = 64;
@@ -124,13 +124,9 @@ impl ConnectionTasks {
 }
 
 impl ServerState {
-    fn open(&self) -> MutexGuard<'_, ConnectionTasks> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes a stranger the one connection of its HSM for a lane. `false`: it was dropped just now.
     fn admit(&self, number: u64, device: DeviceKeyHash, lane: Lane) -> bool {
-        let mut open = self.open();
+        let mut open = lock(&self.open);
         let Some(place) = open.handshakes.iter().position(|(other, _)| *other == number) else {
             return false;
         };
@@ -143,7 +139,7 @@ impl ServerState {
     }
 
     fn remove_connection(&self, number: u64) {
-        let mut open = self.open();
+        let mut open = lock(&self.open);
         open.handshakes.retain(|(other, _)| *other != number);
         open.admitted.retain(|_, (other, _)| *other != number);
     }
@@ -162,7 +158,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
                     number += 1;
                     let connection = Connection { shared: Arc::clone(&shared), number };
                     // The task begins only once its place is noted, so that it finds itself there.
-                    let mut open = shared.open();
+                    let mut open = lock(&shared.open);
                     let task = connections.spawn(async move {
                         if let Err(e) = connection.run(stream).await {
                             tracing::debug!(%peer, "closed a peer connection: {e}");

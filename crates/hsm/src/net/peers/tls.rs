@@ -28,7 +28,7 @@ pub(super) fn device_key(certificate: &[u8]) -> Result<DeviceKeyHash, rustls::Er
 /// This HSM towards others: its device certificate and key.
 #[derive(Clone)]
 pub(crate) struct DeviceIdentity {
-    certified: Arc<CertifiedKey>,
+    pub(crate) certified: Arc<CertifiedKey>,
     key: DeviceKeyHash,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_cluster::{CallFuture, DeviceKeyHash, Peer, Transport, TransportError};
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::lane::{Destination, PeerCall, run};
 use super::{DeviceIdentity, PeerVersions};
+use crate::lock;
 
 /// The most requests that may wait on a lane. A caller reaches it only by ignoring its answers.
 const WAITING_MAX: usize = 256;
@@ -52,7 +53,7 @@ impl PeerTransport {
 
     /// Overrides an HSM's address, until the process ends or the membership agrees.
     pub(crate) fn moved(&self, device: DeviceKeyHash, address: SocketAddr) {
-        let mut lanes = self.lanes();
+        let mut lanes = lock(&self.lanes);
         if lanes.moved.len() < 2 * MEMBERS_MAX || lanes.moved.contains_key(&device) {
             lanes.moved.insert(device, address);
         }
@@ -60,16 +61,12 @@ impl PeerTransport {
 
     /// An HSM's overridden address, if any.
     pub(crate) fn address_override(&self, device: &DeviceKeyHash) -> Option<SocketAddr> {
-        self.lanes().moved.get(device).copied()
-    }
-
-    fn lanes(&self) -> MutexGuard<'_, LaneTable> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.lanes).moved.get(device).copied()
     }
 
     /// The queue for requests to a peer.
     fn lane(&self, peer: &Peer, lane: Lane) -> Result<mpsc::Sender<PeerCall>, TransportError> {
-        let mut lanes = self.lanes();
+        let mut lanes = lock(&self.lanes);
         let listed: SocketAddr = peer.address.parse().map_err(|_| {
             TransportError::Unreachable(format!("invalid peer address {}", peer.address))
         })?;
