@@ -15,7 +15,7 @@
 //! - [`mod@file`]: an exported log.
 //! - [`LogVerifier`]: checks one, record by record; [`compare`] cross-checks several.
 //! - [`text`]: management records in CloudHSM's text form.
-//! - [`show`]: any record as JSON.
+//! - [`json`]: any record as JSON.
 
 #![forbid(unsafe_code)]
 
@@ -23,9 +23,10 @@ mod chain;
 mod checkpoint;
 pub mod file;
 pub mod inventory;
+pub mod json;
 mod opcodes;
 pub mod records;
-pub mod show;
+pub use json as show;
 pub mod text;
 pub mod uses;
 mod verify;

@@ -32,10 +32,10 @@ pub mod mechanism;
 #[allow(unsafe_code)]
 pub mod memory;
 pub mod module;
+mod multipart_mac;
 mod params;
 mod pkcs1;
 mod random;
-mod resumed;
 mod scheme;
 mod schemes;
 pub mod sealing;

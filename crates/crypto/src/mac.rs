@@ -60,7 +60,7 @@ pub fn mac_update(
     let after = match mechanism.hash {
         Some(hash) => hmac_part(hash, key.generic()?, before, data, false)?,
         None if mechanism.kind == MechanismKind::Gmac => {
-            resumed::gmac_update(key.aes()?, before, data)?
+            multipart_mac::gmac_update(key.aes()?, before, data)?
         }
         None => {
             // CMAC is CBC but for its last block (SP 800-38B, 6.2).
@@ -94,7 +94,7 @@ fn hmac_part(
     if hash.has_state() {
         digest::hmac_part(hash, key, state, data, last).map_err(Error::backend("HMAC"))
     } else {
-        resumed::hmac_part(hash, key, state, data, last)
+        multipart_mac::hmac_part(hash, key, state, data, last)
     }
 }
 
@@ -195,7 +195,7 @@ fn gmac(
         {
             let tag_bytes = tag_bits as usize / 8;
             if let Some(state) = state {
-                let mut tag = resumed::gmac_finish(key.aes()?, iv, state.as_bytes(), data)?;
+                let mut tag = multipart_mac::gmac_finish(key.aes()?, iv, state.as_bytes(), data)?;
                 tag.truncate(tag_bytes);
                 return Ok(tag.into_plain());
             }

@@ -17,11 +17,11 @@ use strongroom_wire::message::{
 };
 
 use crate::audit::uses::{KeyOperation, KeyUse, UseBuffer};
+use crate::auth::ticket::LoginClaim;
 use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::masking::cache::AuthorizationCache;
-use crate::people::ticket::LoginClaim;
 use crate::sessions::clients::{ClientContext, LoginContext};
 
 /// A connection's transport.

@@ -10,6 +10,9 @@ use strongroom_vault::{
 };
 
 use crate::audit::uses::{UseBuffers, UseLog};
+use crate::auth::cut_off_logins::PartitionLogins;
+use crate::auth::password::PasswordHasher;
+use crate::auth::ticket::TicketIssuer;
 use crate::cluster::barrier::ReadBarriers;
 use crate::cluster::host::EngineEnvironment;
 use crate::cluster::time::RunningClock;
@@ -22,9 +25,6 @@ use crate::masking::mask::ObjectMasker;
 use crate::masking::remask::{LOOKS_MAX, RemaskTask};
 use crate::masking::secrets::EpochSecrets;
 use crate::options::{Clock, Options};
-use crate::people::cut_off_logins::PartitionLogins;
-use crate::people::password::PasswordHasher;
-use crate::people::ticket::TicketIssuer;
 use crate::sessions::clients::ClientTable;
 use crate::sessions::masked_objects::SessionObjectSealer;
 

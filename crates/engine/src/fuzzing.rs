@@ -11,11 +11,11 @@ use strongroom_vault::{
 };
 use strongroom_wire::message;
 
+use crate::auth::password::ParsedVerifier;
+use crate::auth::ticket::{LoginClaim, TicketIssuer};
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, MaskedPayload, ObjectMasker};
 use crate::masking::secrets::{EngineSecrets, EpochSecrets};
-use crate::people::password::ParsedVerifier;
-use crate::people::ticket::{LoginClaim, TicketIssuer};
 use crate::sessions::masked_objects::{self, BlobBinding, SessionObjectSealer};
 use crate::sessions::objects::{ClientCopy, SessionObject};
 

@@ -15,7 +15,7 @@
 //! | `engine`, `options` | The state that all connections share, and the engine's options. |
 //! | `connection` | One connection, and the dispatch of its requests. Start here. |
 //! | `sessions` | Clients, their connections, and session objects that outlive an HSM. |
-//! | `people` | Users, passwords, logins and quorums. |
+//! | `auth` | Users, passwords, logins and quorums. |
 //! | `keys` | Objects: how they are made, found, restricted, rotated and replicated. |
 //! | `mechanisms` | Cryptographic operations with keys. |
 //! | `masking` | The contents of objects, sealed for storage and cached in the clear. |
@@ -25,6 +25,7 @@
 #![forbid(unsafe_code)]
 
 pub mod audit;
+mod auth;
 mod cluster;
 mod connection;
 mod engine;
@@ -35,7 +36,6 @@ mod keys;
 mod masking;
 mod mechanisms;
 mod options;
-mod people;
 mod sessions;
 
 pub use audit::reading::AuditLogStatus;

@@ -8,12 +8,12 @@ use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_wire::message::RecordContent;
 use zeroize::Zeroizing;
 
-use crate::call::{Caller, RequestContext};
 use crate::cluster::{Attempt, Cluster, RecordSource, RecordValue};
 use crate::credential::{self, AccessKey, ListenerKind, UserRights};
 use crate::error::{self, ApiError, Error};
 use crate::events::RequestEvent;
 use crate::key::Alias;
+use crate::request_context::{Caller, RequestContext};
 use crate::stored_keys::{PolicyFinding, review_policies};
 use crate::{operations, policy, xks};
 

@@ -26,7 +26,6 @@ use strongroom_aws::error::shown;
 use strongroom_aws::http::{read_body, stopped};
 use tokio::sync::watch;
 
-use crate::call::{Caller, RequestContext};
 use crate::cluster::RecordSource;
 use crate::credential::UserRights;
 use crate::error::{
@@ -36,6 +35,7 @@ use crate::error::{
 use crate::events::RequestEvent;
 use crate::key::{ALIASES, Alias};
 use crate::operations::encryption::AuthorizedCipher;
+use crate::request_context::{Caller, RequestContext};
 use crate::server::Gateway;
 
 /// The principal as which the plugin calls.

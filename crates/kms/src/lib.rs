@@ -12,13 +12,12 @@
 #![forbid(unsafe_code)]
 
 mod account;
-mod call;
 mod ciphertext;
 mod cluster;
 mod credential;
 mod error;
 mod events;
-mod front;
+mod frontend;
 #[doc(hidden)]
 pub mod fuzzing;
 mod grant;
@@ -28,6 +27,7 @@ mod kubernetes;
 mod metrics;
 mod operations;
 mod policy;
+mod request_context;
 mod server;
 mod spec;
 mod stored_keys;

@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, RecordSource};
 use crate::credential::{Authenticator, ListenerKind};
 use crate::error::{self, ApiError, Error};
 use crate::events::{EventFiles, RequestEvent};
-use crate::front::KMS;
+use crate::frontend::KMS;
 use crate::housekeeping::{self, HealthListener};
 use crate::kubernetes;
 use crate::metrics::Metrics;

@@ -11,9 +11,9 @@ use crate::backup::{
     BackupContents, BackupPart, DomainKey, GiveBackupPart, GiveShare, MakeBackup, NextBackupPart,
     ShareStanding,
 };
-pub use crate::guards::{ConfirmClock, LockedAdmin, UnlockAdmin};
 use crate::health::Problem;
 use crate::message::{ClusterCsr, JoinRequestInfo, MemberRole, SetJoinPolicy};
+pub use crate::overrides::{ConfirmClock, LockedAdmin, UnlockAdmin};
 use crate::position::DiskPosition;
 
 /// One request to the administration port.

@@ -4,7 +4,7 @@
 //! It must never trust a length before it has checked it against [`limits`], never panic on any
 //! input, and never keep a password or a value in memory longer than the message lives.
 //!
-//! - [`frame`], [`incoming`]: how messages are cut out of a byte stream.
+//! - [`frame`], [`read_buffer`]: how messages are cut out of a byte stream.
 //! - [`spin`]: when both ends wait for a message without sleeping.
 //! - [`message`]: requests and replies of port 2223 (clients).
 //! - [`admin`]: requests and replies of port 2224 (administration).
@@ -22,16 +22,18 @@ pub mod admin;
 pub mod backup;
 pub mod frame;
 pub mod greeting;
-mod guards;
 pub mod health;
-pub mod incoming;
+mod overrides;
+pub mod read_buffer;
+pub use read_buffer as incoming;
 pub mod joining;
 pub mod leaving;
 pub mod limits;
 pub mod message;
 pub mod peer;
 pub mod position;
-pub mod recent;
+pub mod recent_handles;
+pub use recent_handles as recent;
 mod release;
 pub mod spin;
 pub mod vendor;

@@ -23,7 +23,7 @@ const SOURCES: &[&str] = &[
     "message/user.rs",
     "admin.rs",
     "backup.rs",
-    "guards.rs",
+    "overrides.rs",
     "health.rs",
     "position.rs",
 ];

@@ -25,13 +25,13 @@ use strongroom_wire::message::{
 };
 use zeroize::{Zeroize, Zeroizing};
 
+use crate::auth::login::{requested_role, wire_role};
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::keys::objects::VisibleObject;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, opaque};
-use crate::people::login::{requested_role, wire_role};
 
 const FORMAT: u8 = 1;
 const FINGERPRINT_BYTES: usize = 16;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cryptoki_sys::CKR_DEVICE_MEMORY;
 use strongroom_vault::{AttributeFlags, Handle, LoginId, Object};
 use strongroom_wire::limits;
-use strongroom_wire::recent::RecentHandles;
+use strongroom_wire::recent_handles::RecentHandles;
 
 use crate::error::Error;
 use crate::masking::content::ObjectContent;

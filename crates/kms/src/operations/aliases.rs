@@ -7,10 +7,10 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use super::nothing;
 use super::page::PageRequest;
 use crate::account::is_word;
-use crate::call::RequestContext;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ALREADY_EXISTS, ApiError, ErrorCode, INVALID_ALIAS_NAME, Result, refuse};
 use crate::key::{ALIASES, Alias, KEYS, Key};
+use crate::request_context::RequestContext;
 
 const PER_KEY_MAX: usize = 50;
 

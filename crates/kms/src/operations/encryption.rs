@@ -8,7 +8,6 @@ use strongroom_wire::message::{
 };
 
 use super::keys::spec_name;
-use crate::call::RequestContext;
 use crate::ciphertext::{CiphertextHeader, EncryptionContext, context};
 use crate::cluster::{Plaintext, TemplateBuilder};
 use crate::error::{
@@ -16,6 +15,7 @@ use crate::error::{
     invalid_ciphertext, refuse,
 };
 use crate::key::{Key, PUBLIC};
+use crate::request_context::RequestContext;
 use crate::spec::{Algorithm, KeySpec, KeyUsage, ParameterForm, SYMMETRIC_DEFAULT};
 
 const PLAINTEXT_BYTES_MAX: usize = 4096;

@@ -8,12 +8,12 @@ use strongroom_aws::input::{Input, missing};
 use super::nothing;
 use super::page::PageRequest;
 use crate::account::is_word;
-use crate::call::RequestContext;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ApiError, ErrorCode, INVALID_ARN, INVALID_GRANT_ID, Result, refuse};
 use crate::grant::{self, ContextPairs, GRANTS, Grant};
 use crate::key::Key;
 use crate::policy::KnownPrincipals;
+use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage};
 
 /// A request may have to look at all of them.

@@ -12,7 +12,6 @@ use strongroom_wire::message::{
 
 use super::time;
 use crate::DAY_MS;
-use crate::call::RequestContext;
 use crate::cluster::{RecordValue, held};
 use crate::error::{
     ApiError, EXPIRED_IMPORT_TOKEN, INCORRECT_MATERIAL, INVALID_IMPORT_TOKEN, INVALID_STATE,
@@ -20,6 +19,7 @@ use crate::error::{
 };
 use crate::key::{ImportedMaterial, Key, KeyState, PUBLIC};
 use crate::policy::WRAPPING_ALGORITHM;
+use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, SHA_1, SHA_256, plain};
 
 pub(crate) const WRAPPING_ALGORITHMS: [&str; 4] = [

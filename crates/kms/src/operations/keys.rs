@@ -10,11 +10,11 @@ use strongroom_wire::message::{PutRecord, RecordContent};
 
 use super::page::PageRequest;
 use super::{import, nothing, policies, rotation, tags, time, unsupported};
-use crate::call::RequestContext;
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordFilter, held};
 use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, refuse};
 use crate::key::{KEYS, Key, KeyState, KeyValue, PUBLIC};
+use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage, SPECS, SYMMETRIC_DEFAULT};
 use crate::{DAY_MS, policy};
 

@@ -17,11 +17,11 @@ mod tags;
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::error::shown;
 
-use crate::call::RequestContext;
 use crate::cluster::RecordSource;
 use crate::credential::UserRights::{self, Full, ReadOnly, Use};
 use crate::error::{ErrorCode, Result, UNSUPPORTED, refuse};
 use crate::grant;
+use crate::request_context::RequestContext;
 pub(crate) use import::WRAPPING_ALGORITHMS;
 pub(crate) use keys::new_key;
 

@@ -3,9 +3,9 @@
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::page::PageTokenCodec;
 
-use crate::call::RequestContext;
 use crate::cluster::{Record, RecordFilter, RecordValue};
 use crate::error::{ApiError, INVALID_MARKER, Result};
+use crate::request_context::RequestContext;
 
 /// Every gateway must take every other's markers. A forged one only starts a list that its caller may read anyway.
 const MARKER_KEY: &[u8; 32] = b"strongroom kms page marker key 1";

@@ -3,10 +3,10 @@
 use strongroom_aws::document::{Document, DocumentBuilder};
 
 use super::nothing;
-use crate::call::RequestContext;
 use crate::error::{ApiError, ErrorCode, MALFORMED_POLICY, Result, refuse};
 use crate::key::Key;
 use crate::policy::{self, Decision, KnownPrincipals, Policy};
+use crate::request_context::RequestContext;
 
 const NAME: &str = "default";
 const BYTES_MAX: usize = 32 * 1024;

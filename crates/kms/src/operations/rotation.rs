@@ -6,10 +6,10 @@ use strongroom_wire::message::PutRecord;
 use super::page::PageRequest;
 use super::{import, nothing, time};
 use crate::DAY_MS;
-use crate::call::RequestContext;
 use crate::cluster::held;
 use crate::error::{ApiError, CONFLICT, ErrorCode, INVALID_STATE, Result, UNSUPPORTED, refuse};
 use crate::key::{Key, KeyState, KeyValue};
+use crate::request_context::RequestContext;
 use crate::spec::KeySpec;
 
 const ON_DEMAND_MAX: usize = 25;

@@ -5,9 +5,9 @@ use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
 use strongroom_wire::message::{Mechanism, Operation, Verify};
 
-use crate::call::RequestContext;
 use crate::error::{ApiError, ErrorCode, INVALID_MAC, INVALID_SIGNATURE, Result, internal};
 use crate::key::{Key, PUBLIC};
+use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage, ParameterForm, plain};
 
 const MESSAGE_BYTES_MAX: usize = 4096;

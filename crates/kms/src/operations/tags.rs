@@ -7,8 +7,8 @@ use strongroom_aws::input::{Input, TAGS_MAX, missing};
 
 use super::nothing;
 use super::page::PageRequest;
-use crate::call::RequestContext;
 use crate::error::{ErrorCode, Result, refuse};
+use crate::request_context::RequestContext;
 
 type Tags = BTreeMap<String, String>;
 

@@ -19,7 +19,7 @@ use crate::error::{
     KEY_UNAVAILABLE, Result, UNSUPPORTED, internal, refuse,
 };
 use crate::events::RequestEvent;
-use crate::front::decode;
+use crate::frontend::decode;
 use crate::policy::matches_arn;
 use crate::server::{Gateway, HttpProtocol};
 pub(crate) use keys::check_key;

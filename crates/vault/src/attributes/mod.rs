@@ -14,14 +14,14 @@
 mod change;
 mod copy;
 mod draft;
+mod object_kind;
 mod read;
-mod sort;
 mod successor;
 pub mod table;
 mod template;
+mod template_rule;
 #[cfg(test)]
 mod tests;
-mod uses;
 mod value;
 
 pub use change::change;

@@ -18,8 +18,8 @@
 use cryptoki_sys::*;
 
 use super::draft::CreationMethod;
-pub use super::sort::ObjectKind;
-pub use super::uses::{AttributeSources, TemplateRule};
+pub use super::object_kind::ObjectKind;
+pub use super::template_rule::{AttributeSources, TemplateRule};
 pub use super::value::ValueType;
 use crate::{AttributeFlags, Personality};
 

@@ -7,10 +7,10 @@ mod audit;
 mod members;
 mod objects;
 mod quorum;
+mod ranges;
 mod records;
 mod replies;
 mod rules;
-mod runs;
 mod user_records;
 mod users;
 

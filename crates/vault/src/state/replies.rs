@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cryptoki_sys::CKR_FUNCTION_FAILED;
 
-use super::runs;
+use super::ranges;
 use crate::codec::ClientRecord;
 use crate::limits::{
     CLIENT_MEMORY_MS_MIN, FORGOTTEN_RANGES_MAX, REMEMBERED_CLIENTS_MAX, REMEMBERED_REPLIES_MAX,
@@ -62,7 +62,7 @@ impl ReplyCache {
         if let Some(reply) = client.replies.get(&sequence) {
             return RequestStatus::Answered(reply);
         }
-        if sequence < client.record.floor || runs::contains(&client.record.forgotten, sequence) {
+        if sequence < client.record.floor || ranges::contains(&client.record.forgotten, sequence) {
             RequestStatus::Forgotten
         } else {
             RequestStatus::Never
@@ -207,7 +207,7 @@ impl ClientReplies {
             if let Some((sequence, _)) = self.replies.pop_first() {
                 gone.push(sequence);
                 if !below {
-                    runs::insert(&mut self.record.forgotten, sequence);
+                    ranges::insert(&mut self.record.forgotten, sequence);
                 }
             }
         }

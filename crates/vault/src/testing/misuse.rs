@@ -1,7 +1,7 @@
 //! The misuse matrix: each way to get something done without the people who must agree to it, and the
 //! refusal of each. A refused approval leaves its token as it was.
 
-use super::people::{TestUsers, key, sign, signed};
+use super::users::{TestUsers, key, sign, signed};
 use super::{create_user, verifier};
 use crate::quorum::{Approval, Service, SignerChange};
 use crate::{AttributeFlags, Command, Handle, ObjectMetadata, Outcome, Refusal, Role};

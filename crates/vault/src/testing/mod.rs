@@ -4,12 +4,12 @@ pub(crate) mod generate;
 pub(crate) mod members;
 mod misuse;
 mod model;
-mod people;
 mod quorum;
 mod replay;
 mod rules;
 mod salvage;
 mod shares;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_SIGNATURE_INVALID};
 
-use super::people::{TestUsers, key, sign, spki};
+use super::users::{TestUsers, key, sign, spki};
 use super::{TestVault, ckr, create_user, verifier};
 use crate::limits::QUORUM_TOKENS_MAX;
 use crate::quorum::{Service, SignerChange, SignerKey, TOKEN_MS_MAX, TokenTimeouts};

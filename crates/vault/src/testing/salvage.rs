@@ -1,6 +1,6 @@
 //! A state that has lost one record, for each of its records.
 
-use super::people::TestUsers;
+use super::users::TestUsers;
 use super::{TestVault, aes};
 use crate::codec::RecordKey;
 use crate::quorum::Service;

@@ -2,7 +2,7 @@
 
 use cryptoki_sys::*;
 
-use super::people::TestUsers;
+use super::users::TestUsers;
 use super::{TestVault, aes, ckr, public_key};
 use crate::{Action, Actor, AttributeFlags, Command, Handle, Personality, Role};
 

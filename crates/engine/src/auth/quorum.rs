@@ -12,11 +12,11 @@ use strongroom_wire::message::{
     SetMtlsEnforcement, SetQuorumValue, SetTokenTimeouts, ShareKey, TrustAnchor, TrustAnchorsReply,
 };
 
+use crate::auth::login::requested_role;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::rules;
 use crate::keys::rules::address_of;
-use crate::people::login::requested_role;
 
 impl Connection {
     /// Stores a request's approvals and key access.

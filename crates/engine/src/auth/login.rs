@@ -12,9 +12,9 @@ use strongroom_vault::{Actor, Command, LoginId, Outcome, Personality, Phase, Rol
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
+use crate::auth::ticket::{ChildKey, LoginClaim};
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::people::ticket::{ChildKey, LoginClaim};
 
 /// The message for every failed login.
 pub(crate) const WRONG: &str = "user name, role or password is wrong";
@@ -107,9 +107,7 @@ impl Connection {
             state.personality() == Personality::Token
                 && state.phase() == Phase::Active
                 && role == Role::CryptoUser
-                && state
-                    .user_by_name(crate::people::token::USER)
-                    .is_none_or(|u| u.verifier.is_none())
+                && state.user_by_name(crate::auth::token::USER).is_none_or(|u| u.verifier.is_none())
         });
         if missing {
             return Err(Error::caller(

@@ -9,11 +9,11 @@ use strongroom_wire::message::{
     MechanismsReply, UserReply, UsersReply,
 };
 
+use crate::auth::login::{requested_role, wire_role};
+use crate::auth::password;
+use crate::auth::quorum::signer_key;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::people::login::{requested_role, wire_role};
-use crate::people::password;
-use crate::people::quorum::signer_key;
 
 impl Connection {
     /// The first admin's password makes the cluster active.

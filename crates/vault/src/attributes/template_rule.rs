@@ -1,7 +1,7 @@
 //! The table's letters: the template rule of an attribute, by the object's origin.
 
 use super::draft::CreationMethod;
-use super::sort::ObjectKind;
+use super::object_kind::ObjectKind;
 
 /// The source of an attribute: one letter for each sort of object.
 #[derive(Clone, Copy, Debug)]

@@ -4,11 +4,11 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::json;
 use strongroom_aws::sigv4::Request;
 
-use crate::call::{Caller, RequestContext};
 use crate::credential::UserRights;
 use crate::error::{ApiError, ErrorCode, Result, refuse};
 use crate::events::RequestEvent;
 use crate::operations;
+use crate::request_context::{Caller, RequestContext};
 use crate::server::{Gateway, HttpProtocol};
 
 pub(crate) const KMS: HttpProtocol =

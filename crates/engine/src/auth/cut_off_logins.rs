@@ -281,7 +281,7 @@ impl Connection {
         let Some(user) = user.filter(|_| right && factor) else {
             tracing::info!(role = ?role, "a login failed");
             self.login_failed(&login.user, role);
-            return Err(Error::caller(CKR_PIN_INCORRECT, crate::people::login::WRONG));
+            return Err(Error::caller(CKR_PIN_INCORRECT, crate::auth::login::WRONG));
         };
         engine.apart.refund(user.id)?;
         drop(turn);
