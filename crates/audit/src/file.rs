@@ -150,10 +150,10 @@ impl Record {
     /// [`MalformedLine`].
     pub fn from_line(line: &str) -> Result<Self, MalformedLine> {
         const NOT: MalformedLine = MalformedLine("it is not SEQUENCE KIND HASH BODY");
-        let mut words = line.split(' ');
-        let mut word = || words.next().ok_or(NOT);
-        let (sequence, kind, hash, body) = (word()?, word()?, word()?, word()?);
-        if words.next().is_some() {
+        let mut fields = line.split(' ');
+        let mut field = || fields.next().ok_or(NOT);
+        let (sequence, kind, hash, body) = (field()?, field()?, field()?, field()?);
+        if fields.next().is_some() {
             return Err(NOT);
         }
         let kind = kind.parse().ok().and_then(RecordKind::from_byte);

@@ -72,12 +72,14 @@ pub enum VerifyError {
         hsm_id: String,
     },
     /// A start's count of lost uses differs from the chain's allowance.
-    #[error("record {position} says that {said} uses may be lost, and the chain allowed {allowed}")]
+    #[error(
+        "record {position} says that {claimed} uses may be lost, and the chain allowed {allowed}"
+    )]
     LostUses {
         /// The start.
         position: u64,
         /// The start's count.
-        said: u64,
+        claimed: u64,
         /// The chain's allowance.
         allowed: u64,
     },
@@ -375,17 +377,17 @@ impl LogVerifier {
     fn start(&mut self, start: &StartRecord, position: u64) -> Result<(), VerifyError> {
         let missing = start.missing.iter().cloned();
         self.report.findings.extend(missing.map(|missing| Finding::Salvaged { missing }));
-        let said = start.uses_lost_max;
+        let claimed = start.uses_lost_max;
         if !start.after_clean_stop {
             match self.allowance {
-                Some(allowed) if said != allowed => {
-                    return Err(VerifyError::LostUses { position, said, allowed });
+                Some(allowed) if claimed != allowed => {
+                    return Err(VerifyError::LostUses { position, claimed, allowed });
                 }
                 _ => {}
             }
-            if said > 0 {
+            if claimed > 0 {
                 let boot = start.boot;
-                self.report.findings.push(Finding::UsesLost { boot, position, uses_max: said });
+                self.report.findings.push(Finding::UsesLost { boot, position, uses_max: claimed });
             }
         }
         self.allowance = Some(0);

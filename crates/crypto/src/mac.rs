@@ -13,8 +13,8 @@ use crate::cipher::CcmTagLengths;
 use crate::hash::LONGEST;
 use crate::symmetric::{self, AeadKey, NONCE_BYTES};
 use crate::{
-    Error, Hash, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, random, resumed,
-    self_test,
+    Error, Hash, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, multipart_mac,
+    random, self_test,
 };
 
 /// The shortest MAC, in bytes: "at least 32 bits" (SP 800-224, 4.2; SP 800-38B, appendix A, advises 64).

@@ -63,11 +63,11 @@ pub struct Connection {
     /// The ticket that the connection attached with.
     pub(crate) claim: Option<LoginClaim>,
     uses: Arc<UseBuffer>,
-    pub(crate) hot: AuthorizationCache,
-    /// The actor that `hot`'s authorisations are for.
+    pub(crate) authorizations: AuthorizationCache,
+    /// The actor that `authorizations`'s authorisations are for.
     pub(crate) hot_actor: Actor,
     /// The running request's header.
-    pub(crate) call: RequestHeader,
+    pub(crate) header: RequestHeader,
     /// The newest state that the running request saw or made.
     pub(crate) saw: LogIndex,
     /// Session objects that the running request made or changed.
@@ -99,9 +99,9 @@ impl Connection {
             login: None,
             claim: None,
             uses,
-            hot: AuthorizationCache::default(),
+            authorizations: AuthorizationCache::default(),
             hot_actor: Actor::Anonymous,
-            call: RequestHeader::default(),
+            header: RequestHeader::default(),
             saw: LogIndex(0),
             handed_out: Vec::new(),
             topology: UNKNOWN_TOPOLOGY,
@@ -144,7 +144,7 @@ impl Connection {
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
         let batched = pace == i32::from(Pace::Batched);
-        self.call =
+        self.header =
             RequestHeader { sequence, lowest_unanswered, session, seen, batched, short: false };
         self.saw = LogIndex(0);
         self.conditions = conditions;
@@ -181,7 +181,7 @@ impl Connection {
             retry: retry.into(),
             topology: self.topology_version(),
             session_objects,
-            short: self.call.short,
+            short: self.header.short,
         }
     }
 
@@ -198,8 +198,8 @@ impl Connection {
         if self.engine.is_draining() {
             return Err(ReplicationError::Stopping.into());
         }
-        if self.call.seen > self.durable() && self.attached() {
-            self.engine.seen_by_client(self.call.seen);
+        if self.header.seen > self.durable() && self.attached() {
+            self.engine.seen_by_client(self.header.seen);
         }
         if needs > self.durable() || operation.batchable_mechanism().is_none() {
             self.leave_batch()?;
@@ -216,7 +216,7 @@ impl Connection {
             }
             None => return Err(Error::arguments("a connection begins with Hello")),
         }
-        if !is_answered_always(&operation) {
+        if !works_while_cut_off(&operation) {
             self.engine.check_contact()?;
             if self.engine.log_is_full() && !is_answered_with_a_full_log(&operation) {
                 return Err(Error::LogFull);
@@ -346,7 +346,7 @@ impl Connection {
     /// # Errors
     /// [`Error::NotShort`] if other requests wait behind this one.
     pub(crate) fn leave_batch(&self) -> Result<(), Error> {
-        if self.call.batched { Err(Error::NotShort) } else { Ok(()) }
+        if self.header.batched { Err(Error::NotShort) } else { Ok(()) }
     }
 
     /// The token's personality.
@@ -375,7 +375,7 @@ impl Connection {
     }
 
     /// Reads the state without a login.
-    pub(crate) fn glance<T>(&mut self, look: impl FnOnce(&State) -> T) -> T {
+    pub(crate) fn read_state<T>(&mut self, look: impl FnOnce(&State) -> T) -> T {
         let (seen, applied) = {
             let state = self.engine.replicator.state().read();
             (look(&state), state.applied())
@@ -394,8 +394,8 @@ impl Connection {
     ) -> Result<T, Error> {
         let actor = self.actor();
         let engine = Arc::clone(&self.engine);
-        self.glance(|state| {
-            let who = engine.apart.principal(state, actor)?;
+        self.read_state(|state| {
+            let who = engine.partition_logins.principal(state, actor)?;
             look(state, &who)
         })
     }
@@ -411,7 +411,7 @@ impl Connection {
         actor: Actor,
         command: Command,
     ) -> Result<strongroom_vault::Outcome, Error> {
-        let RequestHeader { sequence, lowest_unanswered, .. } = self.call;
+        let RequestHeader { sequence, lowest_unanswered, .. } = self.header;
         let command = self.under_approval(command);
         self.propose(actor, sequence, lowest_unanswered, command)
     }
@@ -433,10 +433,10 @@ impl Connection {
         command: Command,
     ) -> Result<strongroom_vault::Outcome, Error> {
         if let Actor::Login(login) = actor
-            && self.engine.apart.login(login).is_some()
+            && self.engine.partition_logins.login(login).is_some()
         {
             // The cluster has to know the login first.
-            self.engine.settle()?;
+            self.engine.merge_partition_logins()?;
         }
         let entry = Entry {
             time_ms: (self.engine.clock)(),
@@ -453,12 +453,12 @@ impl Connection {
 
     /// The earlier outcome, if the running request is a retry.
     pub(crate) fn remembered(&mut self) -> Result<Option<strongroom_vault::Outcome>, Error> {
-        let sequence = self.call.sequence;
+        let sequence = self.header.sequence;
         if sequence == 0 {
             return Ok(None);
         }
         let client = self.client()?.id;
-        match self.glance(|state| state.remembered(client, sequence)) {
+        match self.read_state(|state| state.remembered(client, sequence)) {
             Some(result) => Ok(Some(result?)),
             None => Ok(None),
         }
@@ -525,7 +525,7 @@ impl Connection {
 }
 
 /// The operations that a cut-off HSM always answers: they name other HSMs, or end something.
-fn is_answered_always(operation: &Operation) -> bool {
+fn works_while_cut_off(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::Topology(_)

@@ -22,7 +22,7 @@ use crate::keys::leases::UseLeases;
 use crate::masking::cache::ContentCache;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::ObjectMasker;
-use crate::masking::remask::{LOOKS_MAX, RemaskTask};
+use crate::masking::remask::{RemaskTask, SCANNED_MAX};
 use crate::masking::secrets::EpochSecrets;
 use crate::options::{Clock, Options};
 use crate::sessions::clients::ClientTable;
@@ -48,7 +48,7 @@ pub struct Engine {
     pub(crate) running_clock: RunningClock,
     pub(crate) masking: ObjectMasker,
     pub(crate) tickets: TicketIssuer,
-    pub(crate) keeping: SessionObjectSealer,
+    pub(crate) object_sealer: SessionObjectSealer,
     pub(crate) passwords: PasswordHasher,
     pub(crate) contents: ContentCache,
     pub(crate) leases: UseLeases,
@@ -56,7 +56,7 @@ pub struct Engine {
     pub(crate) uses: UseBuffers,
     pub(crate) host: Arc<dyn EngineEnvironment>,
     pub(crate) barriers: ReadBarriers,
-    pub(crate) apart: PartitionLogins,
+    pub(crate) partition_logins: PartitionLogins,
     pub(crate) remasking: RemaskTask,
     /// The HSM is stopping, so clients go elsewhere.
     draining: AtomicBool,
@@ -96,7 +96,7 @@ impl Engine {
             running_clock: RunningClock::new(monotonic_clock),
             masking: ObjectMasker::new(Arc::clone(&secrets)),
             tickets: TicketIssuer::new(Arc::clone(&secrets)),
-            keeping: SessionObjectSealer::new(secrets),
+            object_sealer: SessionObjectSealer::new(secrets),
             passwords,
             contents: ContentCache::default(),
             leases: UseLeases::default(),
@@ -104,7 +104,7 @@ impl Engine {
             uses: UseBuffers::new(use_log),
             host,
             barriers: ReadBarriers::default(),
-            apart: PartitionLogins::new(local_counters),
+            partition_logins: PartitionLogins::new(local_counters),
             remasking: RemaskTask::default(),
             draining: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
@@ -181,7 +181,7 @@ impl Engine {
         self.seen.fetch_max(index.0, Ordering::Relaxed);
     }
 
-    pub(crate) fn seen_and_lost(&self, index: LogIndex) {
+    pub(crate) fn note_lost_entry(&self, index: LogIndex) {
         if self.lost.fetch_max(index.0, Ordering::Relaxed) < index.0 {
             tracing::error!(%index, "a client has seen an entry that the majority has not got");
         }
@@ -201,23 +201,23 @@ impl Engine {
     /// rotates due keys. It may wait for the majority.
     pub fn housekeeping(&self) {
         self.follow_audit_policy();
-        self.uses.settle_allowance();
+        self.uses.lower_allowance();
         self.uses.drain();
         let connected = !self.is_cut_off();
-        if connected && let Err(error) = self.settle() {
+        if connected && let Err(error) = self.merge_partition_logins() {
             tracing::warn!(
                 "the cluster has not yet received the logins from while this HSM was cut off: {error}"
             );
         }
         self.sweep();
-        if connected && let Err(error) = self.remask_step(LOOKS_MAX) {
+        if connected && let Err(error) = self.remask_step(SCANNED_MAX) {
             tracing::warn!("objects are not yet under the new masking key: {error}");
         }
         if connected {
             if let Err(error) = self.tick_if_needed() {
                 tracing::warn!("the cluster's time is not brought up to date yet: {error}");
             }
-            self.settle_leases();
+            self.release_idle_leases();
             if let Err(error) = self.run_schedules() {
                 tracing::warn!("a record's schedule is not carried out yet: {error}");
             }
@@ -249,7 +249,7 @@ impl Engine {
             // A login that ended by way of another HSM has ended its private session objects.
             self.clients.destroy_objects_where(|object| {
                 object.needs().is_some_and(|login| {
-                    state.login(login).is_none() && self.apart.login(login).is_none()
+                    state.login(login).is_none() && self.partition_logins.login(login).is_none()
                 })
             });
         }
@@ -300,7 +300,7 @@ impl Engine {
         self.self_tested()?;
         let blob = match self.replicator.blob(object.id)? {
             Some(blob) => blob,
-            None => self.blob_after_all(object)?,
+            None => self.reload_blob(object)?,
         };
         let content = self.masking.unmask(domain, object.id, &object.meta, &blob)?;
         self.contents.put(object.handle, object.id, Arc::clone(&content));
@@ -319,7 +319,7 @@ impl Engine {
 
     /// Retries a missing blob. The object may be gone, the disk may already have a snapshot that the state lacks, or
     /// the store may have lost it.
-    fn blob_after_all(&self, object: &Object) -> Result<Vec<u8>, Error> {
+    fn reload_blob(&self, object: &Object) -> Result<Vec<u8>, Error> {
         match self.replicator.read_barrier() {
             // An HSM that is cut off gets no snapshot.
             Ok(_) | Err(ReplicationError::CutOff) => {}

@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_keeps_its_code_and_words() {
+    fn a_refusal_keeps_its_code_and_message() {
         let error = Error::from(Refusal::no_such_object());
         assert_eq!(error.ckr(), CKR_OBJECT_HANDLE_INVALID);
         let renamed = error.renamed(CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID);

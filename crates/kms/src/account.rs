@@ -33,13 +33,13 @@ impl RecordValue for Account {
 }
 
 impl Account {
-    pub(crate) fn read(view: &Attempt<'_>) -> error::Result<Self> {
+    pub(crate) fn read(attempt: &Attempt<'_>) -> error::Result<Self> {
         let missing = || {
             ApiError::not_found(
                 "this crypto user has no KMS account: `strongroom kms init` makes one",
             )
         };
-        Ok(view.get::<Self>(ACCOUNT)?.ok_or_else(missing)?.value.clone())
+        Ok(attempt.get::<Self>(ACCOUNT)?.ok_or_else(missing)?.value.clone())
     }
 
     /// The ARN of `key/…` or `alias/…`.
@@ -77,8 +77,8 @@ impl AccountOwner {
             ));
         }
         let wanted = Account { id: id.to_owned(), region: region.to_owned() };
-        Ok(self.0.run(RecordSource::Fresh, |view| match view.get::<Account>(ACCOUNT)? {
-            None => view.put(wanted.put(ACCOUNT, RecordContent::default())),
+        Ok(self.0.run(RecordSource::Fresh, |attempt| match attempt.get::<Account>(ACCOUNT)? {
+            None => attempt.put(wanted.put(ACCOUNT, RecordContent::default())),
             Some(known) if known.value == wanted => Ok(()),
             Some(known) => Err(ApiError::invalid(format!(
                 "this crypto user is account {} in {}, and ARNs never change: use another crypto user",
@@ -106,12 +106,12 @@ impl AccountOwner {
             .text("Description", "A first key, made by strongroom up")
             .done();
         let (caller, event) = (Caller::root(&account), RequestEvent::begin());
-        Ok(self.0.run(RecordSource::Fresh, |view| {
-            if view.get::<Account>(ACCOUNT)?.is_some() {
+        Ok(self.0.run(RecordSource::Fresh, |attempt| {
+            if attempt.get::<Account>(ACCOUNT)?.is_some() {
                 return Ok(());
             }
             let (key, put) = operations::new_key(&RequestContext::new(
-                view,
+                attempt,
                 &account,
                 &caller,
                 "CreateKey",
@@ -121,7 +121,7 @@ impl AccountOwner {
             let puts = vec![
                 account.put(ACCOUNT, RecordContent::default()),
                 admin.with_secret(
-                    view,
+                    attempt,
                     &[ListenerKind::Kms.prefix(), access.0].concat(),
                     &SecretAccessKey::of(access.1),
                 )?,
@@ -129,14 +129,14 @@ impl AccountOwner {
                 Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
                     .put(alias, key.record.child()),
             ];
-            view.write(puts, Vec::new())
+            attempt.write(puts, Vec::new())
         })?)
     }
 
     /// Makes an access key, and returns its id and secret.
     pub fn create_access_key(
         &self,
-        door: ListenerKind,
+        listener_kind: ListenerKind,
         settings: &AccessKey,
     ) -> Result<(String, SecretAccessKey), Error> {
         const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
@@ -144,14 +144,19 @@ impl AccountOwner {
         let id: String = "AKIA".chars().chain(random).collect();
         let bytes = Zeroizing::new(crate::random::<36>()?);
         // AWS wants 40 characters for the one, and 43 to 64 for the other.
-        let secret = SecretAccessKey::from(STANDARD.encode(if door == ListenerKind::Kms {
-            &bytes[..30]
-        } else {
-            &bytes[..]
-        }));
-        self.run(|view| {
-            check(view, door, settings)?;
-            view.put(settings.with_secret(view, &[door.prefix(), &id].concat(), &secret)?)
+        let secret =
+            SecretAccessKey::from(STANDARD.encode(if listener_kind == ListenerKind::Kms {
+                &bytes[..30]
+            } else {
+                &bytes[..]
+            }));
+        self.run(|attempt| {
+            check(attempt, listener_kind, settings)?;
+            attempt.put(settings.with_secret(
+                attempt,
+                &[listener_kind.prefix(), &id].concat(),
+                &secret,
+            )?)
         })?;
         Ok((id, secret))
     }
@@ -159,39 +164,42 @@ impl AccountOwner {
     /// Replaces an access key's settings, or with `None` deletes it. Every gateway obeys that at once.
     pub fn change_access_key(
         &self,
-        door: ListenerKind,
+        listener_kind: ListenerKind,
         id: &str,
         settings: Option<&AccessKey>,
     ) -> Result<(), Error> {
-        self.run(|view| {
-            let record = view
-                .get::<AccessKey>(&[door.prefix(), id].concat())?
+        self.run(|attempt| {
+            let record = attempt
+                .get::<AccessKey>(&[listener_kind.prefix(), id].concat())?
                 .filter(|_| credential::is_id(id));
             let record = record.ok_or_else(|| {
                 ApiError::not_found("no access key has this id: `list` shows them")
             })?;
-            let Some(settings) = settings else { return view.delete(&record.name) };
-            check(view, door, settings)?;
+            let Some(settings) = settings else { return attempt.delete(&record.name) };
+            check(attempt, listener_kind, settings)?;
             let sealed_secret = record.value.sealed_secret.clone();
-            view.put(
+            attempt.put(
                 record.changed(|value, _| *value = AccessKey { sealed_secret, ..settings.clone() }),
             )
         })
     }
 
     /// The ids and settings of all access keys.
-    pub fn access_keys(&self, door: ListenerKind) -> Result<Vec<(String, AccessKey)>, Error> {
-        let all = self.run(|view| view.all::<AccessKey>(door.prefix()))?;
+    pub fn access_keys(
+        &self,
+        listener_kind: ListenerKind,
+    ) -> Result<Vec<(String, AccessKey)>, Error> {
+        let all = self.run(|attempt| attempt.all::<AccessKey>(listener_kind.prefix()))?;
         Ok(all.into_iter().map(|record| (record.id().to_owned(), record.value)).collect())
     }
 
     /// Gives a key the default policy again: the way back if its policy locks everyone out.
     pub fn reset_policy(&self, key: &str) -> Result<(), Error> {
         let (input, event) = (DocumentBuilder::default().done(), RequestEvent::begin());
-        self.run(|view| {
-            let account = Account::read(view)?;
+        self.run(|attempt| {
+            let account = Account::read(attempt)?;
             let key = RequestContext::new(
-                view,
+                attempt,
                 &account,
                 &Caller::root(&account),
                 "PutKeyPolicy",
@@ -199,7 +207,7 @@ impl AccountOwner {
                 &event,
             )
             .find(key)?;
-            view.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
+            attempt.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
         })
     }
 
@@ -209,15 +217,25 @@ impl AccountOwner {
     }
 
     fn run<T>(&self, work: impl Fn(&Attempt<'_>) -> error::Result<T>) -> Result<T, Error> {
-        Ok(self.0.run(RecordSource::Fresh, |view| Account::read(view).and_then(|_| work(view)))?)
+        Ok(self.0.run(RecordSource::Fresh, |attempt| {
+            Account::read(attempt).and_then(|_| work(attempt))
+        })?)
     }
 }
 
-fn check(view: &Attempt<'_>, door: ListenerKind, settings: &AccessKey) -> error::Result<()> {
-    if door == ListenerKind::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
+fn check(
+    attempt: &Attempt<'_>,
+    listener_kind: ListenerKind,
+    settings: &AccessKey,
+) -> error::Result<()> {
+    if listener_kind == ListenerKind::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
         return Err(ApiError::invalid("a user's name has 1 to 64 letters, digits and +=,.@_-"));
     }
-    settings.keys.iter().chain(&settings.disabled).try_for_each(|label| xks::check_key(view, label))
+    settings
+        .keys
+        .iter()
+        .chain(&settings.disabled)
+        .try_for_each(|label| xks::check_key(attempt, label))
 }
 
 /// Whether a text has 1 to `max` letters, digits and characters of `also`.

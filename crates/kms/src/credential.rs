@@ -77,14 +77,14 @@ impl AccessKey {
     /// The write of a new record with these settings and this secret.
     pub(crate) fn with_secret(
         &self,
-        view: &Attempt<'_>,
+        attempt: &Attempt<'_>,
         name: &str,
         secret: &SecretAccessKey,
     ) -> Result<PutRecord> {
-        let (key, _) =
-            view.make(KeySpec::Aes.generate(&format!("kms:{name}"), KeyUsage::Encrypt.uses()))?;
+        let (key, _) = attempt
+            .make(KeySpec::Aes.generate(&format!("kms:{name}"), KeyUsage::Encrypt.uses()))?;
         let sealed =
-            view.salted_encrypt(key, name.into(), Plaintext::Given(secret.bytes()), false)?;
+            attempt.salted_encrypt(key, name.into(), Plaintext::Given(secret.bytes()), false)?;
         let value = Self { sealed_secret: sealed.ciphertext.clone(), ..self.clone() };
         Ok(PutRecord { add: vec![held(1, key)], ..value.put(name, RecordContent::default()) })
     }
@@ -92,10 +92,13 @@ impl AccessKey {
 
 impl Record<AccessKey> {
     /// Has an HSM decrypt the secret.
-    pub(crate) fn unseal(&self, view: &Attempt<'_>) -> Result<SecretAccessKey> {
+    pub(crate) fn unseal(&self, attempt: &Attempt<'_>) -> Result<SecretAccessKey> {
         let key = self.key(1).ok_or_else(|| internal("an access key's record holds no key"))?;
-        let bytes =
-            view.salted_decrypt(key.handle, self.name.clone().into(), &self.value.sealed_secret)?;
+        let bytes = attempt.salted_decrypt(
+            key.handle,
+            self.name.clone().into(),
+            &self.value.sealed_secret,
+        )?;
         String::from_utf8(bytes)
             .map(SecretAccessKey::from)
             .map_err(|_| internal("an access key's secret is not text"))
@@ -104,7 +107,7 @@ impl Record<AccessKey> {
 
 /// Checks the signatures and rates of one listener's callers.
 pub(crate) struct Authenticator {
-    pub(crate) door: ListenerKind,
+    pub(crate) listener_kind: ListenerKind,
     pub(crate) throttle: Mutex<RateLimiter>,
 }
 
@@ -112,19 +115,19 @@ impl Authenticator {
     /// Returns the access key that signed a request, and notes it in the event.
     pub(crate) fn admit(
         &self,
-        view: &Attempt<'_>,
+        attempt: &Attempt<'_>,
         request: &Request<'_>,
         region: &str,
         event: &RequestEvent,
     ) -> Result<Arc<Record<AccessKey>>> {
-        let service = match self.door {
+        let service = match self.listener_kind {
             ListenerKind::Kms => "kms",
             ListenerKind::Xks => "kms-xks-proxy",
         };
         // A malformed or expired request is refused before any HSM is asked.
         let found = OnceCell::new();
         let id = sigv4::verify(request, region, service, event.time_ms / 1000, |id| {
-            found.get_or_init(|| self.find(view, id)).as_ref().ok()?.as_ref()?.derived.get()
+            found.get_or_init(|| self.find(attempt, id)).as_ref().ok()?.as_ref()?.derived.get()
         });
         let (record, id) = (found.into_inner().transpose()?.flatten(), id?);
         // A request counts once, however often it is attempted.
@@ -135,20 +138,20 @@ impl Authenticator {
                 .unwrap_or_else(PoisonError::into_inner)
                 .admits(&id, event.time_ms)
         {
-            view.settle();
+            attempt.settle();
             return refuse(ErrorCode::Throttling, "Rate exceeded");
         }
         record.ok_or_else(|| internal("a signature verified without a secret"))
     }
 
     /// An access key's record, with its secret.
-    fn find(&self, view: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
+    fn find(&self, attempt: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
         if !is_id(id) {
             return Ok(None);
         }
-        let record = view.get::<AccessKey>(&[self.door.prefix(), id].concat())?;
+        let record = attempt.get::<AccessKey>(&[self.listener_kind.prefix(), id].concat())?;
         if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
-            let _ = record.derived.set(record.unseal(view)?);
+            let _ = record.derived.set(record.unseal(attempt)?);
         }
         Ok(record)
     }

@@ -82,8 +82,8 @@ pub(crate) fn of_hsm(error: &strongroom_client::Error) -> ApiError {
         CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID => KEY_UNAVAILABLE,
         CKR_DEVICE_ERROR => DEPENDENCY_TIMEOUT,
         CKR_USER_NOT_LOGGED_IN => {
-            let words = "The gateway's login has ended. If its password has changed, restart it with the new one.";
-            return ApiError::new(DEPENDENCY_TIMEOUT, words);
+            let message = "The gateway's login has ended. If its password has changed, restart it with the new one.";
+            return ApiError::new(DEPENDENCY_TIMEOUT, message);
         }
         // The gateway's own requests are well-formed, so this is an HSM that does not know them.
         CKR_ARGUMENTS_BAD => {

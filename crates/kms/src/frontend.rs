@@ -26,14 +26,14 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     (event.name, event.read_only) = (operation.name, operation.needs != UserRights::Full);
     event.input = decode(request.body)?;
     let account = &gateway.account;
-    gateway.cluster.run(operation.source(), |view| {
+    gateway.cluster.run(operation.source(), |attempt| {
         event.resources.take();
-        let access = gateway.kms.admit(view, request, &account.region, event)?;
+        let access = gateway.kms.admit(attempt, request, &account.region, event)?;
         let arn = account.principal("user/") + &access.value.user;
         event.principal.get_or_init(|| arn.clone());
         let caller = Caller { arn, rights: access.value.rights() };
         operation.run(&RequestContext::new(
-            view,
+            attempt,
             account,
             &caller,
             operation.name,

@@ -11,7 +11,7 @@ use crate::policy::{AccessRequest, KnownPrincipals, Policy};
 pub fn policy(text: &str) -> bool {
     let Ok(policy) = Policy::parse(text) else { return false };
     let (key, context) = (KeyValue::default(), [("tenant", "bob"), ("TENANT", "1.5")].into());
-    let question = AccessRequest {
+    let request = AccessRequest {
         account: "111122223333",
         caller: "arn:aws:iam::111122223333:user/alice",
         has_right: true,
@@ -26,8 +26,8 @@ pub fn policy(text: &str) -> bool {
         is_secure: true,
         time_ms: 1_800_000_000_000,
     };
-    std::hint::black_box((policy.decide(&question), policy.changes_since_0_2_0()));
-    policy.faults(question.resource, &KnownPrincipals::of([question.caller.to_owned()])).is_empty()
+    std::hint::black_box((policy.decide(&request), policy.changes_since_0_2_0()));
+    policy.faults(request.resource, &KnownPrincipals::of([request.caller.to_owned()])).is_empty()
 }
 
 /// Takes a message out of gRPC's framing, and frames it again.

@@ -61,9 +61,9 @@ pub(crate) fn run(
 
 /// Why the gateway uses no key. Strangers read the message at `/ping`, so the details go to the log.
 fn outage(gateway: &Gateway, refusal: Option<u64>) -> Option<Problem> {
-    let result = gateway.cluster.run(RecordSource::Fresh, |view| match &gateway.xks {
-        Some(proxy) => proxy.refresh(view),
-        None => Account::read(view).map(drop),
+    let result = gateway.cluster.run(RecordSource::Fresh, |attempt| match &gateway.xks {
+        Some(proxy) => proxy.refresh(attempt),
+        None => Account::read(attempt).map(drop),
     });
     let error = result.err()?;
     if gateway.outage.read().unwrap_or_else(PoisonError::into_inner).is_none() {

@@ -164,9 +164,9 @@ fn answer(gateway: &Gateway, key: &str, path: &str, body: &[u8]) -> Result<Vec<u
     let result = match path.strip_prefix("/v2.KeyManagementService/") {
         Some("Status") => return Ok(status(gateway, key)?.encode_to_vec()),
         Some("Encrypt") => encrypt(gateway, key, &request.data, &mut event),
-        Some("Decrypt") => run(gateway, "Decrypt", None, &mut event, |call| {
+        Some("Decrypt") => run(gateway, "Decrypt", None, &mut event, |ctx| {
             let (data, _) =
-                AuthorizedCipher::for_ciphertext(call, &request.data)?.decrypt(&request.data)?;
+                AuthorizedCipher::for_ciphertext(ctx, &request.data)?.decrypt(&request.data)?;
             Ok(Payload { data, id: String::new() })
         }),
         _ => {
@@ -196,15 +196,15 @@ fn encrypt(
     plaintext: &[u8],
     event: &mut RequestEvent,
 ) -> Result<Payload> {
-    run(gateway, "Encrypt", Some(key), event, |call| {
+    run(gateway, "Encrypt", Some(key), event, |ctx| {
         if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
             return Err(ApiError::invalid(format!(
                 "The plaintext has 1 to {PLAINTEXT_BYTES_MAX} bytes."
             )));
         }
-        let cipher = AuthorizedCipher::for_encryption(call)?;
+        let cipher = AuthorizedCipher::for_encryption(ctx)?;
         let alias =
-            key.find(ALIASES).map_or(Ok(None), |start| call.view.get::<Alias>(&key[start..]))?;
+            key.find(ALIASES).map_or(Ok(None), |start| ctx.attempt.get::<Alias>(&key[start..]))?;
         let moved = alias.map(|alias| format!("/{}", alias.version)).unwrap_or_default();
         let id = format!("{}/{}{moved}", cipher.key.arn, cipher.material_id().unwrap_or_default());
         Ok(Payload { data: cipher.encrypt(plaintext)?, id })
@@ -225,8 +225,15 @@ fn run<T>(
     (event.name, event.principal) = (operation, caller.arn.clone().into());
     // An HSM that lags could give an older key id.
     let source = if key.is_some() { RecordSource::Fresh } else { RecordSource::Cached };
-    gateway.cluster.run(source, |view| {
-        work(&RequestContext::new(view, &gateway.account, &caller, operation, &event.input, event))
+    gateway.cluster.run(source, |attempt| {
+        work(&RequestContext::new(
+            attempt,
+            &gateway.account,
+            &caller,
+            operation,
+            &event.input,
+            event,
+        ))
     })
 }
 

@@ -30,7 +30,7 @@ impl Caller {
 
 #[derive(Clone, Copy)]
 pub(crate) struct RequestContext<'a> {
-    pub(crate) view: &'a Attempt<'a>,
+    pub(crate) attempt: &'a Attempt<'a>,
     pub(crate) account: &'a Account,
     pub(crate) caller: &'a Caller,
     /// As policies and grants name it: the operation, but for ReEncrypt's two halves.
@@ -45,7 +45,7 @@ pub(crate) struct RequestContext<'a> {
 
 impl<'a> RequestContext<'a> {
     pub(crate) fn new(
-        view: &'a Attempt<'a>,
+        attempt: &'a Attempt<'a>,
         account: &'a Account,
         caller: &'a Caller,
         operation: &'a str,
@@ -54,7 +54,7 @@ impl<'a> RequestContext<'a> {
     ) -> Self {
         let has_right = operations::find(operation).is_ok_and(|row| caller.rights >= row.needs);
         let (action, input) = (operation, Input::of(input));
-        Self { view, account, caller, action, has_right, input, event, parameter: None }
+        Self { attempt, account, caller, action, has_right, input, event, parameter: None }
     }
 
     /// The same call, with the effective value of a parameter that policies can test.
@@ -64,7 +64,7 @@ impl<'a> RequestContext<'a> {
 
     /// The time from which a waiting period counts. The HSMs end it by their clocks, and ours may be behind.
     pub(crate) fn latest_now_ms(&self) -> u64 {
-        self.now_ms().max(self.view.hsm_time_ms.get())
+        self.now_ms().max(self.attempt.hsm_time_ms.get())
     }
 
     /// The same call, asking for another permission.
@@ -113,7 +113,8 @@ impl<'a> RequestContext<'a> {
         let request_alias = Some(resource.unwrap_or(name)).filter(|it| it.starts_with(ALIASES));
         let id = match (resource, request_alias) {
             (_, Some(alias)) => {
-                let found = self.view.get::<Alias>(alias)?.ok_or_else(|| self.no_alias(alias))?;
+                let found =
+                    self.attempt.get::<Alias>(alias)?.ok_or_else(|| self.no_alias(alias))?;
                 found.content.parent.strip_prefix(KEYS).and_then(KeyId::parse)
             }
             (Some(resource), _) => resource.strip_prefix(KEYS).and_then(KeyId::parse),
@@ -130,7 +131,7 @@ impl<'a> RequestContext<'a> {
         let missing =
             || ApiError::not_found(format!("Key '{}' does not exist", self.account.arn(&name)));
         let key =
-            Key::new(self.view.get(&name)?.ok_or_else(missing)?, self.account, self.now_ms())?;
+            Key::new(self.attempt.get(&name)?.ok_or_else(missing)?, self.account, self.now_ms())?;
         self.event.touches(&key.arn);
         Ok(key)
     }
@@ -179,7 +180,7 @@ impl<'a> RequestContext<'a> {
             let fits = |grant: &Grant| {
                 grant.grantee == grantee && grant.lists(self.action) && suffices(grant)
             };
-            if self.view.any(&Grant::prefix(key.id, &grantee), fits)? {
+            if self.attempt.any(&Grant::prefix(key.id, &grantee), fits)? {
                 return Ok(());
             }
         }
@@ -203,7 +204,7 @@ impl<'a> RequestContext<'a> {
         let mut aliases = Vec::new();
         if policy.needs_aliases() {
             let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
-            let records = self.view.list::<Alias>(listing, usize::MAX, |_| true)?;
+            let records = self.attempt.list::<Alias>(listing, usize::MAX, |_| true)?;
             aliases.extend(records.into_iter().map(|alias| alias.name));
         }
         Ok(policy.decide(&AccessRequest {
@@ -238,13 +239,13 @@ impl<'a> RequestContext<'a> {
         self.with_parameter(usage.member(), name).authorise(key, context)?;
         key.check_state(&[])?;
         if key.usage != usage {
-            let words = format!(
+            let message = format!(
                 "{} key usage is {} which is not valid for {}.",
                 key.arn,
                 key.usage.name(),
                 self.action
             );
-            return refuse(INVALID_KEY_USAGE, words);
+            return refuse(INVALID_KEY_USAGE, message);
         }
         key.spec.algorithms(usage).find(|algorithm| algorithm.name == name).ok_or_else(|| {
             ApiError::new(
@@ -267,9 +268,9 @@ impl<'a> RequestContext<'a> {
 
     pub(crate) fn denied(&self, resource: &str, reason: &str) -> ApiError {
         let (caller, action) = (&self.caller.arn, self.action);
-        let words = format!(
+        let message = format!(
             "User: {caller} is not authorized to perform: kms:{action} on resource: {resource} {reason}"
         );
-        ApiError::new(ErrorCode::AccessDenied, words)
+        ApiError::new(ErrorCode::AccessDenied, message)
     }
 }

@@ -77,16 +77,18 @@ impl BoundGateway {
     /// If there is no account, the Kubernetes key can't encrypt, or an address is taken.
     pub fn bind(AccountOwner(cluster): AccountOwner, config: Config) -> Result<Self, Error> {
         let rate = RateLimit { per_second: config.rate, burst: config.rate };
-        let doorkeeper =
-            |door| Authenticator { door, throttle: Mutex::new(RateLimiter::new(rate)) };
+        let authenticator = |listener_kind| Authenticator {
+            listener_kind,
+            throttle: Mutex::new(RateLimiter::new(rate)),
+        };
         let gateway = Arc::new(Gateway {
             account: cluster.run(RecordSource::Fresh, Account::read)?,
             cluster,
-            kms: doorkeeper(ListenerKind::Kms),
+            kms: authenticator(ListenerKind::Kms),
             xks: config
                 .xks
                 .is_some()
-                .then(|| xks::XksProxy::new(doorkeeper(ListenerKind::Xks), &config.xks_prefix)),
+                .then(|| xks::XksProxy::new(authenticator(ListenerKind::Xks), &config.xks_prefix)),
             events: config.events,
             metrics: Mutex::default(),
             outage: RwLock::default(),

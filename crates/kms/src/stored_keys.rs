@@ -28,7 +28,7 @@ pub struct PolicyFinding {
 /// The findings of all keys that are not pending deletion.
 pub(crate) fn review_policies(cluster: &Cluster, account: &Account) -> Result<Vec<PolicyFinding>> {
     let principals =
-        cluster.run(RecordSource::Fresh, |view| KnownPrincipals::read(view, account))?;
+        cluster.run(RecordSource::Fresh, |attempt| KnownPrincipals::read(attempt, account))?;
     let mut findings = Vec::new();
     for_each_key(cluster, |key| {
         let (key_arn, policy) = (account.arn(&key.name), Policy::parse(&key.value.policy));
@@ -71,11 +71,11 @@ pub(crate) fn mark_disabled(cluster: &Cluster) -> Result<()> {
     }
     let is_unmarked = |key: &Record<KeyValue>| key.value.disabled && !key.content.disabled;
     for_each_key(cluster, |key| {
-        let rewrite = |view: &Attempt<'_>| match view.get(&key.name)?.filter(|key| is_unmarked(key))
-        {
-            Some(key) => view.put(key.changed(|_, _| {})),
-            None => Ok(()),
-        };
+        let rewrite =
+            |attempt: &Attempt<'_>| match attempt.get(&key.name)?.filter(|key| is_unmarked(key)) {
+                Some(key) => attempt.put(key.changed(|_, _| {})),
+                None => Ok(()),
+            };
         if is_unmarked(key) { cluster.run(RecordSource::Fresh, rewrite) } else { Ok(()) }
     })
 }
@@ -87,8 +87,8 @@ fn for_each_key(
     let mut after = String::new();
     loop {
         let listing = RecordFilter { prefix: KEYS, parent: "", after: &after };
-        let page =
-            cluster.run(RecordSource::Fresh, |view| view.list(listing, PAGE_KEYS, |_| true))?;
+        let page = cluster
+            .run(RecordSource::Fresh, |attempt| attempt.list(listing, PAGE_KEYS, |_| true))?;
         page.iter().try_for_each(&mut visit)?;
         match page.last() {
             Some(last) if page.len() == PAGE_KEYS => after.clone_from(&last.name),

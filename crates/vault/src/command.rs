@@ -138,7 +138,7 @@ pub enum Command {
     /// A login that an HSM gave while it was cut off becomes the cluster's (`System`). The failures that
     /// it counted meanwhile were merged before. Refused if the user's epoch has changed.
     AdoptLogin {
-        /// A number for which [`LoginId::began_apart`] is true.
+        /// A number for which [`LoginId::began_cut_off`] is true.
         login: LoginId,
         /// The user.
         user: UserId,

@@ -40,7 +40,7 @@ thread_local! {
 
 /// Whether a guard is active. It always is, except in its own test.
 #[must_use]
-pub fn stands(guard: AttackGuard) -> bool {
+pub fn is_enforced(guard: AttackGuard) -> bool {
     TAKEN_AWAY.get() & bit(guard) == 0
 }
 
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn a_guard_is_away_for_one_closure_on_one_thread() {
-        let elsewhere = || std::thread::spawn(|| stands(AttackGuard::OneWay)).join().unwrap();
+        let elsewhere = || std::thread::spawn(|| is_enforced(AttackGuard::OneWay)).join().unwrap();
         without(AttackGuard::OneWay, || {
-            assert!(!stands(AttackGuard::OneWay));
-            assert!(stands(AttackGuard::Sensitive));
+            assert!(!is_enforced(AttackGuard::OneWay));
+            assert!(is_enforced(AttackGuard::Sensitive));
             assert!(elsewhere());
         });
-        assert!(stands(AttackGuard::OneWay));
+        assert!(is_enforced(AttackGuard::OneWay));
         let panics = || without(AttackGuard::OneWay, || panic!("on purpose"));
         assert!(std::panic::catch_unwind(panics).is_err());
-        assert!(stands(AttackGuard::OneWay));
+        assert!(is_enforced(AttackGuard::OneWay));
     }
 }

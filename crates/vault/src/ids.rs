@@ -70,7 +70,7 @@ impl LoginId {
 
     /// Whether the login began on an HSM that was cut off.
     #[must_use]
-    pub fn began_apart(self) -> bool {
+    pub fn began_cut_off(self) -> bool {
         self.0 & Self::APART_BIT != 0
     }
 }

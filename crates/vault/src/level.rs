@@ -82,12 +82,12 @@ pub(crate) fn check_knows(member: &Member, level: u32) -> Result<(), Refusal> {
     if member.witness || member.level >= level {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "the software of {} is too old: it knows level {} of the log, and not {level}. Install the newer \
          version there",
         member.hsm_id, member.level
     );
-    Err(Refusal::new(CKR_ACTION_PROHIBITED, words))
+    Err(Refusal::new(CKR_ACTION_PROHIBITED, message))
 }
 
 #[cfg(test)]
@@ -105,31 +105,31 @@ mod tests {
 
     #[test]
     fn a_level_is_raised_when_every_hsm_knows_it_and_never_lowered() {
-        let mut world = TestVault::cluster(3);
-        assert!(world.add(witness(9)).is_ok());
+        let mut vault = TestVault::cluster(3);
+        assert!(vault.add(witness(9)).is_ok());
         let raise = |level| Command::RaiseLevel { level };
         for node in 1..=2 {
-            world.must(Actor::System, update(node, 2));
+            vault.must(Actor::System, update(node, 2));
         }
-        let refused = world.apply(Actor::System, raise(1));
+        let refused = vault.apply(Actor::System, raise(1));
         assert_eq!(ckr(refused.clone()), CKR_ACTION_PROHIBITED);
         assert!(refused.is_err_and(|refusal| refusal.message.contains("hsm-3")));
         // Until then each may go back.
-        world.must(Actor::System, update(1, 0));
-        assert_eq!(world.state.level_known(), 0);
+        vault.must(Actor::System, update(1, 0));
+        assert_eq!(vault.state.level_known(), 0);
         for node in [1, 3] {
-            world.must(Actor::System, update(node, 1));
+            vault.must(Actor::System, update(node, 1));
         }
-        let admin = world.admin();
-        assert!(world.apply(admin, raise(1)).is_err(), "it is the provisioner's to say");
-        assert_eq!(world.state.level_known(), 1);
-        world.must(Actor::System, raise(1));
-        world.must(Actor::System, raise(1));
-        assert_eq!(world.state.level(), 1);
-        assert!(world.apply(Actor::System, raise(0)).is_err());
-        assert!(world.apply(Actor::System, raise(2)).is_err());
-        assert!(world.apply(Actor::System, update(2, 0)).is_err(), "it can't follow the log");
-        world.check();
+        let admin = vault.admin();
+        assert!(vault.apply(admin, raise(1)).is_err(), "it is the provisioner's to say");
+        assert_eq!(vault.state.level_known(), 1);
+        vault.must(Actor::System, raise(1));
+        vault.must(Actor::System, raise(1));
+        assert_eq!(vault.state.level(), 1);
+        assert!(vault.apply(Actor::System, raise(0)).is_err());
+        assert!(vault.apply(Actor::System, raise(2)).is_err());
+        assert!(vault.apply(Actor::System, update(2, 0)).is_err(), "it can't follow the log");
+        vault.check();
     }
 
     #[test]
@@ -147,22 +147,22 @@ mod tests {
             raised.must(Actor::System, update(node, 1));
         }
         raised.must(Actor::System, Command::RaiseLevel { level: 1 });
-        for (mut world, gone, serial_number) in [(begun, 1, "hsm-1"), (raised, 2, "hsm-2")] {
-            world.must(Actor::System, remove(gone));
-            assert_eq!(world.state.serial_number(), Some(serial_number));
-            world.check();
+        for (mut vault, gone, serial_number) in [(begun, 1, "hsm-1"), (raised, 2, "hsm-2")] {
+            vault.must(Actor::System, remove(gone));
+            assert_eq!(vault.state.serial_number(), Some(serial_number));
+            vault.check();
         }
     }
 
     #[test]
     fn who_joins_knows_the_clusters_level() {
-        let mut world = TestVault::cluster(1);
-        world.must(Actor::System, update(1, 1));
-        world.must(Actor::System, Command::RaiseLevel { level: 1 });
-        assert_eq!(ckr(world.add(member(2))), CKR_ACTION_PROHIBITED);
+        let mut vault = TestVault::cluster(1);
+        vault.must(Actor::System, update(1, 1));
+        vault.must(Actor::System, Command::RaiseLevel { level: 1 });
+        assert_eq!(ckr(vault.add(member(2))), CKR_ACTION_PROHIBITED);
         let newer = Member { level: 1, ..member(2) };
-        assert_eq!(world.add(newer), Ok(Outcome::MemberAdded(NodeId(2))));
-        assert!(world.add(witness(3)).is_ok(), "it reads nothing");
-        world.check();
+        assert_eq!(vault.add(newer), Ok(Outcome::MemberAdded(NodeId(2))));
+        assert!(vault.add(witness(3)).is_ok(), "it reads nothing");
+        vault.check();
     }
 }

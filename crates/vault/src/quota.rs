@@ -48,7 +48,7 @@ impl State {
         &self,
         new: impl Iterator<Item = &'a ObjectMetadata>,
     ) -> Result<(), Refusal> {
-        let full = |words: String| Err(Refusal::new(CKR_DEVICE_MEMORY, words));
+        let full = |message: String| Err(Refusal::new(CKR_DEVICE_MEMORY, message));
         let new: Vec<u64> = new.map(|meta| meta.class).collect();
         if self.objects.len() + new.len() > OBJECTS_MAX {
             return full("the cluster holds a million objects; destroy some first".to_owned());
@@ -81,37 +81,37 @@ mod tests {
 
     #[test]
     fn a_quota_holds_for_what_is_new() {
-        let mut world = TestVault::cloudhsm();
-        let (admin, alice) = (world.admin(), world.crypto_user("alice"));
-        let key = |world: &mut TestVault| world.creation(alice, aes(Personality::CloudHsm));
+        let mut vault = TestVault::cloudhsm();
+        let (admin, alice) = (vault.admin(), vault.crypto_user("alice"));
+        let key = |vault: &mut TestVault| vault.creation(alice, aes(Personality::CloudHsm));
         let public =
-            |world: &mut TestVault| world.creation(alice, public_key(AttributeFlags::VERIFY));
+            |vault: &mut TestVault| vault.creation(alice, public_key(AttributeFlags::VERIFY));
         for _ in 0..3 {
-            world.object(alice, aes(Personality::CloudHsm));
+            vault.object(alice, aes(Personality::CloudHsm));
         }
-        let users = u32::try_from(world.state.users().count()).unwrap();
+        let users = u32::try_from(vault.state.users().count()).unwrap();
         let set = |keys| Command::SetQuota { quota: Quota { keys, asymmetric_keys: 1, users } };
-        assert!(world.apply(admin, set(5)).is_err(), "the type is not the admins' to choose");
-        world.must(Actor::System, set(2));
-        let (next, pair) = (key(&mut world), public(&mut world));
-        assert_eq!(ckr(world.apply(alice, next)), CKR_DEVICE_MEMORY);
-        assert_eq!(ckr(world.apply(alice, pair)), CKR_DEVICE_MEMORY);
-        assert_eq!(world.state.object_count(), 3, "what is there stays");
-        world.must(Actor::System, set(5));
-        let (first, second) = (public(&mut world), public(&mut world));
-        world.must(alice, first);
-        assert_eq!(ckr(world.apply(alice, second)), CKR_DEVICE_MEMORY);
-        let last = key(&mut world);
-        world.must(alice, last);
-        let over = key(&mut world);
-        assert_eq!(ckr(world.apply(alice, over)), CKR_DEVICE_MEMORY);
-        world.must(alice, Command::DestroyObject { handle: Handle::FIRST });
-        let again = key(&mut world);
-        world.must(alice, again);
+        assert!(vault.apply(admin, set(5)).is_err(), "the type is not the admins' to choose");
+        vault.must(Actor::System, set(2));
+        let (next, pair) = (key(&mut vault), public(&mut vault));
+        assert_eq!(ckr(vault.apply(alice, next)), CKR_DEVICE_MEMORY);
+        assert_eq!(ckr(vault.apply(alice, pair)), CKR_DEVICE_MEMORY);
+        assert_eq!(vault.state.object_count(), 3, "what is there stays");
+        vault.must(Actor::System, set(5));
+        let (first, second) = (public(&mut vault), public(&mut vault));
+        vault.must(alice, first);
+        assert_eq!(ckr(vault.apply(alice, second)), CKR_DEVICE_MEMORY);
+        let last = key(&mut vault);
+        vault.must(alice, last);
+        let over = key(&mut vault);
+        assert_eq!(ckr(vault.apply(alice, over)), CKR_DEVICE_MEMORY);
+        vault.must(alice, Command::DestroyObject { handle: Handle::FIRST });
+        let again = key(&mut vault);
+        vault.must(alice, again);
         let bob = create_user("bob", Role::CryptoUser);
-        assert_eq!(ckr(world.apply(admin, bob.clone())), CKR_FUNCTION_FAILED);
-        world.must(Actor::System, Command::SetQuota { quota: Quota::default() });
-        world.must(admin, bob);
-        world.check();
+        assert_eq!(ckr(vault.apply(admin, bob.clone())), CKR_FUNCTION_FAILED);
+        vault.must(Actor::System, Command::SetQuota { quota: Quota::default() });
+        vault.must(admin, bob);
+        vault.check();
     }
 }

@@ -138,10 +138,10 @@ impl SharedState {
         self.published.notify();
     }
 
-    /// Waits until `index` is on disk and applied. Returns whether that happened within `patience`.
+    /// Waits until `index` is on disk and applied. Returns whether that happened within `timeout`.
     #[must_use]
-    pub fn wait(&self, index: LogIndex, patience: Duration) -> bool {
-        self.published.wait(patience, || self.durable() >= index)
+    pub fn wait(&self, index: LogIndex, timeout: Duration) -> bool {
+        self.published.wait(timeout, || self.durable() >= index)
     }
 }
 

@@ -118,28 +118,28 @@ mod tests {
     use crate::{Actor, Command, Personality};
 
     /// The state as a store has it.
-    fn copy(world: &TestVault) -> State {
+    fn copy(vault: &TestVault) -> State {
         let mut copy = State::new();
-        world.state.records().for_each(|(key, value)| copy.load(&key, &value).unwrap());
+        vault.state.records().for_each(|(key, value)| copy.load(&key, &value).unwrap());
         copy.finish_load().unwrap();
         copy
     }
 
     fn filled() -> (TestVault, Actor, Actor, Handle) {
-        let mut world = TestVault::cluster(3);
-        let admin = world.admin();
-        let alice = world.crypto_user("alice");
-        let key = world.object(alice, aes(Personality::CloudHsm));
-        (world, admin, alice, key)
+        let mut vault = TestVault::cluster(3);
+        let admin = vault.admin();
+        let alice = vault.crypto_user("alice");
+        let key = vault.object(alice, aes(Personality::CloudHsm));
+        (vault, admin, alice, key)
     }
 
     #[test]
     fn users_and_keys_go_on_and_logins_and_members_do_not() {
-        let (world, admin, alice, key) = filled();
-        let mut restored = copy(&world);
-        restored.restore_to(Member { level: 1, ..member(9) }, 4, world.time_ms);
-        assert_eq!(restored.lasting_digest(), world.state.lasting_digest());
-        assert_eq!(restored.object(key), world.state.object(key));
+        let (vault, admin, alice, key) = filled();
+        let mut restored = copy(&vault);
+        restored.restore_to(Member { level: 1, ..member(9) }, 4, vault.time_ms);
+        assert_eq!(restored.lasting_digest(), vault.state.lasting_digest());
+        assert_eq!(restored.object(key), vault.state.object(key));
         assert!(restored.principal(admin).is_err() && restored.principal(alice).is_err());
         let members: Vec<_> = restored.members().map(|member| member.hsm_id.clone()).collect();
         assert_eq!(members, ["hsm-9"]);
@@ -158,33 +158,33 @@ mod tests {
 
     #[test]
     fn no_new_key_has_the_handle_of_one_that_was_lost() {
-        let (mut world, _, alice, _) = filled();
-        let mut restored = copy(&world);
-        restored.restore_to(member(9), 1, world.time_ms);
-        let lost = world.object(alice, aes(Personality::CloudHsm));
+        let (mut vault, _, alice, _) = filled();
+        let mut restored = copy(&vault);
+        restored.restore_to(member(9), 1, vault.time_ms);
+        let lost = vault.object(alice, aes(Personality::CloudHsm));
         assert!(restored.progress.next_handle > lost);
         assert!(restored.object(lost).is_none());
     }
 
     #[test]
     fn what_would_come_back_is_told() {
-        let (mut world, admin, alice, key) = filled();
-        let old = copy(&world);
-        assert_eq!(world.state.if_restored(&old), RestoreDifference::default());
-        world.must(alice, Command::DestroyObject { handle: key });
-        let new = world.object(alice, aes(Personality::CloudHsm));
-        world.must(admin, create_user("bob", Role::CryptoUser));
+        let (mut vault, admin, alice, key) = filled();
+        let old = copy(&vault);
+        assert_eq!(vault.state.if_restored(&old), RestoreDifference::default());
+        vault.must(alice, Command::DestroyObject { handle: key });
+        let new = vault.object(alice, aes(Personality::CloudHsm));
+        vault.must(admin, create_user("bob", Role::CryptoUser));
         let (name, role) = ("alice".to_owned(), Role::CryptoUser);
         let verifier = verifier("another");
-        world.must(admin, Command::ChangePassword { name: name.clone(), role, verifier });
-        let difference = world.state.if_restored(&old);
+        vault.must(admin, Command::ChangePassword { name: name.clone(), role, verifier });
+        let difference = vault.state.if_restored(&old);
         assert_eq!(difference.keys_back, [(key, name.clone())]);
         assert_eq!(difference.keys_lost, [(new, name.clone())]);
         assert_eq!(difference.passwords_back, [(name, role)]);
         assert_eq!(difference.users_lost, [("bob".to_owned(), role)]);
         assert!(difference.users_back.is_empty());
         let (name, role) = ("bob".to_owned(), Role::CryptoUser);
-        world.must(admin, Command::DeleteUser { name, role });
-        assert!(world.state.if_restored(&old).users_lost.is_empty());
+        vault.must(admin, Command::DeleteUser { name, role });
+        assert!(vault.state.if_restored(&old).users_lost.is_empty());
     }
 }

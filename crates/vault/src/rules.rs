@@ -213,28 +213,28 @@ impl KeyPolicy {
     ///
     /// # Errors
     /// CKR_MECHANISM_INVALID, CKR_KEY_FUNCTION_NOT_PERMITTED.
-    pub fn check(&self, asked: &KeyUseRequest) -> Result<(), Refusal> {
-        if !self.mechanisms.is_empty() && !self.mechanisms.contains(&asked.mechanism) {
+    pub fn check(&self, request: &KeyUseRequest) -> Result<(), Refusal> {
+        if !self.mechanisms.is_empty() && !self.mechanisms.contains(&request.mechanism) {
             return Err(Refusal::new(
                 CKR_MECHANISM_INVALID,
                 "the key's policy does not name this mechanism",
             ));
         }
         let refused = |why| Err(Refusal::new(CKR_KEY_FUNCTION_NOT_PERMITTED, why));
-        let since = |time_ms: u64| time_ms != 0 && asked.now_ms >= time_ms;
-        if asked.now_ms < self.not_before_ms {
+        let since = |time_ms: u64| time_ms != 0 && request.now_ms >= time_ms;
+        if request.now_ms < self.not_before_ms {
             return refused("the key's policy allows no use before a later time");
         }
         if since(self.not_after_ms) {
             return refused("the time is over in which the key's policy allows its use");
         }
-        if since(self.expires_ms) && PROTECTS.contains(asked.flag) {
+        if since(self.expires_ms) && PROTECTS.contains(request.flag) {
             return refused(
                 "the key has expired: it decrypts, verifies and unwraps, and protects nothing new",
             );
         }
         let near = |client| self.networks.iter().any(|network| network.contains(client));
-        if !self.networks.is_empty() && !asked.client.is_some_and(near) {
+        if !self.networks.is_empty() && !request.client.is_some_and(near) {
             return refused("the key's policy does not allow its use from this network");
         }
         Ok(())
@@ -374,7 +374,7 @@ pub(crate) fn is_key(meta: &ObjectMetadata) -> bool {
 }
 
 /// Whether a search tells versions apart: only then does it find those that were replaced.
-pub(crate) fn tells_versions(template: &[Attribute]) -> bool {
+pub(crate) fn selects_version(template: &[Attribute]) -> bool {
     template.iter().any(|wanted| wanted.kind == CKA_VERSION || MATERIAL.contains(&wanted.kind))
 }
 
@@ -390,7 +390,7 @@ mod tests {
         Network::new(text.parse().expect("an address"), prefix).expect("a prefix")
     }
 
-    fn asked(flag: AttributeFlags, now_ms: u64, client: &str) -> KeyUseRequest {
+    fn request(flag: AttributeFlags, now_ms: u64, client: &str) -> KeyUseRequest {
         KeyUseRequest { mechanism: 1, flag, now_ms, client: client.parse().ok() }
     }
 
@@ -418,7 +418,7 @@ mod tests {
             AttributeFlags::UNWRAP,
             AttributeFlags::DECAPSULATE,
         ] {
-            assert!(policy.check(&asked(flag, 100, "")).is_ok());
+            assert!(policy.check(&request(flag, 100, "")).is_ok());
         }
         for flag in [
             AttributeFlags::SIGN,
@@ -427,8 +427,8 @@ mod tests {
             AttributeFlags::DERIVE,
             AttributeFlags::ENCAPSULATE,
         ] {
-            assert!(policy.check(&asked(flag, 99, "")).is_ok());
-            let refused = policy.check(&asked(flag, 100, "")).expect_err("expired");
+            assert!(policy.check(&request(flag, 99, "")).is_ok());
+            let refused = policy.check(&request(flag, 100, "")).expect_err("expired");
             assert_eq!(refused.ckr, CKR_KEY_FUNCTION_NOT_PERMITTED);
         }
     }
@@ -442,12 +442,12 @@ mod tests {
             networks: [network("10.0.0.0", 8)].into(),
             ..KeyPolicy::default()
         };
-        let good = asked(AttributeFlags::DECRYPT, 10, "10.0.0.1");
+        let good = request(AttributeFlags::DECRYPT, 10, "10.0.0.1");
         assert!(policy.check(&good).is_ok());
         assert!(policy.check(&KeyUseRequest { now_ms: 9, ..good }).is_err());
         assert!(policy.check(&KeyUseRequest { now_ms: 20, ..good }).is_err());
         assert!(policy.check(&KeyUseRequest { client: None, ..good }).is_err());
-        assert!(policy.check(&asked(AttributeFlags::DECRYPT, 10, "192.0.2.1")).is_err());
+        assert!(policy.check(&request(AttributeFlags::DECRYPT, 10, "192.0.2.1")).is_err());
         let other = policy.check(&KeyUseRequest { mechanism: 3, ..good }).expect_err("not named");
         assert_eq!(other.ckr, CKR_MECHANISM_INVALID);
     }

@@ -222,8 +222,8 @@ impl State {
             let what = format!("object {:#018x}: {why}", handle.0);
             losses.push(SalvageLoss { what, label: label.unwrap_or_default() });
             self.accesses.remove(handle);
-            self.rulebook.remove(handle);
-            self.rulebook.remove_ledger(handle);
+            self.rule_table.remove(handle);
+            self.rule_table.remove_ledger(handle);
         }
         losses
     }

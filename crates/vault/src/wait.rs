@@ -2,7 +2,7 @@
 //!
 //! Every wait of the engine and of the replicator's callers goes through here, for one reason: a
 //! simulation runs them under virtual time, where a thread must not sleep but hand over. It says so
-//! for its threads by [`schedule_by`]; on all others a gate is a condition variable.
+//! for its threads by [`schedule_by`]; on all others a [`WaitCondition`] is a condition variable.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,8 +15,8 @@ thread_local! {
 
 /// Makes a simulated thread wait.
 pub trait Scheduler {
-    /// Lets others run until `ready` gives true, for `patience` of virtual time at most. Returns whether it did.
-    fn wait(&self, patience: Duration, ready: &dyn Fn() -> bool) -> bool;
+    /// Lets others run until `ready` gives true, for `timeout` of virtual time at most. Returns whether it did.
+    fn wait(&self, timeout: Duration, ready: &dyn Fn() -> bool) -> bool;
 }
 
 /// From now on this thread waits by `scheduler`; with `None`, by the operating system again.
@@ -38,27 +38,27 @@ impl WaitCondition {
         Self { lock: Mutex::new(()), moved: Condvar::new() }
     }
 
-    /// Waits until `ready` gives true, for `patience` at most. Returns whether it did. `ready` may take what it looks
+    /// Waits until `ready` gives true, for `timeout` at most. Returns whether it did. `ready` may take what it looks
     /// for: after it gave true it is not called again.
-    pub fn wait(&self, patience: Duration, ready: impl Fn() -> bool) -> bool {
+    pub fn wait(&self, timeout: Duration, ready: impl Fn() -> bool) -> bool {
         if ready() {
             return true;
         }
         let scheduler = SCHEDULER.with_borrow(Clone::clone);
         if let Some(scheduler) = scheduler {
-            return scheduler.wait(patience, &ready);
+            return scheduler.wait(timeout, &ready);
         }
-        let gate = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_gate, timeout) = self
+        let guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_guard, timeout) = self
             .moved
-            .wait_timeout_while(gate, patience, |()| !ready())
+            .wait_timeout_while(guard, timeout, |()| !ready())
             .unwrap_or_else(PoisonError::into_inner);
         !timeout.timed_out()
     }
 
     /// Wakes the waiters. Call it after the change that they wait for.
     pub fn notify(&self) {
-        let _gate = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.moved.notify_all();
     }
 }
@@ -71,13 +71,13 @@ mod tests {
 
     #[test]
     fn who_waits_goes_on_when_told() {
-        let (gate, open) = (WaitCondition::new(), AtomicBool::new(false));
-        assert!(!gate.wait(Duration::ZERO, || open.load(Ordering::Acquire)));
+        let (guard, open) = (WaitCondition::new(), AtomicBool::new(false));
+        assert!(!guard.wait(Duration::ZERO, || open.load(Ordering::Acquire)));
         std::thread::scope(|scope| {
-            let wait = || gate.wait(Duration::from_secs(60), || open.load(Ordering::Acquire));
+            let wait = || guard.wait(Duration::from_secs(60), || open.load(Ordering::Acquire));
             let waiting = scope.spawn(wait);
             open.store(true, Ordering::Release);
-            gate.notify();
+            guard.notify();
             assert!(waiting.join().is_ok_and(|ready| ready));
         });
     }

@@ -76,7 +76,8 @@ fn the_attributes_page_equals_the_table() {
     for row in TABLE {
         let cli = if row.cli_name.is_empty() { "–" } else { row.cli_name };
         let secret = if row.place == AttributeStorage::Secret { ", *secret*" } else { "" };
-        let (value, objects, changes) = (form(row.form), objects(row), changing(row.changing));
+        let (value, objects, changes) =
+            (form(row.value_type), objects(row), changing(row.mutability));
         let name = row.name;
         writeln!(text, "| {name} | {cli} | {value}{secret} | {objects} | {changes} |")
             .expect("a string");

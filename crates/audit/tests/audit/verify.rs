@@ -295,7 +295,7 @@ fn a_crash_says_how_many_uses_it_may_have_lost_and_cannot_say_less() {
     log.start(false, 0);
     log.sign();
     let fault = log.verify(&log.records).unwrap_err();
-    assert_eq!(fault, VerifyError::LostUses { position: 3, said: 0, allowed: 2048 });
+    assert_eq!(fault, VerifyError::LostUses { position: 3, claimed: 0, allowed: 2048 });
 }
 
 #[test]

@@ -28,11 +28,11 @@ impl Connection {
         let id = u32::from_le_bytes(id);
         let (seal, fips_mode) =
             (self.engine.host.seal().to_owned(), self.engine.identity.fips_mode);
-        let cluster = ClusterInventory { seal, fips_mode, ..self.glance(cluster) };
+        let cluster = ClusterInventory { seal, fips_mode, ..self.read_state(cluster) };
         self.record_page(InventoryPage { id, cluster: Some(cluster), ..InventoryPage::default() });
         let (mut next, mut pages) = (with_keys.then_some(Handle(0)), 0_usize);
         while let Some(after) = next {
-            let objects: Vec<_> = self.glance(|state| {
+            let objects: Vec<_> = self.read_state(|state| {
                 state
                     .objects_after(after)
                     .take(PAGE_OBJECTS)

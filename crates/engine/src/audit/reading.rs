@@ -23,24 +23,24 @@ impl Connection {
         if inventory {
             self.record_inventory(request.inventory_keys)?;
         }
-        let standing = self.engine.host.audit_standing(request.sign).map_err(refused)?;
+        let status = self.engine.host.audit_standing(request.sign).map_err(refused)?;
         let hsm_id = self.engine.identity.hsm_id.clone();
-        let reply = self.glance(|state| AuditStatusReply {
+        let reply = self.read_state(|state| AuditStatusReply {
             hsm_id,
             cluster_id: state.cluster_id().to_owned(),
-            chain_id: standing.chain_id.to_vec(),
-            first: standing.before.sequence.saturating_add(1),
-            before_hash: standing.before.hash.to_vec(),
-            last: standing.end.sequence,
-            bytes: standing.bytes,
-            bytes_max: standing.bytes_max,
-            full: standing.bytes >= standing.bytes_max,
+            chain_id: status.chain_id.to_vec(),
+            first: status.before.sequence.saturating_add(1),
+            before_hash: status.before.hash.to_vec(),
+            last: status.end.sequence,
+            bytes: status.bytes,
+            bytes_max: status.bytes_max,
+            full: status.bytes >= status.bytes_max,
             uses: match state.audit_policy() {
                 AuditPolicy::Each => AuditUses::Each,
                 AuditPolicy::Counted => AuditUses::Counted,
             }
             .into(),
-            certificates: standing
+            certificates: status
                 .certificates
                 .map(|(audit, cluster)| AuditCertificates { audit, cluster })
                 .into_iter()
@@ -58,7 +58,7 @@ impl Connection {
                     full: head.full,
                 })
                 .collect(),
-            key: standing.key,
+            key: status.key,
             inventory,
         });
         Ok(Outcome::AuditStatus(reply))
@@ -83,13 +83,13 @@ impl Connection {
             return Err(Error::arguments("name the HSM whose audit log you want to prune"));
         }
         self.may_audit(&request.hsm_id)?;
-        let standing = self.engine.host.audit_standing(false).map_err(refused)?;
-        if standing.chain_id[..] != request.chain_id {
+        let status = self.engine.host.audit_standing(false).map_err(refused)?;
+        if status.chain_id[..] != request.chain_id {
             return Err(Error::arguments(
                 "the file is from another audit chain of this HSM: export the log again",
             ));
         }
-        if request.sequence <= standing.before.sequence {
+        if request.sequence <= status.before.sequence {
             return Ok(());
         }
         let records = self.engine.host.audit_records(request.sequence, 0).map_err(refused)?;
@@ -99,8 +99,9 @@ impl Connection {
             return Err(Error::arguments("only up to a checkpoint that was exported, by its hash"));
         }
         let user = self.login().map(|login| login.user);
-        let name = self
-            .glance(|state| user.and_then(|user| state.user(user)).map(|user| user.name.clone()));
+        let name = self.read_state(|state| {
+            user.and_then(|user| state.user(user)).map(|user| user.name.clone())
+        });
         let up_to = ChainHead { sequence: record.sequence, hash: record.hash };
         self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
     }

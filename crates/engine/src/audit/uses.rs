@@ -141,7 +141,7 @@ impl UseBuffer {
             full.then(|| std::mem::take(&mut *pending))
         };
         if let Some(pending) = full {
-            all.hand_on(pending);
+            all.flush(pending);
         }
     }
 
@@ -212,7 +212,7 @@ impl UseBuffers {
 
     /// Flushes a closing connection's records.
     pub(crate) fn close(&self, buffer: &UseBuffer) {
-        self.hand_on(buffer.take());
+        self.flush(buffer.take());
     }
 
     /// Flushes all connections' records, as one block of each form.
@@ -232,7 +232,7 @@ impl UseBuffers {
         self.append(joined);
     }
 
-    fn hand_on(&self, pending: PendingUses) {
+    fn flush(&self, pending: PendingUses) {
         self.append(pending.blocks());
     }
 
@@ -266,7 +266,7 @@ impl UseBuffers {
 
     /// Lowers the allowance if far fewer uses are without a record; to nothing if none is. Called once a second, before
     /// the buffers are drained.
-    pub(crate) fn settle_allowance(&self) {
+    pub(crate) fn lower_allowance(&self) {
         let kept = self.log.kept();
         if kept == u64::MAX {
             return;
@@ -303,14 +303,14 @@ mod tests {
 
     /// Keeps blocks at once or, if it is slow, when it is told to.
     #[derive(Default)]
-    struct Kept {
+    struct RecordingLog {
         blocks: Mutex<Vec<Vec<u8>>>,
         slow: bool,
         kept: AtomicU64,
         allowed: Mutex<Vec<u64>>,
     }
 
-    impl UseLog for Kept {
+    impl UseLog for RecordingLog {
         fn append(&self, block: Vec<u8>) {
             if !self.slow {
                 self.kept.fetch_add(strongroom_audit::uses::count(&block), Ordering::SeqCst);
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn draining_joins_the_connections_records_into_one_block() {
-        let log = Arc::new(Kept::default());
+        let log = Arc::new(RecordingLog::default());
         let buffers = UseBuffers::new(log.clone());
         let (one, two) = (buffers.open(), buffers.open());
         one.record(&a_use(1), &buffers);
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn a_full_buffer_is_handed_on_at_once() {
-        let log = Arc::new(Kept::default());
+        let log = Arc::new(RecordingLog::default());
         let buffers = UseBuffers::new(log.clone());
         let one = buffers.open();
         for handle in 0..=(BUFFER_BYTES_MAX / RECORD_BYTES) as u64 {
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn counters_say_how_often_and_nothing_is_lost_when_the_policy_changes() {
-        let log = Arc::new(Kept::default());
+        let log = Arc::new(RecordingLog::default());
         let buffers = UseBuffers::new(log.clone());
         let one = buffers.open();
         one.record(&a_use(1), &buffers);
@@ -391,7 +391,7 @@ mod tests {
 
     #[test]
     fn no_use_is_answered_beyond_what_the_log_says_may_be_lost() {
-        let log = Arc::new(Kept { slow: true, ..Kept::default() });
+        let log = Arc::new(RecordingLog { slow: true, ..RecordingLog::default() });
         let buffers = UseBuffers::new(log.clone());
         let one = buffers.open();
         for handle in 1..=3000_u64 {
@@ -404,12 +404,12 @@ mod tests {
 
     #[test]
     fn an_hsm_at_rest_says_that_nothing_can_be_lost() {
-        let log = Arc::new(Kept::default());
+        let log = Arc::new(RecordingLog::default());
         let buffers = UseBuffers::new(log.clone());
         let one = buffers.open();
         one.record(&a_use(1), &buffers);
         for _ in 0..2 * ALLOWANCE_TICKS {
-            buffers.settle_allowance();
+            buffers.lower_allowance();
             buffers.drain();
         }
         assert_eq!(*log.allowed.lock().unwrap(), [1024, 0]);

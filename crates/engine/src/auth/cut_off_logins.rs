@@ -27,7 +27,7 @@ use crate::error::Error;
 /// Logins that one HSM gives while it is cut off.
 const LOGINS_MAX: usize = 4096;
 /// How long a request waits while another one settles.
-const PATIENCE: Duration = Duration::from_secs(10);
+const MERGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A login that the cluster does not know yet.
 #[derive(Clone, Copy)]
@@ -78,7 +78,7 @@ impl PartitionLogins {
 
     /// A login that the cluster does not know yet.
     pub(crate) fn login(&self, id: LoginId) -> Option<PartitionLogin> {
-        if !id.began_apart() {
+        if !id.began_cut_off() {
             return None;
         }
         self.logins().get(&id).copied()
@@ -86,13 +86,13 @@ impl PartitionLogins {
 
     /// Ends a login that the cluster does not know yet. Returns whether it found one.
     pub(crate) fn end(&self, id: LoginId) -> bool {
-        id.began_apart() && self.logins().remove(&id).is_some()
+        id.began_cut_off() && self.logins().remove(&id).is_some()
     }
 
     /// As [`State::principal`], with the logins that began here.
     pub(crate) fn principal(&self, state: &State, actor: Actor) -> Result<Principal, Refusal> {
         let Actor::Login(id) = actor else { return state.principal(actor) };
-        if !id.began_apart() || state.login(id).is_some() {
+        if !id.began_cut_off() || state.login(id).is_some() {
             return state.principal(actor);
         }
         let login = self.login(id).ok_or_else(Refusal::login_ended)?;
@@ -196,42 +196,43 @@ impl Engine {
     ///
     /// # Errors
     /// [`Error::CutOff`] if it is still cut off, or a proposal's error.
-    pub(crate) fn settle(&self) -> Result<(), Error> {
-        let apart = &self.apart;
-        if !apart.unsettled.load(Ordering::Acquire) {
+    pub(crate) fn merge_partition_logins(&self) -> Result<(), Error> {
+        let partition_logins = &self.partition_logins;
+        if !partition_logins.unsettled.load(Ordering::Acquire) {
             return Ok(());
         }
         if self.is_cut_off() {
             return Err(self.no_change());
         }
-        let take = || !apart.settling.swap(true, Ordering::AcqRel);
-        if !apart.settled.wait(PATIENCE, take) {
+        let take = || !partition_logins.settling.swap(true, Ordering::AcqRel);
+        if !partition_logins.settled.wait(MERGE_TIMEOUT, take) {
             return Err(Error::Behind);
         }
-        let _settling = MergeGuard(apart);
+        let _settling = MergeGuard(partition_logins);
         // Anything added from here on is settled the next time.
-        if !apart.unsettled.swap(false, Ordering::AcqRel) {
+        if !partition_logins.unsettled.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
-        let settled = self.settle_all();
+        let settled = self.merge_all_logins();
         if settled.is_err() {
-            apart.unsettled.store(true, Ordering::Release);
+            partition_logins.unsettled.store(true, Ordering::Release);
         }
         settled
     }
 
-    fn settle_all(&self) -> Result<(), Error> {
+    fn merge_all_logins(&self) -> Result<(), Error> {
         let failures: Vec<_> = {
-            let failures = self.apart.failures();
+            let failures = self.partition_logins.failures();
             failures.iter().map(|(user, (epoch, count))| (*user, *epoch, *count)).collect()
         };
         // First, so that a good login forgives them as it would have. If the answer is lost they count twice, up to the
         // lock: never less than there were.
         if !failures.is_empty() {
             self.propose_own(Command::MergeFailures { failures: failures.clone() })?;
-            self.apart.merged(&failures)?;
+            self.partition_logins.merged(&failures)?;
         }
-        let logins: Vec<_> = self.apart.logins().iter().map(|(id, login)| (*id, *login)).collect();
+        let logins: Vec<_> =
+            self.partition_logins.logins().iter().map(|(id, login)| (*id, *login)).collect();
         for (id, PartitionLogin { user, epoch, client_key }) in logins {
             match self.propose_own(Command::AdoptLogin { login: id, user, epoch, client_key }) {
                 Ok(_) => {}
@@ -241,7 +242,7 @@ impl Engine {
                 }
                 Err(error) => return Err(error),
             }
-            self.apart.end(id);
+            self.partition_logins.end(id);
         }
         Ok(())
     }
@@ -252,27 +253,27 @@ impl Connection {
     ///
     /// # Errors
     /// As a login elsewhere: CKR_PIN_INCORRECT, CKR_PIN_LOCKED.
-    pub(crate) fn log_in_apart(
+    pub(crate) fn log_in_while_cut_off(
         &mut self,
         login: &Login,
         role: Role,
         client_key: [u8; 32],
     ) -> Result<message::Outcome, Error> {
         let engine = Arc::clone(&self.engine);
-        if engine.apart.counters.is_none() {
+        if engine.partition_logins.counters.is_none() {
             return Err(engine.no_change());
         }
         self.may(&Action::LogIn)?;
-        let turn = engine.passwords.turn()?;
-        let user = self.glance(|state| {
+        let permit = engine.passwords.permit()?;
+        let user = self.read_state(|state| {
             let user = state.user_by_name(&login.user);
             user.filter(|user| user.role == role && user.verifier.is_some()).cloned()
         });
         if let Some(user) = &user {
-            engine.apart.charge(user)?;
+            engine.partition_logins.charge(user)?;
         }
         let verifier = user.as_ref().and_then(|user| user.verifier.as_ref());
-        let right = turn.check(&login.password, verifier)?;
+        let right = permit.check(&login.password, verifier)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &client_key));
         let factor = match &user {
             Some(user) => self.has_factor(user, proof)?,
@@ -283,10 +284,10 @@ impl Connection {
             self.login_failed(&login.user, role);
             return Err(Error::caller(CKR_PIN_INCORRECT, crate::auth::login::WRONG));
         };
-        engine.apart.refund(user.id)?;
-        drop(turn);
-        let apart = PartitionLogin { user: user.id, epoch: user.epoch, client_key };
-        let id = engine.apart.open(apart)?;
+        engine.partition_logins.refund(user.id)?;
+        drop(permit);
+        let partition_logins = PartitionLogin { user: user.id, epoch: user.epoch, client_key };
+        let id = engine.partition_logins.open(partition_logins)?;
         self.give_ticket(id, &user, client_key)
     }
 }

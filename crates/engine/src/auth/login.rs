@@ -37,7 +37,7 @@ impl Connection {
         let user = match self.prove(&login.user, role, &login.password, proof) {
             // Applications start then, too.
             Err(Error::CutOff(_)) if !login.only_in_touch => {
-                return self.log_in_apart(login, role, public_key);
+                return self.log_in_while_cut_off(login, role, public_key);
             }
             user => user?,
         };
@@ -70,7 +70,7 @@ impl Connection {
     /// Gives a client that has proved its parent's ticket one of its own. Nothing is written.
     pub(crate) fn child_ticket(&mut self, asked: &ChildTicket) -> Result<message::Outcome, Error> {
         let parent = self.login().and(self.claim).ok_or_else(Error::not_logged_in)?;
-        if self.glance(strongroom_vault::State::level) < CHILD_TICKETS {
+        if self.read_state(strongroom_vault::State::level) < CHILD_TICKETS {
             return Err(Error::arguments("tickets for children need `strongroom upgrade --raise`"));
         }
         let child = ChildKey::endorsed(asked, &parent.client_key, self.client()?.id)
@@ -79,7 +79,7 @@ impl Connection {
     }
 
     fn issue(&mut self, claim: LoginClaim) -> Result<message::Outcome, Error> {
-        let domain = self.glance(strongroom_vault::State::masking_domain);
+        let domain = self.read_state(strongroom_vault::State::masking_domain);
         let ticket = self.engine.tickets.issue(claim, &domain)?;
         let role = wire_role(claim.role).into();
         Ok(message::Outcome::Login(LoginReply { ticket, user_id: claim.user.0, role }))
@@ -88,7 +88,7 @@ impl Connection {
     /// A missing second factor is refused before the password is checked, so the attempt is not counted and reveals
     /// nothing about the password. `user list` shows anyone which users have MFA.
     fn check_factor_is_given(&mut self, name: &str, role: Role, given: bool) -> Result<(), Error> {
-        let wants = self.glance(|state| {
+        let wants = self.read_state(|state| {
             state.user_by_name(name).is_some_and(|user| user.role == role && user.has_mfa())
         });
         if wants && !given {
@@ -103,7 +103,7 @@ impl Connection {
     /// C_Login: "CKR_USER_PIN_NOT_INITIALIZED: … the normal user's PIN has not yet been initialized
     /// with C_InitPIN" (PKCS#11 2.40, 5.1.3). C_GetTokenInfo tells everybody the same.
     fn check_pin_is_set(&mut self, role: Role) -> Result<(), Error> {
-        let missing = self.glance(|state| {
+        let missing = self.read_state(|state| {
             state.personality() == Personality::Token
                 && state.phase() == Phase::Active
                 && role == Role::CryptoUser
@@ -132,8 +132,8 @@ impl Connection {
     ) -> Result<User, Error> {
         let engine = Arc::clone(&self.engine);
         // Failures that were counted here while this HSM was cut off count.
-        engine.settle()?;
-        let turn = engine.passwords.turn()?;
+        engine.merge_partition_logins()?;
+        let permit = engine.passwords.permit()?;
         let user = if name.chars().count() > limits::USER_NAME_CHARS_MAX {
             None
         } else {
@@ -144,8 +144,8 @@ impl Connection {
             }
         };
         let verifier = user.as_ref().and_then(|user| user.verifier.as_ref());
-        let right = turn.check(password, verifier)?;
-        drop(turn);
+        let right = permit.check(password, verifier)?;
+        drop(permit);
         // Check both factors before reporting either.
         let factor = match &user {
             Some(user) => self.has_factor(user, factor)?,
@@ -186,10 +186,10 @@ impl Connection {
             // End it locally first, whatever becomes of the proposal.
             login.end();
         }
-        self.hot.clear();
+        self.authorizations.clear();
         let objects = &self.client()?.objects;
         objects.destroy_where(|o| o.is_private() && o.login == Some(login.id));
-        if is_child || self.engine.apart.end(login.id) {
+        if is_child || self.engine.partition_logins.end(login.id) {
             return Ok(());
         }
         let close = Command::CloseLogins { logins: vec![login.id] };

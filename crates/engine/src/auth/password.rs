@@ -29,7 +29,7 @@ const HASHES_AT_ONCE: usize = 1;
 /// of logins costs no more than that, and a login takes part of a second and not for ever.
 const NICE: i32 = 10;
 /// How long a login waits for its turn.
-const PATIENCE: Duration = Duration::from_secs(20);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limits on what a stored verifier may ask for.
 const STORED_MEMORY_KIB_MAX: u32 = 256 * 1024;
 const STORED_PASSES_MAX: u32 = 16;
@@ -108,10 +108,10 @@ impl PasswordHasher {
     ///
     /// # Errors
     /// [`Error::Busy`] if too many others wait.
-    pub(crate) fn turn(&self) -> Result<HashPermit<'_>, Error> {
+    pub(crate) fn permit(&self) -> Result<HashPermit<'_>, Error> {
         let take = |free: usize| free.checked_sub(1);
         let taken = || self.free.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
-        if !self.freed.wait(PATIENCE, taken) {
+        if !self.freed.wait(QUEUE_TIMEOUT, taken) {
             return Err(Error::Busy);
         }
         Ok(HashPermit(self))
@@ -309,13 +309,13 @@ mod tests {
     #[test]
     fn a_verifier_accepts_its_password_and_no_other() {
         let passwords = PasswordHasher::new(PasswordCost::default(), false);
-        let turn = passwords.turn().unwrap();
-        let verifier = turn.verifier(b"correct horse").unwrap();
+        let permit = passwords.permit().unwrap();
+        let verifier = permit.verifier(b"correct horse").unwrap();
         assert!(verifier.0.starts_with(b"$argon2id$v=19$m=19456,t=2,p=1$"));
-        assert!(turn.check(b"correct horse", Some(&verifier)).unwrap());
-        assert!(!turn.check(b"correct horsf", Some(&verifier)).unwrap());
-        assert!(!turn.check(b"", Some(&verifier)).unwrap());
-        assert!(!turn.check(b"correct horse", None).unwrap());
+        assert!(permit.check(b"correct horse", Some(&verifier)).unwrap());
+        assert!(!permit.check(b"correct horsf", Some(&verifier)).unwrap());
+        assert!(!permit.check(b"", Some(&verifier)).unwrap());
+        assert!(!permit.check(b"correct horse", None).unwrap());
     }
 
     #[test]
@@ -323,19 +323,19 @@ mod tests {
         let [fips, other] =
             [true, false].map(|fips_mode| PasswordHasher::new(PasswordCost::default(), fips_mode));
         for (maker, checker) in [(&fips, &other), (&other, &fips)] {
-            let verifier = maker.turn().unwrap().verifier(b"correct horse").unwrap();
+            let verifier = maker.permit().unwrap().verifier(b"correct horse").unwrap();
             let is_pbkdf2 = verifier.0.starts_with(b"$pbkdf2-sha512$i=210000$");
             assert_eq!(is_pbkdf2, maker.fips_mode);
-            let turn = checker.turn().unwrap();
-            assert!(turn.check(b"correct horse", Some(&verifier)).unwrap());
-            assert!(!turn.check(b"correct horsf", Some(&verifier)).unwrap());
+            let permit = checker.permit().unwrap();
+            assert!(permit.check(b"correct horse", Some(&verifier)).unwrap());
+            assert!(!permit.check(b"correct horsf", Some(&verifier)).unwrap());
         }
     }
 
     #[test]
     fn a_verifier_that_is_no_phc_string_is_damage() {
         let passwords = PasswordHasher::new(PasswordCost::default(), false);
-        let turn = passwords.turn().unwrap();
+        let permit = passwords.permit().unwrap();
         for text in [
             &b"\xff"[..],
             b"",
@@ -349,7 +349,7 @@ mod tests {
             b"$argon2id$v=19$m=4294967295,t=2,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
         ] {
             let verifier = PasswordVerifier(text.to_vec());
-            assert!(matches!(turn.check(b"x", Some(&verifier)), Err(Error::Damaged(_))));
+            assert!(matches!(permit.check(b"x", Some(&verifier)), Err(Error::Damaged(_))));
         }
     }
 

@@ -90,7 +90,7 @@ impl Connection {
         if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
             return Err(Error::arguments("a key is shared with at most 1,024 users"));
         }
-        let shared = self.glance(|state| {
+        let shared = self.read_state(|state| {
             let id = |name: &String| {
                 let user = state.user_by_name(name)?;
                 (user.role == Role::CryptoUser).then_some(user.id)
@@ -130,7 +130,7 @@ impl Connection {
     pub(crate) fn key_info(&mut self, request: &KeyInfo) -> Result<Outcome, Error> {
         let object = self.object(Handle(request.handle))?;
         let (owner, handle) = (object.record().owner, object.record().handle);
-        let reply = self.glance(|state| {
+        let reply = self.read_state(|state| {
             let name = |id: UserId| state.user(id).map(|user| user.name.clone());
             let access = state.access(handle).cloned().unwrap_or_default();
             KeyInfoReply {
@@ -173,10 +173,10 @@ impl Connection {
     }
 
     pub(crate) fn list_tokens(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.call.seen)?;
+        self.engine.read_barrier(self.header.seen)?;
         // The state's clock stands still while nothing changes.
         let now = (self.engine.clock)();
-        let tokens = self.glance(|state| {
+        let tokens = self.read_state(|state| {
             let holds_ms = u64::from(state.token_timeouts().generated) * 1000;
             let shown = |token: &quorum::Token| {
                 let end = token.created_ms + holds_ms;
@@ -203,9 +203,9 @@ impl Connection {
     }
 
     pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.call.seen)?;
+        self.engine.read_barrier(self.header.seen)?;
         let (values, timeouts) =
-            self.glance(|state| (state.quorum_values(), state.token_timeouts()));
+            self.read_state(|state| (state.quorum_values(), state.token_timeouts()));
         let quorum::QuorumValues { user, quorum, cluster } = values;
         let quorum::TokenTimeouts { generated, approved } = timeouts;
         let timeouts = Some(SetTokenTimeouts { generated, approved });
@@ -288,7 +288,7 @@ impl Connection {
         client_public_key: &[u8],
         seconds: u64,
     ) -> Result<Vec<u8>, Error> {
-        let domain = self.glance(strongroom_vault::State::masking_domain);
+        let domain = self.read_state(strongroom_vault::State::masking_domain);
         let about = (Service::Login, 0, Handle(0));
         let bare = quorum::approval_data(about, &[0; 16], name, seconds);
         let mac =
@@ -318,12 +318,12 @@ impl Connection {
     }
 
     pub(crate) fn trust_anchors(&mut self) -> Result<Outcome, Error> {
-        self.engine.read_barrier(self.call.seen)?;
+        self.engine.read_barrier(self.header.seen)?;
         Ok(self.trust_anchors_of(|_| true))
     }
 
     fn trust_anchors_of(&mut self, wanted: impl Fn(u32) -> bool) -> Outcome {
-        let reply = self.glance(|state| TrustAnchorsReply {
+        let reply = self.read_state(|state| TrustAnchorsReply {
             anchors: (state.trust_anchors().filter(|(reference, _)| wanted(*reference)))
                 .map(|(reference, pem)| TrustAnchor { reference, certificate: pem.to_owned() })
                 .collect(),
@@ -395,7 +395,7 @@ impl Connection {
         }
         let anchor = self.channel.anchor;
         let from = address_of(&self.channel);
-        let why = self.glance(|state| {
+        let why = self.read_state(|state| {
             let certified = match anchor {
                 Some(anchor) => state.trust_anchors().any(|(reference, _)| reference == anchor),
                 None => !state.mtls_enforced(),

@@ -134,10 +134,10 @@ impl TicketIssuer {
     }
 
     /// The MAC over a login's challenge, which only this cluster's HSMs can make.
-    pub(crate) fn challenge(&self, said: &[u8]) -> Result<[u8; 16], Error> {
+    pub(crate) fn challenge(&self, message: &[u8]) -> Result<[u8; 16], Error> {
         let key = self.0.ticket(self.0.epoch()).ok_or(Error::Bug("no newest ticket key"))?;
         let key = symmetric::derive(key.as_bytes(), b"strongroom challenge 1");
-        let mac = symmetric::hmac_sha256(key.as_bytes(), said);
+        let mac = symmetric::hmac_sha256(key.as_bytes(), message);
         mac.first_chunk().copied().ok_or(Error::Bug("MAC"))
     }
 

@@ -31,7 +31,7 @@ impl Connection {
             return Err(Error::arguments("a token's label has 32 bytes, blank-padded"));
         }
         let label = request.label.clone();
-        let command = if self.glance(State::phase) == Phase::Uninitialized {
+        let command = if self.read_state(State::phase) == Phase::Uninitialized {
             let so_verifier = self.new_verifier(&request.so_pin)?;
             Command::InitToken { label, so_verifier, so_epoch: 0 }
         } else {
@@ -44,7 +44,7 @@ impl Connection {
         self.change(command)?;
         self.engine.clients.destroy_objects_where(|_| true);
         self.engine.contents.retain(|_, _| false);
-        self.hot.clear();
+        self.authorizations.clear();
         Ok(())
     }
 
@@ -64,7 +64,7 @@ impl Connection {
     pub(crate) fn token_info(&mut self) -> Result<Outcome, Error> {
         let cloudhsm = self.personality() == Personality::CloudHsm;
         let own = self.engine.identity.hsm_id.clone();
-        let info = self.glance(|state| {
+        let info = self.read_state(|state| {
             // A local HSM is alone and has no member record.
             let mut serial_number = state.serial_number().map_or(own, str::to_owned);
             serial_number.truncate(serial_number.floor_char_boundary(SERIAL_BYTES_MAX));

@@ -119,8 +119,8 @@ impl Connection {
     /// Everybody may know the users (cloudhsm-cli `user list` needs no login).
     pub(crate) fn list_users(&mut self) -> Result<message::Outcome, Error> {
         // The list must miss no user.
-        self.engine.read_barrier(self.call.seen)?;
-        let users = self.glance(|state| {
+        self.engine.read_barrier(self.header.seen)?;
+        let users = self.read_state(|state| {
             state
                 .users()
                 .map(|user| UserReply {
@@ -175,7 +175,7 @@ impl Connection {
     /// A verifier for a new password that keeps the rules.
     pub(crate) fn new_verifier(&mut self, password: &[u8]) -> Result<PasswordVerifier, Error> {
         password::check_rules(self.personality(), password)?;
-        self.engine.passwords.turn()?.verifier(password)
+        self.engine.passwords.permit()?.verifier(password)
     }
 
     /// Whether the vault allows an action, before work is done for it.

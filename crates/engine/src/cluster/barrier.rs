@@ -9,7 +9,7 @@ use std::time::Duration;
 use strongroom_vault::{LogIndex, ReplicationError, WaitCondition};
 
 /// Longer than two barriers take.
-const PATIENCE: Duration = Duration::from_secs(4);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The threads that wait, and for which barrier.
 #[derive(Default)]
@@ -82,7 +82,7 @@ impl ReadBarriers {
                 let progress = self.progress();
                 !progress.running || progress.ended(wanted)
             };
-            if !self.ended.wait(PATIENCE, ready) {
+            if !self.ended.wait(BARRIER_TIMEOUT, ready) {
                 return Err(ReplicationError::NoQuorum);
             }
         }

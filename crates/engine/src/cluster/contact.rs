@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::error::Error;
 
 /// How long a request waits for the entries that it saw or made to be durable here.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for entries that a client has seen elsewhere, before asking the majority.
 const LAG_MAX: Duration = Duration::from_millis(100);
 
@@ -103,7 +103,7 @@ impl Engine {
             Err(error) => return Err(error.into()),
         }
         if shared.durable() < seen {
-            self.seen_and_lost(seen);
+            self.note_lost_entry(seen);
         }
         Ok(())
     }
@@ -117,7 +117,7 @@ impl Engine {
         // A cut-off HSM will not catch up soon, so send the client elsewhere at once. Entries that are already applied
         // will reach its disk.
         let known = shared.read().applied() >= index;
-        let patience = if known || !self.is_cut_off() { PATIENCE } else { Duration::ZERO };
-        if shared.wait(index, patience) { Ok(()) } else { Err(Error::Behind) }
+        let timeout = if known || !self.is_cut_off() { CATCH_UP_TIMEOUT } else { Duration::ZERO };
+        if shared.wait(index, timeout) { Ok(()) } else { Err(Error::Behind) }
     }
 }

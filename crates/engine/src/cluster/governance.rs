@@ -21,7 +21,7 @@ use crate::keys::rules;
 impl Connection {
     /// The HSMs that serve clients.
     pub(crate) fn topology(&mut self) -> Outcome {
-        let reply = self.glance(|state| TopologyReply {
+        let reply = self.read_state(|state| TopologyReply {
             version: state.topology_version().0,
             hsms: serving(state)
                 .map(|member| TopologyHsm {
@@ -55,7 +55,7 @@ impl Connection {
         let standings = self.engine.host.standings();
         let contact = self.engine.replicator.contact();
         let lost = self.engine.lost_entries();
-        let reply = self.glance(|state| ClusterInfoReply {
+        let reply = self.read_state(|state| ClusterInfoReply {
             members: state.members().map(|member| member_info(member, &standings)).collect(),
             join_policy: Some(wire_policy(state.join_policy())),
             waiting: state
@@ -195,7 +195,7 @@ pub(crate) fn hsms_and_zone(state: &State, hsm_id: &str) -> (u32, String) {
 }
 
 fn member_info(member: &Member, standings: &[RaftStatus]) -> MemberInfo {
-    let standing = standings.iter().find(|standing| standing.node == member.node);
+    let status = standings.iter().find(|status| status.node == member.node);
     MemberInfo {
         hsm_id: member.hsm_id.clone(),
         node: member.node.0,
@@ -204,8 +204,8 @@ fn member_info(member: &Member, standings: &[RaftStatus]) -> MemberInfo {
         zone: member.zone.clone(),
         fingerprint: member.fingerprint().to_vec(),
         witness: member.witness,
-        role: standing.map_or(MemberRole::Learner, |standing| standing.role).into(),
-        lag: standing.map_or(0, |standing| standing.lag),
+        role: status.map_or(MemberRole::Learner, |status| status.role).into(),
+        lag: status.map_or(0, |status| status.lag),
     }
 }
 
@@ -266,7 +266,7 @@ fn warnings(
         }
         _ => {}
     }
-    let known = |node: NodeId| standings.iter().any(|standing| standing.node == node);
+    let known = |node: NodeId| standings.iter().any(|status| status.node == node);
     if !standings.is_empty() {
         for member in state.members().filter(|member| !known(member.node)) {
             warnings.push(format!("{} has no part in agreement", member.hsm_id));

@@ -81,7 +81,7 @@ impl Connection {
 
     pub(crate) fn security_domain(&mut self) -> Result<Outcome, Error> {
         self.may(&Action::Govern)?;
-        let reply = self.glance(|state| {
+        let reply = self.read_state(|state| {
             let Some(domain) = state.security_domain() else {
                 return SecurityDomainReply::default();
             };

@@ -34,7 +34,7 @@ impl Connection {
             return Err(Error::arguments("the nonce must have 8 to 64 bytes"));
         }
         // The attributes must not be older than the nonce.
-        self.engine.read_barrier(self.call.seen)?;
+        self.engine.read_barrier(self.header.seen)?;
         if self.engine.is_cut_off() {
             return Err(self.engine.no_change());
         }
@@ -48,7 +48,7 @@ impl Connection {
         }
         let spki = object.content(self)?.key()?.to_spki().ok_or(Error::Bug("no public half"))?;
         let (cluster_id, join_policy) =
-            self.glance(|state| (state.cluster_id().to_owned(), join_policy(state)));
+            self.read_state(|state| (state.cluster_id().to_owned(), join_policy(state)));
 
         let mut claims = KeyClaims::default();
         claims.bytes(Claim::NONCE, &request.nonce);

@@ -157,7 +157,7 @@ impl Connection {
     ) -> Result<Key, Error> {
         let mut params = || template::require(public, CKA_EC_PARAMS, "CKA_EC_PARAMS");
         Ok(match mechanism.kind {
-            MechanismKind::GenerateRsa => generate_rsa(public, self.takes_weak())?,
+            MechanismKind::GenerateRsa => generate_rsa(public, self.allows_weak_keys())?,
             MechanismKind::GenerateEc => {
                 let params = params()?;
                 match Scheme::from_params(&params) {
@@ -261,7 +261,7 @@ impl Connection {
         &mut self,
         metas: &[&ObjectMetadata],
     ) -> Result<Option<Vec<Handle>>, Error> {
-        let sequence = self.call.sequence;
+        let sequence = self.header.sequence;
         if sequence == 0 {
             return Ok(None);
         }
@@ -341,7 +341,7 @@ impl Connection {
                         version: 0,
                         meta,
                     },
-                    session: self.call.session,
+                    session: self.header.session,
                     login: self.login_id(),
                     content,
                 });
@@ -351,7 +351,7 @@ impl Connection {
             true => None,
             false => self.new_access()?,
         };
-        let call = self.call;
+        let call = self.header;
         let store = &self.client()?.objects;
         let session = if session.is_empty() {
             Vec::new()
@@ -359,7 +359,7 @@ impl Connection {
             store.add(call.sequence, call.lowest_unanswered, session)?
         };
         if let Err(error) = self.hand_out_made(&session) {
-            self.client()?.objects.unmake(call.sequence, &session);
+            self.client()?.objects.roll_back(call.sequence, &session);
             return Err(error);
         }
         if token.is_empty() {
@@ -374,7 +374,7 @@ impl Connection {
             Ok(_) => return Err(Error::Bug("creation")),
             Err(error) => {
                 // If one half of a pair fails, undo the other.
-                self.client()?.objects.unmake(call.sequence, &session);
+                self.client()?.objects.roll_back(call.sequence, &session);
                 return Err(error);
             }
         };
@@ -387,19 +387,20 @@ impl Connection {
 
 impl Connection {
     /// Whether this is a token for generic programs, whose tests have keys that are too weak for anything new.
-    pub(crate) fn takes_weak(&self) -> bool {
+    pub(crate) fn allows_weak_keys(&self) -> bool {
         self.personality() == Personality::Token && !self.engine.identity.fips_mode
     }
 
     /// The smallest RSA modulus here, in bits.
     pub(crate) fn rsa_bits_min(&self) -> u32 {
-        if self.takes_weak() { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN }
+        if self.allows_weak_keys() { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN }
     }
 
     /// Short RSA keys and two-key triple-DES are for generic programs only.
     fn check_sizes(&self, objects: &[PendingObject]) -> Result<(), Error> {
         let least = self.rsa_bits_min();
-        if !self.takes_weak() && objects.iter().any(|new| new.meta.key_type == Some(CKK_DES2)) {
+        if !self.allows_weak_keys() && objects.iter().any(|new| new.meta.key_type == Some(CKK_DES2))
+        {
             return Err(Error::caller(
                 CKR_TEMPLATE_INCONSISTENT,
                 "CKK_DES2 is too weak a key type",

@@ -18,7 +18,7 @@ use crate::error::Error;
 const WANTED_MIN: u64 = 64;
 const WANTED_MAX: u64 = 65_536;
 /// How long a thread waits while another one leases a block.
-const PATIENCE: Duration = Duration::from_secs(4);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The blocks that this HSM has.
 #[derive(Default)]
@@ -92,11 +92,11 @@ impl UseLease {
             if self.take_here((engine.clock)()) {
                 return Ok(());
             }
-            match self.turn() {
+            match self.try_acquire() {
                 Some(_turn) => self.renew(engine, policy)?,
                 None => {
                     let free = || !self.busy.load(Ordering::Acquire);
-                    if !self.settled.wait(PATIENCE, free) {
+                    if !self.settled.wait(LEASE_TIMEOUT, free) {
                         return Err(ReplicationError::NoQuorum.into());
                     }
                 }
@@ -119,7 +119,7 @@ impl UseLease {
         taken
     }
 
-    fn turn(&self) -> Option<LeaseGuard<'_>> {
+    fn try_acquire(&self) -> Option<LeaseGuard<'_>> {
         // A guard must exist only for the winner: dropping one ends the turn.
         if self.busy.swap(true, Ordering::AcqRel) { None } else { Some(LeaseGuard(self)) }
     }
@@ -168,7 +168,7 @@ impl UseLease {
 
     /// Gives back the rest of the block.
     fn give_back(&self, engine: &Engine) -> Result<(), Error> {
-        let Some(_turn) = self.turn() else { return Ok(()) };
+        let Some(_turn) = self.try_acquire() else { return Ok(()) };
         let unused = self.left.swap(0, Ordering::AcqRel);
         self.wanted.store(WANTED_MIN, Ordering::Relaxed);
         if unused > 0 {
@@ -180,7 +180,7 @@ impl UseLease {
 
 impl Engine {
     /// Returns the blocks that were idle since the last call, or all if this HSM is stopping.
-    pub(crate) fn settle_leases(&self) {
+    pub(crate) fn release_idle_leases(&self) {
         let all: Vec<Arc<UseLease>> = self.leases.lock().values().map(Arc::clone).collect();
         for lease in all {
             let idle = !lease.used.swap(false, Ordering::Relaxed);

@@ -246,9 +246,9 @@ pub(crate) fn cut_to_length(
     given: &[Attribute],
     bytes: &mut SecretBytes,
 ) -> Result<(), Error> {
-    let said = given.iter().find(|attribute| attribute.kind == CKA_VALUE_LEN);
-    let length = match said {
-        Some(said) => usize::try_from(ulong(&said.value, "CKA_VALUE_LEN")?).ok(),
+    let declared = given.iter().find(|attribute| attribute.kind == CKA_VALUE_LEN);
+    let length = match declared {
+        Some(declared) => usize::try_from(ulong(&declared.value, "CKA_VALUE_LEN")?).ok(),
         None => meta.key_type.and_then(strongroom_crypto::fixed_length),
     };
     if let Some(length) = length

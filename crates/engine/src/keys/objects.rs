@@ -44,7 +44,7 @@ impl VisibleObject {
     pub(crate) fn content(&self, connection: &mut Connection) -> Result<Arc<ObjectContent>, Error> {
         match self {
             Self::Token(object) => {
-                let domain = connection.glance(State::masking_domain);
+                let domain = connection.read_state(State::masking_domain);
                 // The blob exists once the index that we saw is durable.
                 connection.engine.wait(connection.saw)?;
                 connection.engine.content(&domain, object)
@@ -95,7 +95,7 @@ impl Connection {
             return Ok(found);
         }
         self.leave_batch()?;
-        self.engine.read_barrier(self.call.seen)?;
+        self.engine.read_barrier(self.header.seen)?;
         self.view(look)?.ok_or_else(|| Refusal::no_such_object().into())
     }
 
@@ -145,7 +145,7 @@ impl Connection {
     /// unless the object has gone meanwhile.
     fn owner_name(&mut self, object: &VisibleObject) -> Vec<u8> {
         let owner = object.record().owner;
-        self.glance(|state| state.user(owner).map(|user| user.name.clone().into_bytes()))
+        self.read_state(|state| state.user(owner).map(|user| user.name.clone().into_bytes()))
             .unwrap_or_default()
     }
 
@@ -264,8 +264,8 @@ impl Connection {
                 self.make_of(meta, &session.content)?
             }
         };
-        let became = self.client()?.objects.became(session, made);
-        self.hand_out(&ClientCopy::Became(became))?;
+        let alias = self.client()?.objects.alias(session, made);
+        self.hand_out(&ClientCopy::Alias(alias))?;
         create::object_reply(&[made])
     }
 
@@ -275,7 +275,7 @@ impl Connection {
         if !handle.is_session() && self.already_done()? {
             return Ok(());
         }
-        let RequestHeader { sequence, lowest_unanswered, .. } = self.call;
+        let RequestHeader { sequence, lowest_unanswered, .. } = self.header;
         let object = match self.object(handle) {
             Err(_) if handle.is_session() && self.client()?.objects.destroyed_by(sequence) => {
                 return Ok(());
@@ -296,14 +296,14 @@ impl Connection {
                 }
             }
         }
-        self.hot.forget(handle);
+        self.authorizations.forget(handle);
         Ok(())
     }
 
     /// C_CloseSession: "all session objects created by the session are destroyed" (PKCS#11 2.40,
     /// 5.6).
     pub(crate) fn close_session(&mut self) {
-        let session = self.call.session;
+        let session = self.header.session;
         if let Some(client) = &self.client {
             client.objects.destroy_where(|object| object.session == session);
         }

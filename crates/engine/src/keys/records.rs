@@ -42,7 +42,7 @@ impl Connection {
     /// A local HSM has no operator who could raise its log's level, and no older peer. It raises the level when a user
     /// first needs records: until then, the released versions can still open its folder.
     fn raise_local_level(&mut self) -> Result<(), Error> {
-        if self.channel.local && self.glance(State::level) < LEVEL {
+        if self.channel.local && self.read_state(State::level) < LEVEL {
             self.view(|state, who| Ok(state.authorise(who, &Action::KeepRecords)?))?;
             self.engine.propose_own(Command::RaiseLevel { level: LEVEL })?;
         }
@@ -53,7 +53,7 @@ impl Connection {
         let ReadRecords { prefix, after, parent, max, fresh } = request;
         self.raise_local_level()?;
         if *fresh {
-            self.engine.read_barrier(self.call.seen)?;
+            self.engine.read_barrier(self.header.seen)?;
         }
         let max = (*max as usize).clamp(1, FIND_HANDLES_MAX);
         let time_ms = (self.engine.clock)();
@@ -146,7 +146,7 @@ impl Connection {
             AttributeFlags::MODIFIABLE | AttributeFlags::DESTROYABLE | AttributeFlags::COPYABLE,
             false,
         );
-        let (id, domain) = (create::object_id()?, self.glance(State::masking_domain));
+        let (id, domain) = (create::object_id()?, self.read_state(State::masking_domain));
         let blob = self.engine.masking.mask(&domain, id, &session.content)?;
         let object = NewObject { id, owner: session.object.owner, meta, blob };
         Ok(NewKey { number: key.number, ends_ms: key.ends_ms, object })

@@ -43,7 +43,7 @@ const FINGERPRINT_CONTEXT: &[u8] = b"strongroom masking key fingerprint 1\0";
 /// A parcel's lifetime, and the largest difference between two clusters' clocks, in milliseconds.
 const AGE_MS_MAX: u64 = 600_000;
 /// Objects looked at before the state may change again.
-const LOOKS_MAX: usize = 4096;
+const SCANNED_MAX: usize = 4096;
 
 /// The sealed content.
 #[derive(PartialEq, Message)]
@@ -110,7 +110,7 @@ impl Connection {
         self.only(Personality::CloudHsm, "a token has no clones")?;
         self.view(|_, who| who.user().map(drop).ok_or_else(Error::not_logged_in))?;
         let (domain, cluster_id) =
-            self.glance(|state| (state.masking_domain(), state.cluster_id().to_owned()));
+            self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
         let keys = self.engine.masking.fingerprints(&domain);
         let fingerprints = keys.into_values().map(Vec::from).collect();
         Ok(message::Outcome::MaskingKeys(MaskingKeysReply { fingerprints, cluster_id }))
@@ -141,7 +141,7 @@ impl Connection {
         let time_ms = (self.engine.clock)();
         let body =
             ReplicationPayload { cluster_id: request.cluster_id.clone(), time_ms, key, user };
-        let domain = self.glance(State::masking_domain);
+        let domain = self.read_state(State::masking_domain);
         let masked = self.engine.masking.pack(&domain, &request.fingerprints, &body)?;
         if masked.len() > limits::DATA_BYTES_MAX {
             return Err(Error::caller(CKR_DATA_LEN_RANGE, "the key is too long to be replicated"));
@@ -223,7 +223,7 @@ impl Connection {
             None => {}
         }
         let (domain, cluster_id) =
-            self.glance(|state| (state.masking_domain(), state.cluster_id().to_owned()));
+            self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
         let body = self.engine.masking.unpack(&domain, &request.masked)?;
         let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
         if body.cluster_id != cluster_id || age_ms > AGE_MS_MAX {
@@ -299,7 +299,7 @@ impl Engine {
         let mut after = Handle(0);
         loop {
             let state = self.replicator.state().read();
-            let objects: Vec<&Object> = state.objects_after(after).take(LOOKS_MAX).collect();
+            let objects: Vec<&Object> = state.objects_after(after).take(SCANNED_MAX).collect();
             after = objects.last()?.handle;
             if let Some(object) = objects.iter().find(|object| object.id == id) {
                 return Some(object.handle);

@@ -22,7 +22,7 @@ use crate::keys::objects::VisibleObject;
 use crate::masking::content::ObjectContent;
 
 /// Objects looked at for a private key's public half before the state may change again.
-const LOOKS_MAX: usize = 4096;
+const SCANNED_MAX: usize = 4096;
 
 impl Connection {
     /// Rotates a key at its owner's request.
@@ -83,10 +83,10 @@ impl Connection {
         let Ok(client) = self.client() else { return Vec::new() };
         let handle = client.objects.resolve(handle);
         // Include a version that another HSM has just made.
-        if handle.is_session() || self.engine.read_barrier(self.call.seen).is_err() {
+        if handle.is_session() || self.engine.read_barrier(self.header.seen).is_err() {
             return Vec::new();
         }
-        self.glance(|state| state.other_versions(handle).collect())
+        self.read_state(|state| state.other_versions(handle).collect())
     }
 }
 
@@ -144,7 +144,7 @@ impl Engine {
             return Err(Error::arguments("rotate the private key: the public one goes with it"));
         }
         self.self_tested()?;
-        let key = another(old)?;
+        let key = generate_like(old)?;
         let public = match old.public_key() {
             Some(old) => self.public_half(&domain, object, &old)?.zip(key.public_key()),
             None => None,
@@ -185,7 +185,7 @@ impl Engine {
         loop {
             let (last, found) = {
                 let state = self.replicator.state().read();
-                let looked = state.objects_of_class_after(CKO_PUBLIC_KEY, after).take(LOOKS_MAX);
+                let looked = state.objects_of_class_after(CKO_PUBLIC_KEY, after).take(SCANNED_MAX);
                 let looked: Vec<&Object> = looked.collect();
                 let newest = |object: &&Object| state.is_newest_version(object.handle);
                 let found = looked.iter().copied().filter(alike).filter(newest).cloned();
@@ -206,7 +206,7 @@ impl Engine {
 }
 
 /// A new key of the same kind and size.
-fn another(old: &Key) -> Result<Key, Error> {
+fn generate_like(old: &Key) -> Result<Key, Error> {
     Ok(match old.kind() {
         KeyKind::Secret(key_type) => {
             strongroom_crypto::generate_secret(key_type, old.to_stored().len())?

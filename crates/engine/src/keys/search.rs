@@ -23,7 +23,7 @@ use crate::masking::content::ObjectContent;
 const UNSEALED_MAX: usize = 1024;
 
 /// Objects looked at before the state may change again: under a millisecond's worth.
-const LOOKS_MAX: usize = 4096;
+const SCANNED_MAX: usize = 4096;
 
 /// Objects whose attributes are read for a page before the state may change again.
 const BROUGHT_STEP: usize = 256;
@@ -68,7 +68,7 @@ impl Connection {
         }
         if after == Handle(0) || !request.kinds.is_empty() {
             // A search must miss nothing, and the client may cache its page, so start with a read barrier.
-            self.engine.read_barrier(self.call.seen)?;
+            self.engine.read_barrier(self.header.seen)?;
         }
         let mut page = self.page(&template, after, max, request.kinds)?;
         let more = page.is_full() || page.unsealed >= UNSEALED_MAX;
@@ -108,11 +108,11 @@ impl Connection {
             let kinds = &page.kinds;
             let wanted = if kinds.is_empty() { wanted } else { wanted.min(BROUGHT_STEP) };
             let (found, next) = self.view(|state, who| {
-                let (found, next) = state.find_step(who, template, after, wanted, LOOKS_MAX);
+                let (found, next) = state.find_step(who, template, after, wanted, SCANNED_MAX);
                 let found: Vec<(Handle, FoundAttributes, Option<Box<Object>>)> = found
                     .into_iter()
                     .map(|(object, body)| {
-                        let attributes = brought(state, who, object, kinds);
+                        let attributes = readable_attributes(state, who, object, kinds);
                         (object.handle, attributes, body.then(|| Box::new(object.clone())))
                     })
                     .collect();
@@ -166,7 +166,7 @@ impl Connection {
                     return (decided, FoundAttributes::default());
                 }
                 room -= 1;
-                (decided, brought(state, who, object, kinds))
+                (decided, readable_attributes(state, who, object, kinds))
             };
             Ok(objects.iter().map(|session| candidate(&session.object)).collect())
         })?;
@@ -200,7 +200,12 @@ impl Connection {
 }
 
 /// The metadata attributes that `who` may read.
-fn brought(state: &State, who: &Principal, object: &Object, kinds: &[u64]) -> FoundAttributes {
+fn readable_attributes(
+    state: &State,
+    who: &Principal,
+    object: &Object,
+    kinds: &[u64],
+) -> FoundAttributes {
     let mut found = FoundAttributes::default();
     for &kind in kinds {
         match state.read(who, object, kind) {

@@ -127,27 +127,29 @@ impl AuthorizationCache {
         index: LogIndex,
         session_changes: u64,
     ) -> Option<(Arc<ObjectContent>, &CachedAuthorization)> {
-        let hot = self.0.get(&handle)?;
-        let holds = hot.index == index
-            && hot.allowed.contains(function)
-            && (!handle.is_session() || hot.session_changes == session_changes);
+        let authorizations = self.0.get(&handle)?;
+        let holds = authorizations.index == index
+            && authorizations.allowed.contains(function)
+            && (!handle.is_session() || authorizations.session_changes == session_changes);
         if !holds {
             return None;
         }
-        Some((hot.content.upgrade()?, hot))
+        Some((authorizations.content.upgrade()?, authorizations))
     }
 
     /// Caches an authorisation, merged with others from the same index.
-    pub(crate) fn put(&mut self, handle: Handle, mut hot: CachedAuthorization) {
+    pub(crate) fn put(&mut self, handle: Handle, mut authorizations: CachedAuthorization) {
         if let Some(before) = self.0.get(&handle) {
-            if before.index == hot.index && before.session_changes == hot.session_changes {
-                hot.allowed = hot.allowed | before.allowed;
+            if before.index == authorizations.index
+                && before.session_changes == authorizations.session_changes
+            {
+                authorizations.allowed = authorizations.allowed | before.allowed;
             }
         } else if self.0.len() >= HOT_OBJECTS_MAX {
             // A connection that uses this many keys in turn gains little from its own cache.
             self.0.clear();
         }
-        self.0.insert(handle, hot);
+        self.0.insert(handle, authorizations);
     }
 
     pub(crate) fn forget(&mut self, handle: Handle) {
@@ -188,25 +190,25 @@ mod tests {
     #[test]
     fn a_permission_holds_at_its_index_and_for_its_functions_only() {
         let content = content();
-        let mut hot = AuthorizationCache::default();
+        let mut authorizations = AuthorizationCache::default();
         let at = |index, flags| {
             CachedAuthorization::new(&content, Arc::default(), flags, LogIndex(index), 0)
         };
-        hot.put(Handle(1), at(5, AttributeFlags::SIGN));
-        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(5), 0).is_some());
-        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(6), 0).is_none());
-        assert!(hot.get(Handle(1), AttributeFlags::DECRYPT, LogIndex(5), 0).is_none());
-        hot.put(Handle(1), at(5, AttributeFlags::DECRYPT));
-        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(5), 0).is_some());
-        hot.put(Handle(1), at(6, AttributeFlags::DECRYPT));
-        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(6), 0).is_none());
+        authorizations.put(Handle(1), at(5, AttributeFlags::SIGN));
+        assert!(authorizations.get(Handle(1), AttributeFlags::SIGN, LogIndex(5), 0).is_some());
+        assert!(authorizations.get(Handle(1), AttributeFlags::SIGN, LogIndex(6), 0).is_none());
+        assert!(authorizations.get(Handle(1), AttributeFlags::DECRYPT, LogIndex(5), 0).is_none());
+        authorizations.put(Handle(1), at(5, AttributeFlags::DECRYPT));
+        assert!(authorizations.get(Handle(1), AttributeFlags::SIGN, LogIndex(5), 0).is_some());
+        authorizations.put(Handle(1), at(6, AttributeFlags::DECRYPT));
+        assert!(authorizations.get(Handle(1), AttributeFlags::SIGN, LogIndex(6), 0).is_none());
     }
 
     #[test]
     fn a_connections_cache_keeps_no_key_alive() {
-        let mut hot = AuthorizationCache::default();
+        let mut authorizations = AuthorizationCache::default();
         let content = content();
-        hot.put(
+        authorizations.put(
             Handle(1),
             CachedAuthorization::new(
                 &content,
@@ -217,15 +219,15 @@ mod tests {
             ),
         );
         drop(content);
-        assert!(hot.get(Handle(1), AttributeFlags::SIGN, LogIndex(1), 0).is_none());
+        assert!(authorizations.get(Handle(1), AttributeFlags::SIGN, LogIndex(1), 0).is_none());
     }
 
     #[test]
     fn a_session_objects_permission_ends_with_any_change_of_the_clients_session_objects() {
         let content = content();
         let handle = Handle(Handle::SESSION_BIT | 1);
-        let mut hot = AuthorizationCache::default();
-        hot.put(
+        let mut authorizations = AuthorizationCache::default();
+        authorizations.put(
             handle,
             CachedAuthorization::new(
                 &content,
@@ -235,7 +237,7 @@ mod tests {
                 4,
             ),
         );
-        assert!(hot.get(handle, AttributeFlags::SIGN, LogIndex(1), 4).is_some());
-        assert!(hot.get(handle, AttributeFlags::SIGN, LogIndex(1), 5).is_none());
+        assert!(authorizations.get(handle, AttributeFlags::SIGN, LogIndex(1), 4).is_some());
+        assert!(authorizations.get(handle, AttributeFlags::SIGN, LogIndex(1), 5).is_none());
     }
 }

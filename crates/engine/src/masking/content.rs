@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_crypto::{Key, KeyKind, Scheme, SecretBytes};
 use strongroom_vault::attributes::Attribute;
-use strongroom_vault::guard::{AttackGuard, stands};
+use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::{AttributeFlags, ObjectMetadata};
 use zeroize::Zeroizing;
 
@@ -57,7 +57,7 @@ impl BoundMetadata {
             && self.key_type == meta.key_type
             && self.generated_by == meta.generated_by
             && (self.flags.0 ^ meta.flags.0) & IMMUTABLE_FLAGS.0 == 0
-            && (one_way || !stands(AttackGuard::OneWay))
+            && (one_way || !is_enforced(AttackGuard::OneWay))
     }
 }
 

@@ -18,7 +18,7 @@ const SETTLED_MS: u64 = 60_000;
 /// A pass that found something that this HSM could not change is repeated after this, in milliseconds.
 const AGAIN_MS: u64 = 10 * 60_000;
 /// Objects looked at in one step.
-pub(crate) const LOOKS_MAX: usize = 512;
+pub(crate) const SCANNED_MAX: usize = 512;
 
 /// How far the passes have come.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl Engine {
 
     /// Looks at the next objects and, on the leader, re-masks those whose blob is from an older epoch. Called by
     /// housekeeping alone.
-    pub(crate) fn remask_step(&self, looks_max: usize) -> Result<(), Error> {
+    pub(crate) fn remask_step(&self, scanned_max: usize) -> Result<(), Error> {
         let epoch = self.masking.newest_epoch();
         if epoch <= 1 {
             return Ok(());
@@ -77,17 +77,17 @@ impl Engine {
         }
         if !progress.done && now_ms >= progress.pause_until_ms {
             // If this fails, the same objects are looked at again.
-            progress = self.look(progress, now_ms, looks_max)?;
+            progress = self.scan(progress, now_ms, scanned_max)?;
         }
         *self.remasking.progress() = progress;
         Ok(())
     }
 
-    fn look(
+    fn scan(
         &self,
         mut progress: RemaskProgress,
         now_ms: u64,
-        looks_max: usize,
+        scanned_max: usize,
     ) -> Result<RemaskProgress, Error> {
         if progress.after == Handle(0) {
             progress.pass_began_ms = now_ms;
@@ -95,7 +95,7 @@ impl Engine {
         }
         let (domain, objects) = {
             let state = self.replicator.state().read();
-            let objects = state.objects_after(progress.after).take(looks_max).cloned();
+            let objects = state.objects_after(progress.after).take(scanned_max).cloned();
             (State::masking_domain(&state), objects.collect::<Vec<Object>>())
         };
         let leads = self.replicator.leads();

@@ -58,7 +58,7 @@ impl Connection {
     /// The functions that a mechanism has here.
     pub(crate) fn offered(&self, mechanism: &Mechanism) -> u64 {
         match mechanism {
-            weak if weak.weak && !self.takes_weak() => 0,
+            weak if weak.weak && !self.allows_weak_keys() => 0,
             other if self.engine.identity.fips_mode => other.flags & !other.not_fips,
             other => other.flags,
         }
@@ -243,31 +243,31 @@ impl Connection {
         let handle = Handle(handle);
         let actor = self.actor();
         if actor != self.hot_actor {
-            self.hot.clear();
+            self.authorizations.clear();
             self.hot_actor = actor;
         }
         let session_changes = self.client()?.objects.changes();
         let index = self.durable();
-        if let Some((content, hot)) =
-            self.hot.get(handle, purpose.permission, index, session_changes)
+        if let Some((content, authorizations)) =
+            self.authorizations.get(handle, purpose.permission, index, session_changes)
         {
-            check_key(purpose, mechanism, &hot.meta)?;
-            self.call.short = is_short(mechanism, &content, hot.terms.as_deref());
-            if !self.call.short {
+            check_key(purpose, mechanism, &authorizations.meta)?;
+            self.header.short = is_short(mechanism, &content, authorizations.terms.as_deref());
+            if !self.header.short {
                 self.leave_batch()?;
             }
-            if let Some(terms) = &hot.terms {
+            if let Some(terms) = &authorizations.terms {
                 terms.check(&self.engine, mechanism.number, purpose.permission)?;
                 terms.count(&self.engine)?;
             }
             return Ok((mechanism, content));
         }
-        let (content, hot) = self
+        let (content, authorizations) = self
             .authorise(purpose, mechanism, handle)
             .map_err(|error| error.renamed(CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID))
             .map_err(|error| error.renamed(CKR_KEY_HANDLE_INVALID, purpose.handle_invalid))?;
-        if let Some(hot) = hot {
-            self.hot.put(handle, hot);
+        if let Some(authorizations) = authorizations {
+            self.authorizations.put(handle, authorizations);
         }
         Ok((mechanism, content))
     }
@@ -297,8 +297,8 @@ impl Connection {
             terms.check(&self.engine, mechanism.number, flag)?;
         }
         let content = object.content(self)?;
-        self.call.short = !quorum && is_short(mechanism, &content, terms.as_deref());
-        if !self.call.short {
+        self.header.short = !quorum && is_short(mechanism, &content, terms.as_deref());
+        if !self.header.short {
             self.leave_batch()?;
         }
         if quorum {
@@ -311,8 +311,8 @@ impl Connection {
             return Ok((content, None));
         }
         let meta = Arc::new(object.meta().clone());
-        let hot = CachedAuthorization::new(&content, meta, flag, index, session_changes);
-        Ok((content, Some(hot.under(terms))))
+        let authorizations = CachedAuthorization::new(&content, meta, flag, index, session_changes);
+        Ok((content, Some(authorizations.under(terms))))
     }
 }
 

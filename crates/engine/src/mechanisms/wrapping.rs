@@ -75,7 +75,7 @@ impl Connection {
         }
         self.may(&Action::Wrap { wrapping: wrapping.record(), target: target.record() })?;
         let leaves = target.record().handle;
-        if self.glance(|state| state.needs_quorum(Service::KeyManagement, leaves)) {
+        if self.read_state(|state| state.needs_quorum(Service::KeyManagement, leaves)) {
             self.use_approval(Service::KeyManagement, leaves)?;
         }
         let content = target.content(self).map_err(invalid)?;
@@ -116,7 +116,7 @@ impl Connection {
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
         operations::check_length(&request.wrapped, CKR_WRAPPED_KEY_LEN_RANGE)?;
         let key = self.object(Handle(request.wrapping_handle))?;
-        if tells_of_altered(mechanism.kind) {
+        if detects_tampering(mechanism.kind) {
             self.must_decrypt(&key)?;
         }
         let given = template::attributes(request.template.take())?;
@@ -162,7 +162,7 @@ impl Connection {
 
     /// Refuses a wrapping mechanism that could serve to decrypt, unless the key may decrypt anyway.
     fn must_decrypt(&mut self, key: &VisibleObject) -> Result<(), Error> {
-        if !guard::stands(AttackGuard::Oracles) {
+        if !guard::is_enforced(AttackGuard::Oracles) {
             return Ok(());
         }
         self.may(&Action::Use { object: key.record(), flag: AttributeFlags::DECRYPT })
@@ -172,7 +172,7 @@ impl Connection {
 /// Whether unwrapping an altered ciphertext leaks its content. Without authentication, the padding, the length or the
 /// resulting key does (Vaudenay, EUROCRYPT 2002; against tokens: Bardou and others, CRYPTO 2012). RSA PKCS #1 v1.5 does
 /// not: its wrong padding gives another key.
-fn tells_of_altered(operation: MechanismKind) -> bool {
+fn detects_tampering(operation: MechanismKind) -> bool {
     !matches!(
         operation,
         MechanismKind::AesGcm

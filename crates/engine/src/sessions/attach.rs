@@ -34,7 +34,7 @@ impl Connection {
         self.level = Some(level);
         tracing::debug!(peer = %self.channel.peer, client = ?hello.client_name, "hello");
         let hsm_id = self.engine.identity.hsm_id.clone();
-        let (cluster_id, phase, personality, (hsms, zone)) = self.glance(|state| {
+        let (cluster_id, phase, personality, (hsms, zone)) = self.read_state(|state| {
             let place = hsms_and_zone(state, &hsm_id);
             (state.cluster_id().to_owned(), state.phase(), state.personality(), place)
         });
@@ -73,7 +73,7 @@ impl Connection {
         let claim = if attach.ticket.is_empty() {
             None
         } else {
-            let domain = self.glance(State::masking_domain);
+            let domain = self.read_state(State::masking_domain);
             let claim = self
                 .engine
                 .tickets
@@ -83,7 +83,7 @@ impl Connection {
             let (who, client_key) = match self.login_of(claim.login) {
                 // It may have been opened a moment ago, by way of another HSM.
                 Err(_) => {
-                    self.engine.read_barrier(self.call.seen)?;
+                    self.engine.read_barrier(self.header.seen)?;
                     self.await_login(claim.login)?
                 }
                 known => known?,
@@ -120,15 +120,15 @@ impl Connection {
             let known = self.login_of(login);
             let left_ms = until_ms.saturating_sub(engine.running_clock.monotonic_ms());
             if known.is_err()
-                && login.began_apart()
-                && engine.apart.login(login).is_none()
+                && login.began_cut_off()
+                && engine.partition_logins.login(login).is_none()
                 && engine.is_cut_off()
-                && self.glance(|state| state.members().count() > 1)
+                && self.read_state(|state| state.members().count() > 1)
             {
                 // The HSM that gave it still knows it, so the client must keep it and go back there.
                 return Err(engine.no_change());
             }
-            if known.is_ok() || !login.began_apart() || engine.is_cut_off() || left_ms == 0 {
+            if known.is_ok() || !login.began_cut_off() || engine.is_cut_off() || left_ms == 0 {
                 return known;
             }
             let next = LogIndex(self.durable().0 + 1);
@@ -141,10 +141,18 @@ impl Connection {
     /// A login's user, and the client key that opened it.
     fn login_of(&mut self, login: LoginId) -> Result<(Principal, Option<[u8; 32]>), Error> {
         let engine = Arc::clone(&self.engine);
-        self.glance(|state| {
-            let who = engine.apart.principal(state, Actor::Login(login))?;
+        self.read_state(|state| {
+            let who = engine.partition_logins.principal(state, Actor::Login(login))?;
             let known = state.login(login).map(|known| known.client_key);
-            Ok((who, known.or_else(|| engine.apart.login(login).map(|apart| apart.client_key))))
+            Ok((
+                who,
+                known.or_else(|| {
+                    engine
+                        .partition_logins
+                        .login(login)
+                        .map(|partition_logins| partition_logins.client_key)
+                }),
+            ))
         })
     }
 
@@ -161,6 +169,6 @@ impl Connection {
         if let Some(client) = self.client.take() {
             self.engine.clients.detach(&client, (self.engine.clock)());
         }
-        self.hot.clear();
+        self.authorizations.clear();
     }
 }

@@ -19,9 +19,9 @@ impl Connection {
     /// # Errors
     /// CKR_DEVICE_MEMORY if the reply would be larger than a frame.
     pub(crate) fn hand_out(&mut self, kept: &ClientCopy) -> Result<(), Error> {
-        let domain = self.glance(State::masking_domain);
+        let domain = self.read_state(State::masking_domain);
         let client = self.client()?.id;
-        let object = self.engine.keeping.seal(client, domain, kept)?;
+        let object = self.engine.object_sealer.seal(client, domain, kept)?;
         let bytes: usize = self.handed_out.iter().map(|other| other.blob.len()).sum();
         if bytes + object.blob.len() > limits::SESSION_OBJECT_BLOBS_BYTES_MAX {
             return Err(Error::caller(
@@ -43,11 +43,11 @@ impl Connection {
             return;
         }
         let Some(client) = self.client.clone() else { return };
-        let epoch = self.engine.keeping.epoch();
+        let epoch = self.engine.object_sealer.epoch();
         let room = limits::SESSION_OBJECT_BLOBS_BYTES_MAX;
         let room = room.saturating_sub(outcome.map_or(0, Outcome::encoded_len));
         for _ in 0..GIVEN_ANEW_MAX {
-            let Some(kept) = client.objects.to_give(epoch) else {
+            let Some(kept) = client.objects.next_to_resend(epoch) else {
                 self.given_anew = Some(durable);
                 return;
             };
@@ -85,18 +85,18 @@ impl Connection {
         self.client()?.objects.forget(&request.destroyed);
         self.engine.self_tested()?;
         let newest = request.objects.iter().filter_map(epoch_of).max();
-        if newest > Some(self.engine.keeping.epoch()) {
+        if newest > Some(self.engine.object_sealer.epoch()) {
             // Another HSM had the new secrets first.
-            self.engine.catch_up(self.call.seen)?;
+            self.engine.catch_up(self.header.seen)?;
         }
         let login = self.login_id();
         // Refused if the login has ended.
         let domain = self.view(|state, _| Ok(state.masking_domain()))?;
         let holder = BlobBinding { client: self.client()?.id, login, domain };
         let mut restored = Vec::with_capacity(request.objects.len());
-        let keeping = &self.engine.keeping;
-        for object in request.objects.iter().filter(|object| !keeping.is_lost(object)) {
-            restored.push(self.engine.keeping.open(holder, object)?);
+        let object_sealer = &self.engine.object_sealer;
+        for object in request.objects.iter().filter(|object| !object_sealer.is_lost(object)) {
+            restored.push(self.engine.object_sealer.open(holder, object)?);
         }
         self.client()?.objects.restore(restored)
     }

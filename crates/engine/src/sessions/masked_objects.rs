@@ -45,7 +45,7 @@ struct SessionObjectPayload {
     content: Option<mask::MaskedPayload>,
     /// The token object that it has become; then there is nothing else.
     #[prost(uint64, optional, tag = "5")]
-    became: Option<u64>,
+    alias: Option<u64>,
 }
 
 impl std::fmt::Debug for SessionObjectPayload {
@@ -96,7 +96,7 @@ impl SessionObjectSealer {
     ) -> Result<message::SessionObject, Error> {
         let needs = match kept {
             ClientCopy::Object(kept) => kept.needs(),
-            ClientCopy::Became(became) => became.needs,
+            ClientCopy::Alias(alias) => alias.needs,
         };
         let (handle, version) = (kept.handle(), kept.version());
         let epoch = self.0.epoch();
@@ -205,10 +205,10 @@ pub(crate) fn encode(kept: &ClientCopy) -> Zeroizing<Vec<u8>> {
             login: kept.login.map_or(0, |login| login.0),
             meta: codec::encode_meta(&kept.object.meta),
             content: Some(mask::encode(&kept.content)),
-            became: None,
+            alias: None,
         },
-        ClientCopy::Became(became) => {
-            SessionObjectPayload { became: Some(became.token.0), ..SessionObjectPayload::default() }
+        ClientCopy::Alias(alias) => {
+            SessionObjectPayload { alias: Some(alias.token.0), ..SessionObjectPayload::default() }
         }
     };
     Zeroizing::new(body.encode_to_vec())
@@ -226,10 +226,10 @@ pub(crate) fn decode(
         return None;
     }
     let version = given.version;
-    if let Some(token) = body.became {
+    if let Some(token) = body.alias {
         let token = Handle(token);
         return (!token.is_session() && given.session == 0)
-            .then_some(ClientCopy::Became(HandleAlias { handle, token, version, needs }));
+            .then_some(ClientCopy::Alias(HandleAlias { handle, token, version, needs }));
     }
     let meta = codec::decode_meta(&body.meta).ok()?;
     let content = mask::decode(body.content?).ok()?;
@@ -262,7 +262,7 @@ mod tests {
     const HOLDER: BlobBinding =
         BlobBinding { client: ClientId([1; 16]), login: Some(LoginId(7)), domain: [2; 16] };
 
-    fn keeping(ticket: u8) -> SessionObjectSealer {
+    fn object_sealer(ticket: u8) -> SessionObjectSealer {
         SessionObjectSealer::new(Arc::new(EngineSecrets {
             masking: SecretBytes::new(vec![0; 32]),
             ticket: SecretBytes::new(vec![ticket; 32]),
@@ -295,11 +295,11 @@ mod tests {
     }
 
     fn seal(kept: &ClientCopy) -> message::SessionObject {
-        keeping(1).seal(HOLDER.client, HOLDER.domain, kept).unwrap()
+        object_sealer(1).seal(HOLDER.client, HOLDER.domain, kept).unwrap()
     }
 
     fn opens(holder: BlobBinding, given: &message::SessionObject) -> bool {
-        match keeping(1).open(holder, given) {
+        match object_sealer(1).open(holder, given) {
             Ok(_) => true,
             Err(error) => {
                 assert_eq!(error.ckr(), CKR_OBJECT_HANDLE_INVALID);
@@ -313,7 +313,7 @@ mod tests {
         for flags in [AttributeFlags::PRIVATE, AttributeFlags(0)] {
             let kept = object(flags);
             let (ClientCopy::Object(was), ClientCopy::Object(is)) =
-                (&kept, &keeping(1).open(HOLDER, &seal(&kept)).unwrap())
+                (&kept, &object_sealer(1).open(HOLDER, &seal(&kept)).unwrap())
             else {
                 panic!("no object")
             };
@@ -321,15 +321,15 @@ mod tests {
             assert_eq!((was.session, was.login), (is.session, is.login));
             assert!(mask::encode(&was.content) == mask::encode(&is.content));
         }
-        let became = HandleAlias {
+        let alias = HandleAlias {
             handle: Handle(Handle::SESSION_BIT | 5),
             token: Handle::FIRST,
             version: 2,
             needs: HOLDER.login,
         };
-        let given = seal(&ClientCopy::Became(became));
+        let given = seal(&ClientCopy::Alias(alias));
         assert!(
-            matches!(keeping(1).open(HOLDER, &given), Ok(ClientCopy::Became(is)) if is == became)
+            matches!(object_sealer(1).open(HOLDER, &given), Ok(ClientCopy::Alias(is)) if is == alias)
         );
     }
 
@@ -341,7 +341,7 @@ mod tests {
         assert!(!opens(BlobBinding { login: Some(LoginId(8)), ..HOLDER }, &given));
         assert!(!opens(BlobBinding { login: None, ..HOLDER }, &given));
         assert!(!opens(BlobBinding { domain: [3; 16], ..HOLDER }, &given));
-        assert!(keeping(2).open(HOLDER, &given).is_err());
+        assert!(object_sealer(2).open(HOLDER, &given).is_err());
     }
 
     #[test]

@@ -62,21 +62,21 @@ pub(crate) struct HandleAlias {
 #[derive(Clone)]
 pub(crate) enum ClientCopy {
     Object(Arc<SessionObject>),
-    Became(HandleAlias),
+    Alias(HandleAlias),
 }
 
 impl ClientCopy {
     pub(crate) fn handle(&self) -> Handle {
         match self {
             Self::Object(kept) => kept.object.handle,
-            Self::Became(became) => became.handle,
+            Self::Alias(alias) => alias.handle,
         }
     }
 
     pub(crate) fn version(&self) -> u64 {
         match self {
             Self::Object(kept) => kept.object.version,
-            Self::Became(became) => became.version,
+            Self::Alias(alias) => alias.version,
         }
     }
 
@@ -84,7 +84,7 @@ impl ClientCopy {
     pub(crate) fn session(&self) -> u64 {
         match self {
             Self::Object(kept) => kept.session,
-            Self::Became(_) => 0,
+            Self::Alias(_) => 0,
         }
     }
 }
@@ -124,7 +124,7 @@ pub(crate) struct SessionObjects {
 struct SessionObjectTable {
     objects: BTreeMap<Handle, Arc<SessionObject>>,
     /// Session objects that became token objects keep their handle for this client.
-    became: BTreeMap<Handle, HandleAlias>,
+    alias: BTreeMap<Handle, HandleAlias>,
     /// The epoch and the last handle of the current resend.
     giving: (u64, Handle),
     /// The objects that recent requests made, by sequence, for retries. A destruction has an empty list.
@@ -160,7 +160,7 @@ impl SessionObjects {
 
     pub(crate) fn is_empty(&self) -> bool {
         let store = self.store();
-        store.objects.is_empty() && store.became.is_empty()
+        store.objects.is_empty() && store.alias.is_empty()
     }
 
     pub(crate) fn get(&self, handle: Handle) -> Option<Arc<SessionObject>> {
@@ -172,18 +172,18 @@ impl SessionObjects {
         if !handle.is_session() {
             return handle;
         }
-        self.store().became.get(&handle).map_or(handle, |became| became.token)
+        self.store().alias.get(&handle).map_or(handle, |alias| alias.token)
     }
 
     /// The client's copy of the object with this handle.
     pub(crate) fn kept(&self, handle: Handle) -> Option<ClientCopy> {
         let store = self.store();
-        let became = store.became.get(&handle).copied().map(ClientCopy::Became);
-        became.or_else(|| store.objects.get(&handle).cloned().map(ClientCopy::Object))
+        let alias = store.alias.get(&handle).copied().map(ClientCopy::Alias);
+        alias.or_else(|| store.objects.get(&handle).cloned().map(ClientCopy::Object))
     }
 
     /// The next object to resend for `epoch`. [`SessionObjects::given`] advances past it.
-    pub(crate) fn to_give(&self, epoch: u64) -> Option<ClientCopy> {
+    pub(crate) fn next_to_resend(&self, epoch: u64) -> Option<ClientCopy> {
         use std::ops::Bound::{Excluded, Unbounded};
         if self.given_in.load(Ordering::Acquire) == epoch {
             return None;
@@ -195,9 +195,8 @@ impl SessionObjects {
         let later = (Excluded(store.giving.1), Unbounded);
         let object =
             store.objects.range(later).next().map(|(_, o)| ClientCopy::Object(Arc::clone(o)));
-        let became =
-            store.became.range(later).next().map(|(_, became)| ClientCopy::Became(*became));
-        let next = object.into_iter().chain(became).min_by_key(ClientCopy::handle);
+        let alias = store.alias.range(later).next().map(|(_, alias)| ClientCopy::Alias(*alias));
+        let next = object.into_iter().chain(alias).min_by_key(ClientCopy::handle);
         if next.is_none() {
             self.given_in.store(epoch, Ordering::Release);
         }
@@ -266,14 +265,14 @@ impl SessionObjects {
         let mut store = self.store();
         let newer = |store: &SessionObjectTable, kept: &ClientCopy| {
             let present = store.objects.get(&kept.handle()).map(|present| present.object.version);
-            !store.became.contains_key(&kept.handle())
+            !store.alias.contains_key(&kept.handle())
                 && !store.destroyed.contains(kept.handle().0)
                 && present.is_none_or(|present| present < kept.version())
         };
         let kept: Vec<ClientCopy> = kept.into_iter().filter(|kept| newer(&store, kept)).collect();
         let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects");
-        let became = kept.iter().filter(|kept| matches!(kept, ClientCopy::Became(_))).count();
-        if store.became.len() + became > limits::SESSION_OBJECTS_MAX {
+        let alias = kept.iter().filter(|kept| matches!(kept, ClientCopy::Alias(_))).count();
+        if store.alias.len() + alias > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
         let is_new = |kept: &&ClientCopy| {
@@ -295,11 +294,11 @@ impl SessionObjects {
             }
             match kept {
                 ClientCopy::Object(kept) => drop(store.objects.insert(kept.object.handle, kept)),
-                ClientCopy::Became(became) => {
-                    if store.objects.remove(&became.handle).is_some() {
+                ClientCopy::Alias(alias) => {
+                    if store.objects.remove(&alias.handle).is_some() {
                         self.budget.count.fetch_sub(1, Ordering::Relaxed);
                     }
-                    store.became.insert(became.handle, became);
+                    store.alias.insert(alias.handle, alias);
                 }
             }
         }
@@ -308,7 +307,7 @@ impl SessionObjects {
     }
 
     /// Removes the objects of a request that then failed.
-    pub(crate) fn unmake(&self, sequence: u64, handles: &[Handle]) {
+    pub(crate) fn roll_back(&self, sequence: u64, handles: &[Handle]) {
         self.store().made.remove(&sequence);
         self.destroy_where(|object| handles.contains(&object.object.handle));
     }
@@ -327,17 +326,17 @@ impl SessionObjects {
     }
 
     /// Records that the object became `token`. Returns the client's new copy.
-    pub(crate) fn became(&self, object: &SessionObject, token: Handle) -> HandleAlias {
+    pub(crate) fn alias(&self, object: &SessionObject, token: Handle) -> HandleAlias {
         let handle = object.object.handle;
         let version = object.object.version + 1;
-        let became = HandleAlias { handle, token, version, needs: object.needs() };
+        let alias = HandleAlias { handle, token, version, needs: object.needs() };
         let mut store = self.store();
         if store.objects.remove(&handle).is_some() {
             self.budget.count.fetch_sub(1, Ordering::Relaxed);
         }
-        store.became.insert(handle, became);
+        store.alias.insert(handle, alias);
         self.changed();
-        became
+        alias
     }
 
     /// Whether the request `sequence` has destroyed its object when it was sent before.
@@ -472,10 +471,10 @@ mod tests {
         assert_eq!(present(6), Some(5));
         assert_eq!(objects.budget.count.load(Ordering::Relaxed), 2);
         let object = objects.get(Handle(Handle::SESSION_BIT | 5)).unwrap();
-        let became = objects.became(&object, Handle::FIRST);
+        let alias = objects.alias(&object, Handle::FIRST);
         objects.restore(vec![version(5, 9)]).unwrap();
         assert_eq!(present(5), None);
-        assert_eq!(objects.resolve(became.handle), Handle::FIRST);
+        assert_eq!(objects.resolve(alias.handle), Handle::FIRST);
         assert_eq!(objects.budget.count.load(Ordering::Relaxed), 1);
     }
 
@@ -484,8 +483,8 @@ mod tests {
         let objects = objects();
         objects.restore(vec![version(5, 0)]).unwrap();
         let handle = Handle(Handle::SESSION_BIT | 5);
-        let became = HandleAlias { handle, token: Handle::FIRST, version: 1, needs: None };
-        objects.restore(vec![ClientCopy::Became(became)]).unwrap();
+        let alias = HandleAlias { handle, token: Handle::FIRST, version: 1, needs: None };
+        objects.restore(vec![ClientCopy::Alias(alias)]).unwrap();
         assert!(objects.get(handle).is_none());
         assert_eq!(objects.resolve(handle), Handle::FIRST);
         assert_eq!(objects.budget.count.load(Ordering::Relaxed), 0);

@@ -127,9 +127,9 @@ fn what_is_unwrapped_or_decapsulated_may_leave_unless_the_template_says_otherwis
     let kwp = || mechanism(CKM_AES_KEY_WRAP_KWP);
     let wrapped = user.bytes(wrap(wrapping, kwp(), target));
     let (class, kind) = (number(CKO_SECRET_KEY), number(CKK_AES));
-    let said: [(u64, &[u8]); 2] = [(CKA_CLASS, &class), (CKA_KEY_TYPE, &kind)];
-    let stays = [&said[..], &[(CKA_EXTRACTABLE, FALSE)]].concat();
-    let key = user.object(unwrap(wrapping, kwp(), &wrapped, &said));
+    let declared: [(u64, &[u8]); 2] = [(CKA_CLASS, &class), (CKA_KEY_TYPE, &kind)];
+    let stays = [&declared[..], &[(CKA_EXTRACTABLE, FALSE)]].concat();
+    let key = user.object(unwrap(wrapping, kwp(), &wrapped, &declared));
     assert!(user.boolean(key, CKA_EXTRACTABLE));
     let key = user.object(unwrap(wrapping, kwp(), &wrapped, &stays));
     assert!(!user.boolean(key, CKA_EXTRACTABLE));
@@ -137,7 +137,7 @@ fn what_is_unwrapped_or_decapsulated_may_leave_unless_the_template_says_otherwis
     let set = number(CKP_ML_KEM_768);
     let (public, private) =
         user.pair(generate_pair(CKM_ML_KEM_KEY_PAIR_GEN, &[(CKA_PARAMETER_SET, &set)], &[]));
-    for (template_of, leaves) in [(&said[..], true), (&stays[..], false)] {
+    for (template_of, leaves) in [(&declared[..], true), (&stays[..], false)] {
         let sent = user.call(Operation::EncapsulateKey(message::EncapsulateKey {
             handle: public,
             mechanism: mechanism(CKM_ML_KEM),

@@ -104,7 +104,11 @@ fn another_users_objects_are_not_found() {
 }
 
 /// The attributes that a search returns.
-fn brought(client: &mut Client, kinds: &[u64], max: u32) -> Vec<(u64, message::FoundAttributes)> {
+fn readable_attributes(
+    client: &mut Client,
+    kinds: &[u64],
+    max: u32,
+) -> Vec<(u64, message::FoundAttributes)> {
     let mut all: Vec<(u64, message::FoundAttributes)> = Vec::new();
     loop {
         let after = all.last().map_or(0, |(handle, _)| *handle);
@@ -151,7 +155,7 @@ fn what_a_search_brings_is_what_would_be_read() {
         0x8765_4321,
     ];
     for max in [1, 3, 100] {
-        let found = brought(&mut alice, &kinds, max);
+        let found = readable_attributes(&mut alice, &kinds, max);
         assert_eq!(found.len(), 4, "pages of {max}");
         for (handle, attributes) in found {
             for (place, kind) in kinds.into_iter().enumerate() {
@@ -185,7 +189,7 @@ fn a_page_that_brings_much_is_short_and_the_next_one_goes_on() {
     let found = alice.call(Operation::FindObjects(find));
     let Ok(Some(Outcome::Found(page))) = found else { panic!("{found:?}") };
     assert!(page.more && page.handles.len() < made, "{} handles", page.handles.len());
-    assert_eq!(brought(&mut alice, &[CKA_LABEL, CKA_LABEL], 4096).len(), made);
+    assert_eq!(readable_attributes(&mut alice, &[CKA_LABEL, CKA_LABEL], 4096).len(), made);
     let kinds = vec![CKA_LABEL; strongroom_wire::limits::FOUND_KINDS_MAX + 1];
     let find = message::FindObjects { max: 1, kinds, ..Default::default() };
     let refused = alice.call(Operation::FindObjects(find)).map_err(|refused| refused.status);

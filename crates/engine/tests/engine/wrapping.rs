@@ -109,7 +109,7 @@ fn cbc_unwraps_what_others_wrapped_and_wraps_nothing() {
     let cbc = || with(CKM_AES_CBC, Parameter::Iv(vec![7; 16]));
     let value: Vec<u8> = (0..32).collect();
     let class = number(CKO_SECRET_KEY);
-    for (key_type, length, said) in
+    for (key_type, length, declared) in
         [(CKK_AES, 32, false), (CKK_AES, 24, true), (CKK_DES3, 24, false)]
     {
         let (key_type, value_length) = (number(key_type), number(length));
@@ -119,7 +119,7 @@ fn cbc_unwraps_what_others_wrapped_and_wraps_nothing() {
         let mut given = vec![(CKA_CLASS, &class[..]), (CKA_KEY_TYPE, &key_type)];
         let known = [&given[..], &[(CKA_VALUE, value)]].concat();
         let known = alice.object(create(&known));
-        if said {
+        if declared {
             given.push((CKA_VALUE_LEN, &value_length));
         }
         let unwrapped = alice.object(unwrap(key, cbc(), &wrapped, &given));

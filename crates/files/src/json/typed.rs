@@ -56,16 +56,16 @@ impl<'a> JsonNode<'a> {
     }
 
     fn note(&self, error: &Error) {
-        let mut words = error.to_string();
+        let mut message = error.to_string();
         if let Value::String(text) = self.value {
             // Serde quotes a string of the wrong type, which may be a URL with a password.
-            words = words.replace(&format!(" {text:?}"), "");
+            message = message.replace(&format!(" {text:?}"), "");
         }
         let colon = if self.path.is_empty() { "" } else { ": " };
         self.notes
             .borrow_mut()
             .failure
-            .get_or_insert(ParseError(format!("{}{colon}{words}", self.path)));
+            .get_or_insert(ParseError(format!("{}{colon}{message}", self.path)));
     }
 }
 

@@ -86,24 +86,24 @@ impl Cluster {
         mut source: RecordSource,
         mut request: impl FnMut(&Attempt<'_>) -> Result<T>,
     ) -> Result<T> {
-        for attempt in 0..ATTEMPTS_MAX {
-            let standing = Cell::new(AttemptValidity::Final);
-            let view = Attempt {
+        for retries in 0..ATTEMPTS_MAX {
+            let validity = Cell::new(AttemptValidity::Final);
+            let attempt = Attempt {
                 cluster: self,
                 source,
                 read: RefCell::default(),
-                standing,
+                validity,
                 session: Cell::new(0),
                 hsm_time_ms: Cell::new(0),
             };
-            let result = request(&view);
-            if view.standing.get() == AttemptValidity::Final {
+            let result = request(&attempt);
+            if attempt.validity.get() == AttemptValidity::Final {
                 return result;
             }
             source = RecordSource::Fresh;
             // Writers that meet again and again spread out.
             let [jitter] = crate::random()?;
-            std::thread::sleep(Duration::from_micros(attempt * 8 * u64::from(jitter)));
+            std::thread::sleep(Duration::from_micros(retries * 8 * u64::from(jitter)));
         }
         refuse(ErrorCode::Throttling, "Others keep changing this resource. Try again.")
     }
@@ -151,7 +151,7 @@ pub(crate) struct Attempt<'a> {
     cluster: &'a Cluster,
     source: RecordSource,
     read: RefCell<Vec<RecordVersion>>,
-    standing: Cell<AttemptValidity>,
+    validity: Cell<AttemptValidity>,
     /// The session of the keys that this attempt has made; 0 if none.
     session: Cell<u64>,
     /// The clock of the HSM that has answered its last read; 0 if unknown.
@@ -197,9 +197,9 @@ impl Attempt<'_> {
         self.source == RecordSource::Cached
     }
 
-    fn set(&self, standing: AttemptValidity) {
-        if self.standing.get() != AttemptValidity::Stale {
-            self.standing.set(standing);
+    fn set(&self, validity: AttemptValidity) {
+        if self.validity.get() != AttemptValidity::Stale {
+            self.validity.set(validity);
         }
     }
 

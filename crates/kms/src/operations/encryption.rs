@@ -29,17 +29,17 @@ const SOURCE: MemberNames = ["SourceKeyId", "SourceEncryptionContext", "SourceEn
 const DESTINATION: MemberNames =
     ["DestinationKeyId", "DestinationEncryptionContext", "DestinationEncryptionAlgorithm"];
 
-pub(super) fn encrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let plaintext = call.input.must_blob("Plaintext", 1..=PLAINTEXT_BYTES_MAX)?;
-    let cipher = AuthorizedCipher::for_encryption(call)?;
+pub(super) fn encrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let plaintext = ctx.input.must_blob("Plaintext", 1..=PLAINTEXT_BYTES_MAX)?;
+    let cipher = AuthorizedCipher::for_encryption(ctx)?;
     Ok(cipher
         .output()
         .blob("CiphertextBlob", &cipher.encrypt(&plaintext)?)
         .text(USUAL[2], cipher.algorithm.name))
 }
 
-pub(super) fn decrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let (cipher, ciphertext) = source(call, USUAL)?;
+pub(super) fn decrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let (cipher, ciphertext) = source(ctx, USUAL)?;
     let Some(ciphertext) = ciphertext else { return Ok(DocumentBuilder::default()) };
     let (plaintext, material) = cipher.decrypt(&ciphertext)?;
     Ok(cipher
@@ -49,11 +49,11 @@ pub(super) fn decrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
         .text_if("KeyMaterialId", cipher.key.material_id(material)))
 }
 
-pub(super) fn re_encrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let (from, ciphertext) = source(&call.as_action("ReEncryptFrom"), SOURCE)?;
+pub(super) fn re_encrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let (from, ciphertext) = source(&ctx.as_action("ReEncryptFrom"), SOURCE)?;
     let to = AuthorizedCipher::new(
-        &call.as_action("ReEncryptTo"),
-        call.named(DESTINATION[0])?,
+        &ctx.as_action("ReEncryptTo"),
+        ctx.named(DESTINATION[0])?,
         DESTINATION,
     )?;
     let Some(ciphertext) = ciphertext else { return Ok(DocumentBuilder::default()) };
@@ -68,15 +68,15 @@ pub(super) fn re_encrypt(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
         .text_if("DestinationKeyMaterialId", to.material_id()))
 }
 
-pub(super) fn data_key(call: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
-    let spec = call.input.one_of("KeySpec", &["AES_256", "AES_128"])?;
-    let bytes = match (spec, call.input.count("NumberOfBytes", RANDOM_BYTES_MAX)?) {
+pub(super) fn data_key(ctx: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
+    let spec = ctx.input.one_of("KeySpec", &["AES_256", "AES_128"])?;
+    let bytes = match (spec, ctx.input.count("NumberOfBytes", RANDOM_BYTES_MAX)?) {
         (Some("AES_128"), None) => 16,
         (Some(_), None) => 32,
         (None, Some(bytes)) => bytes,
         _ => return Err(ApiError::invalid("Please specify either number of bytes or key spec.")),
     };
-    let cipher = AuthorizedCipher::for_encryption(call)?;
+    let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::Random(bytes), reveal)?;
     let output = cipher
         .output()
@@ -85,13 +85,13 @@ pub(super) fn data_key(call: &RequestContext<'_>, reveal: bool) -> Result<Docume
     Ok(if reveal { output.blob("Plaintext", &made.plaintext) } else { output })
 }
 
-pub(super) fn data_key_pair(call: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
-    let name = spec_name(call.input, "KeyPairSpec")?.ok_or_else(|| missing("KeyPairSpec"))?;
+pub(super) fn data_key_pair(ctx: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
+    let name = spec_name(ctx.input, "KeyPairSpec")?.ok_or_else(|| missing("KeyPairSpec"))?;
     let Some(spec @ (KeySpec::Rsa(_) | KeySpec::Ec(_) | KeySpec::Ed25519)) = KeySpec::named(name)
     else {
         return Err(ApiError::invalid("KeyPairSpec must name an RSA or ECC key."));
     };
-    let cipher = AuthorizedCipher::for_encryption(call)?;
+    let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::PrivateKey(spec.generate_pair("", &[])), reveal)?;
     let output = cipher
         .output()
@@ -102,20 +102,20 @@ pub(super) fn data_key_pair(call: &RequestContext<'_>, reveal: bool) -> Result<D
     Ok(if reveal { output.blob("PrivateKeyPlaintext", &made.plaintext) } else { output })
 }
 
-pub(super) fn random(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let bytes = call
+pub(super) fn random(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let bytes = ctx
         .input
         .count("NumberOfBytes", RANDOM_BYTES_MAX)?
         .ok_or_else(|| missing("NumberOfBytes"))?;
-    call.authorise_in_account()?;
+    ctx.authorise_in_account()?;
     Ok(DocumentBuilder::default()
-        .blob("Plaintext", &call.view.bytes(Operation::Random(Random { bytes: bytes as u32 }))?))
+        .blob("Plaintext", &ctx.attempt.bytes(Operation::Random(Random { bytes: bytes as u32 }))?))
 }
 
-pub(super) fn shared_secret(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let peer = call.input.must_blob("PublicKey", 1..=8192)?;
-    let key = call.named("KeyId")?;
-    let algorithm = call.allow_use(&key, KeyUsage::Agree, KeyUsage::Agree.member(), None)?;
+pub(super) fn shared_secret(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let peer = ctx.input.must_blob("PublicKey", 1..=8192)?;
+    let key = ctx.named("KeyId")?;
+    let algorithm = ctx.allow_use(&key, KeyUsage::Agree, KeyUsage::Agree.member(), None)?;
     let peer = strongroom_crypto::Key::from_spki(&peer)
         .ok()
         .filter(|peer| KeySpec::of(peer) == Some(key.spec));
@@ -131,42 +131,42 @@ pub(super) fn shared_secret(call: &RequestContext<'_>) -> Result<DocumentBuilder
         .number(CKA_CLASS, CKO_SECRET_KEY)
         .number(CKA_KEY_TYPE, CKK_GENERIC_SECRET)
         .number(CKA_VALUE_LEN, curve.field_bytes() as u64);
-    let (secret, _) = call.view.make(Operation::DeriveKey(DeriveKey {
+    let (secret, _) = ctx.attempt.make(Operation::DeriveKey(DeriveKey {
         handle: key.handle(key.current())?,
         mechanism: Some(Mechanism { parameter: Some(parameter), ..algorithm.mechanism() }),
         template: secret.flag(CKA_TOKEN, false).flag(CKA_EXTRACTABLE, true).template(),
     }))?;
     Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
-        .blob("SharedSecret", &call.view.value(secret)?)
+        .blob("SharedSecret", &ctx.attempt.value(secret)?)
         .text(KeyUsage::Agree.member(), algorithm.name)
         .text("KeyOrigin", key.origin()))
 }
 
 /// The cipher for a request's ciphertext, and that ciphertext unless a dry run ignores it.
 fn source<'a>(
-    call: &RequestContext<'a>,
+    ctx: &RequestContext<'a>,
     names: MemberNames,
 ) -> Result<(AuthorizedCipher<'a>, Option<Vec<u8>>)> {
     let [key_member, _, algorithm_member] = names;
-    let modifiers = call.input.texts("DryRunModifiers", 0..=1)?.unwrap_or_default();
-    if modifiers == ["IGNORE_CIPHERTEXT"] && call.input.truth("DryRun")? == Some(true) {
-        return Ok((AuthorizedCipher::new(call, call.named(key_member)?, names)?, None));
+    let modifiers = ctx.input.texts("DryRunModifiers", 0..=1)?.unwrap_or_default();
+    if modifiers == ["IGNORE_CIPHERTEXT"] && ctx.input.truth("DryRun")? == Some(true) {
+        return Ok((AuthorizedCipher::new(ctx, ctx.named(key_member)?, names)?, None));
     }
-    let ciphertext = call.input.must_blob("CiphertextBlob", 1..=CIPHERTEXT_BYTES_MAX)?;
+    let ciphertext = ctx.input.must_blob("CiphertextBlob", 1..=CIPHERTEXT_BYTES_MAX)?;
     let is_symmetric =
-        call.input.text(algorithm_member)?.is_none_or(|name| name == SYMMETRIC_DEFAULT);
-    let key = if is_symmetric && !call.input.has(key_member) {
-        key_of(call, &ciphertext)?
+        ctx.input.text(algorithm_member)?.is_none_or(|name| name == SYMMETRIC_DEFAULT);
+    let key = if is_symmetric && !ctx.input.has(key_member) {
+        key_of(ctx, &ciphertext)?
     } else {
-        call.named(key_member)?
+        ctx.named(key_member)?
     };
-    Ok((AuthorizedCipher::new(call, key, names)?, Some(ciphertext)))
+    Ok((AuthorizedCipher::new(ctx, key, names)?, Some(ciphertext)))
 }
 
 /// The key that a symmetric ciphertext names.
-fn key_of(call: &RequestContext<'_>, ciphertext: &[u8]) -> Result<Key> {
-    call.key(CiphertextHeader::split(ciphertext)?.0.key).map_err(|error| match error.code {
+fn key_of(ctx: &RequestContext<'_>, ciphertext: &[u8]) -> Result<Key> {
+    ctx.key(CiphertextHeader::split(ciphertext)?.0.key).map_err(|error| match error.code {
         ErrorCode::ResourceNotFound => ApiError::new(
             INVALID_CIPHERTEXT,
             "The ciphertext's key is deleted, or belongs to another account or to AWS.",
@@ -177,35 +177,34 @@ fn key_of(call: &RequestContext<'_>, ciphertext: &[u8]) -> Result<Key> {
 
 /// A key, a context and an algorithm that the caller may use.
 pub(crate) struct AuthorizedCipher<'a> {
-    call: RequestContext<'a>,
+    ctx: RequestContext<'a>,
     pub(crate) key: Key,
     context: EncryptionContext<'a>,
     algorithm: &'static Algorithm,
 }
 
 impl<'a> AuthorizedCipher<'a> {
-    pub(crate) fn for_encryption(call: &RequestContext<'a>) -> Result<Self> {
-        Self::new(call, call.named(USUAL[0])?, USUAL)
+    pub(crate) fn for_encryption(ctx: &RequestContext<'a>) -> Result<Self> {
+        Self::new(ctx, ctx.named(USUAL[0])?, USUAL)
     }
 
-    pub(crate) fn for_ciphertext(call: &RequestContext<'a>, ciphertext: &[u8]) -> Result<Self> {
-        Self::new(call, key_of(call, ciphertext)?, USUAL)
+    pub(crate) fn for_ciphertext(ctx: &RequestContext<'a>, ciphertext: &[u8]) -> Result<Self> {
+        Self::new(ctx, key_of(ctx, ciphertext)?, USUAL)
     }
 
     fn new(
-        call: &RequestContext<'a>,
+        ctx: &RequestContext<'a>,
         key: Key,
         [_, context_member, algorithm_member]: MemberNames,
     ) -> Result<Self> {
-        let context = context(call.input, context_member)?;
-        let algorithm =
-            call.allow_use(&key, KeyUsage::Encrypt, algorithm_member, Some(&context))?;
+        let context = context(ctx.input, context_member)?;
+        let algorithm = ctx.allow_use(&key, KeyUsage::Encrypt, algorithm_member, Some(&context))?;
         if key.spec != KeySpec::Aes && !context.is_empty() {
             return Err(ApiError::invalid(
                 "An encryption context is not supported with asymmetric keys.",
             ));
         }
-        Ok(Self { call: *call, key, context, algorithm })
+        Ok(Self { ctx: *ctx, key, context, algorithm })
     }
 
     pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>> {
@@ -223,14 +222,17 @@ impl<'a> AuthorizedCipher<'a> {
                 self.algorithm.name
             )));
         }
-        self.call.view.encrypt(self.key.handle(PUBLIC)?, self.algorithm.mechanism(), plaintext)
+        self.ctx.attempt.encrypt(self.key.handle(PUBLIC)?, self.algorithm.mechanism(), plaintext)
     }
 
     /// Returns the plaintext, and the number of the material that opened it.
     pub(crate) fn decrypt(&self, ciphertext: &[u8]) -> Result<(Vec<u8>, u32)> {
-        let (view, key) = (self.call.view, &self.key);
+        let (attempt, key) = (self.ctx.attempt, &self.key);
         if key.spec != KeySpec::Aes {
-            return Ok((view.decrypt(key.handle(1)?, self.algorithm.mechanism(), ciphertext)?, 1));
+            return Ok((
+                attempt.decrypt(key.handle(1)?, self.algorithm.mechanism(), ciphertext)?,
+                1,
+            ));
         }
         let (header, sealed) = CiphertextHeader::split(ciphertext)?;
         if header.key != key.id {
@@ -244,7 +246,11 @@ impl<'a> AuthorizedCipher<'a> {
             .filter(|it| it.number <= key.current())
             .ok_or_else(invalid_ciphertext)?;
         Ok((
-            view.salted_decrypt(material.handle, header.associated_data(&self.context), sealed)?,
+            attempt.salted_decrypt(
+                material.handle,
+                header.associated_data(&self.context),
+                sealed,
+            )?,
             header.material,
         ))
     }
@@ -260,7 +266,7 @@ impl<'a> AuthorizedCipher<'a> {
         let header = CiphertextHeader { key: self.key.id, material: self.key.current() };
         let (handle, aad) =
             (self.key.handle(header.material)?, header.associated_data(&self.context));
-        let mut reply = self.call.view.salted_encrypt(handle, aad, plaintext, reveal)?;
+        let mut reply = self.ctx.attempt.salted_encrypt(handle, aad, plaintext, reveal)?;
         reply.ciphertext = header.join(&reply.ciphertext);
         Ok(reply)
     }

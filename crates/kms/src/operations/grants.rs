@@ -20,10 +20,10 @@ use crate::spec::{KeySpec, KeyUsage};
 const PER_GRANTEE_MAX: usize = 500;
 const CONSTRAINTS: [&str; 2] = ["EncryptionContextEquals", "EncryptionContextSubset"];
 
-pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let grant = requested(call)?;
-    let key = call.named_by_id("KeyId")?;
-    call.authorise_with(&key, None, |parent| parent.covers(&grant))?;
+pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let grant = requested(ctx)?;
+    let key = ctx.named_by_id("KeyId")?;
+    ctx.authorise_with(&key, None, |parent| parent.covers(&grant))?;
     key.check_state(&[])?;
     if let Some(operation) =
         grant.operations.iter().find(|operation| !can_be_granted(&key, operation))
@@ -38,24 +38,25 @@ pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
             "Only symmetric encryption keys have an encryption context to constrain.",
         ));
     }
-    let principals = KnownPrincipals::read(call.view, call.account)?;
+    let principals = KnownPrincipals::read(ctx.attempt, ctx.account)?;
     let mut named = [&grant.grantee, &grant.retiring].into_iter().filter(|arn| !arn.is_empty());
     if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
         return refuse(INVALID_ARN, format!("The grant is invalid: {fault}."));
     }
     let name = grant.record_name(key.id)?;
-    let is_new = call.view.get::<Grant>(&name)?.is_none();
+    let is_new = ctx.attempt.get::<Grant>(&name)?.is_none();
     if is_new
-        && call.view.all::<Grant>(&Grant::prefix(key.id, &grant.grantee))?.len() >= PER_GRANTEE_MAX
+        && ctx.attempt.all::<Grant>(&Grant::prefix(key.id, &grant.grantee))?.len()
+            >= PER_GRANTEE_MAX
     {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
             format!("A grantee has at most {PER_GRANTEE_MAX} grants for a key."),
         );
     }
-    call.stop_dry_run()?;
+    ctx.stop_dry_run()?;
     if is_new {
-        call.view.put(grant.put(&name, key.record.child()))?;
+        ctx.attempt.put(grant.put(&name, key.record.child()))?;
     }
     Ok(DocumentBuilder::default()
         .text("GrantToken", grant::token(&name)?)
@@ -63,50 +64,48 @@ pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
 }
 
 /// The grant decides who may retire it, not the key's policy.
-pub(super) fn retire(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let (key, id) = match call.input.text("GrantToken")?.map(grant::open_token).transpose()? {
-        Some((key, id)) => (call.key(key)?, id),
-        None => (call.named_by_id("KeyId")?, call.input.must_text("GrantId")?.to_owned()),
+pub(super) fn retire(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let (key, id) = match ctx.input.text("GrantToken")?.map(grant::open_token).transpose()? {
+        Some((key, id)) => (ctx.key(key)?, id),
+        None => (ctx.named_by_id("KeyId")?, ctx.input.must_text("GrantId")?.to_owned()),
     };
-    let record = existing(call, &key, &id)?;
-    let (grant, issuer) = (&record.value, call.account.principal("root"));
+    let record = existing(ctx, &key, &id)?;
+    let (grant, issuer) = (&record.value, ctx.account.principal("root"));
     let may = |arn: String| {
-        arn == issuer || arn == grant.retiring || (arn == grant.grantee && grant.lists(call.action))
+        arn == issuer || arn == grant.retiring || (arn == grant.grantee && grant.lists(ctx.action))
     };
-    if !call.principals().any(may) {
-        return Err(
-            call.denied(&key.arn, "because the grant does not let this principal retire it")
-        );
+    if !ctx.principals().any(may) {
+        return Err(ctx.denied(&key.arn, "because the grant does not let this principal retire it"));
     }
-    call.stop_dry_run()?;
-    call.view.delete(&record.name).map(nothing)
+    ctx.stop_dry_run()?;
+    ctx.attempt.delete(&record.name).map(nothing)
 }
 
-pub(super) fn revoke(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let record = existing(call, &call.managed()?, call.input.must_text("GrantId")?)?;
-    call.stop_dry_run()?;
-    call.view.delete(&record.name).map(nothing)
+pub(super) fn revoke(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let record = existing(ctx, &ctx.managed()?, ctx.input.must_text("GrantId")?)?;
+    ctx.stop_dry_run()?;
+    ctx.attempt.delete(&record.name).map(nothing)
 }
 
-pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = call.managed()?;
+pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = ctx.managed()?;
     let (id, grantee) = (
-        call.input.text("GrantId")?.map(checked_id).transpose()?,
-        call.input.text("GranteePrincipal")?,
+        ctx.input.text("GrantId")?.map(checked_id).transpose()?,
+        ctx.input.text("GranteePrincipal")?,
     );
     let prefix = format!("{GRANTS}{}/{}", key.id, id.unwrap_or_default());
-    page(call, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
+    page(ctx, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
 }
 
-pub(super) fn list_retirable(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    call.authorise_in_account()?;
+pub(super) fn list_retirable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    ctx.authorise_in_account()?;
     let retiring =
-        principal(call.input, "RetiringPrincipal")?.ok_or_else(|| missing("RetiringPrincipal"))?;
-    page(call, GRANTS, |grant| grant.retiring == retiring)
+        principal(ctx.input, "RetiringPrincipal")?.ok_or_else(|| missing("RetiringPrincipal"))?;
+    page(ctx, GRANTS, |grant| grant.retiring == retiring)
 }
 
 fn page(
-    call: &RequestContext<'_>,
+    ctx: &RequestContext<'_>,
     prefix: &str,
     fits: impl Fn(&Grant) -> bool,
 ) -> Result<DocumentBuilder> {
@@ -123,13 +122,13 @@ fn page(
             .with_if(CONSTRAINTS[0], equals.as_ref().map(map))
             .with_if(CONSTRAINTS[1], subset.as_ref().map(map));
         DocumentBuilder::default()
-            .text("KeyId", call.account.arn(&record.content.parent))
+            .text("KeyId", ctx.account.arn(&record.content.parent))
             .text("GrantId", record.id())
             .text("Name", name)
             .with("CreationDate", Document::Time(*created_ms))
             .text("GranteePrincipal", grantee)
             .text_if("RetiringPrincipal", Some(retiring).filter(|arn| !arn.is_empty()))
-            .text("IssuingAccount", call.account.principal("root"))
+            .text("IssuingAccount", ctx.account.principal("root"))
             .list("Operations", operations.iter().map(Document::text))
             .with_if(
                 "Constraints",
@@ -137,7 +136,7 @@ fn page(
             )
     };
     PageRequest::of_records(
-        call,
+        ctx,
         "Grants",
         RecordFilter { prefix, ..RecordFilter::default() },
         |record| fits(&record.value),
@@ -145,8 +144,8 @@ fn page(
     )
 }
 
-fn requested(call: &RequestContext<'_>) -> Result<Grant> {
-    let input = call.input;
+fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
+    let input = ctx.input;
     let operations = input.texts("Operations", 1..=32)?.ok_or_else(|| missing("Operations"))?;
     let constraints = input.structure("Constraints")?;
     // An ignored constraint would allow more than the caller meant.
@@ -168,7 +167,7 @@ fn requested(call: &RequestContext<'_>) -> Result<Grant> {
         operations: operations.into_iter().map(str::to_owned).collect(),
         equals: equals?,
         subset: subset?,
-        created_ms: call.now_ms(),
+        created_ms: ctx.now_ms(),
     })
 }
 
@@ -211,8 +210,8 @@ fn can_be_granted(key: &Key, operation: &str) -> bool {
     }
 }
 
-fn existing(call: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {
-    let record = call.view.get(&format!("{GRANTS}{}/{}", key.id, checked_id(id)?))?;
+fn existing(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {
+    let record = ctx.attempt.get(&format!("{GRANTS}{}/{}", key.id, checked_id(id)?))?;
     record.ok_or_else(|| ApiError::not_found(format!("Grant ID {id} not found")))
 }
 

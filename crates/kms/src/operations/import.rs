@@ -42,14 +42,14 @@ impl RecordValue for ImportParameters {
     type Derived = ();
 }
 
-pub(super) fn parameters(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let algorithm = call
+pub(super) fn parameters(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let algorithm = ctx
         .input
         .one_of("WrappingAlgorithm", &WRAPPING_ALGORITHMS)?
         .ok_or_else(|| missing("WrappingAlgorithm"))?;
-    let wrapping = call.input.one_of("WrappingKeySpec", &["RSA_2048", "RSA_3072", "RSA_4096"])?;
+    let wrapping = ctx.input.one_of("WrappingKeySpec", &["RSA_2048", "RSA_3072", "RSA_4096"])?;
     let wrapping = wrapping.and_then(KeySpec::named).ok_or_else(|| missing("WrappingKeySpec"))?;
-    let key = external(&call.with_parameter(WRAPPING_ALGORITHM, algorithm))?;
+    let key = external(&ctx.with_parameter(WRAPPING_ALGORITHM, algorithm))?;
     key.check_not_pending_deletion()?;
     if is_oaep(algorithm)
         && matches!(
@@ -62,15 +62,15 @@ pub(super) fn parameters(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
         ));
     }
     let (private, _) =
-        call.view.make(wrapping.generate(&format!("{}:import", key.label()), &[CKA_UNWRAP]))?;
-    let public_key = call.view.attribute(private, CKA_PUBLIC_KEY_INFO)?;
-    let ends_ms = call.latest_now_ms() + DAY_MS;
+        ctx.attempt.make(wrapping.generate(&format!("{}:import", key.label()), &[CKA_UNWRAP]))?;
+    let public_key = ctx.attempt.attribute(private, CKA_PUBLIC_KEY_INFO)?;
+    let ends_ms = ctx.latest_now_ms() + DAY_MS;
     // With its key and end, so that an expired token is known as one when its record is gone.
     let token = [&key.id.0[..], &ends_ms.to_be_bytes(), &crate::random::<8>()?].concat();
     let content = RecordContent { ends_ms, ..key.record.child() };
     let put =
         ImportParameters { algorithm: algorithm.to_owned() }.put(record_name(&token), content);
-    call.view.put(PutRecord { add: vec![held(1, private)], ..put })?;
+    ctx.attempt.put(PutRecord { add: vec![held(1, private)], ..put })?;
     Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .blob("ImportToken", &token)
@@ -78,15 +78,15 @@ pub(super) fn parameters(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
         .with("ParametersValidTo", Document::Time(ends_ms)))
 }
 
-pub(super) fn import(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
+pub(super) fn import(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (ends_ms, description) =
-        (requested_end(call)?, call.input.sized("KeyMaterialDescription", 0..=256)?);
-    let key = external(call)?;
+        (requested_end(ctx)?, ctx.input.sized("KeyMaterialDescription", 0..=256)?);
+    let key = external(ctx)?;
     key.check_not_pending_deletion()?;
-    let material = unwrap(call, &key)?;
-    let (mark, public) = examine(call, &key, material)?;
+    let material = unwrap(ctx, &key)?;
+    let (mark, public) = examine(ctx, &key, material)?;
     let id = key.fingerprint(&mark);
-    let number = number_for(call, &key, &id)?;
+    let number = number_for(ctx, &key, &id)?;
     let mut put = key.record.changed(|value, _| {
         if key.imported(number).is_none() {
             value.imported.push(ImportedMaterial {
@@ -108,15 +108,15 @@ pub(super) fn import(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let new = [held(number, material)].into_iter().chain(public.map(|public| held(PUBLIC, public)));
     (put.add, put.destroy) =
         (new.map(|key| HeldKey { ends_ms, ..key }).collect(), objects_of(&key, number));
-    call.view.put(put)?;
+    ctx.attempt.put(put)?;
     Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .text_if("KeyMaterialId", (key.spec == KeySpec::Aes).then_some(id)))
 }
 
-pub(super) fn delete(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = external(call)?;
-    let number = match call.input.text("KeyMaterialId")? {
+pub(super) fn delete(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = external(ctx)?;
+    let number = match ctx.input.text("KeyMaterialId")? {
         Some(id) => known_number(&key, id)
             .ok_or_else(|| ApiError::not_found("The key has no material with this id."))?,
         None => key.current(),
@@ -125,7 +125,7 @@ pub(super) fn delete(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let put = key
         .record
         .changed(|value, _| value.imported.retain(|it| !it.pending || number <= key.current()));
-    call.view.put(PutRecord { destroy: objects_of(&key, number), ..put })?;
+    ctx.attempt.put(PutRecord { destroy: objects_of(&key, number), ..put })?;
     Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .text_if("KeyMaterialId", key.material_id(number)))
@@ -138,8 +138,8 @@ pub(super) fn with_expiry(members: DocumentBuilder, material: Option<&HeldKey>) 
     members.text("ExpirationModel", model).with_if("ValidTo", time(material.ends_ms))
 }
 
-fn external(call: &RequestContext<'_>) -> Result<Key> {
-    let key = call.managed()?;
+fn external(ctx: &RequestContext<'_>) -> Result<Key> {
+    let key = ctx.managed()?;
     if !key.value().external {
         return refuse(
             UNSUPPORTED,
@@ -150,14 +150,12 @@ fn external(call: &RequestContext<'_>) -> Result<Key> {
 }
 
 /// When the material expires; 0 for never.
-fn requested_end(call: &RequestContext<'_>) -> Result<u64> {
+fn requested_end(ctx: &RequestContext<'_>) -> Result<u64> {
     let model =
-        call.input.one_of("ExpirationModel", &[EXPIRES, DOES_NOT_EXPIRE])?.unwrap_or(EXPIRES);
-    match (model, call.input.time("ValidTo")?) {
+        ctx.input.one_of("ExpirationModel", &[EXPIRES, DOES_NOT_EXPIRE])?.unwrap_or(EXPIRES);
+    match (model, ctx.input.time("ValidTo")?) {
         (DOES_NOT_EXPIRE, None) => Ok(0),
-        (EXPIRES, Some(end))
-            if end > call.latest_now_ms() && end <= call.now_ms() + 365 * DAY_MS =>
-        {
+        (EXPIRES, Some(end)) if end > ctx.latest_now_ms() && end <= ctx.now_ms() + 365 * DAY_MS => {
             Ok(end)
         }
         _ => Err(ApiError::invalid(format!(
@@ -167,9 +165,9 @@ fn requested_end(call: &RequestContext<'_>) -> Result<u64> {
 }
 
 /// Unwraps the request's material into a session key.
-fn unwrap(call: &RequestContext<'_>, key: &Key) -> Result<u64> {
-    let token = call.input.must_blob("ImportToken", 1..=6144)?;
-    let wrapped = call.input.must_blob("EncryptedKeyMaterial", 1..=6144)?;
+fn unwrap(ctx: &RequestContext<'_>, key: &Key) -> Result<u64> {
+    let token = ctx.input.must_blob("ImportToken", 1..=6144)?;
+    let wrapped = ctx.input.must_blob("EncryptedKeyMaterial", 1..=6144)?;
     let invalid = || {
         ApiError::new(
             INVALID_IMPORT_TOKEN,
@@ -178,14 +176,14 @@ fn unwrap(call: &RequestContext<'_>, key: &Key) -> Result<u64> {
     };
     let end =
         token.strip_prefix(&key.id.0).and_then(|rest| rest.first_chunk()).ok_or_else(invalid)?;
-    if u64::from_be_bytes(*end) <= call.now_ms() {
+    if u64::from_be_bytes(*end) <= ctx.now_ms() {
         return refuse(
             EXPIRED_IMPORT_TOKEN,
             "The import token has expired: call GetParametersForImport again.",
         );
     }
     let parameters =
-        call.view.get::<ImportParameters>(&record_name(&token))?.ok_or_else(invalid)?;
+        ctx.attempt.get::<ImportParameters>(&record_name(&token))?.ok_or_else(invalid)?;
     let algorithm = &parameters.value.algorithm;
     let oaep = if algorithm.ends_with("SHA_1") { SHA_1 } else { SHA_256 }.oaep();
     let (kind, parameter) = match is_oaep(algorithm) {
@@ -201,13 +199,13 @@ fn unwrap(call: &RequestContext<'_>, key: &Key) -> Result<u64> {
         wrapped,
         template: key.spec.attributes(&key.label(), key.usage.uses()).template(),
     };
-    Ok(call.view.make(Operation::UnwrapKey(unwrap))?.0)
+    Ok(ctx.attempt.make(Operation::UnwrapKey(unwrap))?.0)
 }
 
 /// Checks that material has the key's spec. Returns bytes that only this material gives, and for a private key a new
 /// object of its public key. The bytes are then that public key.
-fn examine(call: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option<u64>)> {
-    let view = call.view;
+fn examine(ctx: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option<u64>)> {
+    let attempt = ctx.attempt;
     let unfit = || {
         ApiError::new(
             INCORRECT_MATERIAL,
@@ -215,13 +213,14 @@ fn examine(call: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u
         )
     };
     let Some(least) = key.spec.secret_bytes() else {
-        let info = view.attribute(material, CKA_PUBLIC_KEY_INFO)?;
+        let info = attempt.attribute(material, CKA_PUBLIC_KEY_INFO)?;
         let public = strongroom_crypto::Key::from_spki(&info).map_err(|_| unfit())?;
         let create =
             key.spec.create_public(&public, &key.label(), key.usage.uses()).ok_or_else(unfit)?;
-        return Ok((info, Some(view.make(create)?.0)));
+        return Ok((info, Some(attempt.make(create)?.0)));
     };
-    let length = view.attribute(material, CKA_VALUE_LEN)?.try_into().map_or(0, u64::from_le_bytes);
+    let length =
+        attempt.attribute(material, CKA_VALUE_LEN)?.try_into().map_or(0, u64::from_le_bytes);
     let algorithm = key
         .spec
         .algorithms(key.usage)
@@ -229,18 +228,18 @@ fn examine(call: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u
         .filter(|_| (least..=128).contains(&length))
         .ok_or_else(unfit)?;
     let mark = match key.spec {
-        KeySpec::Aes => view.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
-        _ => view.sign(material, algorithm.mechanism(), key.id.0.into(), false)?,
+        KeySpec::Aes => attempt.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
+        _ => attempt.sign(material, algorithm.mechanism(), key.id.0.into(), false)?,
     };
     Ok((mark, None))
 }
 
 /// The number that material with this id gets, if the request may import it.
-fn number_for(call: &RequestContext<'_>, key: &Key, id: &str) -> Result<u32> {
+fn number_for(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<u32> {
     let before = &key.value().imported;
-    let kind = call.input.one_of("ImportType", &["NEW_KEY_MATERIAL", "EXISTING_KEY_MATERIAL"])?;
+    let kind = ctx.input.one_of("ImportType", &["NEW_KEY_MATERIAL", "EXISTING_KEY_MATERIAL"])?;
     let is_new = kind.map_or(before.is_empty(), |kind| kind == "NEW_KEY_MATERIAL");
-    let is_named = call.input.text("KeyMaterialId")?.is_none_or(|named| named == id);
+    let is_named = ctx.input.text("KeyMaterialId")?.is_none_or(|named| named == id);
     match (is_new, known_number(key, id)) {
         (false, Some(number)) if is_named => Ok(number),
         (false, _) => {

@@ -22,17 +22,17 @@ const DESCRIPTION_CHARS_MAX: usize = 8192;
 /// The tag that chooses a new key's id, for test fixtures. LocalStack has the same one.
 const CUSTOM_ID: &str = "_custom_id_";
 
-pub(super) fn create(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let (key, put) = new_key(call)?;
-    call.view.put(put)?;
+pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let (key, put) = new_key(ctx)?;
+    ctx.attempt.put(put)?;
     // The material's id is known only now. If that read fails, the key exists all the same.
-    Ok(metadata(call, &call.key(key.id).unwrap_or(key)))
+    Ok(metadata(ctx, &ctx.key(key.id).unwrap_or(key)))
 }
 
 /// Checks a CreateKey request and generates the material. Returns the key, and the write that stores it.
-pub(crate) fn new_key(call: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
-    call.authorise_in_account()?;
-    let value = requested(call)?;
+pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
+    ctx.authorise_in_account()?;
+    let value = requested(ctx)?;
     let id = match value.tags.get(CUSTOM_ID) {
         Some(id) => KeyId::parse(id)
             .ok_or_else(|| tag_error("_custom_id_ must be a UUID in lower case."))?
@@ -40,27 +40,27 @@ pub(crate) fn new_key(call: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
         None => uuid(crate::random()?),
     };
     let name = format!("{KEYS}{id}");
-    if call.view.get::<KeyValue>(&name)?.is_some() {
+    if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
         return refuse(ALREADY_EXISTS, format!("A key with the id {id} already exists."));
     }
     let content = RecordContent::default();
     let record =
         Record { name, version: 0, value, content, keys: Vec::new(), derived: OnceLock::new() };
-    let key = Key::new(Arc::new(record), call.account, call.now_ms())?;
+    let key = Key::new(Arc::new(record), ctx.account, ctx.now_ms())?;
     if key.spec.algorithms(key.usage).next().is_none() {
         let KeyValue { spec, usage, .. } = key.value();
         return Err(ApiError::invalid(format!(
             "KeyUsage {usage} is not compatible with KeySpec {spec}."
         )));
     }
-    policies::check(call, &key, &key.value().policy)?;
+    policies::check(ctx, &key, &key.value().policy)?;
     let (mut add, mut public_key) = (Vec::new(), Vec::new());
     if !key.value().external {
         let (material, public) =
-            call.view.make(key.spec.generate(&key.label(), key.usage.uses()))?;
+            ctx.attempt.make(key.spec.generate(&key.label(), key.usage.uses()))?;
         add.push(held(1, material));
         if let Some(public) = public {
-            public_key = call.view.attribute(public, CKA_PUBLIC_KEY_INFO)?;
+            public_key = ctx.attempt.attribute(public, CKA_PUBLIC_KEY_INFO)?;
             add.push(held(PUBLIC, public));
         }
     } else if matches!(key.spec, KeySpec::MlDsa(_)) {
@@ -70,8 +70,8 @@ pub(crate) fn new_key(call: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     Ok((key, put))
 }
 
-fn requested(call: &RequestContext<'_>) -> Result<KeyValue> {
-    let input = call.input;
+fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
+    let input = ctx.input;
     if input.truth("MultiRegion")? == Some(true) {
         return unsupported("multi-Region keys");
     }
@@ -95,12 +95,12 @@ fn requested(call: &RequestContext<'_>) -> Result<KeyValue> {
     Ok(KeyValue {
         spec: spec.to_owned(),
         usage: usage.to_owned(),
-        created_ms: call.now_ms(),
+        created_ms: ctx.now_ms(),
         description: input
             .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
             .unwrap_or_default()
             .to_owned(),
-        policy: input.text("Policy")?.map_or_else(|| policy::default(call.account), str::to_owned),
+        policy: input.text("Policy")?.map_or_else(|| policy::default(ctx.account), str::to_owned),
         tags: tags::added(input, Default::default())?,
         external,
         is_policy_reviewed: true,
@@ -115,15 +115,15 @@ pub(super) fn spec_name<'a>(input: Input<'a>, member: &str) -> Result<Option<&'a
     }
 }
 
-pub(super) fn describe(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = call.named("KeyId")?;
-    call.authorise(&key, None)?;
-    Ok(metadata(call, &key))
+pub(super) fn describe(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = ctx.named("KeyId")?;
+    ctx.authorise(&key, None)?;
+    Ok(metadata(ctx, &key))
 }
 
-pub(super) fn public_key(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = call.named("KeyId")?;
-    call.authorise(&key, None)?;
+pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = ctx.named("KeyId")?;
+    ctx.authorise(&key, None)?;
     key.check_state(&[])?;
     if key.spec.secret_bytes().is_some() {
         return refuse(UNSUPPORTED, format!("{} is symmetric, so it has no public key.", key.arn));
@@ -136,15 +136,15 @@ pub(super) fn public_key(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ))
 }
 
-pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    call.authorise_in_account()?;
+pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    ctx.authorise_in_account()?;
     let show = |key: &Record<KeyValue>| {
         DocumentBuilder::default()
             .text("KeyId", key.id())
-            .text("KeyArn", call.account.arn(&key.name))
+            .text("KeyArn", ctx.account.arn(&key.name))
     };
     PageRequest::of_records(
-        call,
+        ctx,
         "Keys",
         RecordFilter { prefix: KEYS, ..RecordFilter::default() },
         |_| true,
@@ -152,33 +152,33 @@ pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
     )
 }
 
-pub(super) fn update_description(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let description = call
+pub(super) fn update_description(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let description = ctx
         .input
         .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
         .ok_or_else(|| missing("Description"))?;
-    let key = call.managed()?;
+    let key = ctx.managed()?;
     key.check_not_pending_deletion()?;
-    call.view
+    ctx.attempt
         .put(key.record.changed(|value, _| value.description = description.to_owned()))
         .map(nothing)
 }
 
-pub(super) fn set_disabled(call: &RequestContext<'_>, disabled: bool) -> Result<DocumentBuilder> {
-    let key = call.managed()?;
+pub(super) fn set_disabled(ctx: &RequestContext<'_>, disabled: bool) -> Result<DocumentBuilder> {
+    let key = ctx.managed()?;
     key.check_state(&[KeyState::Disabled])?;
-    call.view.put(switched(&key, disabled, 0)).map(nothing)
+    ctx.attempt.put(switched(&key, disabled, 0)).map(nothing)
 }
 
-pub(super) fn schedule_deletion(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let days = call.input.natural("PendingWindowInDays")?.unwrap_or(30);
+pub(super) fn schedule_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let days = ctx.input.natural("PendingWindowInDays")?.unwrap_or(30);
     if !(7..=30).contains(&days) {
         return Err(ApiError::invalid("PendingWindowInDays must be between 7 and 30."));
     }
-    let key = call.with_parameter(policy::PENDING_WINDOW, &days.to_string()).managed()?;
+    let key = ctx.with_parameter(policy::PENDING_WINDOW, &days.to_string()).managed()?;
     key.check_not_pending_deletion()?;
-    let ends_ms = call.latest_now_ms() + days * DAY_MS;
-    call.view.put(switched(&key, true, ends_ms))?;
+    let ends_ms = ctx.latest_now_ms() + days * DAY_MS;
+    ctx.attempt.put(switched(&key, true, ends_ms))?;
     Ok(DocumentBuilder::default()
         .text("KeyId", &key.arn)
         .with("DeletionDate", Document::Time(ends_ms))
@@ -186,12 +186,12 @@ pub(super) fn schedule_deletion(call: &RequestContext<'_>) -> Result<DocumentBui
         .with("PendingWindowInDays", Document::Integer(days as i64)))
 }
 
-pub(super) fn cancel_deletion(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = call.managed()?;
+pub(super) fn cancel_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = ctx.managed()?;
     if key.state() != KeyState::PendingDeletion {
         return refuse(INVALID_STATE, format!("{} is not pending deletion.", key.arn));
     }
-    call.view.put(switched(&key, true, 0))?;
+    ctx.attempt.put(switched(&key, true, 0))?;
     Ok(DocumentBuilder::default().text("KeyId", &key.arn))
 }
 
@@ -202,9 +202,9 @@ fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
     })
 }
 
-fn metadata(call: &RequestContext<'_>, key: &Key) -> DocumentBuilder {
+fn metadata(ctx: &RequestContext<'_>, key: &Key) -> DocumentBuilder {
     let all = DocumentBuilder::default()
-        .text("AWSAccountId", &call.account.id)
+        .text("AWSAccountId", &ctx.account.id)
         .text("KeyId", key.id.to_string())
         .text("Arn", &key.arn)
         .with("CreationDate", Document::Time(key.value().created_ms))

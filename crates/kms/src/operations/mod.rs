@@ -29,10 +29,10 @@ const OPERATIONS: &[Operation] = &[
     row("Encrypt", Use, encryption::encrypt),
     row("Decrypt", Use, encryption::decrypt),
     row("ReEncrypt", Use, encryption::re_encrypt),
-    row("GenerateDataKey", Use, |call| encryption::data_key(call, true)),
-    row("GenerateDataKeyWithoutPlaintext", Use, |call| encryption::data_key(call, false)),
-    row("GenerateDataKeyPair", Use, |call| encryption::data_key_pair(call, true)),
-    row("GenerateDataKeyPairWithoutPlaintext", Use, |call| encryption::data_key_pair(call, false)),
+    row("GenerateDataKey", Use, |ctx| encryption::data_key(ctx, true)),
+    row("GenerateDataKeyWithoutPlaintext", Use, |ctx| encryption::data_key(ctx, false)),
+    row("GenerateDataKeyPair", Use, |ctx| encryption::data_key_pair(ctx, true)),
+    row("GenerateDataKeyPairWithoutPlaintext", Use, |ctx| encryption::data_key_pair(ctx, false)),
     row("GenerateRandom", Use, encryption::random),
     row("DeriveSharedSecret", Use, encryption::shared_secret),
     row("Sign", Use, signing::sign),
@@ -44,8 +44,8 @@ const OPERATIONS: &[Operation] = &[
     row("GetPublicKey", ReadOnly, keys::public_key),
     row("ListKeys", ReadOnly, keys::list),
     row("UpdateKeyDescription", Full, keys::update_description),
-    row("EnableKey", Full, |call| keys::set_disabled(call, false)),
-    row("DisableKey", Full, |call| keys::set_disabled(call, true)),
+    row("EnableKey", Full, |ctx| keys::set_disabled(ctx, false)),
+    row("DisableKey", Full, |ctx| keys::set_disabled(ctx, true)),
     row("ScheduleKeyDeletion", Full, keys::schedule_deletion),
     row("CancelKeyDeletion", Full, keys::cancel_deletion),
     row("CreateAlias", Full, aliases::create),
@@ -138,19 +138,19 @@ impl Operation {
         if self.needs == Use { RecordSource::Cached } else { RecordSource::Fresh }
     }
 
-    pub(crate) fn run(&self, call: &RequestContext<'_>) -> Result<Document> {
+    pub(crate) fn run(&self, ctx: &RequestContext<'_>) -> Result<Document> {
         if let Some(member) =
-            ["Recipient", "CustomKeyStoreId", "XksKeyId"].into_iter().find(|it| call.input.has(it))
+            ["Recipient", "CustomKeyStoreId", "XksKeyId"].into_iter().find(|it| ctx.input.has(it))
         {
             return unsupported(member);
         }
-        for token in call.input.texts("GrantTokens", 0..=10)?.unwrap_or_default() {
+        for token in ctx.input.texts("GrantTokens", 0..=10)?.unwrap_or_default() {
             grant::open_token(token)?;
         }
-        let output = (self.function)(call)?;
+        let output = (self.function)(ctx)?;
         if self.needs == Use {
             // Only the use itself shows whether a ciphertext or a signature is good.
-            call.stop_dry_run()?;
+            ctx.stop_dry_run()?;
         }
         Ok(output.done())
     }

@@ -18,18 +18,18 @@ pub(super) struct PageRequest {
 }
 
 impl PageRequest {
-    pub(super) fn of(call: &RequestContext<'_>) -> Result<Self> {
-        let tokens = PageTokenCodec { key: MARKER_KEY, question: call.action.into() };
+    pub(super) fn of(ctx: &RequestContext<'_>) -> Result<Self> {
+        let tokens = PageTokenCodec { key: MARKER_KEY, question: ctx.action.into() };
         let invalid =
             || ApiError::new(INVALID_MARKER, "The Marker is not a NextMarker of this operation.");
-        let after = call
+        let after = ctx
             .input
             .text("Marker")?
             .map(|marker| tokens.open(marker).ok_or_else(invalid))
             .transpose()?;
         Ok(Self {
             tokens,
-            limit: call.input.count("Limit", 1000)?.unwrap_or(100),
+            limit: ctx.input.count("Limit", 1000)?.unwrap_or(100),
             after: after.unwrap_or_default(),
         })
     }
@@ -51,15 +51,18 @@ impl PageRequest {
 
     /// The requested page of the records that fit.
     pub(super) fn of_records<T: RecordValue>(
-        call: &RequestContext<'_>,
+        ctx: &RequestContext<'_>,
         member: &str,
         listing: RecordFilter<'_>,
         fits: impl Fn(&Record<T>) -> bool,
         show: impl Fn(&Record<T>) -> DocumentBuilder,
     ) -> Result<DocumentBuilder> {
-        let page = Self::of(call)?;
-        let records =
-            call.view.list(RecordFilter { after: &page.after, ..listing }, page.limit + 1, fits)?;
+        let page = Self::of(ctx)?;
+        let records = ctx.attempt.list(
+            RecordFilter { after: &page.after, ..listing },
+            page.limit + 1,
+            fits,
+        )?;
         Ok(page.cut(member, records.iter().map(|record| (record.name.clone(), show(record)))))
     }
 }

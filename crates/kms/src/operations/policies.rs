@@ -11,30 +11,30 @@ use crate::request_context::RequestContext;
 const NAME: &str = "default";
 const BYTES_MAX: usize = 32 * 1024;
 
-pub(super) fn get(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = key_of(call)?;
+pub(super) fn get(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = key_of(ctx)?;
     Ok(DocumentBuilder::default().text("Policy", &key.value().policy).text("PolicyName", NAME))
 }
 
-pub(super) fn put(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let text = call.input.must_text("Policy")?;
-    let key = key_of(call)?;
-    check(call, &key, text)?;
+pub(super) fn put(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let text = ctx.input.must_text("Policy")?;
+    let key = key_of(ctx)?;
+    check(ctx, &key, text)?;
     let put = key
         .record
         .changed(|value, _| (value.policy, value.is_policy_reviewed) = (text.to_owned(), true));
-    call.view.put(put).map(nothing)
+    ctx.attempt.put(put).map(nothing)
 }
 
-pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    call.managed()?;
+pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    ctx.managed()?;
     Ok(DocumentBuilder::default()
         .list("PolicyNames", [Document::text(NAME)])
         .with("Truncated", Document::Bool(false)))
 }
 
 /// Checks that a policy is sound, and that its caller could replace it again.
-pub(super) fn check(call: &RequestContext<'_>, key: &Key, text: &str) -> Result<()> {
+pub(super) fn check(ctx: &RequestContext<'_>, key: &Key, text: &str) -> Result<()> {
     if text.len() > BYTES_MAX {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
@@ -43,16 +43,16 @@ pub(super) fn check(call: &RequestContext<'_>, key: &Key, text: &str) -> Result<
     }
     let policy = Policy::parse(text)?;
     // The default policy names no user, which saves a read.
-    let principals = match text == policy::default(call.account) {
+    let principals = match text == policy::default(ctx.account) {
         true => KnownPrincipals::of([]),
-        false => KnownPrincipals::read(call.view, call.account)?,
+        false => KnownPrincipals::read(ctx.attempt, ctx.account)?,
     };
     if let Some(fault) = policy.faults(&key.arn, &principals).first() {
         return Err(policy::malformed(fault));
     }
-    let verdict = call.as_action("PutKeyPolicy").decide(&policy, key, None)?;
-    if verdict != Decision::Allow
-        && call.input.truth("BypassPolicyLockoutSafetyCheck")? != Some(true)
+    let decision = ctx.as_action("PutKeyPolicy").decide(&policy, key, None)?;
+    if decision != Decision::Allow
+        && ctx.input.truth("BypassPolicyLockoutSafetyCheck")? != Some(true)
     {
         return refuse(
             MALFORMED_POLICY,
@@ -62,11 +62,11 @@ pub(super) fn check(call: &RequestContext<'_>, key: &Key, text: &str) -> Result<
     Ok(())
 }
 
-fn key_of(call: &RequestContext<'_>) -> Result<Key> {
-    if call.input.text("PolicyName")?.is_some_and(|name| name != NAME) {
+fn key_of(ctx: &RequestContext<'_>) -> Result<Key> {
+    if ctx.input.text("PolicyName")?.is_some_and(|name| name != NAME) {
         return Err(ApiError::not_found(
             "No such policy exists: a key's one policy is named default.",
         ));
     }
-    call.managed()
+    ctx.managed()
 }

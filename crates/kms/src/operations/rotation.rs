@@ -21,8 +21,8 @@ pub(super) fn period_ms(value: &KeyValue) -> u64 {
     if value.disabled { 0 } else { value.rotation_days * DAY_MS }
 }
 
-pub(super) fn status(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = call.managed()?;
+pub(super) fn status(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = ctx.managed()?;
     let days = Some(key.value().rotation_days)
         .filter(|days| *days != 0 && key.state() != KeyState::PendingDeletion);
     Ok(DocumentBuilder::default()
@@ -32,20 +32,20 @@ pub(super) fn status(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
         .with_if("NextRotationDate", days.and(time(key.record.content.rotate_at_ms))))
 }
 
-pub(super) fn enable(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let days = call.input.natural("RotationPeriodInDays")?.unwrap_or(365);
+pub(super) fn enable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let days = ctx.input.natural("RotationPeriodInDays")?.unwrap_or(365);
     if !(90..=2560).contains(&days) {
         return Err(ApiError::invalid("RotationPeriodInDays must be between 90 and 2560."));
     }
-    schedule(call, days)
+    schedule(ctx, days)
 }
 
-pub(super) fn disable(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    schedule(call, 0)
+pub(super) fn disable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    schedule(ctx, 0)
 }
 
-fn schedule(call: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
-    let key = symmetric(call)?;
+fn schedule(ctx: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
+    let key = symmetric(ctx)?;
     if key.value().external {
         return refuse(
             UNSUPPORTED,
@@ -56,18 +56,18 @@ fn schedule(call: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
     let put = key.record.changed(|value, content| {
         // A script that enables rotation every day must not put it off.
         let since_ms = match value.rotation_days {
-            0 => call.now_ms(),
+            0 => ctx.now_ms(),
             before => content.rotate_at_ms.saturating_sub(before * DAY_MS),
         };
         value.rotation_days = days;
         content.rotate_every_ms = period_ms(value);
         content.rotate_at_ms = if days == 0 { 0 } else { since_ms + days * DAY_MS };
     });
-    call.view.put(put).map(nothing)
+    ctx.attempt.put(put).map(nothing)
 }
 
-pub(super) fn on_demand(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = symmetric(call)?;
+pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = symmetric(ctx)?;
     key.check_state(&[])?;
     let next = key.current() + 1;
     if key.record.keys.iter().filter(|it| (2..next).contains(&it.number) && !it.scheduled).count()
@@ -78,16 +78,16 @@ pub(super) fn on_demand(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
             format!("A key has at most {ON_DEMAND_MAX} rotations on demand."),
         );
     }
-    if (1..call.now_ms() + CONFLICT_MS).contains(&key.record.content.rotate_at_ms) {
+    if (1..ctx.now_ms() + CONFLICT_MS).contains(&key.record.content.rotate_at_ms) {
         return refuse(CONFLICT, "An automatic rotation of this key is due within 20 minutes.");
     }
     let put = if !key.value().external {
-        let (material, _) = call.view.make(key.spec.generate(&key.label(), key.usage.uses()))?;
+        let (material, _) = ctx.attempt.make(key.spec.generate(&key.label(), key.usage.uses()))?;
         PutRecord { add: vec![held(next, material)], ..key.record.changed(|_, _| {}) }
     } else if key.material(next).is_some() {
         key.record.changed(|value, _| {
             for material in value.imported.iter_mut().filter(|material| material.pending) {
-                (material.pending, material.rotated_ms) = (false, call.now_ms());
+                (material.pending, material.rotated_ms) = (false, ctx.now_ms());
             }
         })
     } else {
@@ -96,17 +96,16 @@ pub(super) fn on_demand(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
             "No key material is pending rotation: import one as NEW_KEY_MATERIAL first.",
         );
     };
-    call.view.put(put)?;
+    ctx.attempt.put(put)?;
     Ok(DocumentBuilder::default().text("KeyId", &key.arn))
 }
 
-pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let wanted =
-        call.input.one_of("IncludeKeyMaterial", &["ALL_KEY_MATERIAL", "ROTATIONS_ONLY"])?;
-    let key = if wanted.is_some() { symmetric(call)? } else { call.managed()? };
+pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let wanted = ctx.input.one_of("IncludeKeyMaterial", &["ALL_KEY_MATERIAL", "ROTATIONS_ONLY"])?;
+    let key = if wanted.is_some() { symmetric(ctx)? } else { ctx.managed()? };
     let last = if key.value().external { key.value().imported.len() as u32 } else { key.current() };
     let numbers = if wanted == Some("ALL_KEY_MATERIAL") { 1..=last } else { 2..=key.current() };
-    Ok(PageRequest::of(call)?
+    Ok(PageRequest::of(ctx)?
         .cut("Rotations", numbers.map(|number| (format!("{number:010}"), entry(&key, number)))))
 }
 
@@ -132,8 +131,8 @@ fn entry(key: &Key, number: u32) -> DocumentBuilder {
         .text("KeyMaterialDescription", &imported.description)
 }
 
-fn symmetric(call: &RequestContext<'_>) -> Result<Key> {
-    let key = call.managed()?;
+fn symmetric(ctx: &RequestContext<'_>) -> Result<Key> {
+    let key = ctx.managed()?;
     if key.spec != KeySpec::Aes {
         return refuse(
             UNSUPPORTED,

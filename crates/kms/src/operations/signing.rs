@@ -13,20 +13,20 @@ use crate::spec::{KeySpec, KeyUsage, ParameterForm, plain};
 const MESSAGE_BYTES_MAX: usize = 4096;
 const SIGNATURE_BYTES_MAX: usize = 6144;
 
-pub(super) fn sign(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    SigningRequest::of(call, KeyUsage::Sign)?.sign(call, "Signature")
+pub(super) fn sign(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(ctx, KeyUsage::Sign)?.sign(ctx, "Signature")
 }
 
-pub(super) fn verify(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    SigningRequest::of(call, KeyUsage::Sign)?.verify(call, "Signature", INVALID_SIGNATURE)
+pub(super) fn verify(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(ctx, KeyUsage::Sign)?.verify(ctx, "Signature", INVALID_SIGNATURE)
 }
 
-pub(super) fn generate_mac(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    SigningRequest::of(call, KeyUsage::Mac)?.sign(call, "Mac")
+pub(super) fn generate_mac(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(ctx, KeyUsage::Mac)?.sign(ctx, "Mac")
 }
 
-pub(super) fn verify_mac(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    SigningRequest::of(call, KeyUsage::Mac)?.verify(call, "Mac", INVALID_MAC)
+pub(super) fn verify_mac(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    SigningRequest::of(ctx, KeyUsage::Mac)?.verify(ctx, "Mac", INVALID_MAC)
 }
 
 /// An authorised request, in the HSM's terms.
@@ -39,12 +39,12 @@ struct SigningRequest {
 }
 
 impl SigningRequest {
-    fn of(call: &RequestContext<'_>, usage: KeyUsage) -> Result<Self> {
-        let data = call.input.must_blob("Message", 1..=MESSAGE_BYTES_MAX)?;
+    fn of(ctx: &RequestContext<'_>, usage: KeyUsage) -> Result<Self> {
+        let data = ctx.input.must_blob("Message", 1..=MESSAGE_BYTES_MAX)?;
         let kind =
-            call.input.one_of("MessageType", &["RAW", "DIGEST", "EXTERNAL_MU"])?.unwrap_or("RAW");
-        let key = call.named("KeyId")?;
-        let algorithm = call.allow_use(&key, usage, usage.member(), None)?;
+            ctx.input.one_of("MessageType", &["RAW", "DIGEST", "EXTERNAL_MU"])?.unwrap_or("RAW");
+        let key = ctx.named("KeyId")?;
+        let algorithm = ctx.allow_use(&key, usage, usage.member(), None)?;
         let (mechanism, prehashed) = match (kind, key.spec, algorithm.form) {
             // As at AWS, Ed25519ph takes the digest as its message, and hashes it again.
             ("DIGEST", _, ParameterForm::Prehash) if data.len() == 64 => {
@@ -69,9 +69,9 @@ impl SigningRequest {
         Ok(Self { key, mechanism, data, prehashed, output })
     }
 
-    fn sign(self, call: &RequestContext<'_>, member: &str) -> Result<DocumentBuilder> {
+    fn sign(self, ctx: &RequestContext<'_>, member: &str) -> Result<DocumentBuilder> {
         let mut signature =
-            call.view.sign(self.key.handle(1)?, self.mechanism, self.data, self.prehashed)?;
+            ctx.attempt.sign(self.key.handle(1)?, self.mechanism, self.data, self.prehashed)?;
         if matches!(self.key.spec, KeySpec::Ec(_)) {
             signature = ecdsa_to_der(&signature).map_err(internal)?;
         }
@@ -80,7 +80,7 @@ impl SigningRequest {
 
     fn verify(
         self,
-        call: &RequestContext<'_>,
+        ctx: &RequestContext<'_>,
         member: &str,
         code: ErrorCode,
     ) -> Result<DocumentBuilder> {
@@ -91,7 +91,7 @@ impl SigningRequest {
                 format!("The {member} does not fit this message, key and algorithm."),
             )
         };
-        let mut signature = call.input.must_blob(member, 1..=SIGNATURE_BYTES_MAX)?;
+        let mut signature = ctx.input.must_blob(member, 1..=SIGNATURE_BYTES_MAX)?;
         if let KeySpec::Ec(curve) = key.spec {
             signature = ecdsa_from_der(&signature, curve.field_bytes()).ok_or_else(invalid)?;
         }
@@ -103,7 +103,7 @@ impl SigningRequest {
             prehashed,
             signature,
         });
-        call.view
+        ctx.attempt
             .call(verify)
             .map_err(|error| if error.code == INVALID_SIGNATURE { invalid() } else { error })?;
         Ok(output.with(&format!("{member}Valid"), Document::Bool(true)))

@@ -12,27 +12,27 @@ use crate::request_context::RequestContext;
 
 type Tags = BTreeMap<String, String>;
 
-pub(super) fn tag(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    if !call.input.has("Tags") {
+pub(super) fn tag(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    if !ctx.input.has("Tags") {
         return Err(missing("Tags"));
     }
-    change(call, |tags| added(call.input, tags))
+    change(ctx, |tags| added(ctx.input, tags))
 }
 
-pub(super) fn untag(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let gone = call.input.texts("TagKeys", 0..=TAGS_MAX)?.ok_or_else(|| missing("TagKeys"))?;
-    change(call, |tags| {
+pub(super) fn untag(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let gone = ctx.input.texts("TagKeys", 0..=TAGS_MAX)?.ok_or_else(|| missing("TagKeys"))?;
+    change(ctx, |tags| {
         Ok(tags.into_iter().filter(|(key, _)| !gone.contains(&key.as_str())).collect())
     })
 }
 
-pub(super) fn list(call: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = call.managed()?;
+pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let key = ctx.managed()?;
     let tags = key.value().tags.iter();
     let tags = tags.map(|(key, value)| {
         (key.clone(), DocumentBuilder::default().text("TagKey", key).text("TagValue", value))
     });
-    Ok(PageRequest::of(call)?.cut("Tags", tags))
+    Ok(PageRequest::of(ctx)?.cut("Tags", tags))
 }
 
 /// `tags` with those of the request.
@@ -52,11 +52,11 @@ pub(super) fn added(input: Input<'_>, mut tags: Tags) -> Result<Tags> {
 }
 
 fn change(
-    call: &RequestContext<'_>,
+    ctx: &RequestContext<'_>,
     change: impl FnOnce(Tags) -> Result<Tags>,
 ) -> Result<DocumentBuilder> {
-    let key = call.managed()?;
+    let key = ctx.managed()?;
     key.check_not_pending_deletion()?;
     let tags = change(key.value().tags.clone())?;
-    call.view.put(key.record.changed(|value, _| value.tags = tags)).map(nothing)
+    ctx.attempt.put(key.record.changed(|value, _| value.tags = tags)).map(nothing)
 }

@@ -45,17 +45,17 @@ impl Condition {
     }
 
     /// `None` if the gateway can't evaluate it, or if the request is ambiguous.
-    pub(super) fn holds(&self, question: &AccessRequest<'_>) -> Option<bool> {
+    pub(super) fn holds(&self, request: &AccessRequest<'_>) -> Option<bool> {
         let test = self.test.as_ref()?;
         let mut wanted = Vec::with_capacity(test.values.len());
         for value in &test.values {
-            match value.resolve(question) {
+            match value.resolve(request) {
                 Ok(pattern) => wanted.push(pattern),
                 Err(VariableError::Absent) => {}
                 Err(VariableError::Ambiguous) => return None,
             }
         }
-        test.holds_for(&wanted, &test.key.values(question))
+        test.holds_for(&wanted, &test.key.values(request))
     }
 }
 

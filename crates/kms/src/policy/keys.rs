@@ -135,10 +135,10 @@ impl ConditionKey {
     }
 
     /// The request's values.
-    pub(super) fn values<'a>(&self, question: &AccessRequest<'a>) -> Vec<Cow<'a, str>> {
-        let context = question.context.into_iter().flatten();
+    pub(super) fn values<'a>(&self, request: &AccessRequest<'a>) -> Vec<Cow<'a, str>> {
+        let context = request.context.into_iter().flatten();
         let parameter = |name: &str| {
-            question.parameter.filter(|(given, _)| *given == name).map(|(_, value)| value)
+            request.parameter.filter(|(given, _)| *given == name).map(|(_, value)| value)
         };
         let values: Vec<&'a str> = match self {
             Self::EncryptionContext(name) => context
@@ -146,32 +146,32 @@ impl ConditionKey {
                 .map(|(_, value)| *value)
                 .collect(),
             Self::ResourceTag(name) => {
-                let tags = question.key.tags.iter().filter(|(key, _)| key.to_lowercase() == *name);
+                let tags = request.key.tags.iter().filter(|(key, _)| key.to_lowercase() == *name);
                 tags.map(|(_, value)| value.as_str()).collect()
             }
             Self::EncryptionContextKeys => context.map(|(key, _)| *key).collect(),
-            Self::Account => vec![question.account],
-            Self::PrincipalArn => vec![question.caller],
-            Self::KeySpec => vec![&question.key.spec],
-            Self::KeyUsage => vec![&question.key.usage],
+            Self::Account => vec![request.account],
+            Self::PrincipalArn => vec![request.caller],
+            Self::KeySpec => vec![&request.key.spec],
+            Self::KeyUsage => vec![&request.key.usage],
             // No service of AWS calls here for a user.
             Self::ViaService => Vec::new(),
             Self::GrantIsForAwsResource => vec!["false"],
-            Self::KeyOrigin => vec![question.key.origin()],
-            Self::RequestAlias => question.request_alias.into_iter().collect(),
-            Self::ResourceAliases => question.aliases.iter().map(String::as_str).collect(),
+            Self::KeyOrigin => vec![request.key.origin()],
+            Self::RequestAlias => request.request_alias.into_iter().collect(),
+            Self::ResourceAliases => request.aliases.iter().map(String::as_str).collect(),
             Self::Algorithm(usage) => parameter(usage.member()).into_iter().collect(),
             Self::WrappingAlgorithm => parameter(WRAPPING_ALGORITHM).into_iter().collect(),
             Self::PendingWindow => parameter(PENDING_WINDOW).into_iter().collect(),
-            Self::SecureTransport => vec![if question.is_secure { "true" } else { "false" }],
-            Self::SourceIp => question.source_ip.into_iter().collect(),
+            Self::SecureTransport => vec![if request.is_secure { "true" } else { "false" }],
+            Self::SourceIp => request.source_ip.into_iter().collect(),
             Self::UserName => {
-                question.caller.split_once(":user/").map(|it| it.1).into_iter().collect()
+                request.caller.split_once(":user/").map(|it| it.1).into_iter().collect()
             }
             Self::CurrentTime => {
-                return vec![calendar::extended_time(question.time_ms / 1000).into()];
+                return vec![calendar::extended_time(request.time_ms / 1000).into()];
             }
-            Self::EpochTime => return vec![(question.time_ms / 1000).to_string().into()],
+            Self::EpochTime => return vec![(request.time_ms / 1000).to_string().into()],
         };
         values.into_iter().map(Cow::Borrowed).collect()
     }

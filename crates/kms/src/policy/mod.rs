@@ -115,18 +115,18 @@ impl Policy {
             .any(|it| it.key == ConditionKey::ResourceAliases)
     }
 
-    pub(crate) fn decide(&self, question: &AccessRequest<'_>) -> Decision {
-        let action = ["kms:", question.action].concat().to_ascii_lowercase();
-        let mut verdict = Decision::Silent;
+    pub(crate) fn decide(&self, request: &AccessRequest<'_>) -> Decision {
+        let action = ["kms:", request.action].concat().to_ascii_lowercase();
+        let mut decision = Decision::Silent;
         for statement in
-            self.statements.iter().filter(|statement| statement.applies(&action, question))
+            self.statements.iter().filter(|statement| statement.applies(&action, request))
         {
             if statement.denies {
                 return Decision::Deny;
             }
-            verdict = Decision::Allow;
+            decision = Decision::Allow;
         }
-        verdict
+        decision
     }
 }
 
@@ -187,31 +187,31 @@ impl Statement {
         })
     }
 
-    fn applies(&self, action: &str, question: &AccessRequest<'_>) -> bool {
+    fn applies(&self, action: &str, request: &AccessRequest<'_>) -> bool {
         // Naming the account denies all its users, allows those who have the right, and exempts none.
-        let account_counts = !self.principals.negated && (self.denies || question.has_right);
+        let account_counts = !self.principals.negated && (self.denies || request.has_right);
         let is_account = |name: &str| {
             name.strip_prefix("arn:aws:iam::")
                 .and_then(|rest| rest.strip_suffix(":root"))
                 .unwrap_or(name)
-                == question.account
+                == request.account
         };
         let is_resource = |(_, template): &(String, Option<ValueTemplate>)| {
-            match template.as_ref().map(|template| template.resolve(question)) {
-                Some(Ok(pattern)) => matches_tokens(pattern.iter().copied(), question.resource),
+            match template.as_ref().map(|template| template.resolve(request)) {
+                Some(Ok(pattern)) => matches_tokens(pattern.iter().copied(), request.resource),
                 Some(Err(VariableError::Absent)) => false,
                 // It counts in the way that denies.
                 Some(Err(VariableError::Ambiguous)) | None => self.denies != self.resources.negated,
             }
         };
         self.principals.fits(|name| {
-            name == "*" || name == question.caller || (account_counts && is_account(name))
+            name == "*" || name == request.caller || (account_counts && is_account(name))
         }) && self.actions.fits(|pattern| matches(pattern, action))
             && self.resources.fits(is_resource)
             && self
                 .conditions
                 .iter()
-                .all(|condition| condition.holds(question).unwrap_or(self.denies))
+                .all(|condition| condition.holds(request).unwrap_or(self.denies))
     }
 }
 

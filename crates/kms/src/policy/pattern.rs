@@ -67,14 +67,14 @@ impl ValueTemplate {
     /// The pattern for a request. The values of variables are never wildcards.
     pub(super) fn resolve(
         &self,
-        question: &AccessRequest<'_>,
+        request: &AccessRequest<'_>,
     ) -> Result<Vec<PatternToken>, VariableError> {
         let mut tokens = Vec::with_capacity(self.0.len());
         for part in &self.0 {
             match part {
                 TemplatePart::Fixed(token) => tokens.push(*token),
                 TemplatePart::Variable { key, default } => {
-                    let values = key.values(question);
+                    let values = key.values(request);
                     if values.iter().any(|value| *value != values[0]) {
                         return Err(VariableError::Ambiguous);
                     }

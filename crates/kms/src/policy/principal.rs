@@ -18,8 +18,8 @@ impl KnownPrincipals {
         Self(arns.into_iter().collect())
     }
 
-    pub(crate) fn read(view: &Attempt<'_>, account: &Account) -> Result<Self> {
-        let keys = view.all::<AccessKey>(ListenerKind::Kms.prefix())?;
+    pub(crate) fn read(attempt: &Attempt<'_>, account: &Account) -> Result<Self> {
+        let keys = attempt.all::<AccessKey>(ListenerKind::Kms.prefix())?;
         let users = keys.iter().map(|key| account.principal("user/") + &key.value.user);
         Ok(Self::of(users.chain([account.principal(kubernetes::ROLE)])))
     }

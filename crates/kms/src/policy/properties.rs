@@ -7,7 +7,7 @@ use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::Decision::{Allow, Deny, Silent};
-use super::tests::{ALICE, faults, question};
+use super::tests::{ALICE, faults, request};
 use super::{AccessRequest, Decision, PENDING_WINDOW, Policy};
 use crate::ciphertext::EncryptionContext;
 use crate::key::KeyValue;
@@ -87,13 +87,13 @@ fn policy(statements: &[Value]) -> Policy {
 
 /// The verdicts for every request that the vocabulary can tell apart. With `ambiguous`, also for contexts that have a
 /// name in two spellings, on which every condition denies.
-fn verdicts(statements: &[Value], ambiguous: bool) -> Vec<Decision> {
+fn decisions(statements: &[Value], ambiguous: bool) -> Vec<Decision> {
     let (policy, key) = (policy(statements), KeyValue::default());
     let mut contexts: Vec<EncryptionContext<'_>> =
         ["alice", "bob", "carol"].map(|name| [("tenant", name)].into()).into();
     contexts.push(EncryptionContext::new());
     contexts.extend(ambiguous.then(|| [("tenant", "alice"), ("TENANT", "bob")].into()));
-    let mut verdicts = Vec::new();
+    let mut decisions = Vec::new();
     for caller in [ALICE, BOB, "arn:aws:iam::111122223333:user/carol"] {
         for action in ["Encrypt", "Decrypt", "Sign"] {
             for days in [None, Some("7"), Some("10"), Some("20"), Some("30")] {
@@ -105,20 +105,20 @@ fn verdicts(statements: &[Value], ambiguous: bool) -> Vec<Decision> {
                         action,
                         parameter,
                         is_secure,
-                        ..question(&key, context)
+                        ..request(&key, context)
                     };
-                    verdicts.push(policy.decide(&asked));
+                    decisions.push(policy.decide(&asked));
                 }
             }
         }
     }
-    verdicts
+    decisions
 }
 
 /// A grant can allow what a policy is silent on, so that ranks between the other two.
 fn allows_no_more(after: &[Value], before: &[Value]) -> bool {
-    let rank = |verdict| [Deny, Silent, Allow].iter().position(|it| *it == verdict);
-    std::iter::zip(verdicts(after, true), verdicts(before, true))
+    let rank = |decision| [Deny, Silent, Allow].iter().position(|it| *it == decision);
+    std::iter::zip(decisions(after, true), decisions(before, true))
         .all(|(after, before)| rank(after) <= rank(before))
 }
 
@@ -161,6 +161,6 @@ proptest! {
     fn every_accepted_statement_matches_some_request(statement in any_statement()) {
         let statements = [statement];
         prop_assume!(faults(&policy(&statements)).is_empty());
-        prop_assert!(verdicts(&statements, false).iter().any(|verdict| *verdict != Silent));
+        prop_assert!(decisions(&statements, false).iter().any(|decision| *decision != Silent));
     }
 }

@@ -20,7 +20,7 @@ fn policy(statements: &[Value]) -> Policy {
 }
 
 /// Alice asks to decrypt over TLS, on 2027-01-15.
-pub(super) fn question<'a>(
+pub(super) fn request<'a>(
     key: &'a KeyValue,
     context: &'a EncryptionContext<'a>,
 ) -> AccessRequest<'a> {
@@ -42,7 +42,7 @@ pub(super) fn question<'a>(
 }
 
 /// The context has one name in two spellings.
-fn verdict(statements: &[Value], has_right: bool) -> Decision {
+fn decision(statements: &[Value], has_right: bool) -> Decision {
     let context = [
         ("App", "shop"),
         ("tenant", "other"),
@@ -56,7 +56,7 @@ fn verdict(statements: &[Value], has_right: bool) -> Decision {
     policy(statements).decide(&AccessRequest {
         has_right,
         aliases: &aliases,
-        ..question(&key, &context)
+        ..request(&key, &context)
     })
 }
 
@@ -93,7 +93,7 @@ fn principals_actions_and_resources_decide() {
     ] {
         let statements = [statement(changes.clone())];
         assert_eq!(
-            [true, false].map(|right| verdict(&statements, right)),
+            [true, false].map(|right| decision(&statements, right)),
             [with_right, without],
             "{changes}"
         );
@@ -151,8 +151,8 @@ fn a_condition_holds_or_fails_and_an_unknown_one_denies() {
         let with = |effect: &str| {
             statement(json!({ "Effect": effect, "Condition": { operator: { key: value } } }))
         };
-        let allowed = verdict(&[with("Allow")], true) == Allow;
-        let denied = verdict(&[statement(json!({})), with("Deny")], true) == Deny;
+        let allowed = decision(&[with("Allow")], true) == Allow;
+        let denied = decision(&[statement(json!({})), with("Deny")], true) == Deny;
         assert_eq!(
             (allowed, denied),
             (holds == Some(true), holds != Some(false)),

@@ -32,7 +32,7 @@ struct Message {
 }
 
 pub(super) fn encrypt(
-    view: &Attempt<'_>,
+    attempt: &Attempt<'_>,
     versions: &KeyVersions,
     input: Input<'_>,
 ) -> Result<DocumentBuilder> {
@@ -42,7 +42,7 @@ pub(super) fn encrypt(
     let (version, handle) = versions.newest;
     let [_, high, middle, low] = version.to_be_bytes();
     let head = [FORMAT, high, middle, low];
-    let reply = view.salted_encrypt(
+    let reply = attempt.salted_encrypt(
         handle,
         gcm_aad(&aad, &aad, METADATA_BYTES, &head),
         Plaintext::Given(&plaintext),
@@ -68,14 +68,14 @@ pub(super) fn encrypt(
     }
     // The value is a promise that just these bytes decrypt, so it is computed first.
     let integrity = message.integrity_value();
-    if !bool::from(message.open(view, versions)?.ct_eq(&plaintext)) {
+    if !bool::from(message.open(attempt, versions)?.ct_eq(&plaintext)) {
         return Err(internal("A ciphertext did not decrypt to its plaintext."));
     }
     Ok(output.blob("ciphertextDataIntegrityValue", &integrity))
 }
 
 pub(super) fn decrypt(
-    view: &Attempt<'_>,
+    attempt: &Attempt<'_>,
     versions: &KeyVersions,
     input: Input<'_>,
 ) -> Result<DocumentBuilder> {
@@ -86,8 +86,10 @@ pub(super) fn decrypt(
     if ![IV_BYTES, 16].contains(&iv.len()) {
         return Err(ApiError::invalid("The initializationVector has 12 or 16 bytes."));
     }
-    Ok(DocumentBuilder::default()
-        .blob("plaintext", &Message { aad, metadata, iv, ciphertext, tag }.open(view, versions)?))
+    Ok(DocumentBuilder::default().blob(
+        "plaintext",
+        &Message { aad, metadata, iv, ciphertext, tag }.open(attempt, versions)?,
+    ))
 }
 
 impl Message {
@@ -97,14 +99,14 @@ impl Message {
     }
 
     /// Another proxy's metadata can look like ours by chance.
-    fn open(&self, view: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
-        match self.open_own(view, versions) {
-            Err(error) if error.code == INVALID_CIPHERTEXT => self.open_foreign(view, versions),
+    fn open(&self, attempt: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
+        match self.open_own(attempt, versions) {
+            Err(error) if error.code == INVALID_CIPHERTEXT => self.open_foreign(attempt, versions),
             result => result,
         }
     }
 
-    fn open_own(&self, view: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
+    fn open_own(&self, attempt: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
         let Self { aad, metadata, iv, ciphertext, tag } = self;
         match metadata.split_first_chunk() {
             Some((head @ &[FORMAT, high, middle, low], salt))
@@ -114,7 +116,7 @@ impl Message {
                     .handles
                     .get(&u32::from_be_bytes([0, high, middle, low]))
                     .ok_or_else(invalid_ciphertext)?;
-                view.salted_decrypt(
+                attempt.salted_decrypt(
                     *handle,
                     gcm_aad(aad, aad, METADATA_BYTES, head),
                     &[salt, iv, ciphertext, tag].concat(),
@@ -126,7 +128,7 @@ impl Message {
 
     /// Opens what another proxy has encrypted directly under the key, which was the oldest version then. AWS's
     /// reference proxy authenticates a hash of the AAD; the specification has the AAD itself.
-    fn open_foreign(&self, view: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
+    fn open_foreign(&self, attempt: &Attempt<'_>, versions: &KeyVersions) -> Result<Vec<u8>> {
         let Self { aad, metadata, iv, ciphertext, tag } = self;
         let handle = versions.handles.values().next().ok_or_else(invalid_ciphertext)?;
         let open = |shown: &[u8]| {
@@ -136,7 +138,7 @@ impl Message {
                 tag_bits: 128,
             };
             let mechanism = Mechanism { kind: CKM_AES_GCM, parameter: Some(Parameter::Gcm(gcm)) };
-            view.decrypt(*handle, mechanism, &[&ciphertext[..], tag].concat())
+            attempt.decrypt(*handle, mechanism, &[&ciphertext[..], tag].concat())
         };
         // The reference proxy writes no metadata.
         if aad.is_empty() || !metadata.is_empty() {

@@ -25,12 +25,12 @@ pub(super) struct KeyVersions {
 pub(super) struct KeyHandleCache(RwLock<BTreeMap<String, Arc<KeyVersions>>>);
 
 impl KeyHandleCache {
-    pub(super) fn get(&self, view: &Attempt<'_>, label: &str) -> Result<Arc<KeyVersions>> {
+    pub(super) fn get(&self, attempt: &Attempt<'_>, label: &str) -> Result<Arc<KeyVersions>> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(label).cloned();
-        if let Some(known) = known.filter(|_| view.use_cache()) {
+        if let Some(known) = known.filter(|_| attempt.use_cache()) {
             return Ok(known);
         }
-        let found = find(view, label).map(Arc::new);
+        let found = find(attempt, label).map(Arc::new);
         let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match &found {
             Ok(found) => drop(known.insert(label.to_owned(), Arc::clone(found))),
@@ -41,25 +41,25 @@ impl KeyHandleCache {
     }
 
     /// Looks these labels up again, and forgets all others.
-    pub(super) fn refresh(&self, view: &Attempt<'_>, labels: BTreeSet<String>) {
+    pub(super) fn refresh(&self, attempt: &Attempt<'_>, labels: BTreeSet<String>) {
         self.0
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .retain(|label, _| labels.contains(label));
         for label in labels {
             // A request for this key gets the error.
-            let _ = self.get(view, &label);
+            let _ = self.get(attempt, &label);
         }
     }
 }
 
 /// Checks that a label can be an external key's id, and names one key.
-pub(crate) fn check_key(view: &Attempt<'_>, label: &str) -> Result<()> {
+pub(crate) fn check_key(attempt: &Attempt<'_>, label: &str) -> Result<()> {
     super::check_label(label)?;
-    find(view, label).map(drop)
+    find(attempt, label).map(drop)
 }
 
-fn find(view: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
+fn find(attempt: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
     let wanted = || {
         TemplateBuilder::default()
             .number(CKA_KEY_TYPE, CKK_AES)
@@ -76,7 +76,7 @@ fn find(view: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
             max: FIND_HANDLES_MAX as u32,
             kinds,
         };
-        let Some(Outcome::Found(found)) = view.call(Operation::FindObjects(search))? else {
+        let Some(Outcome::Found(found)) = attempt.call(Operation::FindObjects(search))? else {
             return Err(internal("the HSM's answer is no search result"));
         };
         for (object, &handle) in found.objects.iter().zip(&found.handles) {
@@ -84,7 +84,7 @@ fn find(view: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
                 Known::Value(&[a, b, c, d, ..]) => u32::from_le_bytes([a, b, c, d]),
                 _ => 1,
             };
-            if view.owns(handle)? && handles.insert(number, handle).is_some() {
+            if attempt.owns(handle)? && handles.insert(number, handle).is_some() {
                 return Err(internal(format!(
                     "Several keys have the label {label}: rename all but one."
                 )));

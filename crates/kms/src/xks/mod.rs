@@ -34,7 +34,7 @@ const INVALID_PATH: ErrorCode = ErrorCode::Other("InvalidUriPathException", 404)
 const WRONG_METHOD: ErrorCode = ErrorCode::Other("ValidationException", 405);
 
 pub(crate) struct XksProxy {
-    doorkeeper: Authenticator,
+    authenticator: Authenticator,
     path: String,
     handles: KeyHandleCache,
 }
@@ -70,15 +70,15 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     event.input = decode(request.body)?;
     // The calling KMS signs with its own region, whichever that is.
     let region = sigv4::claimed_region(request).unwrap_or_default();
-    let output = gateway.cluster.run(RecordSource::Cached, |view| {
-        let access = proxy.doorkeeper.admit(view, request, region, event)?;
+    let output = gateway.cluster.run(RecordSource::Cached, |attempt| {
+        let access = proxy.authenticator.admit(attempt, request, region, event)?;
         let about = Input::of(&event.input)
             .structure("requestMetadata")?
             .ok_or_else(|| missing("requestMetadata"))?;
         about.must_text("kmsRequestId").and(about.must_text("kmsOperation"))?;
         let Some((label, action)) = on_key else {
             // The test key is the access key's own.
-            return access.unseal(view).map(|_| health(gateway));
+            return access.unseal(attempt).map(|_| health(gateway));
         };
         let principal =
             about.sized("awsPrincipalArn", 1..=2048)?.ok_or_else(|| missing("awsPrincipalArn"))?;
@@ -89,41 +89,46 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         check_label(label)?;
         event.touches(label);
         let enabled = authorise(&access.value, principal, label)?;
-        proxy.act(view, action, label, enabled, Input::of(&event.input))
+        proxy.act(attempt, action, label, enabled, Input::of(&event.input))
     });
     output.map(DocumentBuilder::done)
 }
 
 impl XksProxy {
-    pub(crate) fn new(doorkeeper: Authenticator, prefix: &str) -> Self {
-        Self { doorkeeper, path: [prefix, XKS_PATH].concat(), handles: KeyHandleCache::default() }
+    pub(crate) fn new(authenticator: Authenticator, prefix: &str) -> Self {
+        Self {
+            authenticator,
+            path: [prefix, XKS_PATH].concat(),
+            handles: KeyHandleCache::default(),
+        }
     }
 
     /// Looks up the keys that any access key names.
-    pub(crate) fn refresh(&self, view: &Attempt<'_>) -> Result<()> {
-        let all = view.all::<AccessKey>(ListenerKind::Xks.prefix())?;
-        self.handles.refresh(view, all.into_iter().flat_map(|access| access.value.keys).collect());
+    pub(crate) fn refresh(&self, attempt: &Attempt<'_>) -> Result<()> {
+        let all = attempt.all::<AccessKey>(ListenerKind::Xks.prefix())?;
+        self.handles
+            .refresh(attempt, all.into_iter().flat_map(|access| access.value.keys).collect());
         Ok(())
     }
 
     fn act(
         &self,
-        view: &Attempt<'_>,
+        attempt: &Attempt<'_>,
         action: XksAction,
         label: &str,
         enabled: bool,
         input: Input<'_>,
     ) -> Result<DocumentBuilder> {
-        let versions = self.handles.get(view, label)?;
+        let versions = self.handles.get(attempt, label)?;
         let result = match action {
-            XksAction::Metadata => metadata(view, &versions, enabled),
+            XksAction::Metadata => metadata(attempt, &versions, enabled),
             _ if !enabled => refuse(INVALID_STATE, "The key's owner has disabled it."),
-            XksAction::Encrypt => cipher::encrypt(view, &versions, input),
-            XksAction::Decrypt => cipher::decrypt(view, &versions, input),
+            XksAction::Encrypt => cipher::encrypt(attempt, &versions, input),
+            XksAction::Decrypt => cipher::decrypt(attempt, &versions, input),
         };
         if result.as_ref().is_err_and(|error| error.code == KEY_UNAVAILABLE) {
             // The label may have another key by now: try again without the cache.
-            view.use_cache();
+            attempt.use_cache();
         }
         result
     }
@@ -157,10 +162,14 @@ fn check_label(label: &str) -> Result<()> {
     }
 }
 
-fn metadata(view: &Attempt<'_>, versions: &KeyVersions, enabled: bool) -> Result<DocumentBuilder> {
+fn metadata(
+    attempt: &Attempt<'_>,
+    versions: &KeyVersions,
+    enabled: bool,
+) -> Result<DocumentBuilder> {
     let mut usage = Vec::new();
     for (name, attribute) in [("ENCRYPT", CKA_ENCRYPT), ("DECRYPT", CKA_DECRYPT)] {
-        if view.attribute(versions.newest.1, attribute)? == [1] {
+        if attempt.attribute(versions.newest.1, attribute)? == [1] {
             usage.push(Document::text(name));
         }
     }

@@ -58,61 +58,61 @@ mod tests {
     use crate::testing::{TestVault, ckr};
     use crate::{Actor, Command};
 
-    fn commit(world: &TestVault, node: u64, sequence: u64) -> Command {
-        let member = world.state.member(NodeId(node)).cloned().unwrap_or_default();
+    fn commit(vault: &TestVault, node: u64, sequence: u64) -> Command {
+        let member = vault.state.member(NodeId(node)).cloned().unwrap_or_default();
         let head = AuditHead { hsm_id: member.hsm_id, sequence, ..AuditHead::default() };
         Command::CommitAuditHead { node: NodeId(node), head: Box::new(head) }
     }
 
-    fn sequences(world: &TestVault) -> Vec<(u64, u64)> {
-        world.state.audit_heads().map(|(node, head)| (node.0, head.sequence)).collect()
+    fn sequences(vault: &TestVault) -> Vec<(u64, u64)> {
+        vault.state.audit_heads().map(|(node, head)| (node.0, head.sequence)).collect()
     }
 
     #[test]
     fn the_head_of_a_log_only_rises_and_outlives_its_hsm() {
-        let mut world = TestVault::cluster(2);
+        let mut vault = TestVault::cluster(2);
         for (node, sequence) in [(1, 5), (2, 7), (2, 9)] {
-            let command = commit(&world, node, sequence);
-            world.must(Actor::System, command);
+            let command = commit(&vault, node, sequence);
+            vault.must(Actor::System, command);
         }
-        let back = commit(&world, 2, 8);
-        assert_eq!(ckr(world.apply(Actor::System, back)), CKR_ARGUMENTS_BAD);
-        world.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: false });
-        assert_eq!(sequences(&world), [(1, 5), (2, 9)]);
-        let stranger = commit(&world, 2, 10);
-        assert_eq!(ckr(world.apply(Actor::System, stranger)), CKR_ARGUMENTS_BAD);
-        world.check();
+        let back = commit(&vault, 2, 8);
+        assert_eq!(ckr(vault.apply(Actor::System, back)), CKR_ARGUMENTS_BAD);
+        vault.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: false });
+        assert_eq!(sequences(&vault), [(1, 5), (2, 9)]);
+        let stranger = commit(&vault, 2, 10);
+        assert_eq!(ckr(vault.apply(Actor::System, stranger)), CKR_ARGUMENTS_BAD);
+        vault.check();
     }
 
     #[test]
     fn a_new_chain_of_an_hsm_begins_again() {
-        let mut world = TestVault::cluster(1);
-        let old = commit(&world, 1, 9);
-        world.must(Actor::System, old);
-        let Command::CommitAuditHead { node, mut head } = commit(&world, 1, 2) else {
+        let mut vault = TestVault::cluster(1);
+        let old = commit(&vault, 1, 9);
+        vault.must(Actor::System, old);
+        let Command::CommitAuditHead { node, mut head } = commit(&vault, 1, 2) else {
             unreachable!("as it was made")
         };
         head.chain = [1; 16];
-        world.must(Actor::System, Command::CommitAuditHead { node, head });
-        assert_eq!(sequences(&world), [(1, 2)]);
-        world.check();
+        vault.must(Actor::System, Command::CommitAuditHead { node, head });
+        assert_eq!(sequences(&vault), [(1, 2)]);
+        vault.check();
     }
 
     #[test]
     fn heads_are_the_hsms_and_the_policy_the_admins() {
-        let mut world = TestVault::cluster(1);
-        let alice = world.crypto_user("alice");
-        let admin = world.admin();
+        let mut vault = TestVault::cluster(1);
+        let alice = vault.crypto_user("alice");
+        let admin = vault.admin();
         for actor in [alice, admin, Actor::Anonymous] {
-            let command = commit(&world, 1, 1);
-            assert_eq!(ckr(world.apply(actor, command)), CKR_ACTION_PROHIBITED);
+            let command = commit(&vault, 1, 1);
+            assert_eq!(ckr(vault.apply(actor, command)), CKR_ACTION_PROHIBITED);
         }
         let counted = || Command::SetAuditPolicy { policy: AuditPolicy::Counted };
-        assert_eq!(ckr(world.apply(alice, counted())), CKR_ACTION_PROHIBITED);
-        assert_eq!(ckr(world.apply(Actor::System, counted())), CKR_USER_NOT_LOGGED_IN);
-        assert_eq!(world.state.audit_policy(), AuditPolicy::Each);
-        world.must(admin, counted());
-        assert_eq!(world.state.audit_policy(), AuditPolicy::Counted);
-        world.check();
+        assert_eq!(ckr(vault.apply(alice, counted())), CKR_ACTION_PROHIBITED);
+        assert_eq!(ckr(vault.apply(Actor::System, counted())), CKR_USER_NOT_LOGGED_IN);
+        assert_eq!(vault.state.audit_policy(), AuditPolicy::Each);
+        vault.must(admin, counted());
+        assert_eq!(vault.state.audit_policy(), AuditPolicy::Counted);
+        vault.check();
     }
 }

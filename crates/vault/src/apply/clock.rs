@@ -103,7 +103,7 @@ impl State {
 
     /// A period that began in the future begins now, with the uses that it has had.
     fn set_rate_periods_back(&mut self, now_ms: u64, changes: &mut EntryChanges) {
-        let ahead = self.rulebook.ledgers().filter(|(_, ledger)| ledger.period_ms > now_ms);
+        let ahead = self.rule_table.ledgers().filter(|(_, ledger)| ledger.period_ms > now_ms);
         let ahead: Vec<_> = ahead.map(|(handle, ledger)| (handle, ledger.clone())).collect();
         for (handle, mut ledger) in ahead {
             let began_ms = std::mem::replace(&mut ledger.period_ms, now_ms);
@@ -111,7 +111,7 @@ impl State {
                 lease.period_ms = now_ms;
             }
             changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
-            self.rulebook.put_ledger(handle, ledger);
+            self.rule_table.put_ledger(handle, ledger);
         }
     }
 
@@ -136,7 +136,7 @@ impl State {
 
     /// Gives each key that rotates by itself the time `next(rotate_at_ms, period_ms)`.
     fn update_rotations(&mut self, changes: &mut EntryChanges, next: impl Fn(u64, u64) -> u64) {
-        let changed = self.rulebook.iter().filter_map(|(handle, rules)| {
+        let changed = self.rule_table.iter().filter_map(|(handle, rules)| {
             let rotate_at_ms = next(rules.rotate_at_ms, rules.rotate_every_s.saturating_mul(1000));
             (rotate_at_ms != rules.rotate_at_ms)
                 .then(|| (handle, crate::rules::Rules { rotate_at_ms, ..rules.clone() }))

@@ -134,7 +134,7 @@ impl State {
         self.logins.clear();
         self.quorum = crate::state::QuorumState::default();
         self.accesses = crate::state::PermissionTable::default();
-        self.rulebook = crate::state::RuleTable::default();
+        self.rule_table = crate::state::RuleTable::default();
         self.user_records = crate::state::UserRecords::default();
         self.mtls = None;
         self.replies.clear();
@@ -193,96 +193,96 @@ mod tests {
 
     #[test]
     fn a_cluster_goes_from_created_to_active_once() {
-        let mut world = TestVault::created(Personality::CloudHsm);
+        let mut vault = TestVault::created(Personality::CloudHsm);
         let initialise =
             Command::InitialiseCluster { cluster_certificate: vec![1], trust_anchor: vec![2] };
         let activate = Command::ActivateCluster { verifier: verifier("admin") };
-        assert_eq!(world.state.phase(), Phase::Uninitialized);
-        assert!(world.apply(Actor::Anonymous, activate.clone()).is_err());
-        assert!(world.apply(Actor::Anonymous, initialise.clone()).is_err());
-        world.must(Actor::System, initialise.clone());
-        assert_eq!(world.state.phase(), Phase::Initialized);
-        assert_eq!(world.state.trust_anchor(), Some(&[2][..]));
-        assert!(world.apply(Actor::System, initialise).is_err());
-        let admin = world.state.user(ADMIN).map(|user| user.role);
+        assert_eq!(vault.state.phase(), Phase::Uninitialized);
+        assert!(vault.apply(Actor::Anonymous, activate.clone()).is_err());
+        assert!(vault.apply(Actor::Anonymous, initialise.clone()).is_err());
+        vault.must(Actor::System, initialise.clone());
+        assert_eq!(vault.state.phase(), Phase::Initialized);
+        assert_eq!(vault.state.trust_anchor(), Some(&[2][..]));
+        assert!(vault.apply(Actor::System, initialise).is_err());
+        let admin = vault.state.user(ADMIN).map(|user| user.role);
         assert_eq!(admin, Some(Role::UnactivatedAdmin));
-        world.must(Actor::Anonymous, activate.clone());
-        assert_eq!(world.state.phase(), Phase::Active);
+        vault.must(Actor::Anonymous, activate.clone());
+        assert_eq!(vault.state.phase(), Phase::Active);
         // Nobody sets the admin's password in this way again.
-        assert!(world.apply(Actor::Anonymous, activate.clone()).is_err());
-        assert!(world.apply(Actor::System, activate).is_err());
-        assert_eq!(world.state.user_by_name("app_user").map(|user| user.id), Some(APPLIANCE));
-        world.check();
+        assert!(vault.apply(Actor::Anonymous, activate.clone()).is_err());
+        assert!(vault.apply(Actor::System, activate).is_err());
+        assert_eq!(vault.state.user_by_name("app_user").map(|user| user.id), Some(APPLIANCE));
+        vault.check();
     }
 
     #[test]
     fn a_cluster_is_created_once_and_by_its_hsm_only() {
-        let mut world = TestVault::new();
+        let mut vault = TestVault::new();
         let create = |cluster_id: &str| Command::CreateCluster {
             masking_domain: [1; 16],
             cluster_id: cluster_id.to_owned(),
             personality: Personality::CloudHsm,
             join_policy: JoinPolicy::Owner,
         };
-        assert!(world.apply(Actor::Anonymous, create("cluster-1")).is_err());
-        assert!(world.apply(Actor::System, create("")).is_err());
-        assert!(world.apply(Actor::System, create(&"x".repeat(65))).is_err());
-        world.must(Actor::System, create("cluster-1"));
-        assert!(world.apply(Actor::System, create("cluster-2")).is_err());
-        assert_eq!(world.state.cluster_id(), "cluster-1");
+        assert!(vault.apply(Actor::Anonymous, create("cluster-1")).is_err());
+        assert!(vault.apply(Actor::System, create("")).is_err());
+        assert!(vault.apply(Actor::System, create(&"x".repeat(65))).is_err());
+        vault.must(Actor::System, create("cluster-1"));
+        assert!(vault.apply(Actor::System, create("cluster-2")).is_err());
+        assert_eq!(vault.state.cluster_id(), "cluster-1");
     }
 
     #[test]
     fn init_token_destroys_everything_and_gives_no_number_twice() {
-        let (mut world, so, user) = TestVault::token();
-        let key = world.object(user, aes(Personality::Token));
-        let so_epoch = world.state.user_by_name("so").expect("the SO").epoch;
-        let old_user = world.user_of(user);
-        assert!(world.apply(Actor::Anonymous, init_token(so_epoch - 1)).is_err());
-        assert_eq!(world.state.object_count(), 1);
-        world.must(Actor::Anonymous, init_token(so_epoch));
-        assert_eq!(world.state.object_count(), 0);
-        assert!(world.state.principal(so).is_err());
-        assert!(world.state.principal(user).is_err());
-        assert!(world.state.user_by_name("user").is_none());
-        world.check();
+        let (mut vault, so, user) = TestVault::token();
+        let key = vault.object(user, aes(Personality::Token));
+        let so_epoch = vault.state.user_by_name("so").expect("the SO").epoch;
+        let old_user = vault.user_of(user);
+        assert!(vault.apply(Actor::Anonymous, init_token(so_epoch - 1)).is_err());
+        assert_eq!(vault.state.object_count(), 1);
+        vault.must(Actor::Anonymous, init_token(so_epoch));
+        assert_eq!(vault.state.object_count(), 0);
+        assert!(vault.state.principal(so).is_err());
+        assert!(vault.state.principal(user).is_err());
+        assert!(vault.state.user_by_name("user").is_none());
+        vault.check();
         // The SO's earlier epoch is now invalid.
         let stale = Command::OpenLogin { user: ADMIN, epoch: so_epoch, client_key: [7; 32] };
-        assert!(world.apply(Actor::Anonymous, stale).is_err());
-        let so = world.login("so", Role::Admin);
-        world.must(so, Command::InitPin { verifier: verifier("user") });
-        let user = world.login("user", Role::CryptoUser);
-        assert!(world.user_of(user) > old_user);
-        assert!(world.object(user, aes(Personality::Token)) > key);
-        world.check();
+        assert!(vault.apply(Actor::Anonymous, stale).is_err());
+        let so = vault.login("so", Role::Admin);
+        vault.must(so, Command::InitPin { verifier: verifier("user") });
+        let user = vault.login("user", Role::CryptoUser);
+        assert!(vault.user_of(user) > old_user);
+        assert!(vault.object(user, aes(Personality::Token)) > key);
+        vault.check();
     }
 
     #[test]
     fn the_sos_pin_that_init_token_checked_must_still_be_the_sos() {
-        let mut world = TestVault::created(Personality::Token);
-        world.must(Actor::Anonymous, init_token(0));
+        let mut vault = TestVault::created(Personality::Token);
+        vault.must(Actor::Anonymous, init_token(0));
         // Two programs initialise the token at once: the second one knew no SO.
-        assert_eq!(ckr(world.apply(Actor::Anonymous, init_token(0))), CKR_PIN_INCORRECT);
+        assert_eq!(ckr(vault.apply(Actor::Anonymous, init_token(0))), CKR_PIN_INCORRECT);
     }
 
     #[test]
     fn init_pin_is_the_sos_and_unlocks_the_user() {
-        let (mut world, so, user) = TestVault::token();
+        let (mut vault, so, user) = TestVault::token();
         let init_pin = || Command::InitPin { verifier: verifier("new") };
         for actor in [user, Actor::Anonymous, Actor::System] {
-            assert_eq!(ckr(world.apply(actor, init_pin())), CKR_USER_NOT_LOGGED_IN);
+            assert_eq!(ckr(vault.apply(actor, init_pin())), CKR_USER_NOT_LOGGED_IN);
         }
         for _ in 0..5 {
             let charge = Command::ChargeLogin { name: "user".to_owned(), role: Role::CryptoUser };
-            world.must(Actor::Anonymous, charge);
+            vault.must(Actor::Anonymous, charge);
         }
-        let before = world.user_of(user);
-        world.must(so, init_pin());
-        assert!(world.state.principal(user).is_err());
-        let user = world.login("user", Role::CryptoUser);
+        let before = vault.user_of(user);
+        vault.must(so, init_pin());
+        assert!(vault.state.principal(user).is_err());
+        let user = vault.login("user", Role::CryptoUser);
         // The same user, so that the objects stay theirs.
-        assert_eq!(world.user_of(user), before);
-        world.check();
+        assert_eq!(vault.user_of(user), before);
+        vault.check();
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl State {
         changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
-        if !id.began_apart() {
+        if !id.began_cut_off() {
             return Err(super::bad("the login did not begin on an HSM that was cut off"));
         }
         if self.login(id).is_some() {
@@ -218,48 +218,48 @@ mod tests {
     use crate::testing::{TestVault, ckr, verifier};
     use crate::{Actor, Command};
 
-    fn charge(world: &mut TestVault, name: &str) -> Result<Outcome, Refusal> {
+    fn charge(vault: &mut TestVault, name: &str) -> Result<Outcome, Refusal> {
         let command = Command::ChargeLogin { name: name.to_owned(), role: Role::CryptoUser };
-        world.apply(Actor::Anonymous, command)
+        vault.apply(Actor::Anonymous, command)
     }
 
     #[test]
     fn five_failures_lock_a_user_even_from_the_right_password() {
-        let mut world = TestVault::cloudhsm();
-        world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        vault.crypto_user("alice");
         for failures in 1..=5 {
-            match charge(&mut world, "alice") {
+            match charge(&mut vault, "alice") {
                 Ok(Outcome::LoginCharged { user: Some(user) }) => {
                     assert_eq!(user.failures, failures);
                 }
                 other => panic!("{other:?}"),
             }
         }
-        assert_eq!(ckr(charge(&mut world, "alice")), CKR_PIN_LOCKED);
-        world.check();
+        assert_eq!(ckr(charge(&mut vault, "alice")), CKR_PIN_LOCKED);
+        vault.check();
     }
 
     #[test]
     fn the_fifth_attempt_may_still_be_the_right_one() {
-        let mut world = TestVault::cloudhsm();
-        world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        vault.crypto_user("alice");
         for _ in 0..4 {
-            assert!(charge(&mut world, "alice").is_ok());
+            assert!(charge(&mut vault, "alice").is_ok());
         }
-        world.login("alice", Role::CryptoUser);
-        let user = world.state.user_by_name("alice").expect("alice");
+        vault.login("alice", Role::CryptoUser);
+        let user = vault.state.user_by_name("alice").expect("alice");
         assert_eq!(user.failures, 0);
     }
 
     #[test]
     fn a_new_password_unlocks_and_ends_logins() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         for _ in 0..5 {
-            assert!(charge(&mut world, "alice").is_ok());
+            assert!(charge(&mut vault, "alice").is_ok());
         }
-        let admin = world.admin();
-        world.must(
+        let admin = vault.admin();
+        vault.must(
             admin,
             Command::ChangePassword {
                 name: "ALICE".to_owned(),
@@ -267,20 +267,20 @@ mod tests {
                 verifier: verifier("new"),
             },
         );
-        assert!(charge(&mut world, "alice").is_ok());
-        assert_eq!(ckr(world.state.principal(alice)), cryptoki_sys::CKR_USER_NOT_LOGGED_IN);
-        world.check();
+        assert!(charge(&mut vault, "alice").is_ok());
+        assert_eq!(ckr(vault.state.principal(alice)), cryptoki_sys::CKR_USER_NOT_LOGGED_IN);
+        vault.check();
     }
 
     #[test]
     fn a_password_that_changes_while_it_is_checked_opens_nothing() {
-        let mut world = TestVault::cloudhsm();
-        world.crypto_user("alice");
-        let Ok(Outcome::LoginCharged { user: Some(user) }) = charge(&mut world, "alice") else {
+        let mut vault = TestVault::cloudhsm();
+        vault.crypto_user("alice");
+        let Ok(Outcome::LoginCharged { user: Some(user) }) = charge(&mut vault, "alice") else {
             panic!("alice is not known");
         };
-        let admin = world.admin();
-        world.must(
+        let admin = vault.admin();
+        vault.must(
             admin,
             Command::ChangePassword {
                 name: "alice".to_owned(),
@@ -292,103 +292,103 @@ mod tests {
             Command::OpenLogin { user: user.id, epoch: user.epoch, client_key: [7; 32] },
             Command::RefundLogin { user: user.id, epoch: user.epoch },
         ] {
-            assert_eq!(ckr(world.apply(Actor::Anonymous, command)), CKR_PIN_INCORRECT);
+            assert_eq!(ckr(vault.apply(Actor::Anonymous, command)), CKR_PIN_INCORRECT);
         }
     }
 
     #[test]
     fn a_login_that_is_asked_for_again_is_the_same() {
-        let mut world = TestVault::cloudhsm();
-        let Actor::Login(login) = world.crypto_user("alice") else { unreachable!() };
-        let Login { user, epoch, client_key, .. } = *world.state.login(login).expect("open");
+        let mut vault = TestVault::cloudhsm();
+        let Actor::Login(login) = vault.crypto_user("alice") else { unreachable!() };
+        let Login { user, epoch, client_key, .. } = *vault.state.login(login).expect("open");
         let again = Command::OpenLogin { user, epoch, client_key };
-        assert!(charge(&mut world, "alice").is_ok());
-        assert_eq!(world.must(Actor::Anonymous, again), Outcome::LoginOpened(login));
-        assert_eq!(world.state.user(user).expect("alice").failures, 0);
+        assert!(charge(&mut vault, "alice").is_ok());
+        assert_eq!(vault.must(Actor::Anonymous, again), Outcome::LoginOpened(login));
+        assert_eq!(vault.state.user(user).expect("alice").failures, 0);
         let another = Command::OpenLogin { user, epoch, client_key: [0xff; 32] };
-        assert_ne!(world.must(Actor::Anonymous, another), Outcome::LoginOpened(login));
-        world.check();
+        assert_ne!(vault.must(Actor::Anonymous, another), Outcome::LoginOpened(login));
+        vault.check();
     }
 
     #[test]
     fn an_unknown_name_is_answered_like_a_known_one() {
-        let mut world = TestVault::cloudhsm();
-        let before = world.state.users.iter().cloned().collect::<Vec<_>>();
-        assert_eq!(charge(&mut world, "nobody"), Ok(Outcome::LoginCharged { user: None }));
-        assert!(world.state.users().eq(before.iter()));
+        let mut vault = TestVault::cloudhsm();
+        let before = vault.state.users.iter().cloned().collect::<Vec<_>>();
+        assert_eq!(charge(&mut vault, "nobody"), Ok(Outcome::LoginCharged { user: None }));
+        assert!(vault.state.users().eq(before.iter()));
         // A name under another role, and users without a password, are unknown too.
         for (name, role) in
             [("admin", Role::CryptoUser), ("app_user", Role::ApplianceUser), ("", Role::Admin)]
         {
             let command = Command::ChargeLogin { name: name.to_owned(), role };
-            let result = world.apply(Actor::Anonymous, command);
+            let result = vault.apply(Actor::Anonymous, command);
             assert_eq!(result, Ok(Outcome::LoginCharged { user: None }), "{name}");
         }
     }
 
     #[test]
     fn nobody_ends_another_users_login() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let bob = world.crypto_user("bob");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let bob = vault.crypto_user("bob");
         let (Actor::Login(login), Actor::Login(own)) = (alice, bob) else { unreachable!() };
         let close = Command::CloseLogins { logins: vec![own, login] };
-        assert!(world.apply(bob, close.clone()).is_err());
-        assert!(world.apply(Actor::Anonymous, close.clone()).is_err());
-        assert!(world.state.principal(alice).is_ok());
-        assert!(world.state.principal(bob).is_ok());
-        world.must(Actor::System, close.clone());
-        assert!(world.state.principal(alice).is_err());
+        assert!(vault.apply(bob, close.clone()).is_err());
+        assert!(vault.apply(Actor::Anonymous, close.clone()).is_err());
+        assert!(vault.state.principal(alice).is_ok());
+        assert!(vault.state.principal(bob).is_ok());
+        vault.must(Actor::System, close.clone());
+        assert!(vault.state.principal(alice).is_err());
         // Logins that are gone are skipped.
-        world.must(Actor::System, close);
-        world.check();
+        vault.must(Actor::System, close);
+        vault.check();
     }
 
     #[test]
     fn a_login_that_began_apart_is_adopted_once_and_for_its_epoch_only() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let user = world.state.user_by_name("alice").expect("alice").clone();
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let user = vault.state.user_by_name("alice").expect("alice").clone();
         let id = LoginId(LoginId::APART_BIT | 5);
         let adopt =
             |login, epoch| Command::AdoptLogin { login, user: user.id, epoch, client_key: [7; 32] };
-        assert!(charge(&mut world, "alice").is_ok());
+        assert!(charge(&mut vault, "alice").is_ok());
         for actor in [alice, Actor::Anonymous] {
-            assert!(world.apply(actor, adopt(id, user.epoch)).is_err());
+            assert!(vault.apply(actor, adopt(id, user.epoch)).is_err());
         }
-        assert!(world.apply(Actor::System, adopt(LoginId(5), user.epoch)).is_err());
-        assert!(world.apply(Actor::System, adopt(id, user.epoch + 1)).is_err());
-        assert!(world.state.principal(Actor::Login(id)).is_err());
-        world.must(Actor::System, adopt(id, user.epoch));
-        world.must(Actor::System, adopt(id, user.epoch));
-        assert!(world.state.principal(Actor::Login(id)).is_ok());
-        assert_eq!(world.state.user(user.id).expect("alice").failures, 0);
-        assert_eq!(world.state.login(id).expect("adopted").client_key, [7; 32]);
-        world.check();
+        assert!(vault.apply(Actor::System, adopt(LoginId(5), user.epoch)).is_err());
+        assert!(vault.apply(Actor::System, adopt(id, user.epoch + 1)).is_err());
+        assert!(vault.state.principal(Actor::Login(id)).is_err());
+        vault.must(Actor::System, adopt(id, user.epoch));
+        vault.must(Actor::System, adopt(id, user.epoch));
+        assert!(vault.state.principal(Actor::Login(id)).is_ok());
+        assert_eq!(vault.state.user(user.id).expect("alice").failures, 0);
+        assert_eq!(vault.state.login(id).expect("adopted").client_key, [7; 32]);
+        vault.check();
     }
 
     #[test]
     fn a_login_is_seen_when_an_hsm_says_so() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         let Actor::Login(login) = alice else { unreachable!() };
-        let opened = world.state.login(login).expect("open").seen_ms;
+        let opened = vault.state.login(login).expect("open").seen_ms;
         let see = Command::SeeLogins { logins: vec![login, LoginId(999_999)] };
-        assert!(world.apply(alice, see.clone()).is_err());
-        world.must(Actor::System, see);
-        let seen = world.state.login(login).expect("open").seen_ms;
-        assert!(seen >= opened && seen == world.state.time_ms());
+        assert!(vault.apply(alice, see.clone()).is_err());
+        vault.must(Actor::System, see);
+        let seen = vault.state.login(login).expect("open").seen_ms;
+        assert!(seen >= opened && seen == vault.state.time_ms());
         let many = Command::SeeLogins { logins: vec![login; SEEN_LOGINS_MAX + 1] };
-        assert!(world.apply(Actor::System, many).is_err());
-        world.check();
+        assert!(vault.apply(Actor::System, many).is_err());
+        vault.check();
     }
 
     #[test]
     fn a_token_without_a_users_pin_says_so() {
-        let (mut world, ..) = TestVault::token();
-        assert!(charge(&mut world, "user").is_ok());
-        let so_epoch = world.state.user_by_name("so").expect("the SO").epoch;
-        world.must(Actor::Anonymous, crate::testing::init_token(so_epoch));
-        assert_eq!(ckr(charge(&mut world, "user")), CKR_USER_PIN_NOT_INITIALIZED);
+        let (mut vault, ..) = TestVault::token();
+        assert!(charge(&mut vault, "user").is_ok());
+        let so_epoch = vault.state.user_by_name("so").expect("the SO").epoch;
+        vault.must(Actor::Anonymous, crate::testing::init_token(so_epoch));
+        assert_eq!(ckr(charge(&mut vault, "user")), CKR_USER_PIN_NOT_INITIALIZED);
     }
 }

@@ -114,20 +114,20 @@ mod tests {
 
     #[test]
     fn handles_count_on_and_are_never_used_again() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let first = world.object(alice, aes(CLOUDHSM));
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let first = vault.object(alice, aes(CLOUDHSM));
         assert_eq!(first, Handle::FIRST);
-        world.must(alice, Command::DestroyObject { handle: first });
-        assert_eq!(world.object(alice, aes(CLOUDHSM)), Handle(first.0 + 1));
-        world.check();
+        vault.must(alice, Command::DestroyObject { handle: first });
+        assert_eq!(vault.object(alice, aes(CLOUDHSM)), Handle(first.0 + 1));
+        vault.check();
     }
 
     #[test]
     fn a_pair_is_made_whole_or_not_at_all() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let owner = world.user_of(alice);
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let owner = vault.user_of(alice);
         let half = |id: u8, meta: ObjectMetadata| NewObject {
             id: ObjectId([id; 16]),
             owner,
@@ -142,20 +142,20 @@ mod tests {
         let pair = |private| Command::CreateObjects {
             objects: vec![half(1, public_key(AttributeFlags::VERIFY)), half(2, private)],
         };
-        assert!(world.apply(alice, pair(wrong)).is_err());
-        assert_eq!(world.state.object_count(), 0);
-        world.check();
-        let made = world.must(alice, pair(private));
+        assert!(vault.apply(alice, pair(wrong)).is_err());
+        assert_eq!(vault.state.object_count(), 0);
+        vault.check();
+        let made = vault.must(alice, pair(private));
         assert_eq!(made, Outcome::Created(vec![Handle::FIRST, Handle(Handle::FIRST.0 + 1)]));
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn nobody_makes_objects_for_another_or_of_wrong_metadata() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let bob = world.crypto_user("bob");
-        let mut creation = |actor, meta| world.creation(actor, meta);
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let bob = vault.crypto_user("bob");
+        let mut creation = |actor, meta| vault.creation(actor, meta);
         let good = aes(CLOUDHSM);
         let with = |flag, on| {
             let mut meta = good.clone();
@@ -182,62 +182,62 @@ mod tests {
             Command::CreateObjects { objects: Vec::new() },
         ];
         for command in refused {
-            assert!(world.apply(alice, command.clone()).is_err(), "{command:?}");
+            assert!(vault.apply(alice, command.clone()).is_err(), "{command:?}");
         }
-        assert_eq!(world.state.object_count(), 0);
-        world.check();
+        assert_eq!(vault.state.object_count(), 0);
+        vault.check();
     }
 
     #[test]
     fn an_object_that_is_not_destroyable_stays() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         let meta = aes_with(CLOUDHSM, &[(CKA_DESTROYABLE, false)]);
-        let handle = world.object(alice, meta);
-        let destroy = world.apply(alice, Command::DestroyObject { handle });
+        let handle = vault.object(alice, meta);
+        let destroy = vault.apply(alice, Command::DestroyObject { handle });
         assert_eq!(ckr(destroy), CKR_ACTION_PROHIBITED);
         assert_eq!(
-            ckr(world.apply(alice, Command::DestroyObject { handle: Handle(1) })),
+            ckr(vault.apply(alice, Command::DestroyObject { handle: Handle(1) })),
             CKR_OBJECT_HANDLE_INVALID
         );
     }
 
     #[test]
     fn of_two_changes_at_once_one_wins_and_the_other_is_told() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let handle = world.object(alice, aes(CLOUDHSM));
-        let named = |world: &TestVault, label: &[u8]| Command::SetMeta {
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let handle = vault.object(alice, aes(CLOUDHSM));
+        let named = |vault: &TestVault, label: &[u8]| Command::SetMeta {
             handle,
             version: 1,
-            meta: ObjectMetadata { label: label.to_vec(), ..world.meta(handle) },
+            meta: ObjectMetadata { label: label.to_vec(), ..vault.meta(handle) },
         };
-        let (one, two) = (named(&world, b"one"), named(&world, b"two"));
-        world.must(alice, one);
-        assert_eq!(ckr(world.apply(alice, two)), CKR_FUNCTION_FAILED);
-        assert_eq!(world.meta(handle).label, b"one");
-        assert_eq!(world.state.object(handle).map(|object| object.version), Some(2));
-        world.check();
+        let (one, two) = (named(&vault, b"one"), named(&vault, b"two"));
+        vault.must(alice, one);
+        assert_eq!(ckr(vault.apply(alice, two)), CKR_FUNCTION_FAILED);
+        assert_eq!(vault.meta(handle).label, b"one");
+        assert_eq!(vault.state.object(handle).map(|object| object.version), Some(2));
+        vault.check();
     }
 
     #[test]
     fn what_a_proposer_says_of_new_metadata_is_checked_again() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let handle = world.object(alice, aes_with(CLOUDHSM, &[(CKA_EXTRACTABLE, false)]));
-        let mut meta = world.meta(handle);
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let handle = vault.object(alice, aes_with(CLOUDHSM, &[(CKA_EXTRACTABLE, false)]));
+        let mut meta = vault.meta(handle);
         meta.flags.set(AttributeFlags::EXTRACTABLE, true);
         let set = Command::SetMeta { handle, version: 1, meta };
-        assert_eq!(ckr(world.apply(alice, set)), CKR_ATTRIBUTE_READ_ONLY);
+        assert_eq!(ckr(vault.apply(alice, set)), CKR_ATTRIBUTE_READ_ONLY);
     }
 
     #[test]
     fn a_change_proposed_before_logout_does_not_happen_after_it() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let creation = world.creation(alice, aes(CLOUDHSM));
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let creation = vault.creation(alice, aes(CLOUDHSM));
         let Actor::Login(login) = alice else { unreachable!() };
-        world.must(alice, Command::CloseLogins { logins: vec![login] });
-        assert_eq!(ckr(world.apply(alice, creation)), CKR_USER_NOT_LOGGED_IN);
+        vault.must(alice, Command::CloseLogins { logins: vec![login] });
+        assert_eq!(ckr(vault.apply(alice, creation)), CKR_USER_NOT_LOGGED_IN);
     }
 }

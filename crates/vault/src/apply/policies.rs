@@ -181,8 +181,8 @@ mod tests {
 
     #[test]
     fn policies_are_the_admins_alone() {
-        let mut world = TestVault::cluster(1);
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cluster(1);
+        let alice = vault.crypto_user("alice");
         for command in commands() {
             for (actor, code) in [
                 (Actor::System, CKR_USER_NOT_LOGGED_IN),
@@ -194,112 +194,112 @@ mod tests {
                 if actor == Actor::System && owners {
                     continue;
                 }
-                assert_eq!(ckr(world.apply(actor, command.clone())), code, "{command:?}");
+                assert_eq!(ckr(vault.apply(actor, command.clone())), code, "{command:?}");
             }
         }
     }
 
     #[test]
     fn nobody_decides_before_there_is_an_admin() {
-        let mut world = TestVault::created(Personality::CloudHsm);
+        let mut vault = TestVault::created(Personality::CloudHsm);
         for command in commands() {
-            let result = world.apply(Actor::Anonymous, command.clone());
+            let result = vault.apply(Actor::Anonymous, command.clone());
             assert_eq!(ckr(result), CKR_ACTION_PROHIBITED, "{command:?}");
         }
     }
 
     #[test]
     fn a_quorum_is_one_that_the_admins_can_give() {
-        let mut world = TestVault::cluster(1);
-        let admin = world.admin();
+        let mut vault = TestVault::cluster(1);
+        let admin = vault.admin();
         for approvals in [0, 2, 21] {
             let policy = JoinPolicy::Quorum { approvals };
-            let result = world.apply(admin, Command::SetJoinPolicy { policy });
+            let result = vault.apply(admin, Command::SetJoinPolicy { policy });
             assert_eq!(ckr(result), CKR_ARGUMENTS_BAD);
         }
         let policy = JoinPolicy::Quorum { approvals: 1 };
-        world.must(admin, Command::SetJoinPolicy { policy });
-        assert_eq!(world.state.join_policy(), policy);
-        world.check();
+        vault.must(admin, Command::SetJoinPolicy { policy });
+        assert_eq!(vault.state.join_policy(), policy);
+        vault.check();
     }
 
     #[test]
     fn a_recovery_needs_a_number_of_different_keys() {
-        let mut world = TestVault::cluster(1);
-        let admin = world.admin();
+        let mut vault = TestVault::cluster(1);
+        let admin = vault.admin();
         let set = |keys: &[u8], threshold| Command::SetRecoveryKeys {
             keys: keys.iter().map(|key| vec![*key]).collect(),
             threshold,
         };
         for wrong in [set(&[1, 2], 0), set(&[1, 2], 3), set(&[1, 1], 2), set(&[], 1)] {
-            assert_eq!(ckr(world.apply(admin, wrong)), CKR_ARGUMENTS_BAD);
+            assert_eq!(ckr(vault.apply(admin, wrong)), CKR_ARGUMENTS_BAD);
         }
         for keys in [vec![Vec::new()], vec![vec![1; RECOVERY_KEY_BYTES_MAX + 1]]] {
             let command = Command::SetRecoveryKeys { keys, threshold: 1 };
-            assert_eq!(ckr(world.apply(admin, command)), CKR_ARGUMENTS_BAD);
+            assert_eq!(ckr(vault.apply(admin, command)), CKR_ARGUMENTS_BAD);
         }
-        world.must(admin, set(&[1, 2, 3], 2));
-        assert_eq!(world.state.recovery_keys(), (&[vec![1], vec![2], vec![3]][..], 2));
-        world.check();
-        world.must(admin, set(&[], 0));
-        assert_eq!(world.state.recovery_keys(), (&[][..], 0));
+        vault.must(admin, set(&[1, 2, 3], 2));
+        assert_eq!(vault.state.recovery_keys(), (&[vec![1], vec![2], vec![3]][..], 2));
+        vault.check();
+        vault.must(admin, set(&[], 0));
+        assert_eq!(vault.state.recovery_keys(), (&[][..], 0));
     }
 
     #[test]
     fn the_cut_off_policy_is_an_hour_until_an_admin_says_otherwise() {
-        let mut world = TestVault::cluster(1);
-        assert_eq!(world.state.cut_off_seconds(), CUT_OFF_SECONDS_DEFAULT);
-        let admin = world.admin();
+        let mut vault = TestVault::cluster(1);
+        assert_eq!(vault.state.cut_off_seconds(), CUT_OFF_SECONDS_DEFAULT);
+        let admin = vault.admin();
         for seconds in [0, 60, u64::MAX] {
-            world.must(admin, Command::SetCutOffPolicy { seconds });
-            assert_eq!(world.state.cut_off_seconds(), seconds);
+            vault.must(admin, Command::SetCutOffPolicy { seconds });
+            assert_eq!(vault.state.cut_off_seconds(), seconds);
         }
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn a_security_group_lets_in_its_networks_and_the_other_hsms() {
-        let mut world = TestVault::cluster(2);
-        let admin = world.admin();
-        let of_member = world.state.members().next().expect("a member").address.clone();
+        let mut vault = TestVault::cluster(2);
+        let admin = vault.admin();
+        let of_member = vault.state.members().next().expect("a member").address.clone();
         let outside = "192.0.2.7";
         assert_ne!(of_member, outside);
         let lets_in =
-            |world: &TestVault, address: &str| world.state.lets_in(address.parse().unwrap());
-        assert!(lets_in(&world, outside), "without a group everybody is let in");
+            |vault: &TestVault, address: &str| vault.state.lets_in(address.parse().unwrap());
+        assert!(lets_in(&vault, outside), "without a group everybody is let in");
         let network = |third| Network::new([10, 0, third, 0].into(), 24).unwrap();
         let set = |networks: std::ops::Range<u8>| Command::SetSecurityGroup {
             networks: networks.map(network).collect(),
         };
-        world.must(admin, set(1..2));
-        assert!(lets_in(&world, "10.0.1.9") && lets_in(&world, "::ffff:10.0.1.9"));
-        assert!(lets_in(&world, &of_member));
-        assert!(!lets_in(&world, outside) && !lets_in(&world, "10.0.2.9"));
-        assert_eq!(ckr(world.apply(admin, set(0..65))), CKR_ARGUMENTS_BAD);
-        let user = world.crypto_user("alice");
-        world.apply(user, set(0..0)).expect_err("no admin");
-        world.must(admin, set(0..0));
-        assert!(lets_in(&world, outside));
-        world.check();
+        vault.must(admin, set(1..2));
+        assert!(lets_in(&vault, "10.0.1.9") && lets_in(&vault, "::ffff:10.0.1.9"));
+        assert!(lets_in(&vault, &of_member));
+        assert!(!lets_in(&vault, outside) && !lets_in(&vault, "10.0.2.9"));
+        assert_eq!(ckr(vault.apply(admin, set(0..65))), CKR_ARGUMENTS_BAD);
+        let user = vault.crypto_user("alice");
+        vault.apply(user, set(0..0)).expect_err("no admin");
+        vault.must(admin, set(0..0));
+        assert!(lets_in(&vault, outside));
+        vault.check();
     }
 
     #[test]
     fn a_certificate_of_an_older_key_is_of_no_use() {
-        let mut world = TestVault::cluster(2);
+        let mut vault = TestVault::cluster(2);
         let gone = Command::RemoveMember { node: NodeId(2), receipt: false };
-        world.must(Actor::System, gone);
-        let admin = world.admin();
+        vault.must(Actor::System, gone);
+        let admin = vault.admin();
         let install = |generation| Command::InstallClusterCertificate {
             generation,
             cluster_certificate: vec![0x31],
         };
         for generation in [0, 1, 3] {
-            assert_eq!(ckr(world.apply(admin, install(generation))), CKR_ARGUMENTS_BAD);
+            assert_eq!(ckr(vault.apply(admin, install(generation))), CKR_ARGUMENTS_BAD);
         }
-        assert_eq!(world.state.cluster_certificate(), Some(&[0x30][..]));
-        world.must(admin, install(2));
-        assert_eq!(world.state.cluster_certificate(), Some(&[0x31][..]));
-        assert!(!world.state.cluster_key_compromised());
-        world.check();
+        assert_eq!(vault.state.cluster_certificate(), Some(&[0x30][..]));
+        vault.must(admin, install(2));
+        assert_eq!(vault.state.cluster_certificate(), Some(&[0x31][..]));
+        assert!(!vault.state.cluster_key_compromised());
+        vault.check();
     }
 }

@@ -200,7 +200,7 @@ impl State {
         }
         let leased = self.lease(&policy, &mut ledger, wanted);
         changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
-        self.rulebook.put_ledger(handle, ledger);
+        self.rule_table.put_ledger(handle, ledger);
         Ok(leased)
     }
 
@@ -235,7 +235,7 @@ impl State {
             self.remove_rules(handle, changes);
         } else {
             changes.put(RecordKey::Rules(handle), codec::encode_rules(&rules));
-            self.rulebook.put(handle, rules);
+            self.rule_table.put(handle, rules);
         }
     }
 
@@ -250,7 +250,7 @@ impl State {
 
     /// Removes a key's rules.
     pub(super) fn remove_rules(&mut self, handle: Handle, changes: &mut EntryChanges) {
-        if self.rulebook.remove(handle) {
+        if self.rule_table.remove(handle) {
             changes.delete(RecordKey::Rules(handle));
         }
     }
@@ -259,11 +259,11 @@ impl State {
     fn open_ledger(&mut self, handle: Handle, changes: &mut EntryChanges) {
         let ledger = UseLedger { since: self.progress.applied, ..UseLedger::default() };
         changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
-        self.rulebook.put_ledger(handle, ledger);
+        self.rule_table.put_ledger(handle, ledger);
     }
 
     pub(super) fn remove_ledger(&mut self, handle: Handle, changes: &mut EntryChanges) {
-        if self.rulebook.remove_ledger(handle) {
+        if self.rule_table.remove_ledger(handle) {
             changes.delete(RecordKey::Ledger(handle));
         }
     }

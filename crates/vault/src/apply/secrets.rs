@@ -114,10 +114,10 @@ mod tests {
 
     #[test]
     fn secrets_are_sealed_to_those_who_are_there_and_in_order() {
-        let mut world = TestVault::cluster(3);
-        assert!(world.add(witness(4)).is_ok());
-        world.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: true });
-        assert!(world.state.rotation_due());
+        let mut vault = TestVault::cluster(3);
+        assert!(vault.add(witness(4)).is_ok());
+        vault.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: true });
+        assert!(vault.state.rotation_due());
         for wrong in [
             rotate(1, &[1, 3]),
             rotate(3, &[1, 3]),
@@ -130,44 +130,44 @@ mod tests {
                 sealed: vec![(NodeId(1), vec![1]), (NodeId(3), Vec::new())],
             },
         ] {
-            assert_eq!(ckr(world.apply(Actor::System, wrong)), CKR_ARGUMENTS_BAD);
+            assert_eq!(ckr(vault.apply(Actor::System, wrong)), CKR_ARGUMENTS_BAD);
         }
-        world.must(Actor::System, rotate(2, &[1, 3]));
-        assert!(!world.state.rotation_due());
-        assert_eq!(world.state.secrets_epoch(), 2);
-        assert!(world.apply(Actor::System, rotate(2, &[1, 3])).is_err(), "once");
-        world.check();
+        vault.must(Actor::System, rotate(2, &[1, 3]));
+        assert!(!vault.state.rotation_due());
+        assert_eq!(vault.state.secrets_epoch(), 2);
+        assert!(vault.apply(Actor::System, rotate(2, &[1, 3])).is_err(), "once");
+        vault.check();
     }
 
     #[test]
     fn a_member_finds_its_own_of_all_epochs_that_it_missed() {
-        let mut world = TestVault::cluster(2);
+        let mut vault = TestVault::cluster(2);
         for epoch in 2..6 {
-            world.must(Actor::System, rotate(epoch, &[1, 2]));
+            vault.must(Actor::System, rotate(epoch, &[1, 2]));
         }
-        let missed: Vec<_> = world.state.rotations(NodeId(2), 3).collect();
+        let missed: Vec<_> = vault.state.rotations(NodeId(2), 3).collect();
         assert_eq!(missed, [(4, &[2][..]), (5, &[2][..])]);
-        world.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: true });
-        assert_eq!(world.state.rotations(NodeId(2), 0).count(), 0, "not for one who is gone");
+        vault.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: true });
+        assert_eq!(vault.state.rotations(NodeId(2), 0).count(), 0, "not for one who is gone");
         for epoch in 6..100 {
-            world.must(Actor::System, rotate(epoch, &[1]));
+            vault.must(Actor::System, rotate(epoch, &[1]));
         }
-        assert_eq!(world.state.rotations(NodeId(1), 0).count() as u64, ROTATIONS_MAX);
-        world.check();
+        assert_eq!(vault.state.rotations(NodeId(1), 0).count() as u64, ROTATIONS_MAX);
+        vault.check();
     }
 
     #[test]
     fn a_blob_is_replaced_only_where_its_object_is_still_there() {
-        let mut world = TestVault::cluster(1);
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cluster(1);
+        let alice = vault.crypto_user("alice");
         let (kept, gone) = (
-            world.object(alice, aes(Personality::CloudHsm)),
-            world.object(alice, aes(Personality::CloudHsm)),
+            vault.object(alice, aes(Personality::CloudHsm)),
+            vault.object(alice, aes(Personality::CloudHsm)),
         );
-        let id = |world: &TestVault, handle| world.state.object(handle).expect("an object").id;
-        let (kept_id, gone_id) = (id(&world, kept), id(&world, gone));
-        world.must(alice, Command::DestroyObject { handle: gone });
-        let before = world.state.object(kept).cloned();
+        let id = |vault: &TestVault, handle| vault.state.object(handle).expect("an object").id;
+        let (kept_id, gone_id) = (id(&vault, kept), id(&vault, gone));
+        vault.must(alice, Command::DestroyObject { handle: gone });
+        let before = vault.state.object(kept).cloned();
         let objects = vec![
             (kept, kept_id, vec![9]),
             (gone, gone_id, vec![9]),
@@ -175,13 +175,13 @@ mod tests {
             (Handle(1), kept_id, vec![7]),
         ];
         let remask = Command::Remask { objects };
-        assert_eq!(ckr(world.apply(alice, remask.clone())), CKR_ACTION_PROHIBITED);
-        let (_, changes) = world.changes(Actor::System, remask);
+        assert_eq!(ckr(vault.apply(alice, remask.clone())), CKR_ACTION_PROHIBITED);
+        let (_, changes) = vault.changes(Actor::System, remask);
         let blobs =
             changes.into_iter().filter(|change| matches!(change, StateChange::PutBlob { .. }));
         assert!(blobs.eq([StateChange::PutBlob { id: kept_id, blob: vec![9] }]));
-        assert_eq!(world.state.object(kept).cloned(), before, "no version, no metadata");
-        world.check();
+        assert_eq!(vault.state.object(kept).cloned(), before, "no version, no metadata");
+        vault.check();
         for objects in [
             Vec::new(),
             vec![(kept, kept_id, Vec::new())],
@@ -189,34 +189,34 @@ mod tests {
             vec![(kept, kept_id, vec![1]); REMASK_OBJECTS_MAX + 1],
             vec![(kept, kept_id, vec![1; BLOB_BYTES_MAX]); 4],
         ] {
-            let result = world.apply(Actor::System, Command::Remask { objects });
+            let result = vault.apply(Actor::System, Command::Remask { objects });
             assert_eq!(ckr(result), CKR_ARGUMENTS_BAD);
         }
     }
 
     #[test]
     fn failures_of_a_cut_off_hsm_are_added_and_lock_the_user() {
-        let mut world = TestVault::cluster(2);
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cluster(2);
+        let alice = vault.crypto_user("alice");
         let charge = Command::ChargeLogin { name: "alice".to_owned(), role: Role::CryptoUser };
-        world.must(Actor::Anonymous, charge.clone());
-        let user = |world: &TestVault| world.state.user_by_name("alice").expect("alice").clone();
-        let (id, epoch) = (user(&world).id, user(&world).epoch);
+        vault.must(Actor::Anonymous, charge.clone());
+        let user = |vault: &TestVault| vault.state.user_by_name("alice").expect("alice").clone();
+        let (id, epoch) = (user(&vault).id, user(&vault).epoch);
         let merge = |count, epoch| Command::MergeFailures { failures: vec![(id, epoch, count)] };
-        assert!(world.apply(alice, merge(1, epoch)).is_err());
-        world.must(Actor::System, merge(2, epoch));
-        assert_eq!(user(&world).failures, 3);
-        world.must(Actor::System, merge(u32::MAX, epoch));
-        assert_eq!(user(&world).failures, LOGIN_FAILURES_MAX);
-        assert_eq!(ckr(world.apply(Actor::Anonymous, charge)), CKR_PIN_LOCKED);
-        world.check();
-        let admin = world.admin();
+        assert!(vault.apply(alice, merge(1, epoch)).is_err());
+        vault.must(Actor::System, merge(2, epoch));
+        assert_eq!(user(&vault).failures, 3);
+        vault.must(Actor::System, merge(u32::MAX, epoch));
+        assert_eq!(user(&vault).failures, LOGIN_FAILURES_MAX);
+        assert_eq!(ckr(vault.apply(Actor::Anonymous, charge)), CKR_PIN_LOCKED);
+        vault.check();
+        let admin = vault.admin();
         let (name, role) = ("alice".to_owned(), Role::CryptoUser);
         let change = Command::ChangePassword { name, role, verifier: verifier("new") };
-        world.must(admin, change);
-        world.must(Actor::System, merge(5, epoch));
-        assert_eq!(user(&world).failures, 0, "they were guesses at the old password");
-        world.must(Actor::System, Command::MergeFailures { failures: vec![(UserId(99), 1, 1)] });
-        world.check();
+        vault.must(admin, change);
+        vault.must(Actor::System, merge(5, epoch));
+        assert_eq!(user(&vault).failures, 0, "they were guesses at the old password");
+        vault.must(Actor::System, Command::MergeFailures { failures: vec![(UserId(99), 1, 1)] });
+        vault.check();
     }
 }

@@ -52,33 +52,33 @@ mod tests {
 
     #[test]
     fn an_admin_says_who_can_open_backups() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.login("admin", Role::Admin);
-        let user = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.login("admin", Role::Admin);
+        let user = vault.crypto_user("alice");
         let given = domain(2, &[1, 2, 3]);
-        assert_eq!(ckr(world.apply(user, set(given.clone()))), CKR_ACTION_PROHIBITED);
-        assert_eq!(ckr(world.apply(Actor::Anonymous, set(given.clone()))), CKR_USER_NOT_LOGGED_IN);
-        world.must(admin, set(given.clone()));
-        assert_eq!(world.state.security_domain(), Some(&given));
-        world.check();
-        world.must(admin, Command::SetSecurityDomain { domain: None });
-        assert_eq!(world.state.security_domain(), None);
-        let again = world.apply(admin, Command::SetSecurityDomain { domain: None });
+        assert_eq!(ckr(vault.apply(user, set(given.clone()))), CKR_ACTION_PROHIBITED);
+        assert_eq!(ckr(vault.apply(Actor::Anonymous, set(given.clone()))), CKR_USER_NOT_LOGGED_IN);
+        vault.must(admin, set(given.clone()));
+        assert_eq!(vault.state.security_domain(), Some(&given));
+        vault.check();
+        vault.must(admin, Command::SetSecurityDomain { domain: None });
+        assert_eq!(vault.state.security_domain(), None);
+        let again = vault.apply(admin, Command::SetSecurityDomain { domain: None });
         assert_eq!(ckr(again), CKR_ARGUMENTS_BAD);
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn a_domain_that_nobody_or_one_alone_could_open_by_mistake_is_refused() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.login("admin", Role::Admin);
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.login("admin", Role::Admin);
         let mut long = domain(2, &[1, 2]);
         long.holders[0].share = vec![0; 513];
         for wrong in
             [domain(1, &[1, 2]), domain(3, &[1, 2]), domain(2, &[]), domain(2, &[1, 1]), long]
         {
-            assert_eq!(ckr(world.apply(admin, set(wrong))), CKR_ARGUMENTS_BAD);
+            assert_eq!(ckr(vault.apply(admin, set(wrong))), CKR_ARGUMENTS_BAD);
         }
-        world.check();
+        vault.check();
     }
 }

@@ -30,8 +30,8 @@ impl State {
         }
         let max = self.users_max();
         if self.users.len() >= max {
-            let words = format!("the cluster has {max} users already, and can't have more");
-            return Err(Refusal::new(CKR_FUNCTION_FAILED, words));
+            let message = format!("the cluster has {max} users already, and can't have more");
+            return Err(Refusal::new(CKR_FUNCTION_FAILED, message));
         }
         let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
         let id = self.next_user()?;
@@ -59,17 +59,17 @@ impl State {
         let user = self.named(name, role)?;
         let id = user.id;
         if role == Role::Admin && self.users.admins() == 1 {
-            return Err(in_the_way("this is the last admin: create another one first"));
+            return Err(cannot_delete("this is the last admin: create another one first"));
         }
         self.check_not_needed(user)?;
         if self.objects.owned_by(id) > 0 {
-            return Err(in_the_way(
+            return Err(cannot_delete(
                 "the user owns objects: they must be deleted first, by the user",
             ));
         }
         // CloudHSM: a user who is logged in cannot be deleted.
         if self.logins().any(|login| login.user == id) {
-            return Err(in_the_way(
+            return Err(cannot_delete(
                 "the user is logged in: the user must log out first, or an admin change the \
                  password, which ends all logins",
             ));
@@ -185,7 +185,7 @@ pub(super) fn check_verifier(verifier: &PasswordVerifier) -> Result<(), Refusal>
     Ok(())
 }
 
-fn in_the_way(what: &str) -> Refusal {
+fn cannot_delete(what: &str) -> Refusal {
     Refusal::new(CKR_ACTION_PROHIBITED, what)
 }
 
@@ -208,120 +208,120 @@ mod tests {
 
     #[test]
     fn names_are_kept_in_lower_case_and_are_of_one_user() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.admin();
-        world.must(admin, create_user("Crypto_User1", Role::CryptoUser));
-        assert!(world.state.user_by_name("CRYPTO_user1").is_some());
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.admin();
+        vault.must(admin, create_user("Crypto_User1", Role::CryptoUser));
+        assert!(vault.state.user_by_name("CRYPTO_user1").is_some());
         for role in [Role::CryptoUser, Role::Admin] {
-            assert!(world.apply(admin, create_user("crypto_USER1", role)).is_err());
+            assert!(vault.apply(admin, create_user("crypto_USER1", role)).is_err());
         }
     }
 
     #[test]
     fn a_name_has_letters_digits_and_underscores_only() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.admin();
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.admin();
         let long = "a".repeat(32);
         for name in ["", "a b", "a:b", "ä", "a-b", "a\0", &long] {
-            let result = world.apply(admin, create_user(name, Role::CryptoUser));
+            let result = vault.apply(admin, create_user(name, Role::CryptoUser));
             assert_eq!(ckr(result), CKR_ARGUMENTS_BAD, "{name:?}");
         }
-        assert!(world.apply(admin, create_user(&long[1..], Role::CryptoUser)).is_ok());
+        assert!(vault.apply(admin, create_user(&long[1..], Role::CryptoUser)).is_ok());
     }
 
     #[test]
     fn numbers_count_from_three_and_are_never_used_again() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.admin();
-        let made = world.must(admin, create_user("alice", Role::CryptoUser));
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.admin();
+        let made = vault.must(admin, create_user("alice", Role::CryptoUser));
         assert_eq!(made, Outcome::UserCreated(UserId(3)));
-        world.must(admin, delete("alice", Role::CryptoUser));
-        let made = world.must(admin, create_user("alice", Role::CryptoUser));
+        vault.must(admin, delete("alice", Role::CryptoUser));
+        let made = vault.must(admin, create_user("alice", Role::CryptoUser));
         assert_eq!(made, Outcome::UserCreated(UserId(4)));
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn a_cluster_has_1024_users() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.admin();
-        for number in world.state.users().count()..USERS_MAX {
-            world.must(admin, create_user(&format!("user_{number}"), Role::CryptoUser));
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.admin();
+        for number in vault.state.users().count()..USERS_MAX {
+            vault.must(admin, create_user(&format!("user_{number}"), Role::CryptoUser));
         }
         let one_more = create_user("one_more", Role::CryptoUser);
-        assert_eq!(ckr(world.apply(admin, one_more.clone())), CKR_FUNCTION_FAILED);
-        world.must(admin, delete("user_1000", Role::CryptoUser));
-        world.must(admin, one_more);
-        world.check();
+        assert_eq!(ckr(vault.apply(admin, one_more.clone())), CKR_FUNCTION_FAILED);
+        vault.must(admin, delete("user_1000", Role::CryptoUser));
+        vault.must(admin, one_more);
+        vault.check();
     }
 
     #[test]
     fn only_an_admin_makes_users_and_of_two_roles_only() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let admin = world.admin();
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let admin = vault.admin();
         let bob = || create_user("bob", Role::CryptoUser);
-        assert_eq!(ckr(world.apply(Actor::Anonymous, bob())), CKR_USER_NOT_LOGGED_IN);
-        assert_eq!(ckr(world.apply(alice, bob())), CKR_ACTION_PROHIBITED);
-        assert!(world.apply(Actor::System, bob()).is_err());
+        assert_eq!(ckr(vault.apply(Actor::Anonymous, bob())), CKR_USER_NOT_LOGGED_IN);
+        assert_eq!(ckr(vault.apply(alice, bob())), CKR_ACTION_PROHIBITED);
+        assert!(vault.apply(Actor::System, bob()).is_err());
         for role in [Role::UnactivatedAdmin, Role::ApplianceUser] {
-            assert!(world.apply(admin, create_user("bob", role)).is_err());
+            assert!(vault.apply(admin, create_user("bob", role)).is_err());
         }
-        world.must(admin, bob());
+        vault.must(admin, bob());
     }
 
     #[test]
     fn the_last_admin_stays() {
-        let mut world = TestVault::cloudhsm();
-        let first = world.admin();
-        assert_eq!(ckr(world.apply(first, delete("admin", Role::Admin))), CKR_ACTION_PROHIBITED);
-        world.must(first, create_user("second", Role::Admin));
-        world.must(first, delete("second", Role::Admin));
-        assert!(world.apply(first, delete("admin", Role::Admin)).is_err());
+        let mut vault = TestVault::cloudhsm();
+        let first = vault.admin();
+        assert_eq!(ckr(vault.apply(first, delete("admin", Role::Admin))), CKR_ACTION_PROHIBITED);
+        vault.must(first, create_user("second", Role::Admin));
+        vault.must(first, delete("second", Role::Admin));
+        assert!(vault.apply(first, delete("admin", Role::Admin)).is_err());
     }
 
     #[test]
     fn a_user_with_objects_or_a_login_stays() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let key = world.object(alice, aes(Personality::CloudHsm));
-        let admin = world.admin();
-        let refused = world.apply(admin, delete("alice", Role::CryptoUser));
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let key = vault.object(alice, aes(Personality::CloudHsm));
+        let admin = vault.admin();
+        let refused = vault.apply(admin, delete("alice", Role::CryptoUser));
         assert!(refused.is_err_and(|refusal| refusal.message.contains("owns objects")));
-        world.must(alice, Command::DestroyObject { handle: key });
-        let refused = world.apply(admin, delete("alice", Role::CryptoUser));
+        vault.must(alice, Command::DestroyObject { handle: key });
+        let refused = vault.apply(admin, delete("alice", Role::CryptoUser));
         assert!(refused.is_err_and(|refusal| refusal.message.contains("logged in")));
-        world.must(admin, new_password("alice", Role::CryptoUser));
-        world.must(admin, delete("alice", Role::CryptoUser));
-        assert!(world.state.user_by_name("alice").is_none());
-        world.check();
+        vault.must(admin, new_password("alice", Role::CryptoUser));
+        vault.must(admin, delete("alice", Role::CryptoUser));
+        assert!(vault.state.user_by_name("alice").is_none());
+        vault.check();
     }
 
     #[test]
     fn everybody_changes_their_own_password_and_an_admin_every_users() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let bob = world.crypto_user("bob");
-        let admin = world.admin();
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let bob = vault.crypto_user("bob");
+        let admin = vault.admin();
         let of_bob = || new_password("bob", Role::CryptoUser);
-        assert_eq!(ckr(world.apply(alice, of_bob())), CKR_ACTION_PROHIBITED);
-        assert_eq!(ckr(world.apply(Actor::Anonymous, of_bob())), CKR_USER_NOT_LOGGED_IN);
-        world.must(bob, of_bob());
-        assert!(world.state.principal(bob).is_err(), "the login ends with the password");
-        world.must(admin, of_bob());
-        assert!(world.apply(admin, new_password("bob", Role::Admin)).is_err());
-        assert!(world.apply(admin, new_password("app_user", Role::ApplianceUser)).is_err());
+        assert_eq!(ckr(vault.apply(alice, of_bob())), CKR_ACTION_PROHIBITED);
+        assert_eq!(ckr(vault.apply(Actor::Anonymous, of_bob())), CKR_USER_NOT_LOGGED_IN);
+        vault.must(bob, of_bob());
+        assert!(vault.state.principal(bob).is_err(), "the login ends with the password");
+        vault.must(admin, of_bob());
+        assert!(vault.apply(admin, new_password("bob", Role::Admin)).is_err());
+        assert!(vault.apply(admin, new_password("app_user", Role::ApplianceUser)).is_err());
     }
 
     #[test]
     fn a_tokens_user_goes_on_after_a_new_pin_of_their_own() {
-        let (mut world, so, user) = TestVault::token();
-        let other = world.login("user", Role::CryptoUser);
-        world.must(user, new_password("user", Role::CryptoUser));
-        assert!(world.state.principal(user).is_ok());
-        assert!(world.state.principal(other).is_err());
+        let (mut vault, so, user) = TestVault::token();
+        let other = vault.login("user", Role::CryptoUser);
+        vault.must(user, new_password("user", Role::CryptoUser));
+        assert!(vault.state.principal(user).is_ok());
+        assert!(vault.state.principal(other).is_err());
         // The SO sets the user's PIN by C_InitPIN only.
-        assert!(world.apply(so, new_password("user", Role::CryptoUser)).is_err());
-        world.check();
+        assert!(vault.apply(so, new_password("user", Role::CryptoUser)).is_err());
+        vault.check();
     }
 }

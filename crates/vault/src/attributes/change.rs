@@ -1,13 +1,13 @@
 //! Changes metadata under the rules for one-way attributes.
 //!
 //! [`change`] serves C_SetAttributeValue when it is proposed; [`check_change`] compares old and new when it is applied,
-//! whoever made the new. Both ask the table's column `changing`.
+//! whoever made the new. Both ask the table's column `mutability`.
 
 use cryptoki_sys::*;
 
 use super::table::{self, AttributeSpec, AttributeStorage, Mutability, ObjectKind};
 use super::value::{Attribute, invalid};
-use crate::guard::{AttackGuard, stands};
+use crate::guard::{AttackGuard, is_enforced};
 use crate::limits::TEMPLATE_ATTRIBUTES_MAX;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal, Role};
 
@@ -29,17 +29,17 @@ pub fn change(
     if template.len() > TEMPLATE_ATTRIBUTES_MAX {
         return Err(Refusal::new(CKR_TEMPLATE_INCONSISTENT, "more than 128 attributes"));
     }
-    let sort = sort_of(meta)?;
+    let object_kind = kind_of(meta)?;
     let mut new = meta.clone();
     no_contradiction(template)?;
     for attribute in template {
         let row = table::find(attribute.kind).ok_or_else(unknown)?;
-        row.form.check(attribute, row.name)?;
+        row.value_type.check(attribute, row.name)?;
         match row.place {
             // A boolean that such an object does not have is false: saying so changes nothing.
             AttributeStorage::Flag(_)
-                if !row.is_of(sort) && attribute.as_boolean() == Some(false) => {}
-            _ if !row.is_of(sort) => return Err(unknown()),
+                if !row.is_of(object_kind) && attribute.as_boolean() == Some(false) => {}
+            _ if !row.is_of(object_kind) => return Err(unknown()),
             AttributeStorage::Flag(flag) => {
                 new.flags.set(flag, attribute.as_boolean().unwrap_or(false))
             }
@@ -82,7 +82,7 @@ pub(crate) fn check_change(
     personality: Personality,
     who: &Principal,
 ) -> Result<(), Refusal> {
-    let sort = sort_of(old)?;
+    let object_kind = kind_of(old)?;
     if let Some(what) = new.over_limit() {
         return Err(invalid("a changed object", &format!("has too long a {what}")));
     }
@@ -98,11 +98,11 @@ pub(crate) fn check_change(
             continue;
         }
         changed = true;
-        if !row.is_of(sort) {
+        if !row.is_of(object_kind) {
             return Err(unknown());
         }
         if let Some(value) = new.more.get(&row.kind) {
-            row.form.check(&Attribute::new(row.kind, value.clone()), row.name)?;
+            row.value_type.check(&Attribute::new(row.kind, value.clone()), row.name)?;
         }
         let now = matches!(row.place, AttributeStorage::Flag(flag) if new.flags.contains(flag));
         may_change(row, now, old, personality, who)?;
@@ -136,23 +136,23 @@ fn may_change(
 ) -> Result<(), Refusal> {
     let admin = is_admin(who);
     // In `cloudhsm` an admin marks keys as trusted and does nothing else with them.
-    if admin && personality == Personality::CloudHsm && row.changing != Mutability::ByAdmin {
+    if admin && personality == Personality::CloudHsm && row.mutability != Mutability::ByAdmin {
         return Err(Refusal::new(
             CKR_ATTRIBUTE_READ_ONLY,
             format!("{} is changed by the key's owner, not by an admin", row.name),
         ));
     }
-    let allowed = match row.changing {
+    let allowed = match row.mutability {
         Mutability::Never => false,
         Mutability::Free => true,
         Mutability::UntilTrusted => {
             admin
                 || !old.flags.contains(AttributeFlags::TRUSTED)
-                || !stands(AttackGuard::TrustedSettings)
+                || !is_enforced(AttackGuard::TrustedSettings)
         }
-        Mutability::OnlyOn => now || !stands(AttackGuard::OneWay),
-        Mutability::OnlyOff => !now || !stands(AttackGuard::OneWay),
-        Mutability::ByAdmin => admin || !stands(AttackGuard::TrustedByAdmin),
+        Mutability::OnlyOn => now || !is_enforced(AttackGuard::OneWay),
+        Mutability::OnlyOff => !now || !is_enforced(AttackGuard::OneWay),
+        Mutability::ByAdmin => admin || !is_enforced(AttackGuard::TrustedByAdmin),
     };
     if allowed { Ok(()) } else { Err(read_only(row)) }
 }
@@ -171,7 +171,7 @@ fn is_admin(who: &Principal) -> bool {
     matches!(who, Principal::User { role: Role::Admin, .. })
 }
 
-fn sort_of(meta: &ObjectMetadata) -> Result<ObjectKind, Refusal> {
+fn kind_of(meta: &ObjectMetadata) -> Result<ObjectKind, Refusal> {
     ObjectKind::of(meta.class, meta.key_type).ok_or_else(unknown)
 }
 
@@ -180,7 +180,7 @@ fn unknown() -> Refusal {
 }
 
 fn read_only(row: &AttributeSpec) -> Refusal {
-    let why = match row.changing {
+    let why = match row.mutability {
         Mutability::Never => "does not change",
         Mutability::OnlyOn => "only changes from false to true",
         Mutability::OnlyOff => "only changes from true to false",

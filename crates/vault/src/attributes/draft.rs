@@ -87,13 +87,13 @@ pub fn draft(
     if key_type.is_none() && matches!(class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY) {
         return Err(incomplete("CKA_KEY_TYPE"));
     }
-    let sort = ObjectKind::of(class, key_type).ok_or_else(|| {
+    let object_kind = ObjectKind::of(class, key_type).ok_or_else(|| {
         Refusal::new(
             CKR_TEMPLATE_INCONSISTENT,
             "no object of this CKA_CLASS and CKA_KEY_TYPE can be kept here",
         )
     })?;
-    if !exists(origin, sort) {
+    if !exists(origin, object_kind) {
         return Err(inconsistent("an object of this class cannot be made in this way"));
     }
 
@@ -108,8 +108,8 @@ pub fn draft(
                 format!("attribute {:#x} is not known", attribute.kind),
             )
         })?;
-        row.form.check(attribute, row.name)?;
-        let rule = row.rule(personality, origin, sort);
+        row.value_type.check(attribute, row.name)?;
+        let rule = row.rule(personality, origin, object_kind);
         admit(row, rule, attribute)?;
         if rule != TemplateRule::Absent {
             draft.put(row, attribute)?;
@@ -117,7 +117,7 @@ pub fn draft(
     }
     for row in table::TABLE {
         let absent = !template.iter().any(|attribute| attribute.kind == row.kind);
-        match row.rule(personality, origin, sort) {
+        match row.rule(personality, origin, object_kind) {
             TemplateRule::Mandatory if absent => return Err(incomplete(row.name)),
             TemplateRule::Optional(default) | TemplateRule::Only(default) if absent => {
                 draft.set_flag(row, default);
@@ -126,7 +126,7 @@ pub fn draft(
             _ => {}
         }
     }
-    draft.finish(origin, sort, mechanism)?;
+    draft.finish(origin, object_kind, mechanism)?;
     Ok(draft)
 }
 
@@ -173,13 +173,13 @@ impl ObjectDraft {
     fn finish(
         &mut self,
         origin: CreationMethod,
-        sort: ObjectKind,
+        object_kind: ObjectKind,
         mechanism: Option<u64>,
     ) -> Result<(), Refusal> {
         let generated = origin.is_generated();
         let flags = &mut self.meta.flags;
         flags.set(AttributeFlags::LOCAL, generated);
-        if sort.is_secret() {
+        if object_kind.is_secret() {
             // PKCS#11 v3.1, section 4.9: CKA_ALWAYS_SENSITIVE is "CK_TRUE if key has always had the CKA_SENSITIVE
             // attribute set to CK_TRUE", CKA_NEVER_EXTRACTABLE likewise. A key that was once elsewhere has not; for a
             // derived one the engine consults its base.
@@ -195,7 +195,10 @@ impl ObjectDraft {
         if generated {
             self.meta.generated_by = mechanism;
         }
-        if sort == ObjectKind::RsaPublic && generated && self.given(CKA_PUBLIC_EXPONENT).is_none() {
+        if object_kind == ObjectKind::RsaPublic
+            && generated
+            && self.given(CKA_PUBLIC_EXPONENT).is_none()
+        {
             self.given.push(Attribute::new(CKA_PUBLIC_EXPONENT, [1, 0, 1]));
         }
         if let (Some(value), Some(length)) =
@@ -212,17 +215,20 @@ impl ObjectDraft {
 }
 
 /// Whether an operation can make objects of this sort.
-fn exists(origin: CreationMethod, sort: ObjectKind) -> bool {
+fn exists(origin: CreationMethod, object_kind: ObjectKind) -> bool {
     match origin {
         CreationMethod::Generate | CreationMethod::Derive => {
-            matches!(sort, ObjectKind::Aes | ObjectKind::OneLength | ObjectKind::Generic)
+            matches!(object_kind, ObjectKind::Aes | ObjectKind::OneLength | ObjectKind::Generic)
         }
         CreationMethod::GeneratePublic => {
-            matches!(sort, ObjectKind::EcPublic | ObjectKind::RsaPublic | ObjectKind::PqPublic)
+            matches!(
+                object_kind,
+                ObjectKind::EcPublic | ObjectKind::RsaPublic | ObjectKind::PqPublic
+            )
         }
         CreationMethod::GeneratePrivate => {
             matches!(
-                sort,
+                object_kind,
                 ObjectKind::EcPrivate
                     | ObjectKind::RsaPrivate
                     | ObjectKind::PqPrivate
@@ -230,7 +236,7 @@ fn exists(origin: CreationMethod, sort: ObjectKind) -> bool {
             )
         }
         CreationMethod::Create => true,
-        CreationMethod::Unwrap => sort.is_secret(),
+        CreationMethod::Unwrap => object_kind.is_secret(),
     }
 }
 
@@ -312,14 +318,16 @@ fn inconsistent(what: &str) -> Refusal {
 
 /// Checks metadata of a new object that comes with a command, whoever drafted it.
 pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Result<(), Refusal> {
-    let sort = ObjectKind::of(meta.class, meta.key_type)
+    let object_kind = ObjectKind::of(meta.class, meta.key_type)
         .ok_or_else(|| inconsistent("no object of this class and type can be kept here"))?;
     if let Some(what) = meta.over_limit() {
         return Err(invalid("a new object", &format!("has too long a {what}")));
     }
     for row in table::TABLE {
         match row.place {
-            AttributeStorage::Flag(flag) if meta.flags.contains(flag) && !row.is_of(sort) => {
+            AttributeStorage::Flag(flag)
+                if meta.flags.contains(flag) && !row.is_of(object_kind) =>
+            {
                 return Err(inconsistent(&format!(
                     "{} does not belong to such an object",
                     row.name
@@ -330,13 +338,13 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
     }
     for (&kind, value) in &meta.more {
         let row = table::find(kind)
-            .filter(|row| row.place == AttributeStorage::More && row.is_of(sort))
+            .filter(|row| row.place == AttributeStorage::More && row.is_of(object_kind))
             .ok_or_else(|| inconsistent("an attribute does not belong to such an object"))?;
-        row.form.check(&Attribute::new(kind, value.clone()), row.name)?;
+        row.value_type.check(&Attribute::new(kind, value.clone()), row.name)?;
     }
     let flags = meta.flags;
     if personality == Personality::CloudHsm
-        && sort.is_secret()
+        && object_kind.is_secret()
         && !flags.contains(AttributeFlags::PRIVATE)
     {
         return Err(inconsistent("a private or secret key is private"));

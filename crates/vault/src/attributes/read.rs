@@ -4,7 +4,7 @@ use cryptoki_sys::{CK_UNAVAILABLE_INFORMATION, CKA_ALLOWED_MECHANISMS};
 
 use super::table::{self, AttributeSpec, AttributeStorage, ObjectKind, ValueType};
 use super::value::Attribute;
-use crate::guard::{AttackGuard, stands};
+use crate::guard::{AttackGuard, is_enforced};
 use crate::{AttributeFlags, ObjectMetadata};
 
 /// The result of reading one attribute.
@@ -89,11 +89,12 @@ pub fn allows_mechanism(meta: &ObjectMetadata, mechanism: u64) -> bool {
 }
 
 fn view(meta: &ObjectMetadata, kind: u64) -> AttributeView<'_> {
-    let (Some(row), Some(sort)) = (table::find(kind), ObjectKind::of(meta.class, meta.key_type))
+    let (Some(row), Some(object_kind)) =
+        (table::find(kind), ObjectKind::of(meta.class, meta.key_type))
     else {
         return AttributeView::Invalid;
     };
-    if !row.is_of(sort) {
+    if !row.is_of(object_kind) {
         return AttributeView::Invalid;
     }
     match row.place {
@@ -118,25 +119,25 @@ fn view(meta: &ObjectMetadata, kind: u64) -> AttributeView<'_> {
         }
         AttributeStorage::More => more(meta, row),
         AttributeStorage::Public => AttributeView::Body,
-        AttributeStorage::Secret if is_secret(meta, sort) => AttributeView::Sensitive,
+        AttributeStorage::Secret if is_secret(meta, object_kind) => AttributeView::Sensitive,
         AttributeStorage::Secret => AttributeView::Body,
     }
 }
 
 /// PKCS#11 v3.1, section 4.9, footnote 7: "Cannot be revealed if object has its CKA_SENSITIVE
 /// attribute set to CK_TRUE or its CKA_EXTRACTABLE attribute set to CK_FALSE."
-fn is_secret(meta: &ObjectMetadata, sort: ObjectKind) -> bool {
-    sort.is_secret()
+fn is_secret(meta: &ObjectMetadata, object_kind: ObjectKind) -> bool {
+    object_kind.is_secret()
         && (meta.flags.contains(AttributeFlags::SENSITIVE)
             || !meta.flags.contains(AttributeFlags::EXTRACTABLE))
-        && stands(AttackGuard::Sensitive)
+        && is_enforced(AttackGuard::Sensitive)
 }
 
 /// A rarer attribute, empty or zero if the object was given none.
 fn more<'a>(meta: &'a ObjectMetadata, row: &AttributeSpec) -> AttributeView<'a> {
     match meta.more.get(&row.kind) {
         Some(value) => AttributeView::Bytes(value),
-        None if row.form == ValueType::Number => AttributeView::Number(0),
+        None if row.value_type == ValueType::Number => AttributeView::Number(0),
         None => AttributeView::Bytes(&[]),
     }
 }

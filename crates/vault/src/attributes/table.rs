@@ -83,17 +83,17 @@ pub struct AttributeSpec {
     /// CloudHSM CLI's name; empty if it has none.
     pub cli_name: &'static str,
     /// Its value's type.
-    pub form: ValueType,
+    pub value_type: ValueType,
     /// Where it is kept.
     pub place: AttributeStorage,
     /// How it changes.
-    pub changing: Mutability,
+    pub mutability: Mutability,
     /// Its source in personality `cloudhsm`.
     pub cloudhsm: AttributeSources,
     /// Its source in personality `token`.
     pub token: AttributeSources,
     /// The sorts that have it, as bits.
-    sorts: u16,
+    object_kinds: u16,
 }
 
 impl AttributeSpec {
@@ -112,17 +112,19 @@ impl AttributeSpec {
         &self,
         personality: Personality,
         origin: CreationMethod,
-        sort: ObjectKind,
+        object_kind: ObjectKind,
     ) -> TemplateRule {
-        match self.uses(personality).rule(origin, sort) {
+        match self.uses(personality).rule(origin, object_kind) {
             TemplateRule::Mandatory
-                if self.kind == CKA_VALUE_LEN && sort == ObjectKind::OneLength =>
+                if self.kind == CKA_VALUE_LEN && object_kind == ObjectKind::OneLength =>
             {
                 TemplateRule::Optional(false)
             }
-            _ if self.kind == CKA_SEED && sort == ObjectKind::SlhPrivate => TemplateRule::Absent,
+            _ if self.kind == CKA_SEED && object_kind == ObjectKind::SlhPrivate => {
+                TemplateRule::Absent
+            }
             TemplateRule::Optional(_)
-                if self.kind == CKA_VALUE && sort == ObjectKind::SlhPrivate =>
+                if self.kind == CKA_VALUE && object_kind == ObjectKind::SlhPrivate =>
             {
                 TemplateRule::Mandatory
             }
@@ -132,8 +134,9 @@ impl AttributeSpec {
 
     /// Whether objects of this sort have it.
     #[must_use]
-    pub fn is_of(&self, sort: ObjectKind) -> bool {
-        self.sorts & sort.bit() != 0 && !(self.kind == CKA_SEED && sort == ObjectKind::SlhPrivate)
+    pub fn is_of(&self, object_kind: ObjectKind) -> bool {
+        self.object_kinds & object_kind.bit() != 0
+            && !(self.kind == CKA_SEED && object_kind == ObjectKind::SlhPrivate)
     }
 }
 
@@ -164,7 +167,7 @@ const fn uses(
 }
 
 macro_rules! table {
-    ($($kind:ident $cli:literal $form:ident $place:expr, $changing:ident,
+    ($($kind:ident $cli:literal $value_type:ident $place:expr, $mutability:ident,
        [$p1:literal $g1:literal $c1:literal $u1:literal $d1:literal]
        $([$p2:literal $g2:literal $c2:literal $u2:literal $d2:literal])?;)+) => {
         /// All attributes, by rising number.
@@ -177,12 +180,12 @@ macro_rules! table {
                 kind: $kind,
                 name: stringify!($kind),
                 cli_name: $cli,
-                form: ValueType::$form,
+                value_type: ValueType::$value_type,
                 place: $place,
-                changing: Mutability::$changing,
+                mutability: Mutability::$mutability,
                 cloudhsm,
                 token,
-                sorts: cloudhsm.sorts() | token.sorts(),
+                object_kinds: cloudhsm.object_kinds() | token.object_kinds(),
             }
         },)+];
     };
@@ -371,7 +374,7 @@ mod tests {
                     assert!(b"-MyYtfTR".contains(&letter), "{}: {}", row.name, letter as char);
                     // A default or a fixed value is a boolean's.
                     let boolean = b"YtfT".contains(&letter);
-                    assert!(!boolean || row.form == ValueType::Boolean, "{}", row.name);
+                    assert!(!boolean || row.value_type == ValueType::Boolean, "{}", row.name);
                 }
             }
         }
@@ -383,7 +386,7 @@ mod tests {
         for row in TABLE {
             if let AttributeStorage::Flag(flag) = row.place {
                 assert_eq!(seen & flag.0, 0, "{}", row.name);
-                assert_eq!(row.form, ValueType::Boolean, "{}", row.name);
+                assert_eq!(row.value_type, ValueType::Boolean, "{}", row.name);
                 seen |= flag.0;
             }
         }
@@ -393,21 +396,21 @@ mod tests {
     #[test]
     fn key_material_is_never_optional_to_protect() {
         for row in TABLE.iter().filter(|row| row.place == AttributeStorage::Secret) {
-            assert_eq!(row.changing, Mutability::Never, "{}", row.name);
-            for sort in [ObjectKind::EcPublic, ObjectKind::RsaPublic] {
-                assert!(!row.is_of(sort), "{}", row.name);
+            assert_eq!(row.mutability, Mutability::Never, "{}", row.name);
+            for object_kind in [ObjectKind::EcPublic, ObjectKind::RsaPublic] {
+                assert!(!row.is_of(object_kind), "{}", row.name);
             }
             for origin in
                 [CreationMethod::Generate, CreationMethod::GeneratePrivate, CreationMethod::Unwrap]
             {
-                for sort in [
+                for object_kind in [
                     ObjectKind::Aes,
                     ObjectKind::Generic,
                     ObjectKind::EcPrivate,
                     ObjectKind::RsaPrivate,
                     ObjectKind::PqPrivate,
                 ] {
-                    let rule = row.cloudhsm.rule(origin, sort);
+                    let rule = row.cloudhsm.rule(origin, object_kind);
                     assert_eq!(rule, TemplateRule::Absent, "{}", row.name);
                 }
             }

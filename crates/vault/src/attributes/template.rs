@@ -6,7 +6,7 @@ use prost::Message;
 use super::draft::CreationMethod;
 use super::table::{self, AttributeStorage, ValueType};
 use super::value::Attribute;
-use crate::guard::{AttackGuard, stands};
+use crate::guard::{AttackGuard, is_enforced};
 use crate::limits::{META_VALUE_BYTES_MAX, NESTED_TEMPLATE_ATTRIBUTES_MAX};
 use crate::{AttributeFlags, ObjectMetadata, Refusal};
 
@@ -61,9 +61,11 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
     for AttributeMessage { kind, value } in message.attributes {
         let attribute = Attribute { kind, value };
         let row = table::find(kind)
-            .filter(|row| row.form != ValueType::Template && row.place != AttributeStorage::Secret)
+            .filter(|row| {
+                row.value_type != ValueType::Template && row.place != AttributeStorage::Secret
+            })
             .ok_or_else(|| invalid("a template within a template names an unknown attribute"))?;
-        row.form.check(&attribute, row.name)?;
+        row.value_type.check(&attribute, row.name)?;
         if template.iter().any(|other| other.kind == kind) {
             return Err(invalid("a template within a template names an attribute twice"));
         }
@@ -87,7 +89,7 @@ pub fn inherited(origin: CreationMethod, from: &ObjectMetadata) -> Vec<Attribute
         CreationMethod::Derive => from.flags.contains(AttributeFlags::WRAP_WITH_TRUSTED),
         _ => false,
     };
-    if !guarded || !stands(AttackGuard::Inheritance) {
+    if !guarded || !is_enforced(AttackGuard::Inheritance) {
         return Vec::new();
     }
     [CKA_SENSITIVE, CKA_WRAP_WITH_TRUSTED].map(|kind| Attribute::new(kind, [1])).to_vec()

@@ -68,9 +68,9 @@ pub enum TemplateRule {
 impl AttributeSources {
     /// The rule for one sort of object; `Absent` if such an object can't be made this way.
     #[must_use]
-    pub fn rule(&self, origin: CreationMethod, sort: ObjectKind) -> TemplateRule {
-        let at = |sorts: &[ObjectKind], letters: &[u8]| {
-            let place = sorts.iter().position(|&other| other == sort.column());
+    pub fn rule(&self, origin: CreationMethod, object_kind: ObjectKind) -> TemplateRule {
+        let at = |object_kinds: &[ObjectKind], letters: &[u8]| {
+            let place = object_kinds.iter().position(|&other| other == object_kind.column());
             place.and_then(|place| letters.get(place)).copied()
         };
         let letter = match origin {
@@ -95,7 +95,7 @@ impl AttributeSources {
     }
 
     /// The sorts that have the attribute, however they came to be.
-    pub(super) const fn sorts(&self) -> u16 {
+    pub(super) const fn object_kinds(&self) -> u16 {
         present(&PAIR, self.pair)
             | present(&SECRET, self.generate)
             | present(&ALL, self.create)
@@ -104,12 +104,12 @@ impl AttributeSources {
     }
 }
 
-const fn present(sorts: &[ObjectKind], letters: &[u8]) -> u16 {
+const fn present(object_kinds: &[ObjectKind], letters: &[u8]) -> u16 {
     let mut bits = 0;
     let mut at = 0;
     while at < letters.len() {
         if letters[at] != b'-' {
-            bits |= sorts[at].bit();
+            bits |= object_kinds[at].bit();
         }
         at += 1;
     }

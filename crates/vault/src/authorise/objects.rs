@@ -4,7 +4,7 @@ use cryptoki_sys::*;
 
 use super::{Action, Principal, prohibited};
 use crate::attributes::{self, Attribute, AttributeValue};
-use crate::guard::{AttackGuard, stands};
+use crate::guard::{AttackGuard, is_enforced};
 use crate::rules::{CKA_TAG, CKA_VERSION, is_key};
 use crate::{
     AttributeFlags, Handle, Object, ObjectMetadata, Personality, Phase, Refusal, Role, State,
@@ -60,7 +60,9 @@ impl State {
 
     /// Whether `who` may see an object at all.
     pub(crate) fn sees(&self, who: &Principal, object: &Object) -> bool {
-        if !object.meta.flags.contains(AttributeFlags::PRIVATE) || !stands(AttackGuard::Ownership) {
+        if !object.meta.flags.contains(AttributeFlags::PRIVATE)
+            || !is_enforced(AttackGuard::Ownership)
+        {
             return true;
         }
         match (self.personality(), who.role()) {
@@ -86,7 +88,7 @@ impl State {
 
     pub(super) fn may_create(&self, who: &Principal, meta: &ObjectMetadata) -> Result<(), Refusal> {
         self.in_phase(Phase::Active)?;
-        let by_admin = who.role() == Some(Role::Admin) || !stands(AttackGuard::TrustedByAdmin);
+        let by_admin = who.role() == Some(Role::Admin) || !is_enforced(AttackGuard::TrustedByAdmin);
         if meta.flags.contains(AttributeFlags::TRUSTED) && !by_admin {
             return Err(Refusal::new(
                 CKR_ATTRIBUTE_READ_ONLY,
@@ -131,7 +133,7 @@ impl State {
         if owners_alone.contains(flag)
             && self.shares(who, object)
             && Some(object.owner) != who.user()
-            && stands(AttackGuard::Ownership)
+            && is_enforced(AttackGuard::Ownership)
         {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
@@ -141,7 +143,7 @@ impl State {
         // Its wraps are safe only if it has no other use: AES in counter mode, as an encryption or a MAC, is the key
         // stream under which CKM_AES_GCM wrapped.
         let other_use = flag != AttributeFlags::WRAP && flag != AttributeFlags::UNWRAP;
-        if is_trusted_secret(object) && other_use && stands(AttackGuard::TrustedUse) {
+        if is_trusted_secret(object) && other_use && is_enforced(AttackGuard::TrustedUse) {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
                 "the key's CKA_TRUSTED is true: it wraps and unwraps, and does nothing else",
@@ -181,7 +183,7 @@ impl State {
         // CloudHSM: a user with whom a key is shared may not wrap it.
         self.owns(who, target)?;
         let flags = target.meta.flags;
-        if !flags.contains(AttributeFlags::EXTRACTABLE) && stands(AttackGuard::Extractable) {
+        if !flags.contains(AttributeFlags::EXTRACTABLE) && is_enforced(AttackGuard::Extractable) {
             return Err(Refusal::new(
                 CKR_KEY_UNEXTRACTABLE,
                 "the key's CKA_EXTRACTABLE is false: it never leaves the HSM",
@@ -191,7 +193,7 @@ impl State {
             flags.contains(AttributeFlags::WRAP_WITH_TRUSTED) || is_trusted_secret(target);
         if wants_trusted
             && !wrapping.meta.flags.contains(AttributeFlags::TRUSTED)
-            && stands(AttackGuard::WrapWithTrusted)
+            && is_enforced(AttackGuard::WrapWithTrusted)
         {
             return Err(Refusal::new(
                 CKR_KEY_NOT_WRAPPABLE,
@@ -243,7 +245,7 @@ impl State {
         match self.personality() {
             Personality::Token => Ok(()),
             Personality::CloudHsm if who.user() == Some(object.owner) => Ok(()),
-            Personality::CloudHsm if !stands(AttackGuard::Ownership) => Ok(()),
+            Personality::CloudHsm if !is_enforced(AttackGuard::Ownership) => Ok(()),
             Personality::CloudHsm if who.user().is_none() => Err(Refusal::not_logged_in()),
             Personality::CloudHsm => Err(prohibited("only the object's owner may do this")),
         }

@@ -199,8 +199,8 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::LeaseUses { handle, returned, wanted } => {
             To::LeaseUses(rules::lease_to(*handle, *returned, *wanted))
         }
-        Command::InsertObject { object, access, rules: said } => {
-            To::InsertObject(rules::insert_to(object, access, said))
+        Command::InsertObject { object, access, rules: key_rules } => {
+            To::InsertObject(rules::insert_to(object, access, key_rules))
         }
         Command::InsertUser { name, role, verifier, signer } => To::InsertUser(rules::InsertUser {
             user: Some(named(name, *role, Some(verifier))),

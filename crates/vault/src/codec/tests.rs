@@ -116,13 +116,13 @@ fn other_formats_and_too_long_bytes_are_not_parsed() {
 
 #[test]
 fn records_that_contradict_one_another_are_found() {
-    let mut world = TestVault::cloudhsm();
-    world.crypto_user("alice");
-    world.check();
+    let mut vault = TestVault::cloudhsm();
+    vault.crypto_user("alice");
+    vault.check();
     // Each record but the logins' and the replies' is missed when it is gone.
-    for missing in world.records.keys().filter(|key| key[0] <= 2) {
+    for missing in vault.records.keys().filter(|key| key[0] <= 2) {
         let mut state = State::new();
-        for (key, value) in world.records.iter().filter(|(key, _)| *key != missing) {
+        for (key, value) in vault.records.iter().filter(|(key, _)| *key != missing) {
             assert_eq!(state.load(key, value), Ok(()));
         }
         let login_of_missing = missing[..] == [2, 0, 0, 0, 3];
@@ -134,11 +134,11 @@ fn records_that_contradict_one_another_are_found() {
 
 #[test]
 fn members_that_no_cluster_has_are_found() {
-    let mut world = TestVault::cluster(2);
-    world.must(Actor::System, Command::RemoveMember { node: crate::NodeId(2), receipt: true });
+    let mut vault = TestVault::cluster(2);
+    vault.must(Actor::System, Command::RemoveMember { node: crate::NodeId(2), receipt: true });
     let load = |other: Option<(Vec<u8>, Vec<u8>)>, missing: &[u8]| {
         let mut state = State::new();
-        for (key, value) in world.records.iter().filter(|(key, _)| key[..] != *missing) {
+        for (key, value) in vault.records.iter().filter(|(key, _)| key[..] != *missing) {
             assert_eq!(state.load(key, value), Ok(()));
         }
         if let Some((key, value)) = other {
@@ -148,7 +148,7 @@ fn members_that_no_cluster_has_are_found() {
     };
     assert_eq!(load(None, &[]), Ok(()));
     assert!(load(None, &[7]).is_err(), "no topology");
-    let fingerprint = world.state.members().next().expect("a member").fingerprint();
+    let fingerprint = vault.state.members().next().expect("a member").fingerprint();
     let revoked = (RecordKey::Revoked(fingerprint).to_bytes(), encode_revoked());
     assert!(load(Some(revoked), &[]).is_err(), "a member that is revoked");
     let sealed = RecordKey::Sealed(1, crate::NodeId(2)).to_bytes();

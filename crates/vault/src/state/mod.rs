@@ -30,7 +30,7 @@ use cryptoki_sys::CKA_CLASS;
 
 use crate::attributes::Attribute;
 use crate::codec::{ClusterRecord, ProgressRecord, TopologyRecord};
-use crate::rules::tells_versions;
+use crate::rules::selects_version;
 use crate::{
     ClientId, Handle, LogIndex, Login, LoginId, NodeId, Object, Outcome, Principal, Refusal,
     SecurityDomain, User, UserId,
@@ -71,7 +71,7 @@ pub struct State {
     pub(crate) audit: AuditState,
     pub(crate) quorum: QuorumState,
     pub(crate) accesses: PermissionTable,
-    pub(crate) rulebook: RuleTable,
+    pub(crate) rule_table: RuleTable,
     pub(crate) user_records: UserRecords,
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
@@ -106,7 +106,7 @@ impl State {
             audit: AuditState::default(),
             quorum: QuorumState::default(),
             accesses: PermissionTable::default(),
-            rulebook: RuleTable::default(),
+            rule_table: RuleTable::default(),
             user_records: UserRecords::default(),
             mtls: None,
             security_domain: None,
@@ -277,7 +277,7 @@ impl State {
 
     /// Whether `who` sees an object that matches a template, and if so, whether the body decides.
     fn fits(&self, who: &Principal, object: &Object, template: &[Attribute]) -> Option<bool> {
-        if self.is_replaced(object) && !tells_versions(template) {
+        if self.is_replaced(object) && !selects_version(template) {
             return None;
         }
         let mut body = false;
@@ -340,71 +340,71 @@ mod tests {
     use crate::{Actor, ObjectMetadata};
 
     fn filled() -> (TestVault, Actor, Vec<Handle>) {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         let handles = (0..20_u8).map(|number| {
             let label = format!("key{}", number % 5).into_bytes();
             let meta =
                 ObjectMetadata { label, cka_id: vec![number % 4], ..aes(Personality::CloudHsm) };
-            world.object(alice, meta)
+            vault.object(alice, meta)
         });
         let handles = handles.collect();
-        (world, alice, handles)
+        (vault, alice, handles)
     }
 
-    fn find(world: &TestVault, actor: Actor, template: &[Attribute], after: Handle) -> Vec<Handle> {
-        let who = world.state.principal(actor).expect("an open login");
-        world.state.find(&who, template, after).map(|(object, _)| object.handle).collect()
+    fn find(vault: &TestVault, actor: Actor, template: &[Attribute], after: Handle) -> Vec<Handle> {
+        let who = vault.state.principal(actor).expect("an open login");
+        vault.state.find(&who, template, after).map(|(object, _)| object.handle).collect()
     }
 
     #[test]
     fn a_search_by_index_finds_what_a_search_of_all_finds() {
-        let (world, alice, handles) = filled();
+        let (vault, alice, handles) = filled();
         let class = Attribute::number(CKA_CLASS, CKO_SECRET_KEY);
         for number in 0..20_usize {
             let label = Attribute::new(CKA_LABEL, format!("key{}", number % 5));
             let id = Attribute::new(CKA_ID, [(number % 4) as u8]);
             let labelled: Vec<_> = handles.iter().copied().skip(number % 5).step_by(5).collect();
-            assert_eq!(find(&world, alice, &[label.clone(), class.clone()], Handle(0)), labelled);
-            let both = find(&world, alice, &[label, id], Handle(0));
+            assert_eq!(find(&vault, alice, &[label.clone(), class.clone()], Handle(0)), labelled);
+            let both = find(&vault, alice, &[label, id], Handle(0));
             assert_eq!(both, [handles[number]]);
         }
-        assert_eq!(find(&world, alice, &[class], Handle(0)), handles);
-        assert!(find(&world, Actor::Anonymous, &[], Handle(0)).is_empty());
+        assert_eq!(find(&vault, alice, &[class], Handle(0)), handles);
+        assert!(find(&vault, Actor::Anonymous, &[], Handle(0)).is_empty());
     }
 
     #[test]
     fn a_search_goes_on_after_a_handle() {
-        let (world, alice, handles) = filled();
+        let (vault, alice, handles) = filled();
         let label = [Attribute::new(CKA_LABEL, *b"key0")];
-        assert_eq!(find(&world, alice, &label, handles[4]), [handles[5], handles[10], handles[15]]);
-        assert_eq!(find(&world, alice, &label, handles[5]), [handles[10], handles[15]]);
-        assert_eq!(find(&world, alice, &[], handles[17]), handles[18..]);
+        assert_eq!(find(&vault, alice, &label, handles[4]), [handles[5], handles[10], handles[15]]);
+        assert_eq!(find(&vault, alice, &label, handles[5]), [handles[10], handles[15]]);
+        assert_eq!(find(&vault, alice, &[], handles[17]), handles[18..]);
         for template in [&label[..], &[]] {
-            assert!(find(&world, alice, template, Handle(u64::MAX)).is_empty());
+            assert!(find(&vault, alice, template, Handle(u64::MAX)).is_empty());
         }
     }
 
     #[test]
     fn a_search_in_steps_finds_the_same_and_never_looks_for_long() {
-        let (world, alice, handles) = filled();
+        let (vault, alice, handles) = filled();
         let label = [Attribute::new(CKA_LABEL, *b"key0")];
         let secret = [Attribute::number(CKA_CLASS, CKO_SECRET_KEY)];
         for (actor, template) in
             [(alice, &label[..]), (alice, &secret[..]), (alice, &[]), (Actor::Anonymous, &[])]
         {
             for (found_max, looks_max) in [(1, 1), (2, 3), (3, 2), (100, 7), (100, 100)] {
-                let who = world.state.principal(actor).expect("an open login");
+                let who = vault.state.principal(actor).expect("an open login");
                 let (mut all, mut after, mut steps) = (Vec::new(), Some(Handle(0)), 0);
                 while let Some(from) = after {
                     let (found, next) =
-                        world.state.find_step(&who, template, from, found_max, looks_max);
+                        vault.state.find_step(&who, template, from, found_max, looks_max);
                     assert!(found.len() <= found_max);
                     all.extend(found.iter().map(|(object, _)| object.handle));
                     after = next;
                     steps += 1;
                 }
-                assert_eq!(all, find(&world, actor, template, Handle(0)));
+                assert_eq!(all, find(&vault, actor, template, Handle(0)));
                 assert!(steps <= 1 + handles.len());
             }
         }
@@ -412,27 +412,27 @@ mod tests {
 
     #[test]
     fn an_object_is_found_by_its_new_label_only() {
-        let (mut world, alice, handles) = filled();
-        let meta = ObjectMetadata { label: b"renamed".to_vec(), ..world.meta(handles[0]) };
-        world.must(alice, crate::Command::SetMeta { handle: handles[0], version: 1, meta });
+        let (mut vault, alice, handles) = filled();
+        let meta = ObjectMetadata { label: b"renamed".to_vec(), ..vault.meta(handles[0]) };
+        vault.must(alice, crate::Command::SetMeta { handle: handles[0], version: 1, meta });
         let new = [Attribute::new(CKA_LABEL, *b"renamed")];
         let old = [Attribute::new(CKA_LABEL, *b"key0")];
-        assert_eq!(find(&world, alice, &new, Handle(0)), [handles[0]]);
-        assert_eq!(find(&world, alice, &old, Handle(0)), [handles[5], handles[10], handles[15]]);
-        world.must(alice, crate::Command::DestroyObject { handle: handles[0] });
-        assert!(find(&world, alice, &new, Handle(0)).is_empty());
+        assert_eq!(find(&vault, alice, &new, Handle(0)), [handles[0]]);
+        assert_eq!(find(&vault, alice, &old, Handle(0)), [handles[5], handles[10], handles[15]]);
+        vault.must(alice, crate::Command::DestroyObject { handle: handles[0] });
+        assert!(find(&vault, alice, &new, Handle(0)).is_empty());
     }
 
     #[test]
     fn what_only_the_body_knows_is_left_to_the_caller() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         let mut public = crate::testing::public_key(crate::AttributeFlags::VERIFY);
         public.key_type = Some(CKK_RSA);
-        world.object(alice, public);
-        let who = world.state.principal(alice).expect("an open login");
+        vault.object(alice, public);
+        let who = vault.state.principal(alice).expect("an open login");
         let template = [Attribute::new(CKA_MODULUS, [1])];
-        let found: Vec<_> = world.state.find(&who, &template, Handle(0)).collect();
+        let found: Vec<_> = vault.state.find(&who, &template, Handle(0)).collect();
         assert!(found.iter().all(|(_, body)| *body));
         assert_eq!(found.len(), 1);
     }

@@ -119,8 +119,8 @@ impl ObjectTable {
         for key in keys(&object.meta) {
             self.index.remove(&(key, handle));
         }
-        one_less(&mut self.owned, object.owner);
-        one_less(&mut self.classes, object.meta.class);
+        decrement(&mut self.owned, object.owner);
+        decrement(&mut self.classes, object.meta.class);
         Some(object)
     }
 
@@ -148,7 +148,7 @@ impl ObjectTable {
 }
 
 /// A count that reaches zero is removed.
-fn one_less<K: Ord>(counts: &mut BTreeMap<K, usize>, of: K) {
+fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, of: K) {
     if let btree_map::Entry::Occupied(mut count) = counts.entry(of) {
         *count.get_mut() -= 1;
         if *count.get() == 0 {

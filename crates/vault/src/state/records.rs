@@ -46,8 +46,8 @@ impl State {
             Record::Token(token) => drop(self.quorum.tokens.insert(token.id, token)),
             Record::Mtls(record) => self.mtls = Some(record),
             Record::Access(handle, access) => self.accesses.put(handle, access),
-            Record::Rules(handle, rules) => self.rulebook.put(handle, *rules),
-            Record::Ledger(handle, ledger) => self.rulebook.put_ledger(handle, ledger),
+            Record::Rules(handle, rules) => self.rule_table.put(handle, *rules),
+            Record::Ledger(handle, ledger) => self.rule_table.put_ledger(handle, ledger),
             Record::SecurityDomain(domain) => self.security_domain = Some(*domain),
             Record::OfUser(record) => self.user_records.put(*record),
         }
@@ -71,7 +71,7 @@ impl State {
         check(self.users.iter().all(|user| user.id < next_user), "user numbers")?;
         let known = |user| self.users.get(user).is_some();
         check(self.logins.values().all(|login| known(login.user)), "logins")?;
-        let mut here = self.logins.keys().filter(|id| !id.began_apart());
+        let mut here = self.logins.keys().filter(|id| !id.began_cut_off());
         let newest = here.next_back().map_or(0, |id| id.0);
         check(newest <= self.progress.applied.0, "login numbers")?;
         let next_handle = self.progress.next_handle;
@@ -95,9 +95,9 @@ impl State {
             self.object(handle).is_some() && access.shared.iter().all(|user| known(*user))
         });
         check(of_object, "shared keys")?;
-        let mut rules = self.rulebook.iter();
+        let mut rules = self.rule_table.iter();
         let of_key = rules.all(|(handle, _)| self.object(handle).is_some());
-        check(of_key && self.rulebook.is_consistent(), "keys' rules")?;
+        check(of_key && self.rule_table.is_consistent(), "keys' rules")?;
         let belong = self.user_records.iter().all(|record| {
             known(record.owner) && record.id < next_handle && !self.user_records.is_orphan(record)
         });
@@ -105,7 +105,7 @@ impl State {
         let empty = self.users.len() == 0
             && self.quorum.record.is_none()
             && self.mtls.is_none()
-            && self.rulebook.is_empty()
+            && self.rule_table.is_empty()
             && self.security_domain.is_none()
             && self.objects.len() == 0
             && self.members.present.is_empty()
@@ -196,10 +196,10 @@ impl State {
 
     /// The records of key rules, in the order of their tables.
     fn rules_records(&self) -> impl Iterator<Item = (RecordKey, Vec<u8>)> {
-        let rules = self.rulebook.iter();
+        let rules = self.rule_table.iter();
         let rules =
             rules.map(|(handle, rules)| (RecordKey::Rules(handle), codec::encode_rules(rules)));
-        let ledgers = self.rulebook.ledgers();
+        let ledgers = self.rule_table.ledgers();
         let ledgers = ledgers
             .map(|(handle, ledger)| (RecordKey::Ledger(handle), codec::encode_ledger(ledger)));
         rules.chain(ledgers)

@@ -255,124 +255,124 @@ mod tests {
 
     #[test]
     fn a_retry_gets_the_first_reply_and_makes_nothing() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
-        let creation = world.creation(alice, aes(Personality::CloudHsm));
-        let first = world.apply_as(ONE, 7, 7, alice, creation.clone());
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
+        let creation = vault.creation(alice, aes(Personality::CloudHsm));
+        let first = vault.apply_as(ONE, 7, 7, alice, creation.clone());
         assert!(first.is_ok());
-        assert_eq!(world.apply_as(ONE, 7, 7, alice, creation.clone()), first);
-        assert_eq!(world.state.object_count(), 1);
-        assert_eq!(world.state.remembered(ONE, 7), Some(first));
+        assert_eq!(vault.apply_as(ONE, 7, 7, alice, creation.clone()), first);
+        assert_eq!(vault.state.object_count(), 1);
+        assert_eq!(vault.state.remembered(ONE, 7), Some(first));
         // Another client's request of the same number is another request.
-        let creation = world.creation(alice, aes(Personality::CloudHsm));
-        assert!(world.apply_as(TWO, 7, 7, alice, creation).is_ok());
-        assert_eq!(world.state.object_count(), 2);
-        world.check();
+        let creation = vault.creation(alice, aes(Personality::CloudHsm));
+        assert!(vault.apply_as(TWO, 7, 7, alice, creation).is_ok());
+        assert_eq!(vault.state.object_count(), 2);
+        vault.check();
     }
 
     #[test]
     fn a_refusal_is_remembered_too() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.admin();
-        world.must(admin, create_user("alice", Role::CryptoUser));
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.admin();
+        vault.must(admin, create_user("alice", Role::CryptoUser));
         let again = create_user("alice", Role::CryptoUser);
-        let refused = world.apply_as(ONE, 1, 1, admin, again.clone());
+        let refused = vault.apply_as(ONE, 1, 1, admin, again.clone());
         assert!(refused.is_err());
         let delete = Command::DeleteUser { name: "alice".to_owned(), role: Role::CryptoUser };
-        world.must(admin, delete);
-        assert_eq!(world.apply_as(ONE, 1, 1, admin, again), refused);
-        world.check();
+        vault.must(admin, delete);
+        assert_eq!(vault.apply_as(ONE, 1, 1, admin, again), refused);
+        vault.check();
     }
 
     #[test]
     fn what_the_client_has_seen_answered_is_refused_and_not_run() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         for sequence in [1, 2] {
-            let creation = world.creation(alice, aes(Personality::CloudHsm));
-            assert!(world.apply_as(ONE, sequence, sequence, alice, creation).is_ok());
+            let creation = vault.creation(alice, aes(Personality::CloudHsm));
+            assert!(vault.apply_as(ONE, sequence, sequence, alice, creation).is_ok());
         }
-        let creation = world.creation(alice, aes(Personality::CloudHsm));
-        let late = world.apply_as(ONE, 1, 1, alice, creation);
+        let creation = vault.creation(alice, aes(Personality::CloudHsm));
+        let late = vault.apply_as(ONE, 1, 1, alice, creation);
         assert_eq!(ckr(late), CKR_FUNCTION_FAILED);
-        assert_eq!(world.state.object_count(), 2);
-        assert!(world.state.remembered(ONE, 1).is_some_and(|reply| reply.is_err()));
-        world.check();
+        assert_eq!(vault.state.object_count(), 2);
+        assert!(vault.state.remembered(ONE, 1).is_some_and(|reply| reply.is_err()));
+        vault.check();
     }
 
     #[test]
     fn a_slow_request_still_runs_after_many_fast_ones() {
-        let mut world = TestVault::cloudhsm();
-        let alice = world.crypto_user("alice");
+        let mut vault = TestVault::cloudhsm();
+        let alice = vault.crypto_user("alice");
         // Sequence 5 is a long key generation on another thread; 10 to 509 overtake it.
         for sequence in 10..510 {
-            let creation = world.creation(alice, aes(Personality::CloudHsm));
-            assert!(world.apply_as(ONE, sequence, 5, alice, creation).is_ok());
+            let creation = vault.creation(alice, aes(Personality::CloudHsm));
+            assert!(vault.apply_as(ONE, sequence, 5, alice, creation).is_ok());
         }
-        let record = world.state.replies.record(ONE).expect("a client");
+        let record = vault.state.replies.record(ONE).expect("a client");
         assert_eq!(record.floor, 5);
         assert_eq!(record.forgotten, [(10, 445)]);
-        let creation = world.creation(alice, aes(Personality::CloudHsm));
-        let late = world.apply_as(ONE, 10, 5, alice, creation);
+        let creation = vault.creation(alice, aes(Personality::CloudHsm));
+        let late = vault.apply_as(ONE, 10, 5, alice, creation);
         assert_eq!(ckr(late), CKR_FUNCTION_FAILED, "its reply is gone, and it does not run again");
-        let creation = world.creation(alice, aes(Personality::CloudHsm));
-        assert!(world.apply_as(ONE, 5, 5, alice, creation).is_ok());
-        assert_eq!(world.state.object_count(), 501);
-        world.check();
+        let creation = vault.creation(alice, aes(Personality::CloudHsm));
+        assert!(vault.apply_as(ONE, 5, 5, alice, creation).is_ok());
+        assert_eq!(vault.state.object_count(), 501);
+        vault.check();
     }
 
     #[test]
     fn a_client_is_forgotten_for_another_only_after_a_while() {
-        let mut world = TestVault::cloudhsm();
-        let admin = world.admin();
-        let ask = |world: &mut TestVault, number: u32| {
+        let mut vault = TestVault::cloudhsm();
+        let admin = vault.admin();
+        let ask = |vault: &mut TestVault, number: u32| {
             let mut id = [0; 16];
             id[..4].copy_from_slice(&number.to_be_bytes());
             let command = create_user("admin", Role::CryptoUser);
-            ckr(world.apply_as(ClientId(id), 1, 1, admin, command))
+            ckr(vault.apply_as(ClientId(id), 1, 1, admin, command))
         };
         let answered = cryptoki_sys::CKR_ARGUMENTS_BAD;
         for number in 0..REMEMBERED_CLIENTS_MAX as u32 {
-            assert_eq!(ask(&mut world, number), answered);
+            assert_eq!(ask(&mut vault, number), answered);
         }
-        assert_eq!(ask(&mut world, u32::MAX), CKR_FUNCTION_FAILED);
-        world.time_ms += CLIENT_MEMORY_MS_MIN;
-        assert_eq!(ask(&mut world, u32::MAX), answered);
+        assert_eq!(ask(&mut vault, u32::MAX), CKR_FUNCTION_FAILED);
+        vault.time_ms += CLIENT_MEMORY_MS_MIN;
+        assert_eq!(ask(&mut vault, u32::MAX), answered);
         // The one that was silent for longest is gone, the next one is still known.
-        assert!(world.state.remembered(ClientId([0; 16]), 1).is_none());
-        assert!(world.state.replies.clients.len() <= REMEMBERED_CLIENTS_MAX);
-        world.check();
+        assert!(vault.state.remembered(ClientId([0; 16]), 1).is_none());
+        assert!(vault.state.replies.clients.len() <= REMEMBERED_CLIENTS_MAX);
+        vault.check();
     }
 
     #[test]
     fn logins_take_no_place_in_the_memory() {
-        let mut world = TestVault::cloudhsm();
+        let mut vault = TestVault::cloudhsm();
         let charge = Command::ChargeLogin { name: "admin".to_owned(), role: Role::Admin };
-        assert!(world.apply_as(ONE, 1, 1, Actor::Anonymous, charge).is_ok());
-        assert!(world.state.remembered(ONE, 1).is_none());
-        assert!(world.state.replies.record(ONE).is_none());
+        assert!(vault.apply_as(ONE, 1, 1, Actor::Anonymous, charge).is_ok());
+        assert!(vault.state.remembered(ONE, 1).is_none());
+        assert!(vault.state.replies.record(ONE).is_none());
     }
 
     #[test]
     fn a_stranger_who_is_refused_takes_no_place_either() {
-        let mut world = TestVault::cloudhsm();
+        let mut vault = TestVault::cloudhsm();
         let activate = Command::ActivateCluster { verifier: crate::testing::verifier("mine") };
-        let creation = world.creation(Actor::Anonymous, aes(Personality::CloudHsm));
+        let creation = vault.creation(Actor::Anonymous, aes(Personality::CloudHsm));
         for command in [activate, creation] {
-            assert!(world.apply_as(ONE, 1, 1, Actor::Anonymous, command).is_err());
+            assert!(vault.apply_as(ONE, 1, 1, Actor::Anonymous, command).is_err());
         }
-        assert!(world.state.replies.record(ONE).is_none());
+        assert!(vault.state.replies.record(ONE).is_none());
     }
 
     #[test]
     fn init_token_is_remembered_though_it_forgets_everything() {
-        let (mut world, ..) = TestVault::token();
-        let epoch = world.state.user_by_name("so").expect("the SO").epoch;
+        let (mut vault, ..) = TestVault::token();
+        let epoch = vault.state.user_by_name("so").expect("the SO").epoch;
         let command = crate::testing::init_token(epoch);
-        let first = world.apply_as(ONE, 9, 9, Actor::Anonymous, command.clone());
+        let first = vault.apply_as(ONE, 9, 9, Actor::Anonymous, command.clone());
         assert!(first.is_ok());
-        assert_eq!(world.apply_as(ONE, 9, 9, Actor::Anonymous, command), first);
-        world.check();
+        assert_eq!(vault.apply_as(ONE, 9, 9, Actor::Anonymous, command), first);
+        vault.check();
     }
 
     proptest! {

@@ -82,13 +82,13 @@ impl State {
     /// A key's policy, tags and version, if it has any.
     #[must_use]
     pub fn rules(&self, handle: Handle) -> Option<&Rules> {
-        self.rulebook.get(handle)
+        self.rule_table.get(handle)
     }
 
     /// The uses of a key whose policy limits them.
     #[must_use]
     pub fn ledger(&self, handle: Handle) -> Option<&UseLedger> {
-        self.rulebook.ledger(handle)
+        self.rule_table.ledger(handle)
     }
 
     /// A key's version number, from 1.
@@ -101,7 +101,7 @@ impl State {
     pub fn other_versions(&self, handle: Handle) -> impl Iterator<Item = Handle> {
         let version = self.rules(handle).and_then(|rules| rules.version);
         let of_key = version.map(|KeyVersion { first, .. }| {
-            self.rulebook.versions.range((first, 0)..=(first, u32::MAX)).rev()
+            self.rule_table.versions.range((first, 0)..=(first, u32::MAX)).rev()
         });
         of_key.into_iter().flatten().map(|(_, &other)| other).filter(move |other| *other != handle)
     }
@@ -109,14 +109,14 @@ impl State {
     /// The key whose next version has been due for the longest time.
     #[must_use]
     pub fn due_rotation(&self, now_ms: u64) -> Option<Handle> {
-        let &(at_ms, handle) = self.rulebook.due.first()?;
+        let &(at_ms, handle) = self.rule_table.due.first()?;
         (at_ms <= now_ms).then_some(handle)
     }
 
     /// Whether no newer version stands for this key in searches by name.
     #[must_use]
     pub fn is_newest_version(&self, handle: Handle) -> bool {
-        !self.rulebook.replaced.contains(&handle)
+        !self.rule_table.replaced.contains(&handle)
     }
 
     pub(crate) fn is_replaced(&self, object: &Object) -> bool {

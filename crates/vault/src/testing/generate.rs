@@ -147,7 +147,7 @@ fn command() -> impl Strategy<Value = Command> {
         ),
         1 => vec((0_u64..60).prop_map(LoginId), 0..4)
             .prop_map(|logins| Command::SeeLogins { logins }),
-        4 => people(),
+        4 => fixture(),
         4 => rules(),
         1 => user_epoch().prop_map(|(user, epoch)| Command::RefundLogin { user, epoch }),
         1 => vec((0..64_u64).prop_map(LoginId), 0..2)
@@ -316,7 +316,7 @@ fn signer_key() -> impl Strategy<Value = SignerKey> {
 }
 
 /// Commands for quorum, shared keys, trust anchors.
-fn people() -> impl Strategy<Value = Command> {
+fn fixture() -> impl Strategy<Value = Command> {
     let bytes = || vec(any::<u8>(), 0..3);
     let signer =
         (signer_key(), any::<bool>()).prop_map(|(key, mfa)| SignerChange::Register { key, mfa });

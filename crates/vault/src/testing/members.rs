@@ -27,11 +27,11 @@ pub(crate) fn witness(number: u8) -> Member {
 impl TestVault {
     /// An active cluster of this many HSMs, numbered from 1, under policy `Automatic`.
     pub(crate) fn cluster(hsms: u8) -> Self {
-        let mut world = Self::cloudhsm();
+        let mut vault = Self::cloudhsm();
         for number in 1..=hsms {
-            assert_eq!(world.add(member(number)), Ok(Outcome::MemberAdded(NodeId(number.into()))));
+            assert_eq!(vault.add(member(number)), Ok(Outcome::MemberAdded(NodeId(number.into()))));
         }
-        world
+        vault
     }
 
     /// Adds a member as the provisioner.
@@ -55,10 +55,10 @@ impl TestVault {
 
     /// A token that is a cluster too.
     pub(crate) fn token_with_members() -> (Self, Actor) {
-        let (mut world, so, _) = Self::token();
-        assert_eq!(world.state.personality(), Personality::Token);
+        let (mut vault, so, _) = Self::token();
+        assert_eq!(vault.state.personality(), Personality::Token);
         for number in 1..=2 {
-            world.must(
+            vault.must(
                 Actor::System,
                 Command::AddMember {
                     member: member(number),
@@ -67,7 +67,7 @@ impl TestVault {
                 },
             );
         }
-        (world, so)
+        (vault, so)
     }
 }
 

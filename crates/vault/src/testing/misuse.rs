@@ -8,8 +8,8 @@ use crate::{AttributeFlags, Command, Handle, ObjectMetadata, Outcome, Refusal, R
 
 type Result = std::result::Result<Outcome, Refusal>;
 
-const ADMIN_WORDS: &str = "Quorum approval is required for this operation";
-const KEY_WORDS: &str = "Quorum Failed";
+const ADMIN_REFUSAL: &str = "Quorum approval is required for this operation";
+const KEY_REFUSAL: &str = "Quorum Failed";
 
 const USER: (Service, Handle) = (Service::User, Handle(0));
 const QUORUM: (Service, Handle) = (Service::Quorum, Handle(0));
@@ -49,8 +49,8 @@ fn share(handle: Handle, name: &str, share: bool) -> Command {
     Command::ShareObject { handle, name, role, share }
 }
 
-fn renamed(people: &TestUsers, handle: Handle) -> Command {
-    let meta = ObjectMetadata { label: b"renamed".to_vec(), ..people.world.meta(handle) };
+fn renamed(fixture: &TestUsers, handle: Handle) -> Command {
+    let meta = ObjectMetadata { label: b"renamed".to_vec(), ..fixture.vault.meta(handle) };
     Command::SetMeta { handle, version: 1, meta }
 }
 
@@ -60,21 +60,21 @@ fn use_key(handle: Handle) -> Command {
 
 /// `who` has a token approved by `approvers`, and runs a command under it.
 fn under(
-    people: &mut TestUsers,
+    fixture: &mut TestUsers,
     who: &str,
     about: (Service, Handle),
     approvers: &[&str],
     command: Command,
 ) -> Result {
-    let approval = people.approval(who, about, approvers);
-    people.approved(who, approval, command)
+    let approval = fixture.approval(who, about, approvers);
+    fixture.approved(who, approval, command)
 }
 
 /// An approval of `user` by two admins, altered, for the creation of Zoe.
-fn altered(people: &mut TestUsers, alter: impl FnOnce(&mut Approval)) -> Result {
-    let mut approval = people.approval("admin", USER, &["admin", "ada"]);
+fn altered(fixture: &mut TestUsers, alter: impl FnOnce(&mut Approval)) -> Result {
+    let mut approval = fixture.approval("admin", USER, &["admin", "ada"]);
     alter(&mut approval);
-    people.approved("admin", approval, zoe())
+    fixture.approved("admin", approval, zoe())
 }
 
 type Case = (&'static str, &'static str, fn(&mut TestUsers) -> Result);
@@ -82,94 +82,96 @@ type Case = (&'static str, &'static str, fn(&mut TestUsers) -> Result);
 /// Each case: its name, the start of its refusal, and the attempt.
 const CASES: &[Case] = &[
     // Without an approval.
-    ("create a user", ADMIN_WORDS, |p| p.apply("admin", zoe())),
-    ("delete a user", ADMIN_WORDS, |p| p.apply("admin", delete("mallory", Role::CryptoUser))),
-    ("set another's password", ADMIN_WORDS, |p| p.apply("admin", password("ada", Role::Admin))),
-    ("take another's MFA", ADMIN_WORDS, |p| p.apply("admin", no_mfa("ada", Role::Admin))),
-    ("lower the quorum of users", ADMIN_WORDS, |p| p.apply("admin", value(Service::User, 1))),
-    ("lower the quorum's quorum", ADMIN_WORDS, |p| p.apply("admin", value(Service::Quorum, 1))),
-    ("have tokens hold for longer", ADMIN_WORDS, |p| p.apply("admin", timeouts(86_400))),
-    ("register a trust anchor", ADMIN_WORDS, |p| p.apply("admin", anchor())),
-    ("deregister a trust anchor", ADMIN_WORDS, |p| {
+    ("create a user", ADMIN_REFUSAL, |p| p.apply("admin", zoe())),
+    ("delete a user", ADMIN_REFUSAL, |p| p.apply("admin", delete("mallory", Role::CryptoUser))),
+    ("set another's password", ADMIN_REFUSAL, |p| p.apply("admin", password("ada", Role::Admin))),
+    ("take another's MFA", ADMIN_REFUSAL, |p| p.apply("admin", no_mfa("ada", Role::Admin))),
+    ("lower the quorum of users", ADMIN_REFUSAL, |p| p.apply("admin", value(Service::User, 1))),
+    ("lower the quorum's quorum", ADMIN_REFUSAL, |p| p.apply("admin", value(Service::Quorum, 1))),
+    ("have tokens hold for longer", ADMIN_REFUSAL, |p| p.apply("admin", timeouts(86_400))),
+    ("register a trust anchor", ADMIN_REFUSAL, |p| p.apply("admin", anchor())),
+    ("deregister a trust anchor", ADMIN_REFUSAL, |p| {
         p.apply("admin", Command::DeregisterTrustAnchor { reference: 1 })
     }),
-    ("set the enforcement", ADMIN_WORDS, |p| {
+    ("set the enforcement", ADMIN_REFUSAL, |p| {
         p.apply("admin", Command::SetMtlsEnforcement { enforced: true })
     }),
-    ("let HSMs in by oneself", ADMIN_WORDS, |p| {
+    ("let HSMs in by oneself", ADMIN_REFUSAL, |p| {
         p.apply("admin", Command::SetJoinPolicy { policy: crate::JoinPolicy::Automatic })
     }),
-    ("set other recovery keys", ADMIN_WORDS, |p| {
+    ("set other recovery keys", ADMIN_REFUSAL, |p| {
         p.apply("admin", Command::SetRecoveryKeys { keys: Vec::new(), threshold: 0 })
     }),
-    ("leave backups to nobody", ADMIN_WORDS, |p| {
+    ("leave backups to nobody", ADMIN_REFUSAL, |p| {
         p.apply("admin", Command::SetSecurityDomain { domain: None })
     }),
-    ("use a key", KEY_WORDS, |p| p.apply("alice", use_key(p.shared))),
-    ("use a shared key", KEY_WORDS, |p| p.apply("bob", use_key(p.shared))),
-    ("share a key", KEY_WORDS, |p| p.apply("alice", share(p.shared, "mallory", true))),
-    ("unshare a key", KEY_WORDS, |p| p.apply("alice", share(p.shared, "bob", false))),
-    ("change a key", KEY_WORDS, |p| p.apply("alice", renamed(p, p.shared))),
-    ("wrap a key", KEY_WORDS, |p| {
+    ("use a key", KEY_REFUSAL, |p| p.apply("alice", use_key(p.shared))),
+    ("use a shared key", KEY_REFUSAL, |p| p.apply("bob", use_key(p.shared))),
+    ("share a key", KEY_REFUSAL, |p| p.apply("alice", share(p.shared, "mallory", true))),
+    ("unshare a key", KEY_REFUSAL, |p| p.apply("alice", share(p.shared, "bob", false))),
+    ("change a key", KEY_REFUSAL, |p| p.apply("alice", renamed(p, p.shared))),
+    ("wrap a key", KEY_REFUSAL, |p| {
         let use_key = Command::UseKey { handle: p.shared, service: Service::KeyManagement };
         p.apply("alice", use_key)
     }),
     // Too few, or not the right ones.
-    ("nobody's signature", ADMIN_WORDS, |p| under(p, "admin", USER, &[], zoe())),
-    ("one signature", ADMIN_WORDS, |p| under(p, "admin", USER, &["admin"], zoe())),
-    ("one approver twice", ADMIN_WORDS, |p| under(p, "admin", USER, &["ada", "ada"], zoe())),
-    ("one approver twice, in another case", ADMIN_WORDS, |p| {
+    ("nobody's signature", ADMIN_REFUSAL, |p| under(p, "admin", USER, &[], zoe())),
+    ("one signature", ADMIN_REFUSAL, |p| under(p, "admin", USER, &["admin"], zoe())),
+    ("one approver twice", ADMIN_REFUSAL, |p| under(p, "admin", USER, &["ada", "ada"], zoe())),
+    ("one approver twice, in another case", ADMIN_REFUSAL, |p| {
         altered(p, |approval| {
             approval.signatures[1] = ("ADMIN".to_owned(), approval.signatures[0].1.clone());
         })
     }),
-    ("an approver without a key", ADMIN_WORDS, |p| {
+    ("an approver without a key", ADMIN_REFUSAL, |p| {
         under(p, "admin", USER, &["admin", "ann"], zoe())
     }),
-    ("a crypto user for an admin", ADMIN_WORDS, |p| {
+    ("a crypto user for an admin", ADMIN_REFUSAL, |p| {
         under(p, "admin", USER, &["admin", "bob"], zoe())
     }),
-    ("nobody of this name", ADMIN_WORDS, |p| under(p, "admin", USER, &["admin", "zoe"], zoe())),
-    ("the appliance user", ADMIN_WORDS, |p| under(p, "admin", USER, &["admin", "app_user"], zoe())),
-    ("an admin for a key", KEY_WORDS, |p| {
+    ("nobody of this name", ADMIN_REFUSAL, |p| under(p, "admin", USER, &["admin", "zoe"], zoe())),
+    ("the appliance user", ADMIN_REFUSAL, |p| {
+        under(p, "admin", USER, &["admin", "app_user"], zoe())
+    }),
+    ("an admin for a key", KEY_REFUSAL, |p| {
         under(p, "alice", (Service::KeyUsage, p.shared), &["alice", "admin"], use_key(p.shared))
     }),
-    ("a crypto user who does not share the key", KEY_WORDS, |p| {
+    ("a crypto user who does not share the key", KEY_REFUSAL, |p| {
         under(p, "alice", (Service::KeyUsage, p.own), &["alice", "carol"], use_key(p.own))
     }),
-    ("one signature for a key", KEY_WORDS, |p| {
+    ("one signature for a key", KEY_REFUSAL, |p| {
         under(p, "bob", (Service::KeyUsage, p.shared), &["bob"], use_key(p.shared))
     }),
     // Invalid signatures.
-    ("another's signature under one's name", ADMIN_WORDS, |p| {
+    ("another's signature under one's name", ADMIN_REFUSAL, |p| {
         altered(p, |approval| approval.signatures[1].1 = approval.signatures[0].1.clone())
     }),
-    ("a signature over the token's hash alone", ADMIN_WORDS, |p| {
+    ("a signature over the token's hash alone", ADMIN_REFUSAL, |p| {
         altered(p, |approval| {
             let hash =
                 aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &approval.approval_data);
             approval.signatures[1].1 = sign(key(1), hash.as_ref());
         })
     }),
-    ("a changed signature", ADMIN_WORDS, |p| {
+    ("a changed signature", ADMIN_REFUSAL, |p| {
         altered(p, |approval| approval.signatures[1].1[100] ^= 1)
     }),
-    ("an empty signature", ADMIN_WORDS, |p| {
+    ("an empty signature", ADMIN_REFUSAL, |p| {
         altered(p, |approval| approval.signatures[1].1.clear())
     }),
-    ("a signature by a key that was replaced", ADMIN_WORDS, |p| {
+    ("a signature by a key that was replaced", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
         p.register("ada", 4).expect("another key");
         p.approved("admin", approval, zoe())
     }),
-    ("an approver whose registration was dropped", ADMIN_WORDS, |p| {
+    ("an approver whose registration was dropped", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
         let change = SignerChange::Drop { mfa: false };
         let (name, role, verifier) = ("ada".to_owned(), Role::Admin, None);
         p.apply("ada", Command::ChangeSigner { name, role, verifier, change }).expect("dropped");
         p.approved("admin", approval, zoe())
     }),
-    ("an approver who was deleted", ADMIN_WORDS, |p| {
+    ("an approver who was deleted", ADMIN_REFUSAL, |p| {
         let logout = p.approval("adam", USER, &[]);
         assert_eq!(logout.signatures.len(), 0);
         let approval = p.approval("ada", USER, &["ada", "adam"]);
@@ -178,7 +180,7 @@ const CASES: &[Case] = &[
         under(p, "admin", USER, &["admin", "ada"], delete("adam", Role::Admin)).expect("deleted");
         p.approved("ada", approval, zoe())
     }),
-    ("one who shared the key until now", KEY_WORDS, |p| {
+    ("one who shared the key until now", KEY_REFUSAL, |p| {
         let about = (Service::KeyManagement, p.shared);
         let approval = p.approval("alice", (Service::KeyUsage, p.shared), &["alice", "bob"]);
         under(p, "alice", about, &["alice", "carol"], share(p.shared, "bob", false))
@@ -186,31 +188,31 @@ const CASES: &[Case] = &[
         p.approved("alice", approval, use_key(p.shared))
     }),
     // Tokens that are for something else.
-    ("a token of users for a quorum value", ADMIN_WORDS, |p| {
+    ("a token of users for a quorum value", ADMIN_REFUSAL, |p| {
         under(p, "admin", USER, &["admin", "ada"], value(Service::User, 1))
     }),
-    ("a token of quorum for a user", ADMIN_WORDS, |p| {
+    ("a token of quorum for a user", ADMIN_REFUSAL, |p| {
         under(p, "admin", QUORUM, &["admin", "ada"], zoe())
     }),
-    ("a token of the cluster for a user", ADMIN_WORDS, |p| {
+    ("a token of the cluster for a user", ADMIN_REFUSAL, |p| {
         under(p, "admin", CLUSTER, &["admin", "ada"], zoe())
     }),
-    ("a token of users for a trust anchor", ADMIN_WORDS, |p| {
+    ("a token of users for a trust anchor", ADMIN_REFUSAL, |p| {
         under(p, "admin", USER, &["admin", "ada"], anchor())
     }),
-    ("a token of registration for a user", ADMIN_WORDS, |p| {
+    ("a token of registration for a user", ADMIN_REFUSAL, |p| {
         let about = (Service::Registration, Handle(0));
         under(p, "admin", about, &["admin", "ada"], zoe())
     }),
-    ("a token of use for a share", KEY_WORDS, |p| {
+    ("a token of use for a share", KEY_REFUSAL, |p| {
         let about = (Service::KeyUsage, p.shared);
         under(p, "alice", about, &["alice", "bob"], share(p.shared, "mallory", true))
     }),
-    ("a token of management for a use", KEY_WORDS, |p| {
+    ("a token of management for a use", KEY_REFUSAL, |p| {
         let about = (Service::KeyManagement, p.shared);
         under(p, "alice", about, &["alice", "bob"], use_key(p.shared))
     }),
-    ("a token of another key", KEY_WORDS, |p| {
+    ("a token of another key", KEY_REFUSAL, |p| {
         under(p, "alice", (Service::KeyUsage, p.own), &["alice", "bob"], use_key(p.shared))
     }),
     ("an approval for what needs none", "no quorum is asked", |p| {
@@ -218,64 +220,64 @@ const CASES: &[Case] = &[
         under(p, "admin", USER, &["admin", "ada"], close)
     }),
     // Tokens that are not one's own, or not any more.
-    ("another admin's token", ADMIN_WORDS, |p| {
+    ("another admin's token", ADMIN_REFUSAL, |p| {
         let approval = p.approval("ada", USER, &["admin", "ada"]);
         p.approved("admin", approval, zoe())
     }),
-    ("another user's token of a key", KEY_WORDS, |p| {
+    ("another user's token of a key", KEY_REFUSAL, |p| {
         let approval = p.approval("bob", (Service::KeyUsage, p.shared), &["alice", "bob"]);
         p.approved("alice", approval, use_key(p.shared))
     }),
-    ("the same user's other login", ADMIN_WORDS, |p| {
+    ("the same user's other login", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
-        let again = p.world.admin();
-        p.world.apply(again, Command::Approved { approval, command: Box::new(zoe()) })
+        let again = p.vault.admin();
+        p.vault.apply(again, Command::Approved { approval, command: Box::new(zoe()) })
     }),
-    ("a token of before the logout", ADMIN_WORDS, |p| {
+    ("a token of before the logout", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
         let crate::Actor::Login(login) = p.actor("admin") else { unreachable!() };
         p.apply("admin", Command::CloseLogins { logins: vec![login] }).expect("logged out");
-        let again = p.world.admin();
-        p.world.apply(again, Command::Approved { approval, command: Box::new(zoe()) })
+        let again = p.vault.admin();
+        p.vault.apply(again, Command::Approved { approval, command: Box::new(zoe()) })
     }),
-    ("a token that was used", ADMIN_WORDS, |p| {
+    ("a token that was used", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
         p.approved("admin", approval.clone(), zoe()).expect("the first time");
         p.approved("admin", approval, create_user("yan", Role::CryptoUser))
     }),
-    ("a token of a key that was used", KEY_WORDS, |p| {
+    ("a token of a key that was used", KEY_REFUSAL, |p| {
         let approval = p.approval("alice", (Service::KeyUsage, p.shared), &["alice", "bob"]);
         p.approved("alice", approval.clone(), use_key(p.shared)).expect("the first time");
         p.approved("alice", approval, use_key(p.shared))
     }),
-    ("a token that was deleted", ADMIN_WORDS, |p| {
+    ("a token that was deleted", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
         p.apply("ada", Command::DeleteTokens { all: true }).expect("deleted");
         p.approved("admin", approval, zoe())
     }),
-    ("a token that a newer one replaced", ADMIN_WORDS, |p| {
+    ("a token that a newer one replaced", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
         p.token("admin", Service::User, Handle(0));
         p.approved("admin", approval, zoe())
     }),
-    ("a token of 600.001 seconds", ADMIN_WORDS, |p| {
+    ("a token of 600.001 seconds", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
-        p.world.time_ms += crate::quorum::TOKEN_MS_MAX + 1;
+        p.vault.time_ms += crate::quorum::TOKEN_MS_MAX + 1;
         p.approved("admin", approval, zoe())
     }),
-    ("a token that was made before its time was cut", ADMIN_WORDS, |p| {
+    ("a token that was made before its time was cut", ADMIN_REFUSAL, |p| {
         let approval = p.approval("admin", USER, &["admin", "ada"]);
-        p.world.time_ms += 60_001;
+        p.vault.time_ms += 60_001;
         under(p, "ada", QUORUM, &["admin", "ada"], timeouts(60)).expect("shorter");
         p.approved("admin", approval, zoe())
     }),
-    ("a token of a key that is gone", KEY_WORDS, |p| {
+    ("a token of a key that is gone", KEY_REFUSAL, |p| {
         let approval = p.approval("alice", (Service::KeyUsage, p.shared), &["alice", "bob"]);
         p.apply("alice", Command::DestroyObject { handle: p.shared }).expect("destroyed");
         p.approved("alice", approval, use_key(p.shared))
     }),
     // Malformed and foreign tokens.
-    ("a token of another cluster", ADMIN_WORDS, |p| {
+    ("a token of another cluster", ADMIN_REFUSAL, |p| {
         let mut other = TestUsers::new();
         other.nonce = 100;
         let elsewhere = other.token("admin", Service::User, Handle(0));
@@ -283,29 +285,29 @@ const CASES: &[Case] = &[
         p.token("admin", Service::User, Handle(0));
         p.approved("admin", approval, zoe())
     }),
-    ("another random", ADMIN_WORDS, |p| {
+    ("another random", ADMIN_REFUSAL, |p| {
         altered(p, |approval| {
             approval.approval_data[16] ^= 1;
             *approval = signed(approval.approval_data.clone(), &["admin", "ada"]);
         })
     }),
-    ("a later time", ADMIN_WORDS, |p| {
+    ("a later time", ADMIN_REFUSAL, |p| {
         altered(p, |approval| {
             approval.approval_data[71] += 1;
             *approval = signed(approval.approval_data.clone(), &["admin", "ada"]);
         })
     }),
-    ("another user's name in the token", ADMIN_WORDS, |p| {
+    ("another user's name in the token", ADMIN_REFUSAL, |p| {
         altered(p, |approval| {
             approval.approval_data[32..37].copy_from_slice(b"ada\0\0");
             *approval = signed(approval.approval_data.clone(), &["admin", "ada"]);
         })
     }),
-    ("a token that is cut off", ADMIN_WORDS, |p| {
+    ("a token that is cut off", ADMIN_REFUSAL, |p| {
         altered(p, |approval| approval.approval_data.truncate(79))
     }),
-    ("no token", ADMIN_WORDS, |p| altered(p, |approval| approval.approval_data.clear())),
-    ("a token of a number that never was", ADMIN_WORDS, |p| {
+    ("no token", ADMIN_REFUSAL, |p| altered(p, |approval| approval.approval_data.clear())),
+    ("a token of a number that never was", ADMIN_REFUSAL, |p| {
         altered(p, |approval| {
             approval.approval_data[4] = 0x7f;
             *approval = signed(approval.approval_data.clone(), &["admin", "ada"]);
@@ -342,71 +344,72 @@ const CASES: &[Case] = &[
 #[test]
 fn every_misuse_of_the_matrix_is_refused_and_changes_nothing() {
     assert!(CASES.len() >= 40, "{} cases", CASES.len());
-    for (name, words, misuse) in CASES {
-        let mut people = TestUsers::new();
-        let users = people.world.state.users().count();
-        match misuse(&mut people) {
-            Err(refusal) => assert!(refusal.message.starts_with(words), "{name}: {refusal}"),
+    for (name, message, misuse) in CASES {
+        let mut fixture = TestUsers::new();
+        let users = fixture.vault.state.users().count();
+        match misuse(&mut fixture) {
+            Err(refusal) => assert!(refusal.message.starts_with(message), "{name}: {refusal}"),
             Ok(outcome) => panic!("{name}: {outcome:?}"),
         }
         // But for Zoe of the first use, and one who was deleted.
-        assert!(people.world.state.users().count().abs_diff(users) <= 1, "{name}");
-        let shared = people.world.state.object(people.shared);
+        assert!(fixture.vault.state.users().count().abs_diff(users) <= 1, "{name}");
+        let shared = fixture.vault.state.object(fixture.shared);
         let label = shared.map(|object| object.meta.label.clone()).unwrap_or_default();
         assert!(label.is_empty(), "{name}");
-        people.world.check();
+        fixture.vault.check();
     }
 }
 
 #[test]
 fn what_is_refused_uses_no_token_up() {
-    let mut people = TestUsers::new();
-    let approval = people.approval("admin", USER, &["admin", "ada"]);
+    let mut fixture = TestUsers::new();
+    let approval = fixture.approval("admin", USER, &["admin", "ada"]);
     let one = Approval { signatures: approval.signatures[..1].to_vec(), ..approval.clone() };
-    people.approved("admin", one, zoe()).expect_err("one is too few");
-    people.approved("admin", approval.clone(), value(Service::User, 1)).expect_err("another");
+    fixture.approved("admin", one, zoe()).expect_err("one is too few");
+    fixture.approved("admin", approval.clone(), value(Service::User, 1)).expect_err("another");
     // The command itself is refused.
     let twice = create_user("alice", Role::CryptoUser);
-    people.approved("admin", approval.clone(), twice).expect_err("she is there");
-    people.approved("admin", approval, zoe()).expect("now it is used");
-    people.world.check();
+    fixture.approved("admin", approval.clone(), twice).expect_err("she is there");
+    fixture.approved("admin", approval, zoe()).expect("now it is used");
+    fixture.vault.check();
 }
 
 #[test]
 fn of_two_that_race_on_one_token_one_wins() {
-    let mut people = TestUsers::new();
-    let approval = people.approval("alice", (Service::KeyUsage, people.shared), &["bob", "carol"]);
+    let mut fixture = TestUsers::new();
+    let approval =
+        fixture.approval("alice", (Service::KeyUsage, fixture.shared), &["bob", "carol"]);
     // Both were proposed while the token was there; the log has an order.
-    let use_it = Command::Approved { approval, command: Box::new(use_key(people.shared)) };
-    let results = [people.apply("alice", use_it.clone()), people.apply("alice", use_it)];
+    let use_it = Command::Approved { approval, command: Box::new(use_key(fixture.shared)) };
+    let results = [fixture.apply("alice", use_it.clone()), fixture.apply("alice", use_it)];
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
 }
 
 #[test]
 fn what_the_matrix_refuses_is_allowed_with_the_right_approval() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     let two = ["admin", "ada"];
-    under(&mut people, "admin", USER, &two, zoe()).expect("a user");
-    under(&mut people, "admin", USER, &two, password("mallory", Role::CryptoUser)).expect("hers");
-    under(&mut people, "admin", USER, &two, delete("zoe", Role::CryptoUser)).expect("deleted");
-    under(&mut people, "ada", QUORUM, &two, value(Service::User, 3)).expect("a value");
-    under(&mut people, "admin", USER, &two, zoe()).expect_err("three now");
+    under(&mut fixture, "admin", USER, &two, zoe()).expect("a user");
+    under(&mut fixture, "admin", USER, &two, password("mallory", Role::CryptoUser)).expect("hers");
+    under(&mut fixture, "admin", USER, &two, delete("zoe", Role::CryptoUser)).expect("deleted");
+    under(&mut fixture, "ada", QUORUM, &two, value(Service::User, 3)).expect("a value");
+    under(&mut fixture, "admin", USER, &two, zoe()).expect_err("three now");
     let three = ["admin", "ada", "adam"];
-    under(&mut people, "admin", USER, &three, zoe()).expect("three");
-    under(&mut people, "admin", CLUSTER, &two, anchor()).expect("an anchor");
-    let shared = people.shared;
+    under(&mut fixture, "admin", USER, &three, zoe()).expect("three");
+    under(&mut fixture, "admin", CLUSTER, &two, anchor()).expect("an anchor");
+    let shared = fixture.shared;
     let usage = (Service::KeyUsage, shared);
-    under(&mut people, "bob", usage, &["alice", "bob"], use_key(shared)).expect("a use");
-    under(&mut people, "alice", usage, &["carol", "bob"], use_key(shared)).expect("without her");
+    under(&mut fixture, "bob", usage, &["alice", "bob"], use_key(shared)).expect("a use");
+    under(&mut fixture, "alice", usage, &["carol", "bob"], use_key(shared)).expect("without her");
     let manage = (Service::KeyManagement, shared);
     let to_mallory = share(shared, "mallory", true);
-    people.logins.insert("mallory", people.world.login("mallory", Role::CryptoUser));
-    under(&mut people, "alice", manage, &["alice", "bob"], to_mallory).expect("shared");
-    let rename = renamed(&people, shared);
-    under(&mut people, "alice", manage, &["alice", "bob"], rename).expect("renamed");
+    fixture.logins.insert("mallory", fixture.vault.login("mallory", Role::CryptoUser));
+    under(&mut fixture, "alice", manage, &["alice", "bob"], to_mallory).expect("shared");
+    let rename = renamed(&fixture, shared);
+    under(&mut fixture, "alice", manage, &["alice", "bob"], rename).expect("renamed");
     // An admin needs no approval to mark a key as trusted.
-    let mut meta = people.world.meta(shared);
+    let mut meta = fixture.vault.meta(shared);
     meta.flags.set(AttributeFlags::TRUSTED, true);
-    people.apply("admin", Command::SetMeta { handle: shared, version: 2, meta }).expect("trusted");
-    people.world.check();
+    fixture.apply("admin", Command::SetMeta { handle: shared, version: 2, meta }).expect("trusted");
+    fixture.vault.check();
 }

@@ -47,33 +47,33 @@ impl TestVault {
 
     /// An active CloudHSM cluster, whose admin is `admin`.
     pub(crate) fn cloudhsm() -> Self {
-        let mut world = Self::created(Personality::CloudHsm);
+        let mut vault = Self::created(Personality::CloudHsm);
         let certificate = vec![0x30];
-        world.must(
+        vault.must(
             Actor::System,
             Command::InitialiseCluster {
                 cluster_certificate: certificate.clone(),
                 trust_anchor: certificate,
             },
         );
-        world.must(Actor::Anonymous, Command::ActivateCluster { verifier: verifier("admin") });
-        world
+        vault.must(Actor::Anonymous, Command::ActivateCluster { verifier: verifier("admin") });
+        vault
     }
 
     /// An initialised token with a user's PIN, and its SO and user logged in.
     pub(crate) fn token() -> (Self, Actor, Actor) {
-        let mut world = Self::created(Personality::Token);
-        world.must(Actor::Anonymous, init_token(0));
-        let so = world.login("so", Role::Admin);
-        world.must(so, Command::InitPin { verifier: verifier("user") });
-        let user = world.login("user", Role::CryptoUser);
-        (world, so, user)
+        let mut vault = Self::created(Personality::Token);
+        vault.must(Actor::Anonymous, init_token(0));
+        let so = vault.login("so", Role::Admin);
+        vault.must(so, Command::InitPin { verifier: verifier("user") });
+        let user = vault.login("user", Role::CryptoUser);
+        (vault, so, user)
     }
 
     /// A cluster that only exists.
     pub(crate) fn created(personality: Personality) -> Self {
-        let mut world = Self::new();
-        world.must(
+        let mut vault = Self::new();
+        vault.must(
             Actor::System,
             Command::CreateCluster {
                 masking_domain: [7; 16],
@@ -82,7 +82,7 @@ impl TestVault {
                 join_policy: crate::JoinPolicy::Automatic,
             },
         );
-        world
+        vault
     }
 
     /// Applies a command that is not to be remembered.

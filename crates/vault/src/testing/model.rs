@@ -87,14 +87,14 @@ impl Model {
     }
 }
 
-fn run(world: &mut TestVault, model: &mut Model, step: Step) {
+fn run(vault: &mut TestVault, model: &mut Model, step: Step) {
     let actor = |model: &Model, by| {
         model.actor(by).map_or(Actor::Anonymous, |(login, _)| Actor::Login(login))
     };
     match step {
         Step::CreateUser { by, name, role } => {
             let name = NAMES[name];
-            let result = world.apply(actor(model, by), create_user(name, role));
+            let result = vault.apply(actor(model, by), create_user(name, role));
             let allowed = model.role(by) == Some(Role::Admin) && !model.users.contains_key(name);
             assert_eq!(result.is_ok(), allowed, "{result:?}");
             if allowed {
@@ -105,7 +105,7 @@ fn run(world: &mut TestVault, model: &mut Model, step: Step) {
             let name = NAMES[name];
             let role = model.users.get(name).map_or(Role::CryptoUser, |user| user.role);
             let command = Command::DeleteUser { name: name.to_owned(), role };
-            let result = world.apply(actor(model, by), command);
+            let result = vault.apply(actor(model, by), command);
             let allowed = model.may_delete(by, name);
             assert_eq!(result.is_ok(), allowed, "{result:?}");
             if allowed {
@@ -117,7 +117,7 @@ fn run(world: &mut TestVault, model: &mut Model, step: Step) {
             let role = model.users.get(name).map_or(Role::CryptoUser, |user| user.role);
             let command =
                 Command::ChangePassword { name: name.to_owned(), role, verifier: verifier("new") };
-            let result = world.apply(actor(model, by), command);
+            let result = vault.apply(actor(model, by), command);
             let own = model.actor(by).is_some_and(|(_, user)| user == name);
             let admin = model.role(by) == Some(Role::Admin);
             let allowed = model.users.contains_key(name) && (own || admin);
@@ -127,15 +127,15 @@ fn run(world: &mut TestVault, model: &mut Model, step: Step) {
                 model.logins.retain(|(_, user)| *user != name);
             }
         }
-        Step::LogIn { name, right } => log_in(world, model, NAMES[name], right),
+        Step::LogIn { name, right } => log_in(vault, model, NAMES[name], right),
         Step::LogOut { by } => {
             let Some((login, _)) = model.actor(by) else { return };
-            world.must(Actor::Login(login), Command::CloseLogins { logins: vec![login] });
+            vault.must(Actor::Login(login), Command::CloseLogins { logins: vec![login] });
             model.logins.remove(by);
         }
         Step::Create { by } => {
-            let creation = world.creation(actor(model, by), aes(Personality::CloudHsm));
-            let result = world.apply(actor(model, by), creation);
+            let creation = vault.creation(actor(model, by), aes(Personality::CloudHsm));
+            let result = vault.apply(actor(model, by), creation);
             let allowed = model.role(by) == Some(Role::CryptoUser);
             assert_eq!(result.is_ok(), allowed, "{result:?}");
             if let (Ok(Outcome::Created(handles)), Some((_, name))) = (result, model.actor(by)) {
@@ -144,7 +144,7 @@ fn run(world: &mut TestVault, model: &mut Model, step: Step) {
         }
         Step::Destroy { by, object } => {
             let Some((handle, _)) = model.object(object) else { return };
-            let result = world.apply(actor(model, by), Command::DestroyObject { handle });
+            let result = vault.apply(actor(model, by), Command::DestroyObject { handle });
             assert_eq!(result.is_ok(), model.owns(by, object), "{result:?}");
             if result.is_ok() {
                 model.objects.remove(&handle);
@@ -152,15 +152,15 @@ fn run(world: &mut TestVault, model: &mut Model, step: Step) {
         }
         Step::Rename { by, object } => {
             let allowed = model.owns(by, object);
-            set(world, model, (by, object), allowed, |meta| meta.label.push(b'x'));
+            set(vault, model, (by, object), allowed, |meta| meta.label.push(b'x'));
         }
         Step::Trust { by, object } => {
             let Some((handle, _)) = model.object(object) else { return };
-            let trusted = world.meta(handle).flags.contains(AttributeFlags::TRUSTED);
+            let trusted = vault.meta(handle).flags.contains(AttributeFlags::TRUSTED);
             let admin = model.role(by) == Some(Role::Admin);
             // Setting the current value is no change, so the owner may do it.
             let allowed = admin || (trusted && model.owns(by, object));
-            set(world, model, (by, object), allowed, |meta| {
+            set(vault, model, (by, object), allowed, |meta| {
                 meta.flags.set(AttributeFlags::TRUSTED, true)
             });
         }
@@ -168,27 +168,27 @@ fn run(world: &mut TestVault, model: &mut Model, step: Step) {
 }
 
 fn set(
-    world: &mut TestVault,
+    vault: &mut TestVault,
     model: &Model,
     (by, object): (usize, usize),
     allowed: bool,
     edit: impl Fn(&mut crate::ObjectMetadata),
 ) {
     let Some((handle, _)) = model.object(object) else { return };
-    let version = world.state.object(handle).expect("in the model").version;
-    let old = world.meta(handle);
+    let version = vault.state.object(handle).expect("in the model").version;
+    let old = vault.meta(handle);
     let mut meta = old.clone();
     edit(&mut meta);
     let actor = model.actor(by).map_or(Actor::Anonymous, |(login, _)| Actor::Login(login));
-    let result = world.apply(actor, Command::SetMeta { handle, version, meta: meta.clone() });
+    let result = vault.apply(actor, Command::SetMeta { handle, version, meta: meta.clone() });
     assert_eq!(result.is_ok(), allowed, "{result:?}");
-    assert_eq!(world.meta(handle), if allowed { meta } else { old });
+    assert_eq!(vault.meta(handle), if allowed { meta } else { old });
 }
 
-fn log_in(world: &mut TestVault, model: &mut Model, name: &'static str, right: bool) {
+fn log_in(vault: &mut TestVault, model: &mut Model, name: &'static str, right: bool) {
     let role = model.users.get(name).map_or(Role::CryptoUser, |user| user.role);
     let charge = Command::ChargeLogin { name: name.to_owned(), role };
-    let result = world.apply(Actor::Anonymous, charge);
+    let result = vault.apply(Actor::Anonymous, charge);
     let Some(known) = model.users.get_mut(name) else {
         assert_eq!(result, Ok(Outcome::LoginCharged { user: None }));
         return;
@@ -201,8 +201,8 @@ fn log_in(world: &mut TestVault, model: &mut Model, name: &'static str, right: b
     let Ok(Outcome::LoginCharged { user: Some(user) }) = result else { panic!("{result:?}") };
     assert_eq!(user.failures, known.failures);
     if right {
-        let open = world.open_login(&user);
-        let Outcome::LoginOpened(login) = world.must(Actor::Anonymous, open) else {
+        let open = vault.open_login(&user);
+        let Outcome::LoginOpened(login) = vault.must(Actor::Anonymous, open) else {
             panic!("no login");
         };
         known.failures = 0;
@@ -215,18 +215,18 @@ proptest! {
 
     #[test]
     fn the_vault_does_what_the_model_does(steps in vec(step(), 0..150)) {
-        let mut world = TestVault::cloudhsm();
+        let mut vault = TestVault::cloudhsm();
         let mut model = Model::default();
         model.users.insert("admin", ModelUser { role: Role::Admin, failures: 0 });
         for step in steps {
-            run(&mut world, &mut model, step);
-            let logins: Vec<_> = world.state.logins().map(|login| login.id).collect();
+            run(&mut vault, &mut model, step);
+            let logins: Vec<_> = vault.state.logins().map(|login| login.id).collect();
             prop_assert_eq!(logins, model.logins.iter().map(|(id, _)| *id).collect::<Vec<_>>());
         }
         // `app_user` is not in the model.
-        prop_assert_eq!(world.state.users().count(), model.users.len() + 1);
-        let handles = world.state.objects.iter().map(|object| object.handle);
+        prop_assert_eq!(vault.state.users().count(), model.users.len() + 1);
+        let handles = vault.state.objects.iter().map(|object| object.handle);
         prop_assert!(handles.eq(model.objects.keys().copied()));
-        world.check();
+        vault.check();
     }
 }

@@ -14,9 +14,9 @@ fn value(service: Service, value: u32) -> Command {
 
 #[test]
 fn a_value_is_from_one_to_the_number_of_admins() {
-    let mut world = TestVault::cloudhsm();
-    let admin = world.admin();
-    assert_eq!(world.state.quorum_values(), crate::quorum::QuorumValues::default());
+    let mut vault = TestVault::cloudhsm();
+    let admin = vault.admin();
+    assert_eq!(vault.state.quorum_values(), crate::quorum::QuorumValues::default());
     for (service, number) in [
         (Service::User, 0),
         (Service::User, 2),
@@ -24,23 +24,23 @@ fn a_value_is_from_one_to_the_number_of_admins() {
         (Service::KeyUsage, 1),
         (Service::Registration, 1),
     ] {
-        assert_eq!(ckr(world.apply(admin, value(service, number))), CKR_ARGUMENTS_BAD);
+        assert_eq!(ckr(vault.apply(admin, value(service, number))), CKR_ARGUMENTS_BAD);
     }
-    world.must(admin, create_user("ada", Role::Admin));
-    world.must(admin, value(Service::User, 2));
-    assert_eq!(world.state.quorum_values().user, 2);
-    world.check();
+    vault.must(admin, create_user("ada", Role::Admin));
+    vault.must(admin, value(Service::User, 2));
+    assert_eq!(vault.state.quorum_values().user, 2);
+    vault.check();
 }
 
 #[test]
 fn admins_whom_a_quorum_needs_stay() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     let mut delete = |name: &str| {
-        let approval = people.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
+        let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
         let (name, role) = (name.to_owned(), Role::Admin);
-        let crate::Actor::Login(login) = people.actor(&name) else { unreachable!() };
-        people.apply(&name, Command::CloseLogins { logins: vec![login] }).expect("logged out");
-        people.approved("admin", approval, Command::DeleteUser { name, role })
+        let crate::Actor::Login(login) = fixture.actor(&name) else { unreachable!() };
+        fixture.apply(&name, Command::CloseLogins { logins: vec![login] }).expect("logged out");
+        fixture.approved("admin", approval, Command::DeleteUser { name, role })
     };
     delete("ann").expect("three are left");
     delete("adam").expect("two are left");
@@ -50,50 +50,50 @@ fn admins_whom_a_quorum_needs_stay() {
 
 #[test]
 fn a_token_holds_for_ten_minutes_and_its_login() {
-    let mut people = TestUsers::new();
-    let tokens = |people: &TestUsers| people.world.state.quorum_tokens().count();
-    people.token("admin", Service::User, Handle(0));
-    people.token("admin", Service::Quorum, Handle(0));
-    people.token("admin", Service::User, Handle(0));
-    assert_eq!(tokens(&people), 2, "one for each service");
-    people.token("alice", Service::KeyUsage, people.shared);
-    people.token("alice", Service::KeyUsage, people.shared);
-    assert_eq!(tokens(&people), 4, "as many as one likes for keys");
-    people.apply("bob", Command::DeleteTokens { all: false }).expect("none of his");
-    assert_eq!(tokens(&people), 4);
-    let crate::Actor::Login(login) = people.actor("alice") else { unreachable!() };
-    people.apply("alice", Command::CloseLogins { logins: vec![login] }).expect("logged out");
-    assert_eq!(tokens(&people), 2);
-    people.world.time_ms += TOKEN_MS_MAX;
-    people.token("ada", Service::User, Handle(0));
-    assert_eq!(tokens(&people), 3);
-    people.world.time_ms += 1;
-    people.token("ada", Service::Cluster, Handle(0));
-    assert_eq!(tokens(&people), 2, "the admin's have expired");
-    people.world.check();
+    let mut fixture = TestUsers::new();
+    let tokens = |fixture: &TestUsers| fixture.vault.state.quorum_tokens().count();
+    fixture.token("admin", Service::User, Handle(0));
+    fixture.token("admin", Service::Quorum, Handle(0));
+    fixture.token("admin", Service::User, Handle(0));
+    assert_eq!(tokens(&fixture), 2, "one for each service");
+    fixture.token("alice", Service::KeyUsage, fixture.shared);
+    fixture.token("alice", Service::KeyUsage, fixture.shared);
+    assert_eq!(tokens(&fixture), 4, "as many as one likes for keys");
+    fixture.apply("bob", Command::DeleteTokens { all: false }).expect("none of his");
+    assert_eq!(tokens(&fixture), 4);
+    let crate::Actor::Login(login) = fixture.actor("alice") else { unreachable!() };
+    fixture.apply("alice", Command::CloseLogins { logins: vec![login] }).expect("logged out");
+    assert_eq!(tokens(&fixture), 2);
+    fixture.vault.time_ms += TOKEN_MS_MAX;
+    fixture.token("ada", Service::User, Handle(0));
+    assert_eq!(tokens(&fixture), 3);
+    fixture.vault.time_ms += 1;
+    fixture.token("ada", Service::Cluster, Handle(0));
+    assert_eq!(tokens(&fixture), 2, "the admin's have expired");
+    fixture.vault.check();
 }
 
 #[test]
 fn there_are_1024_tokens_and_expired_ones_make_room() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     let generate = |key| Command::GenerateToken { service: Service::KeyUsage, key, nonce: [1; 16] };
-    let key = people.shared;
+    let key = fixture.shared;
     for _ in 0..QUORUM_TOKENS_MAX {
-        people.apply("alice", generate(key)).expect("room");
+        fixture.apply("alice", generate(key)).expect("room");
     }
-    people.apply("bob", generate(key)).expect_err("no room");
-    people.world.time_ms += TOKEN_MS_MAX + 1;
-    people.apply("bob", generate(key)).expect("room again");
-    assert_eq!(people.world.state.quorum_tokens().count(), 1);
-    people.world.check();
+    fixture.apply("bob", generate(key)).expect_err("no room");
+    fixture.vault.time_ms += TOKEN_MS_MAX + 1;
+    fixture.apply("bob", generate(key)).expect("room again");
+    assert_eq!(fixture.vault.state.quorum_tokens().count(), 1);
+    fixture.vault.check();
 }
 
 #[test]
 fn tokens_hold_for_as_long_as_the_admins_say() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     let mut set = |generated, approved| {
-        let approval = people.approval("admin", (Service::Quorum, Handle(0)), &["admin", "ada"]);
-        people.approved("admin", approval, Command::SetTokenTimeouts { generated, approved })
+        let approval = fixture.approval("admin", (Service::Quorum, Handle(0)), &["admin", "ada"]);
+        fixture.approved("admin", approval, Command::SetTokenTimeouts { generated, approved })
     };
     for wrong in [0, 86_401] {
         assert_eq!(ckr(set(Some(wrong), None)), CKR_ARGUMENTS_BAD);
@@ -101,25 +101,25 @@ fn tokens_hold_for_as_long_as_the_admins_say() {
     }
     set(Some(900), None).expect("longer");
     set(None, Some(300)).expect("the other one");
-    let TokenTimeouts { generated, approved } = people.world.state.token_timeouts();
+    let TokenTimeouts { generated, approved } = fixture.vault.state.token_timeouts();
     assert_eq!((generated, approved), (900, 300));
-    let approval = people.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
-    people.world.time_ms += 900_000;
-    people.approved("admin", approval, create_user("zoe", Role::CryptoUser)).expect("in time");
-    people.world.check();
+    let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
+    fixture.vault.time_ms += 900_000;
+    fixture.approved("admin", approval, create_user("zoe", Role::CryptoUser)).expect("in time");
+    fixture.vault.check();
 }
 
 #[test]
 fn a_key_is_registered_by_who_has_its_private_half() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     let mut register = |who: &str, name: &str, key: SignerKey, mfa| {
         let (name, role) = (name.to_owned(), Role::CryptoUser);
         let change = SignerChange::Register { key, mfa };
-        people.apply(who, Command::ChangeSigner { name, role, verifier: None, change })
+        fixture.apply(who, Command::ChangeSigner { name, role, verifier: None, change })
     };
     let wrong = SignerKey { public_key: spki(key(3)), approval_data: vec![1], signature: vec![2] };
     assert_eq!(ckr(register("mallory", "mallory", wrong, false)), CKR_ARGUMENTS_BAD);
-    let approval_data = people.token("mallory", Service::Registration, Handle(0));
+    let approval_data = fixture.token("mallory", Service::Registration, Handle(0));
     let by = |number, data: &[u8]| SignerKey {
         public_key: spki(key(3)),
         approval_data: data.to_vec(),
@@ -128,7 +128,7 @@ fn a_key_is_registered_by_who_has_its_private_half() {
     let mut register = |who: &str, name: &str, key: SignerKey, mfa| {
         let (name, role) = (name.to_owned(), Role::CryptoUser);
         let change = SignerChange::Register { key, mfa };
-        people.apply(who, Command::ChangeSigner { name, role, verifier: None, change })
+        fixture.apply(who, Command::ChangeSigner { name, role, verifier: None, change })
     };
     let by_another = register("mallory", "mallory", by(4, &approval_data), false);
     assert_eq!(ckr(by_another), CKR_SIGNATURE_INVALID);
@@ -139,16 +139,16 @@ fn a_key_is_registered_by_who_has_its_private_half() {
     register("mallory", "bob", by(3, &approval_data), true).expect_err("Bob's own");
     register("mallory", "mallory", by(3, &approval_data), false).expect("hers");
     register("mallory", "mallory", by(3, &approval_data), false).expect_err("it is used");
-    let mallory = people.world.state.user_by_name("mallory").expect("there");
+    let mallory = fixture.vault.state.user_by_name("mallory").expect("there");
     assert_eq!(mallory.approver(), Some(&spki(key(3))[..]));
     assert!(!mallory.has_mfa());
-    people.world.check();
+    fixture.vault.check();
 }
 
 #[test]
 fn a_new_user_has_its_second_factor_or_is_not_made() {
-    let mut people = TestUsers::new();
-    let approval_data = people.token("admin", Service::Registration, Handle(0));
+    let mut fixture = TestUsers::new();
+    let approval_data = fixture.token("admin", Service::Registration, Handle(0));
     let create = |by: usize| {
         let signature = sign(key(by), &approval_data);
         let approval_data = approval_data.clone();
@@ -156,37 +156,37 @@ fn a_new_user_has_its_second_factor_or_is_not_made() {
         let (name, role) = ("zoe".to_owned(), Role::CryptoUser);
         Command::CreateUser { name, role, verifier: verifier("password"), factor }
     };
-    let approval = people.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
-    let by_another = people.approved("admin", approval.clone(), create(4));
+    let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
+    let by_another = fixture.approved("admin", approval.clone(), create(4));
     assert_eq!(ckr(by_another), CKR_SIGNATURE_INVALID);
-    assert!(people.world.state.user_by_name("zoe").is_none());
-    people.approved("admin", approval, create(5)).expect("one approval is enough for both");
-    assert!(people.world.state.user_by_name("zoe").expect("there").has_mfa());
-    people.world.check();
+    assert!(fixture.vault.state.user_by_name("zoe").is_none());
+    fixture.approved("admin", approval, create(5)).expect("one approval is enough for both");
+    assert!(fixture.vault.state.user_by_name("zoe").expect("there").has_mfa());
+    fixture.vault.check();
 }
 
 #[test]
 fn with_mfa_one_key_serves_both_and_goes_with_it() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     let user =
-        |people: &TestUsers| people.world.state.user_by_name("mallory").expect("there").clone();
-    let other = people.world.login("mallory", Role::CryptoUser);
-    people.change_signer("mallory", "mallory", 3, true).expect("MFA");
-    assert!(user(&people).has_mfa() && user(&people).approver().is_some());
-    assert!(people.world.state.principal(other).is_err(), "a login without the factor ends");
-    assert!(people.world.state.principal(people.actor("mallory")).is_ok());
-    people.register("mallory", 4).expect_err("another key for quorum");
-    people.register("mallory", 3).expect("the same");
+        |fixture: &TestUsers| fixture.vault.state.user_by_name("mallory").expect("there").clone();
+    let other = fixture.vault.login("mallory", Role::CryptoUser);
+    fixture.change_signer("mallory", "mallory", 3, true).expect("MFA");
+    assert!(user(&fixture).has_mfa() && user(&fixture).approver().is_some());
+    assert!(fixture.vault.state.principal(other).is_err(), "a login without the factor ends");
+    assert!(fixture.vault.state.principal(fixture.actor("mallory")).is_ok());
+    fixture.register("mallory", 4).expect_err("another key for quorum");
+    fixture.register("mallory", 3).expect("the same");
     // "Changing an MFA user's password drops the quorum registration."
     let password = Command::ChangePassword {
         name: "mallory".to_owned(),
         role: Role::CryptoUser,
         verifier: verifier("new"),
     };
-    people.apply("mallory", password).expect("her own");
-    assert!(user(&people).has_mfa() && user(&people).approver().is_none());
-    people.logins.insert("mallory", people.world.login("mallory", Role::CryptoUser));
-    people.register("mallory", 3).expect("again");
+    fixture.apply("mallory", password).expect("her own");
+    assert!(user(&fixture).has_mfa() && user(&fixture).approver().is_none());
+    fixture.logins.insert("mallory", fixture.vault.login("mallory", Role::CryptoUser));
+    fixture.register("mallory", 3).expect("again");
     // Only an admin resets it, with the others' approval if the quorum asks for that.
     let drop = Command::ChangeSigner {
         name: "mallory".to_owned(),
@@ -194,52 +194,52 @@ fn with_mfa_one_key_serves_both_and_goes_with_it() {
         verifier: None,
         change: SignerChange::Drop { mfa: true },
     };
-    people.apply("alice", drop.clone()).expect_err("not hers");
-    let approval = people.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
-    people.approved("admin", approval, drop).expect("reset");
-    assert_eq!(user(&people).signer, None);
-    assert!(people.world.state.principal(people.actor("mallory")).is_err());
-    people.world.check();
+    fixture.apply("alice", drop.clone()).expect_err("not hers");
+    let approval = fixture.approval("admin", (Service::User, Handle(0)), &["admin", "ada"]);
+    fixture.approved("admin", approval, drop).expect("reset");
+    assert_eq!(user(&fixture).signer, None);
+    assert!(fixture.vault.state.principal(fixture.actor("mallory")).is_err());
+    fixture.vault.check();
 }
 
 #[test]
 fn only_the_first_admin_enforces_mtls_and_nobody_locks_all_out() {
-    let mut world = TestVault::cloudhsm();
-    let admin = world.admin();
-    world.must(admin, create_user("ada", Role::Admin));
-    let ada = world.login("ada", Role::Admin);
+    let mut vault = TestVault::cloudhsm();
+    let admin = vault.admin();
+    vault.must(admin, create_user("ada", Role::Admin));
+    let ada = vault.login("ada", Role::Admin);
     let enforce = |enforced| Command::SetMtlsEnforcement { enforced };
     let register = |pem: &str| Command::RegisterTrustAnchor { certificate: pem.to_owned() };
-    world.apply(admin, enforce(true)).expect_err("nobody could connect");
-    assert_eq!(world.must(ada, register("one")), Outcome::TrustAnchorRegistered(1));
-    world.apply(ada, register("one")).expect_err("it is there");
-    assert_eq!(world.must(ada, register("two")), Outcome::TrustAnchorRegistered(2));
-    world.apply(ada, register("three")).expect_err("two are enough");
-    world.apply(ada, enforce(true)).expect_err("she is not `admin`");
-    world.must(admin, enforce(true));
-    assert!(world.state.mtls_enforced());
+    vault.apply(admin, enforce(true)).expect_err("nobody could connect");
+    assert_eq!(vault.must(ada, register("one")), Outcome::TrustAnchorRegistered(1));
+    vault.apply(ada, register("one")).expect_err("it is there");
+    assert_eq!(vault.must(ada, register("two")), Outcome::TrustAnchorRegistered(2));
+    vault.apply(ada, register("three")).expect_err("two are enough");
+    vault.apply(ada, enforce(true)).expect_err("she is not `admin`");
+    vault.must(admin, enforce(true));
+    assert!(vault.state.mtls_enforced());
     let deregister = |reference| Command::DeregisterTrustAnchor { reference };
-    world.apply(ada, deregister(7)).expect_err("none");
-    world.must(ada, deregister(1));
-    world.apply(ada, deregister(2)).expect_err("the last one");
-    world.must(admin, enforce(false));
-    world.must(ada, deregister(2));
-    assert_eq!(world.must(ada, register("three")), Outcome::TrustAnchorRegistered(3));
-    let alice = world.crypto_user("alice");
-    world.apply(alice, register("hers")).expect_err("a crypto user");
-    world.check();
+    vault.apply(ada, deregister(7)).expect_err("none");
+    vault.must(ada, deregister(1));
+    vault.apply(ada, deregister(2)).expect_err("the last one");
+    vault.must(admin, enforce(false));
+    vault.must(ada, deregister(2));
+    assert_eq!(vault.must(ada, register("three")), Outcome::TrustAnchorRegistered(3));
+    let alice = vault.crypto_user("alice");
+    vault.apply(alice, register("hers")).expect_err("a crypto user");
+    vault.check();
 }
 
 #[test]
 fn the_audit_policy_needs_the_clusters_quorum_from_level_one_on() {
     use crate::AuditPolicy::{Counted, Each};
     let set = |policy| Command::SetAuditPolicy { policy };
-    let mut people = TestUsers::new();
-    people.apply("admin", set(Counted)).expect("as version 0.1.0 applies it");
-    people.world.must(crate::Actor::System, Command::RaiseLevel { level: 1 });
-    assert_eq!(people.apply("admin", set(Each)), Err(Service::Cluster.lacking()));
-    assert_eq!(people.world.state.audit_policy(), Counted);
-    let approval = people.approval("admin", (Service::Cluster, Handle(0)), &["admin", "ada"]);
-    people.approved("admin", approval, set(Each)).expect("approved");
-    assert_eq!(people.world.state.audit_policy(), Each);
+    let mut fixture = TestUsers::new();
+    fixture.apply("admin", set(Counted)).expect("as version 0.1.0 applies it");
+    fixture.vault.must(crate::Actor::System, Command::RaiseLevel { level: 1 });
+    assert_eq!(fixture.apply("admin", set(Each)), Err(Service::Cluster.lacking()));
+    assert_eq!(fixture.vault.state.audit_policy(), Counted);
+    let approval = fixture.approval("admin", (Service::Cluster, Handle(0)), &["admin", "ada"]);
+    fixture.approved("admin", approval, set(Each)).expect("approved");
+    assert_eq!(fixture.vault.state.audit_policy(), Each);
 }

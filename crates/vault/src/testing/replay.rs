@@ -15,24 +15,24 @@ fn log() -> impl Strategy<Value = (Personality, Vec<Entry>)> {
     (personality, vec(entry(), 0..120))
 }
 
-fn world(personality: Personality) -> TestVault {
+fn vault(personality: Personality) -> TestVault {
     match personality {
         Personality::Token => TestVault::token().0,
         Personality::CloudHsm => {
-            let mut world = TestVault::cloudhsm();
-            world.crypto_user("alice");
-            world.admin();
-            world
+            let mut vault = TestVault::cloudhsm();
+            vault.crypto_user("alice");
+            vault.admin();
+            vault
         }
     }
 }
 
 /// The same entry by a login that is open, if it names one.
-fn aimed(world: &TestVault, mut entry: Entry) -> Entry {
+fn aimed(vault: &TestVault, mut entry: Entry) -> Entry {
     if of_the_cluster(&entry.command) && !entry.time_ms.is_multiple_of(8) {
         entry.actor = Actor::System;
     }
-    let logins: Vec<_> = world.state.logins().map(|login| login.id).collect();
+    let logins: Vec<_> = vault.state.logins().map(|login| login.id).collect();
     if let Actor::Login(LoginId(number)) = entry.actor
         && number % 8 != 0
         && !logins.is_empty()
@@ -40,7 +40,7 @@ fn aimed(world: &TestVault, mut entry: Entry) -> Entry {
         entry.actor = Actor::Login(logins[number as usize % logins.len()]);
     }
     if let Command::CreateObjects { objects } = &mut entry.command {
-        let owner = world.user_of(entry.actor);
+        let owner = vault.user_of(entry.actor);
         for object in objects {
             if object.owner != UserId(5) {
                 object.owner = owner;
@@ -72,17 +72,17 @@ proptest! {
 
     #[test]
     fn the_records_of_all_changes_make_the_same_state((personality, entries) in log()) {
-        let mut world = world(personality);
+        let mut vault = vault(personality);
         for entry in entries {
-            let entry = aimed(&world, entry);
-            let _ = world.apply_entry(entry);
+            let entry = aimed(&vault, entry);
+            let _ = vault.apply_entry(entry);
         }
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn the_same_log_gives_the_same_state_and_results((personality, entries) in log()) {
-        let (mut one, mut two) = (world(personality), world(personality));
+        let (mut one, mut two) = (vault(personality), vault(personality));
         for entry in entries {
             let entry = aimed(&one, entry);
             prop_assert_eq!(one.apply_entry(entry.clone()), two.apply_entry(entry));
@@ -92,23 +92,23 @@ proptest! {
 
     #[test]
     fn an_entry_that_is_not_of_a_set_up_cluster_changes_little(entries in vec(entry(), 1..60)) {
-        let mut world = TestVault::new();
+        let mut vault = TestVault::new();
         for entry in entries {
-            let _ = world.apply_entry(entry);
+            let _ = vault.apply_entry(entry);
         }
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn time_handles_and_numbers_never_go_back((personality, entries) in log()) {
-        let mut world = world(personality);
-        let mut before = world.state.progress;
+        let mut vault = vault(personality);
+        let mut before = vault.state.progress;
         for entry in entries {
-            let entry = aimed(&world, entry);
-            let is_correction = world.state.is_clock_correction(entry.time_ms);
-            let _ = world.apply_entry(entry);
-            let now = world.state.progress;
-            prop_assert!(now.time_ms >= before.time_ms || (is_correction && world.state.has_running_time()));
+            let entry = aimed(&vault, entry);
+            let is_correction = vault.state.is_clock_correction(entry.time_ms);
+            let _ = vault.apply_entry(entry);
+            let now = vault.state.progress;
+            prop_assert!(now.time_ms >= before.time_ms || (is_correction && vault.state.has_running_time()));
             prop_assert!(now.running_ms >= before.running_ms);
             prop_assert!(now.next_handle >= before.next_handle);
             prop_assert!(now.next_user >= before.next_user);
@@ -120,7 +120,7 @@ proptest! {
 
     #[test]
     fn a_revoked_device_stays_out_and_epochs_never_go_back((personality, entries) in log()) {
-        let mut world = world(personality);
+        let mut vault = vault(personality);
         let marks = |state: &crate::State| {
             [
                 state.secrets_epoch(),
@@ -131,12 +131,12 @@ proptest! {
                 state.level().into(),
             ]
         };
-        let (mut revoked, mut before) = (BTreeSet::new(), marks(&world.state));
+        let (mut revoked, mut before) = (BTreeSet::new(), marks(&vault.state));
         let (mut given, mut hsms) = (BTreeMap::new(), 0);
         for entry in entries {
-            let entry = aimed(&world, entry);
-            let _ = world.apply_entry(entry);
-            let state = &world.state;
+            let entry = aimed(&vault, entry);
+            let _ = vault.apply_entry(entry);
+            let state = &vault.state;
             prop_assert!(revoked.iter().all(|key| state.is_revoked(key)));
             revoked.extend(state.revoked().copied());
             for member in state.members() {
@@ -153,23 +153,23 @@ proptest! {
             prop_assert!(present > 0 || hsms == 0);
             hsms = present;
         }
-        world.check();
+        vault.check();
     }
 
     #[test]
     fn a_cluster_in_use_always_has_an_admin((personality, entries) in log()) {
-        let mut world = world(personality);
+        let mut vault = vault(personality);
         for entry in entries {
-            let entry = aimed(&world, entry);
-            let _ = world.apply_entry(entry);
-            prop_assert!(world.state.users().any(|user| user.role == Role::Admin));
+            let entry = aimed(&vault, entry);
+            let _ = vault.apply_entry(entry);
+            prop_assert!(vault.state.users().any(|user| user.role == Role::Admin));
         }
     }
 }
 
 #[test]
 fn an_entry_is_not_applied_twice() {
-    let mut world = TestVault::cloudhsm();
+    let mut vault = TestVault::cloudhsm();
     let entry = Entry {
         time_ms: 5,
         client: crate::ClientId::default(),
@@ -178,9 +178,9 @@ fn an_entry_is_not_applied_twice() {
         actor: Actor::System,
         command: Command::ActivateCluster { verifier: verifier("x") },
     };
-    let before = world.state.digest();
-    let (result, changes) = world.state.apply(world.state.applied(), entry);
+    let before = vault.state.digest();
+    let (result, changes) = vault.state.apply(vault.state.applied(), entry);
     assert!(result.is_err());
     assert!(changes.is_empty());
-    assert_eq!(world.state.digest(), before);
+    assert_eq!(vault.state.digest(), before);
 }

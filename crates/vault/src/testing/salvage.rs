@@ -7,33 +7,33 @@ use crate::quorum::Service;
 use crate::rules::{RulesChange, UseLedger};
 use crate::{ClientId, Command, Handle, Personality, Role, SalvageError, State};
 
-fn without(world: &TestVault, damaged: &[u8]) -> Result<State, SalvageError> {
+fn without(vault: &TestVault, damaged: &[u8]) -> Result<State, SalvageError> {
     let mut state = State::new();
-    for (key, value) in world.state.records().filter(|(key, _)| key != damaged) {
+    for (key, value) in vault.state.records().filter(|(key, _)| key != damaged) {
         state.load(&key, &value).expect("the state's own record");
     }
-    let losses = state.salvage(world.state.applied(), 1, |key| key == damaged, |_| true)?;
+    let losses = state.salvage(vault.state.applied(), 1, |key| key == damaged, |_| true)?;
     assert!(!losses.is_empty());
     Ok(state)
 }
 
 #[test]
 fn salvage_keeps_a_key_or_user_with_all_its_restrictions_or_not_at_all() {
-    let mut people = TestUsers::new();
-    people.token("admin", Service::User, Handle(0));
-    let bob = people.actor("bob");
-    let mut world = people.world;
-    let handle = world.object(bob, aes(Personality::CloudHsm));
+    let mut fixture = TestUsers::new();
+    fixture.token("admin", Service::User, Handle(0));
+    let bob = fixture.actor("bob");
+    let mut vault = fixture.vault;
+    let handle = vault.object(bob, aes(Personality::CloudHsm));
     let change = Box::new(RulesChange { uses_max: Some(5), ..RulesChange::default() });
-    world
+    vault
         .apply_as(ClientId([1; 16]), 9, 7, bob, Command::SetRules { handle, change })
         .expect("set");
-    world.state.rulebook.put_ledger(handle, UseLedger { leased: 5, ..UseLedger::default() });
-    let whole = &world.state;
+    vault.state.rule_table.put_ledger(handle, UseLedger { leased: 5, ..UseLedger::default() });
+    let whole = &vault.state;
 
     for (damaged, _) in whole.records() {
         let is_one_of = |keys: &[RecordKey]| keys.iter().any(|key| key.to_bytes() == damaged);
-        let salvaged = without(&world, &damaged);
+        let salvaged = without(&vault, &damaged);
         assert_eq!(
             salvaged.is_err(),
             is_one_of(&[RecordKey::Cluster, RecordKey::Topology]),
@@ -63,5 +63,5 @@ fn salvage_keeps_a_key_or_user_with_all_its_restrictions_or_not_at_all() {
             assert!(lost || limits(&state) == limits(whole), "{damaged:?}");
         }
     }
-    assert!(without(&world, b"no record that the state can name").is_err());
+    assert!(without(&vault, b"no record that the state can name").is_err());
 }

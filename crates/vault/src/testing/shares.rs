@@ -11,27 +11,27 @@ fn share(handle: Handle, name: &str, share: bool) -> Command {
     Command::ShareObject { handle, name, role, share }
 }
 
-fn found(world: &TestVault, actor: Actor) -> Vec<Handle> {
-    let who = world.state.principal(actor).expect("an open login");
-    world.state.find(&who, &[], Handle(0)).map(|(object, _)| object.handle).collect()
+fn found(vault: &TestVault, actor: Actor) -> Vec<Handle> {
+    let who = vault.state.principal(actor).expect("an open login");
+    vault.state.find(&who, &[], Handle(0)).map(|(object, _)| object.handle).collect()
 }
 
-fn world() -> (TestVault, Actor, Actor, Handle) {
-    let mut world = TestVault::cloudhsm();
-    let alice = world.crypto_user("alice");
-    let bob = world.crypto_user("bob");
-    let handle = world.object(alice, aes(Personality::CloudHsm));
-    (world, alice, bob, handle)
+fn vault() -> (TestVault, Actor, Actor, Handle) {
+    let mut vault = TestVault::cloudhsm();
+    let alice = vault.crypto_user("alice");
+    let bob = vault.crypto_user("bob");
+    let handle = vault.object(alice, aes(Personality::CloudHsm));
+    (vault, alice, bob, handle)
 }
 
 #[test]
 fn who_shares_a_key_uses_it_and_does_nothing_else_with_it() {
-    let (mut world, alice, bob, handle) = world();
-    let wrapped = world.object(bob, aes(Personality::CloudHsm));
-    assert_eq!(found(&world, bob), [wrapped]);
-    world.must(alice, share(handle, "bob", true));
-    assert_eq!(found(&world, bob), [handle, wrapped]);
-    let mut meta = world.meta(handle);
+    let (mut vault, alice, bob, handle) = vault();
+    let wrapped = vault.object(bob, aes(Personality::CloudHsm));
+    assert_eq!(found(&vault, bob), [wrapped]);
+    vault.must(alice, share(handle, "bob", true));
+    assert_eq!(found(&vault, bob), [handle, wrapped]);
+    let mut meta = vault.meta(handle);
     meta.flags.set(
         AttributeFlags::DERIVE
             | AttributeFlags::WRAP
@@ -39,13 +39,13 @@ fn who_shares_a_key_uses_it_and_does_nothing_else_with_it() {
             | AttributeFlags::ENCRYPT,
         true,
     );
-    world.must(alice, Command::SetMeta { handle, version: 1, meta: meta.clone() });
+    vault.must(alice, Command::SetMeta { handle, version: 1, meta: meta.clone() });
     let ask = |actor, action: Action<'_>| {
-        let who = world.state.principal(actor).expect("an open login");
-        ckr(world.state.authorise(&who, &action))
+        let who = vault.state.principal(actor).expect("an open login");
+        ckr(vault.state.authorise(&who, &action))
     };
-    let object = world.state.object(handle).expect("there");
-    let own = world.state.object(wrapped).expect("there");
+    let object = vault.state.object(handle).expect("there");
+    let own = vault.state.object(wrapped).expect("there");
     for flag in [
         AttributeFlags::SIGN,
         AttributeFlags::VERIFY,
@@ -65,17 +65,17 @@ fn who_shares_a_key_uses_it_and_does_nothing_else_with_it() {
     assert_ne!(ask(bob, export), CKR_OK);
     let wrap = Action::Wrap { wrapping: object, target: own };
     assert_eq!(ask(bob, wrap), CKR_KEY_FUNCTION_NOT_PERMITTED);
-    assert_eq!(ckr(world.apply(bob, share(handle, "alice", true))), CKR_ACTION_PROHIBITED);
-    assert_eq!(ckr(world.apply(bob, share(handle, "bob", false))), CKR_ACTION_PROHIBITED);
-    world.must(alice, share(handle, "bob", false));
-    assert_eq!(found(&world, bob), [wrapped]);
-    assert_eq!(world.state.access(handle), None);
-    world.check();
+    assert_eq!(ckr(vault.apply(bob, share(handle, "alice", true))), CKR_ACTION_PROHIBITED);
+    assert_eq!(ckr(vault.apply(bob, share(handle, "bob", false))), CKR_ACTION_PROHIBITED);
+    vault.must(alice, share(handle, "bob", false));
+    assert_eq!(found(&vault, bob), [wrapped]);
+    assert_eq!(vault.state.access(handle), None);
+    vault.check();
 }
 
 #[test]
 fn a_key_is_shared_once_with_another_crypto_user() {
-    let (mut world, alice, bob, handle) = world();
+    let (mut vault, alice, bob, handle) = vault();
     for (name, role) in [
         ("alice", Role::CryptoUser),
         ("nobody", Role::CryptoUser),
@@ -85,65 +85,65 @@ fn a_key_is_shared_once_with_another_crypto_user() {
     ] {
         let name = name.to_owned();
         let share = Command::ShareObject { handle, name, role, share: true };
-        assert_eq!(ckr(world.apply(alice, share)), CKR_ARGUMENTS_BAD);
+        assert_eq!(ckr(vault.apply(alice, share)), CKR_ARGUMENTS_BAD);
     }
-    world.must(alice, share(handle, "BOB", true));
-    world.apply(alice, share(handle, "bob", true)).expect_err("shared already");
-    world.apply(alice, share(handle, "alice", false)).expect_err("not shared");
-    let public = world.object(alice, public_key(AttributeFlags::VERIFY));
-    world.apply(alice, share(public, "bob", true)).expect_err("everybody's");
-    let public = world.object(alice, public_key(AttributeFlags::PRIVATE | AttributeFlags::VERIFY));
-    world.apply(alice, share(public, "bob", true)).expect_err("everybody's, too");
-    assert_eq!(ckr(world.apply(bob, share(Handle(1), "alice", true))), CKR_OBJECT_HANDLE_INVALID);
-    let admin = world.admin();
-    world.apply(admin, share(handle, "bob", false)).expect_err("the owner's to say");
-    world.check();
+    vault.must(alice, share(handle, "BOB", true));
+    vault.apply(alice, share(handle, "bob", true)).expect_err("shared already");
+    vault.apply(alice, share(handle, "alice", false)).expect_err("not shared");
+    let public = vault.object(alice, public_key(AttributeFlags::VERIFY));
+    vault.apply(alice, share(public, "bob", true)).expect_err("everybody's");
+    let public = vault.object(alice, public_key(AttributeFlags::PRIVATE | AttributeFlags::VERIFY));
+    vault.apply(alice, share(public, "bob", true)).expect_err("everybody's, too");
+    assert_eq!(ckr(vault.apply(bob, share(Handle(1), "alice", true))), CKR_OBJECT_HANDLE_INVALID);
+    let admin = vault.admin();
+    vault.apply(admin, share(handle, "bob", false)).expect_err("the owner's to say");
+    vault.check();
 }
 
 #[test]
 fn sharing_ends_with_the_user_and_with_the_key() {
-    let (mut world, alice, bob, handle) = world();
-    let other = world.object(alice, aes(Personality::CloudHsm));
-    world.must(alice, share(handle, "bob", true));
-    world.must(alice, share(other, "bob", true));
-    world.must(alice, Command::DestroyObject { handle: other });
-    world.check();
+    let (mut vault, alice, bob, handle) = vault();
+    let other = vault.object(alice, aes(Personality::CloudHsm));
+    vault.must(alice, share(handle, "bob", true));
+    vault.must(alice, share(other, "bob", true));
+    vault.must(alice, Command::DestroyObject { handle: other });
+    vault.check();
     let Actor::Login(login) = bob else { unreachable!() };
-    world.must(bob, Command::CloseLogins { logins: vec![login] });
-    let admin = world.admin();
+    vault.must(bob, Command::CloseLogins { logins: vec![login] });
+    let admin = vault.admin();
     let delete = Command::DeleteUser { name: "bob".to_owned(), role: Role::CryptoUser };
-    world.must(admin, delete);
-    assert_eq!(world.state.access(handle), None);
-    world.check();
+    vault.must(admin, delete);
+    assert_eq!(vault.state.access(handle), None);
+    vault.check();
     // One of the same name is another user.
-    let bob = world.crypto_user("bob");
-    assert!(found(&world, bob).is_empty());
+    let bob = vault.crypto_user("bob");
+    assert!(found(&vault, bob).is_empty());
 }
 
 #[test]
 fn quorum_values_are_of_those_who_can_approve() {
-    let mut people = TestUsers::new();
+    let mut fixture = TestUsers::new();
     for (shared, manage, uses) in
         [(&["bob"][..], 3, 0), (&["bob"], 0, 3), (&[], 2, 0), (&["bob", "carol"], 9, 0)]
     {
-        let refused = people.key_with(shared, manage, uses).expect_err("too many");
+        let refused = fixture.key_with(shared, manage, uses).expect_err("too many");
         assert_eq!(refused.message, "Invalid quorum value provided.");
     }
-    people.key_with(&["bob", "alice"], 0, 0).expect_err("her own");
-    people.key_with(&["admin"], 0, 0).expect_err("an admin");
-    let plain = people.key_with(&[], 1, 1).expect("one is none");
-    assert!(!people.world.state.needs_quorum(crate::quorum::Service::KeyUsage, plain));
-    people.key_with(&["bob", "carol", "mallory"], 4, 4).expect("all four");
+    fixture.key_with(&["bob", "alice"], 0, 0).expect_err("her own");
+    fixture.key_with(&["admin"], 0, 0).expect_err("an admin");
+    let plain = fixture.key_with(&[], 1, 1).expect("one is none");
+    assert!(!fixture.vault.state.needs_quorum(crate::quorum::Service::KeyUsage, plain));
+    fixture.key_with(&["bob", "carol", "mallory"], 4, 4).expect("all four");
     // You can't remove a user whose approval a key's quorum still needs.
-    let handle = people.key_with(&["mallory"], 0, 2).expect("two");
-    let refused = people.apply("alice", share(handle, "mallory", false)).expect_err("needed");
+    let handle = fixture.key_with(&["mallory"], 0, 2).expect("two");
+    let refused = fixture.apply("alice", share(handle, "mallory", false)).expect_err("needed");
     assert!(refused.message.contains("fewer users"), "{refused}");
-    let crate::Actor::Login(login) = people.actor("mallory") else { unreachable!() };
-    people.apply("mallory", Command::CloseLogins { logins: vec![login] }).expect("logged out");
+    let crate::Actor::Login(login) = fixture.actor("mallory") else { unreachable!() };
+    fixture.apply("mallory", Command::CloseLogins { logins: vec![login] }).expect("logged out");
     let about = (crate::quorum::Service::User, Handle(0));
-    let approval = people.approval("admin", about, &["admin", "ada"]);
+    let approval = fixture.approval("admin", about, &["admin", "ada"]);
     let delete = Command::DeleteUser { name: "mallory".to_owned(), role: Role::CryptoUser };
-    let refused = people.approved("admin", approval, delete).expect_err("needed");
+    let refused = fixture.approved("admin", approval, delete).expect_err("needed");
     assert!(refused.message.contains("needed for the quorum of a key"), "{refused}");
-    people.world.check();
+    fixture.vault.check();
 }

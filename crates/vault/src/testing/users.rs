@@ -37,7 +37,7 @@ pub(crate) fn sign(key: &RsaKeyPair, data: &[u8]) -> Vec<u8> {
 /// and `carol`) and the key `own`, and `mallory`. All have registered a key but `ann` and `mallory`.
 /// All quorum values are 2.
 pub(crate) struct TestUsers {
-    pub(crate) world: TestVault,
+    pub(crate) vault: TestVault,
     pub(crate) logins: BTreeMap<&'static str, Actor>,
     pub(crate) shared: Handle,
     pub(crate) own: Handle,
@@ -49,29 +49,29 @@ const CRYPTO_USERS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
 
 impl TestUsers {
     pub(crate) fn new() -> Self {
-        let mut world = TestVault::cloudhsm();
-        world.time_ms = 1_000_000;
-        let admin = world.admin();
+        let mut vault = TestVault::cloudhsm();
+        vault.time_ms = 1_000_000;
+        let admin = vault.admin();
         let mut logins = BTreeMap::from([("admin", admin)]);
         for name in &ADMINS[1..] {
-            world.must(admin, create_user(name, Role::Admin));
-            logins.insert(name, world.login(name, Role::Admin));
+            vault.must(admin, create_user(name, Role::Admin));
+            logins.insert(name, vault.login(name, Role::Admin));
         }
         for name in CRYPTO_USERS {
-            logins.insert(name, world.crypto_user(name));
+            logins.insert(name, vault.crypto_user(name));
         }
         let handles = (Handle(0), Handle(0));
-        let mut people = Self { world, logins, shared: handles.0, own: handles.1, nonce: 0 };
+        let mut fixture = Self { vault, logins, shared: handles.0, own: handles.1, nonce: 0 };
         for name in ["admin", "ada", "adam", "alice", "bob", "carol"] {
-            people.register(name, Self::number(name)).expect("registered");
+            fixture.register(name, Self::number(name)).expect("registered");
         }
-        people.shared = people.key_with(&["bob", "carol"], 2, 2).expect("a shared key");
-        people.own = people.key_with(&["bob"], 2, 2).expect("another key");
+        fixture.shared = fixture.key_with(&["bob", "carol"], 2, 2).expect("a shared key");
+        fixture.own = fixture.key_with(&["bob"], 2, 2).expect("another key");
         for service in [Service::User, Service::Cluster, Service::Quorum] {
             let set = Command::SetQuorumValue { service, value: 2 };
-            people.apply("admin", set).expect("a value");
+            fixture.apply("admin", set).expect("a value");
         }
-        people
+        fixture
     }
 
     /// The index of a person's key.
@@ -90,7 +90,7 @@ impl TestUsers {
 
     pub(crate) fn apply(&mut self, who: &str, command: Command) -> Result<Outcome, Refusal> {
         let actor = self.actor(who);
-        self.world.apply(actor, command)
+        self.vault.apply(actor, command)
     }
 
     /// A command under an approval.
@@ -154,10 +154,10 @@ impl TestUsers {
         use_quorum: u32,
     ) -> Result<Handle, Refusal> {
         self.nonce += 1;
-        let shared = shared.iter().map(|name| self.world.user_of(self.logins[name])).collect();
+        let shared = shared.iter().map(|name| self.vault.user_of(self.logins[name])).collect();
         let object = NewObject {
             id: ObjectId([self.nonce; 16]),
-            owner: self.world.user_of(self.actor("alice")),
+            owner: self.vault.user_of(self.actor("alice")),
             meta: aes(Personality::CloudHsm),
             blob: vec![1],
         };
