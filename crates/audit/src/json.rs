@@ -138,13 +138,6 @@ fn of_change(change: &ChangeRecord) -> Value {
 /// Milliseconds since 1970 as RFC 3339 has them, UTC.
 #[must_use]
 pub fn time(time_ms: u64) -> String {
-    let (seconds, ms) = (time_ms / 1000, time_ms % 1000);
-    let (year, month, day) = calendar::date(seconds / 86_400);
-    let of_day = seconds % 86_400;
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{ms:03}Z",
-        of_day / 3600,
-        of_day / 60 % 60,
-        of_day % 60
-    )
+    let whole_seconds = calendar::extended_time(time_ms / 1000);
+    format!("{}.{:03}Z", whole_seconds.trim_end_matches('Z'), time_ms % 1000)
 }

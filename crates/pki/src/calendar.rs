@@ -1,7 +1,10 @@
 //! UTC dates from seconds and days since 1970.
 
+use time::{Duration, UtcDateTime};
+
 /// Seconds in a day.
 pub const DAY_SECONDS: u64 = 86_400;
+const DAYS_IN_400_YEARS: u64 = 146_097;
 
 /// This machine's time, in seconds since 1970.
 #[must_use]
@@ -9,19 +12,13 @@ pub fn now() -> u64 {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
-/// Year, month and day of a day since 1970 (Howard Hinnant, "chrono-Compatible Low-Level Date
-/// Algorithms", `civil_from_days`).
+/// Year, month and day of a day since 1970.
 #[must_use]
 pub fn date(days: u64) -> (u64, u64, u64) {
-    // An era has 400 years and begins in March, so that the leap day is a year's last.
-    let z = days.saturating_add(719_468);
-    let (era, doe) = (z / 146_097, z % 146_097);
-    let yoe = (doe - doe / 1460 + doe / 36_524 - doe / 146_096) / 365;
-    let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-    let mp = (5 * doy + 2) / 153;
-    let day = doy - (153 * mp + 2) / 5 + 1;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
-    (yoe + era * 400 + u64::from(month <= 2), month, day)
+    // `time` ends with the year 9999, but the calendar repeats every 400 years.
+    let (cycles, days) = (days / DAYS_IN_400_YEARS, days % DAYS_IN_400_YEARS);
+    let date = UtcDateTime::UNIX_EPOCH.date() + Duration::days(days as i64);
+    (400 * cycles + date.year() as u64, date.month() as u64, date.day().into())
 }
 
 /// Seconds since 1970 in the basic form of ISO 8601: `20261124T150000Z`.
@@ -50,6 +47,9 @@ mod tests {
             (11_016, (2000, 2, 29)),
             (17_519, (2017, 12, 19)),
             (20_781, (2026, 11, 24)),
+            (146_096, (2369, 12, 31)),
+            (146_097, (2370, 1, 1)),
+            (2_932_897, (10_000, 1, 1)),
         ] {
             assert_eq!(date(days), expected);
         }

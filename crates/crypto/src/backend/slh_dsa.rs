@@ -4,6 +4,7 @@
 //! A private key holds its public half, whose root takes as long to make as a new key. So the root is checked at
 //! import, not at each use.
 
+use der::{Encode as _, Header, Length, Tag};
 use fips205::{CryptoRng, RngCore, RngError};
 
 use super::BackendError;
@@ -246,30 +247,24 @@ impl SlhDsaKey {
 /// AlgorithmIdentifier: the object identifier 2.16.840.1.101.3.4.3.20 to .31, without parameters.
 fn algorithm(set: SlhDsaSet) -> Vec<u8> {
     let arcs = [0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x03, set.arc()];
-    tlv(0x30, &[&tlv(0x06, &[&arcs], 0)], 0)
+    tlv(Tag::Sequence, &[&tlv(Tag::ObjectIdentifier, &[&arcs], 0)], 0)
 }
 
 fn pkcs8_front(set: SlhDsaSet) -> Vec<u8> {
-    let key = tlv(0x04, &[], set.private_bytes());
-    tlv(0x30, &[&[0x02, 0x01, 0x00], &algorithm(set), &key], set.private_bytes())
+    let key = tlv(Tag::OctetString, &[], set.private_bytes());
+    tlv(Tag::Sequence, &[&[0x02, 0x01, 0x00], &algorithm(set), &key], set.private_bytes())
 }
 
 fn spki_front(set: SlhDsaSet) -> Vec<u8> {
-    let key = tlv(0x03, &[&[0]], set.public_bytes());
-    tlv(0x30, &[&algorithm(set), &key], set.public_bytes())
+    let key = tlv(Tag::BitString, &[&[0]], set.public_bytes());
+    tlv(Tag::Sequence, &[&algorithm(set), &key], set.public_bytes())
 }
 
-/// A tag, the length of the parts and of this many bytes that follow, and the parts. All lengths here have one byte.
-fn tlv(tag: u8, parts: &[&[u8]], follow: usize) -> Vec<u8> {
+/// The start of a value: its header and `parts`, which `follow` more bytes will complete.
+fn tlv(tag: Tag, parts: &[&[u8]], follow: usize) -> Vec<u8> {
     let parts = parts.concat();
-    let length = parts.len() + follow;
-    let mut der = vec![tag];
-    if length >= 0x80 {
-        der.push(0x81);
-    }
-    der.push(length as u8);
-    der.extend_from_slice(&parts);
-    der
+    let header = Header::new(tag, Length::new((parts.len() + follow) as u32));
+    [header.to_der().expect("a header of a few bytes"), parts].concat()
 }
 
 /// aws-lc's generator, as fips205 wants it.

@@ -1,23 +1,12 @@
 //! The little DER that PKCS#11 attributes need: CKA_EC_POINT is "DER-encoding of ANSI X9.62 ECPoint
 //! value Q" (PKCS#11 2.40, mechanisms, 2.3.3), an OCTET STRING around the encoded point.
 
-const OCTET_STRING: u8 = 0x04;
+use der::asn1::OctetStringRef;
+use der::{Decode as _, Encode as _};
 
-/// An OCTET STRING.
+/// An OCTET STRING; empty if the content has gigabytes.
 pub(crate) fn octet_string(content: &[u8]) -> Vec<u8> {
-    let length = content.len();
-    let mut out = Vec::with_capacity(length + 6);
-    out.push(OCTET_STRING);
-    if length < 0x80 {
-        out.push(length as u8);
-    } else {
-        let bytes = length.to_be_bytes();
-        let from = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len() - 1);
-        out.push(0x80 | (bytes.len() - from) as u8);
-        out.extend_from_slice(&bytes[from..]);
-    }
-    out.extend_from_slice(content);
-    out
+    OctetStringRef::new(content).and_then(|string| string.to_der()).unwrap_or_default()
 }
 
 /// The point inside CKA_EC_POINT, for a curve over a field of `field_bytes`. Many programs give the
@@ -32,10 +21,8 @@ pub(crate) fn bare<'a>(value: &'a [u8], lengths: &[usize]) -> Option<&'a [u8]> {
     if lengths.contains(&value.len()) {
         return Some(value);
     }
-    lengths.iter().find_map(|length| {
-        let content = value.get(value.len().checked_sub(*length)?..)?;
-        (octet_string(content) == value).then_some(content)
-    })
+    let content = <&OctetStringRef>::from_der(value).ok()?.as_bytes();
+    lengths.contains(&content.len()).then_some(content)
 }
 
 #[cfg(test)]
