@@ -10,6 +10,9 @@
 //!
 //! This is the only crate of the HSM with `unsafe` code, and it is confined to `backend` (calls into
 //! aws-lc), [`memory`] (locked pages) and [`descriptors`] (what started programs inherit).
+//!
+//! In reading order: [`mechanism`] and `params`; `key`; the operations `sign`, `cipher`, `wrap` and `derive`; `backend`;
+//! `self_test`. [`symmetric`], [`sealing`] and [`shares`] protect the HSM's own data.
 
 #![deny(unsafe_code)]
 

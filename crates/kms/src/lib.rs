@@ -6,8 +6,8 @@
 //! It must never see a KMS key, answer from a record that no HSM has confirmed, or write a plaintext anywhere but into
 //! the answer.
 //!
-//! A request goes from `server` through `front` (who calls?) to its row in `operations`. There `call` finds the key
-//! and asks `policy`, and `cluster` talks to the HSMs. `xks` and `kubernetes` are the other two fronts.
+//! A request goes from `server` through `frontend` (authentication) to its row in `operations`. There `request_context` finds
+//! the key and asks `policy`, and `cluster` talks to the HSMs. `xks` and `kubernetes` are the other two fronts.
 
 #![forbid(unsafe_code)]
 

@@ -7,10 +7,18 @@
 //!
 //! Key material never enters: an object is its metadata here, and a sealed blob elsewhere.
 //!
-//! - [`State::apply`] changes the state; [`State::authorise`] says who may do what, and runs twice
-//!   for every change: when it is proposed and again when it is applied.
-//! - [`attributes`] is the one table of attributes and the rules of templates.
-//! - [`Replicator`] is how an engine gets an entry agreed and applied.
+//! In reading order:
+//!
+//! - `command`, `refusal`: the log's entries and their results.
+//! - `state`: the [`State`] and its tables. Their rows are in `user`, `object`, `access`, `member`, [`quorum`],
+//!   [`rules`], [`user_records`], `audit`, `quota` and `security_domain`.
+//! - `authorise`: who may do what. It runs when a change is proposed, and again when it is applied.
+//! - `apply`: the only way in which the state changes.
+//! - [`attributes`]: the one table of attributes, and the rules of templates.
+//! - [`level`], [`clock`], [`limits`]: mixed versions, time, and the one table of limits.
+//! - [`codec`]: entries and records as bytes.
+//! - `replicator`, [`wait`]: how an engine gets an entry agreed on, and waits for it.
+//! - `restore`, `salvage`: what survives a restore, or damage to the store.
 
 #![forbid(unsafe_code)]
 

@@ -83,7 +83,7 @@ impl Service {
     }
 
     /// The same, with the reason why an approval is invalid.
-    pub(crate) fn failed(self, why: &str) -> Refusal {
+    pub(crate) fn failed(self, why: impl std::fmt::Display) -> Refusal {
         let Refusal { ckr, message } = self.lacking();
         Refusal { ckr, message: format!("{message}: {why}") }
     }

@@ -45,3 +45,13 @@ impl Refusal {
         )
     }
 }
+
+/// CKR_ARGUMENTS_BAD.
+pub(crate) fn bad(message: impl Into<String>) -> Refusal {
+    Refusal::new(CKR_ARGUMENTS_BAD, message)
+}
+
+/// CKR_ACTION_PROHIBITED.
+pub(crate) fn prohibited(message: impl Into<String>) -> Refusal {
+    Refusal::new(CKR_ACTION_PROHIBITED, message)
+}

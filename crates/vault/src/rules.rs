@@ -9,8 +9,8 @@ use std::net::IpAddr;
 
 use cryptoki_sys::{
     CKA_CHECK_VALUE, CKA_EC_POINT, CKA_MODULUS, CKA_PUBLIC_KEY_INFO, CKA_UNIQUE_ID, CKA_VALUE,
-    CKA_VENDOR_DEFINED, CKO_PRIVATE_KEY, CKO_PUBLIC_KEY, CKO_SECRET_KEY, CKR_ARGUMENTS_BAD,
-    CKR_KEY_EXHAUSTED, CKR_KEY_FUNCTION_NOT_PERMITTED, CKR_MECHANISM_INVALID,
+    CKA_VENDOR_DEFINED, CKO_PRIVATE_KEY, CKO_PUBLIC_KEY, CKO_SECRET_KEY, CKR_KEY_EXHAUSTED,
+    CKR_KEY_FUNCTION_NOT_PERMITTED, CKR_MECHANISM_INVALID,
 };
 
 use crate::attributes::Attribute;
@@ -18,6 +18,7 @@ use crate::limits::{
     PERIOD_SECONDS_MAX, POLICY_MECHANISMS_MAX, POLICY_NETWORKS_MAX, ROTATION_SECONDS_MAX,
     ROTATION_SECONDS_MIN, TAG_KEY_BYTES_MAX, TAG_VALUE_BYTES_MAX, TAGS_MAX,
 };
+use crate::refusal::bad;
 use crate::{AttributeFlags, Handle, LogIndex, ObjectMetadata, Refusal};
 
 /// The version of a key, as an attribute (CK_ULONG; from 1). In a search: just this version, and with an
@@ -376,10 +377,6 @@ pub(crate) fn is_key(meta: &ObjectMetadata) -> bool {
 /// Whether a search tells versions apart: only then does it find those that were replaced.
 pub(crate) fn selects_version(template: &[Attribute]) -> bool {
     template.iter().any(|wanted| wanted.kind == CKA_VERSION || MATERIAL.contains(&wanted.kind))
-}
-
-fn bad(what: &str) -> Refusal {
-    Refusal::new(CKR_ARGUMENTS_BAD, what)
 }
 
 #[cfg(test)]

@@ -11,7 +11,9 @@
 //! - [`backup`]: those of port 2224 about backups.
 //! - [`peer`]: requests and replies of port 2225 (HSM to HSM).
 //! - [`greeting`]: the first message on port 2225.
-//! - [`joining`]: the welcome of a new HSM on port 2225.
+//! - [`joining`], [`leaving`]: the welcome and the removal of an HSM on port 2225.
+//! - [`health`], [`position`]: reported problems, and how far an HSM's disk has come.
+//! - [`recent_handles`]: the session objects that were destroyed last.
 //! - [`limits`]: the one table of limits.
 //! - [`wipe`]: wiping a message's content.
 //! - [`vendor`]: AWS CloudHSM's own PKCS#11 constants.

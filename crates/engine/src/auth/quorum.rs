@@ -86,7 +86,7 @@ impl Connection {
         let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
             return Ok(None);
         };
-        self.only(Personality::CloudHsm, "a token's keys belong to its one user")?;
+        self.require_personality(Personality::CloudHsm, "a token's keys belong to its one user")?;
         if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
             return Err(Error::arguments("a key is shared with at most 1,024 users"));
         }
@@ -104,7 +104,7 @@ impl Connection {
     }
 
     pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {
-        self.only(Personality::CloudHsm, "a token's keys belong to its one user")?;
+        self.require_personality(Personality::CloudHsm, "a token's keys belong to its one user")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -150,7 +150,7 @@ impl Connection {
         &mut self,
         request: &GenerateQuorumToken,
     ) -> Result<Outcome, Error> {
-        self.only(Personality::CloudHsm, "a token has no quorum")?;
+        self.require_personality(Personality::CloudHsm, "a token has no quorum")?;
         let approval_data = match self.remembered()? {
             Some(strongroom_vault::Outcome::TokenGenerated(data)) => data,
             Some(_) => return Err(Error::Bug("token")),

@@ -23,7 +23,10 @@ impl Connection {
     /// initial value of the SO PIN. If the token is being reinitialized, the pPin parameter is
     /// checked against the existing SO PIN" (PKCS#11 2.40, 5.5). Destroys all objects.
     pub(crate) fn init_token(&mut self, request: &InitToken) -> Result<(), Error> {
-        self.only(Personality::Token, "a CloudHSM cluster is initialised by its owner")?;
+        self.require_personality(
+            Personality::Token,
+            "a CloudHSM cluster is initialised by its owner",
+        )?;
         if self.already_done()? {
             return Ok(());
         }
@@ -50,7 +53,7 @@ impl Connection {
 
     /// C_InitPIN: the SO sets the normal user's PIN.
     pub(crate) fn init_pin(&mut self, request: &InitPin) -> Result<(), Error> {
-        self.only(Personality::Token, "an admin creates users")?;
+        self.require_personality(Personality::Token, "an admin creates users")?;
         if self.already_done()? {
             return Ok(());
         }

@@ -18,7 +18,7 @@ use crate::error::Error;
 impl Connection {
     /// The first admin's password makes the cluster active.
     pub(crate) fn activate_cluster(&mut self, request: &ActivateCluster) -> Result<(), Error> {
-        self.only(Personality::CloudHsm, "a token is initialised, not activated")?;
+        self.require_personality(Personality::CloudHsm, "a token is initialised, not activated")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -28,7 +28,7 @@ impl Connection {
     }
 
     pub(crate) fn create_user(&mut self, request: &mut CreateUser) -> Result<(), Error> {
-        self.only(Personality::CloudHsm, "a token has one user, made by C_InitPIN")?;
+        self.require_personality(Personality::CloudHsm, "a token has one user, made by C_InitPIN")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -49,7 +49,7 @@ impl Connection {
     }
 
     pub(crate) fn delete_user(&mut self, request: &DeleteUser) -> Result<(), Error> {
-        self.only(Personality::CloudHsm, "a token's users go with C_InitToken")?;
+        self.require_personality(Personality::CloudHsm, "a token's users go with C_InitToken")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -184,7 +184,11 @@ impl Connection {
     }
 
     /// Refuses what the token's personality does not have.
-    pub(crate) fn only(&mut self, personality: Personality, why: &str) -> Result<(), Error> {
+    pub(crate) fn require_personality(
+        &mut self,
+        personality: Personality,
+        why: &str,
+    ) -> Result<(), Error> {
         if self.personality() == personality {
             Ok(())
         } else {

@@ -320,6 +320,6 @@ fn point_invalid() -> Error {
     Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_EC_POINT is not a point on this curve")
 }
 
-fn inconsistent(message: &str) -> Error {
+fn inconsistent(message: impl Into<String>) -> Error {
     Error::caller(CKR_TEMPLATE_INCONSISTENT, message)
 }

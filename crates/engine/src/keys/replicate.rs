@@ -107,7 +107,7 @@ opaque!(ReplicationPayload, KeyBody, UserBody);
 
 impl Connection {
     pub(crate) fn masking_keys(&mut self) -> Result<message::Outcome, Error> {
-        self.only(Personality::CloudHsm, "a token has no clones")?;
+        self.require_personality(Personality::CloudHsm, "a token has no clones")?;
         self.view(|_, who| who.user().map(drop).ok_or_else(Error::not_logged_in))?;
         let (domain, cluster_id) =
             self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
@@ -120,7 +120,7 @@ impl Connection {
         &mut self,
         request: &ExtractMasked,
     ) -> Result<message::Outcome, Error> {
-        self.only(Personality::CloudHsm, "a token has no clones")?;
+        self.require_personality(Personality::CloudHsm, "a token has no clones")?;
         let result = self.extracted(request);
         if self.login().is_some() {
             self.event(ChangeRecord {
@@ -214,7 +214,7 @@ impl Connection {
         &mut self,
         request: &InsertMasked,
     ) -> Result<Option<message::Outcome>, Error> {
-        self.only(Personality::CloudHsm, "a token has no clones")?;
+        self.require_personality(Personality::CloudHsm, "a token has no clones")?;
         match self.remembered()? {
             Some(Outcome::Created(made)) => {
                 return crate::keys::create::object_reply(&made).map(Some);

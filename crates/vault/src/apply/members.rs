@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
+use cryptoki_sys::CKR_FUNCTION_FAILED;
 
 use super::{EntryChanges, bad};
 use crate::codec::{self, RecordKey};
 use crate::level::{ALLOWS_FOR_LOST_ENTRIES, check_knows};
 use crate::limits::{CERTIFICATE_BYTES_MAX, HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
+use crate::refusal::prohibited;
 use crate::{
     Action, Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member, NodeId, Outcome, Principal,
     Refusal, State, UserId,
@@ -375,12 +376,8 @@ impl State {
 fn check_member(member: &Member) -> Result<(), Refusal> {
     match member.invalid() {
         None => Ok(()),
-        Some(what) => Err(bad(&format!("the member's {what} is out of range"))),
+        Some(what) => Err(bad(format!("the member's {what} is out of range"))),
     }
-}
-
-fn prohibited(why: impl Into<String>) -> Refusal {
-    Refusal::new(CKR_ACTION_PROHIBITED, why)
 }
 
 #[cfg(test)]

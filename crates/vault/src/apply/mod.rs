@@ -20,9 +20,10 @@ mod shares;
 mod user_records;
 mod users;
 
-use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_GENERAL_ERROR};
+use cryptoki_sys::CKR_GENERAL_ERROR;
 
 use crate::codec::{self, RecordKey};
+use crate::refusal::bad;
 use crate::state::{ReplyCache, RequestStatus};
 use crate::{
     ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, Object, Outcome, Principal,
@@ -337,9 +338,4 @@ fn is_remembered(command: &Command) -> bool {
             | Command::RefundLogin { .. }
             | Command::CloseLogins { .. }
     )
-}
-
-/// CKR_ARGUMENTS_BAD.
-fn bad(what: &str) -> Refusal {
-    Refusal::new(CKR_ARGUMENTS_BAD, what)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
+use cryptoki_sys::CKR_FUNCTION_FAILED;
 
 use super::users::check_verifier;
 use super::{EntryChanges, bad};
@@ -13,6 +13,7 @@ use crate::quorum::{
     self, Approval, Service, SignerChange, SignerKey, TOKEN_SECONDS_MAX, Token, is_signed,
     is_signer_key,
 };
+use crate::refusal::prohibited;
 use crate::{
     Action, Command, Handle, LoginId, Object, Outcome, PasswordVerifier, Personality, Principal,
     Refusal, Role, State, User,
@@ -447,8 +448,4 @@ impl State {
         }
         Ok(token.id)
     }
-}
-
-fn prohibited(why: &str) -> Refusal {
-    Refusal::new(CKR_ACTION_PROHIBITED, why)
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
+use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_FUNCTION_FAILED};
 
 use super::{EntryChanges, bad};
 use crate::attributes;
 use crate::codec::{self, RecordKey};
 use crate::limits::{BLOB_BYTES_MAX, LEASES_MAX, VERSIONS_MAX};
+use crate::refusal::prohibited;
 use crate::rules::{KeyPolicy, KeyVersion, Rules, RulesChange, UseLease, UseLedger, is_key};
 use crate::{
     AttributeFlags, Handle, LogIndex, NewObject, Object, Outcome, Principal, Refusal, State,
@@ -267,8 +268,4 @@ impl State {
             changes.delete(RecordKey::Ledger(handle));
         }
     }
-}
-
-fn prohibited(why: &str) -> Refusal {
-    Refusal::new(CKR_ACTION_PROHIBITED, why)
 }

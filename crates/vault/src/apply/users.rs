@@ -1,10 +1,11 @@
 //! Users and their passwords.
 
-use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED, CKR_PIN_INVALID};
+use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_INVALID};
 
 use super::{EntryChanges, bad};
 use crate::limits::{USER_NAME_CHARS_MAX, VERIFIER_BYTES_MAX};
 use crate::quorum::SignerKey;
+use crate::refusal::prohibited;
 use crate::{
     Action, LoginId, Outcome, PasswordVerifier, Personality, Principal, Refusal, Role, Signer,
     State, User, UserId,
@@ -59,17 +60,17 @@ impl State {
         let user = self.named(name, role)?;
         let id = user.id;
         if role == Role::Admin && self.users.admins() == 1 {
-            return Err(cannot_delete("this is the last admin: create another one first"));
+            return Err(prohibited("this is the last admin: create another one first"));
         }
         self.check_not_needed(user)?;
         if self.objects.owned_by(id) > 0 {
-            return Err(cannot_delete(
+            return Err(prohibited(
                 "the user owns objects: they must be deleted first, by the user",
             ));
         }
         // CloudHSM: a user who is logged in cannot be deleted.
         if self.logins().any(|login| login.user == id) {
-            return Err(cannot_delete(
+            return Err(prohibited(
                 "the user is logged in: the user must log out first, or an admin change the \
                  password, which ends all logins",
             ));
@@ -185,13 +186,9 @@ pub(super) fn check_verifier(verifier: &PasswordVerifier) -> Result<(), Refusal>
     Ok(())
 }
 
-fn cannot_delete(what: &str) -> Refusal {
-    Refusal::new(CKR_ACTION_PROHIBITED, what)
-}
-
 #[cfg(test)]
 mod tests {
-    use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
+    use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
 
     use super::*;
     use crate::limits::USERS_MAX;

@@ -245,14 +245,14 @@ fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Resu
     match rule {
         TemplateRule::Mandatory | TemplateRule::Optional(_) | TemplateRule::True => Ok(()),
         TemplateRule::Only(value) if attribute.as_boolean() == Some(value) => Ok(()),
-        TemplateRule::Only(value) => Err(inconsistent(&format!(
+        TemplateRule::Only(value) => Err(inconsistent(format!(
             "{} can only be {} for such a key",
             row.name,
             if value { "true" } else { "false" }
         ))),
         TemplateRule::Absent if attribute.as_boolean() == Some(false) && is_flag(row) => Ok(()),
         TemplateRule::Absent => {
-            Err(inconsistent(&format!("{} does not belong to such an object here", row.name)))
+            Err(inconsistent(format!("{} does not belong to such an object here", row.name)))
         }
         TemplateRule::ByHsm => {
             Err(Refusal::new(CKR_ATTRIBUTE_READ_ONLY, format!("{} is set by the HSM", row.name)))
@@ -298,7 +298,7 @@ fn chosen(
     let given = attribute.as_number().ok_or_else(|| invalid(name, "is no CK_ULONG"))?;
     match implied {
         Some(implied) if implied != given => {
-            Err(inconsistent(&format!("{name} is not what the mechanism makes")))
+            Err(inconsistent(format!("{name} is not what the mechanism makes")))
         }
         _ => Ok(Some(given)),
     }
@@ -312,7 +312,7 @@ fn incomplete(name: &str) -> Refusal {
     Refusal::new(CKR_TEMPLATE_INCOMPLETE, format!("the template must give {name}"))
 }
 
-fn inconsistent(what: &str) -> Refusal {
+fn inconsistent(what: impl Into<String>) -> Refusal {
     Refusal::new(CKR_TEMPLATE_INCONSISTENT, what)
 }
 
@@ -328,7 +328,7 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
             AttributeStorage::Flag(flag)
                 if meta.flags.contains(flag) && !row.is_of(object_kind) =>
             {
-                return Err(inconsistent(&format!(
+                return Err(inconsistent(format!(
                     "{} does not belong to such an object",
                     row.name
                 )));

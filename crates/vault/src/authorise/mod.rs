@@ -16,6 +16,7 @@ mod tests;
 
 use cryptoki_sys::*;
 
+use crate::refusal::prohibited;
 use crate::{
     Actor, AttributeFlags, LoginId, Object, ObjectMetadata, Personality, Phase, Refusal, Role,
     State, User, UserId,
@@ -266,8 +267,4 @@ fn needs_role(who: &Principal, role: Role) -> Result<(), Refusal> {
         None => Err(Refusal::not_logged_in()),
         Some(_) => Err(prohibited("only an admin may do this")),
     }
-}
-
-fn prohibited(why: &str) -> Refusal {
-    Refusal::new(CKR_ACTION_PROHIBITED, why)
 }
