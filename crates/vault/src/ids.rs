@@ -75,6 +75,12 @@ impl LoginId {
     }
 }
 
+impl fmt::LowerHex for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 impl Handle {
     /// The first handle that a cluster gives.
     pub const FIRST: Self = Self(0x0000_0000_0068_0001);

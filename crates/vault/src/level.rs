@@ -14,7 +14,7 @@ use crate::{Member, Refusal, State};
 /// |---|---|
 /// | 0 | version 0.1.0 |
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
-/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys |
+/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals |
 pub const LEVEL: u32 = 2;
 
 /// The first level at which the state holds the token's serial number.
@@ -31,6 +31,8 @@ pub const ALLOWS_FOR_LOST_ENTRIES: u32 = 2;
 pub(crate) const OWNER_UNLOCKS_ADMINS: u32 = 2;
 /// The first level at which a record can disable its keys.
 pub const RECORDS_DISABLE_KEYS: u32 = 2;
+/// The first level at which the state remembers refusals in today's wording.
+pub(crate) const NEW_REFUSAL_TEXTS: u32 = 2;
 
 impl State {
     /// The log's level. It never falls.
@@ -54,8 +56,8 @@ impl State {
             return Ok(());
         }
         let message = format!(
-            "this needs level {level} of the log, and the cluster is at level {}: run `strongroom upgrade --raise` \
-             first",
+            "this feature needs cluster level {level}, but the cluster is at level {}: run `strongroom upgrade \
+             --raise` first",
             self.level()
         );
         Err(Refusal::new(CKR_ACTION_PROHIBITED, message))

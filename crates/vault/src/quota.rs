@@ -51,7 +51,9 @@ impl State {
         let full = |message: String| Err(Refusal::new(CKR_DEVICE_MEMORY, message));
         let new: Vec<u64> = new.map(|meta| meta.class).collect();
         if self.objects.len() + new.len() > OBJECTS_MAX {
-            return full("the cluster holds a million objects; destroy some first".to_owned());
+            return full(
+                "the cluster is at its limit of a million objects; destroy some first".to_owned(),
+            );
         }
         let quota = self.quota();
         let over = |max: u32, counts: fn(u64) -> bool| {
@@ -66,7 +68,7 @@ impl State {
             return Ok(());
         };
         full(format!(
-            "a cluster of this HSM type holds {max} {name}; destroy some first, or change the type"
+            "the cluster is at its limit of {max} {name}; destroy some first, or change the HSM type"
         ))
     }
 }

@@ -27,13 +27,13 @@ pub enum ReplicationError {
     Storage(String),
     /// No majority answered in time; the change may or may not have happened. Ask again under the
     /// same idempotency key.
-    #[error("no majority of HSMs answered")]
+    #[error("no majority of the HSMs responded in time")]
     NoQuorum,
     /// This HSM is cut off from the majority. It was not tried: nothing has happened.
     #[error("this HSM is cut off from the majority")]
     CutOff,
     /// A record of the store fails its check, and can't be trusted.
-    #[error("a stored record failed its check: {0}")]
+    #[error("a stored record failed its integrity check: {0}")]
     Damaged(String),
 }
 

@@ -173,7 +173,7 @@ impl Network {
     pub fn new(address: IpAddr, prefix: u8) -> Result<Self, Refusal> {
         let bits = if address.is_ipv4() { 32 } else { 128 };
         if prefix > bits {
-            return Err(bad("a network's prefix has at most 32 bits, of IPv6 128"));
+            return Err(bad(format!("invalid prefix length /{prefix}: the maximum is {bits}")));
         }
         let address = match address {
             IpAddr::V4(v4) => {
@@ -224,15 +224,13 @@ impl KeyPolicy {
         let refused = |why| Err(Refusal::new(CKR_KEY_FUNCTION_NOT_PERMITTED, why));
         let since = |time_ms: u64| time_ms != 0 && request.now_ms >= time_ms;
         if request.now_ms < self.not_before_ms {
-            return refused("the key's policy allows no use before a later time");
+            return refused("the key's policy does not allow its use yet: see not-before");
         }
         if since(self.not_after_ms) {
-            return refused("the time is over in which the key's policy allows its use");
+            return refused("the key's policy no longer allows its use: see not-after");
         }
         if since(self.expires_ms) && PROTECTS.contains(request.flag) {
-            return refused(
-                "the key has expired: it decrypts, verifies and unwraps, and protects nothing new",
-            );
+            return refused("the key has expired: it can only decrypt, verify and unwrap");
         }
         let near = |client| self.networks.iter().any(|network| network.contains(client));
         if !self.networks.is_empty() && !request.client.is_some_and(near) {
@@ -247,20 +245,20 @@ impl KeyPolicy {
         let why = if self.rate.uses == 0 {
             "the key has been used as often as its policy allows"
         } else {
-            "the key has been used as often as its policy allows, altogether or for now"
+            "the key has been used as often as its policy allows, in total or in this period"
         };
         Refusal::new(CKR_KEY_EXHAUSTED, why)
     }
 
     fn over_limit(&self) -> Option<&'static str> {
         if self.mechanisms.len() > POLICY_MECHANISMS_MAX {
-            Some("a policy names at most 64 mechanisms")
+            Some("a key policy may list at most 64 mechanisms")
         } else if self.networks.len() > POLICY_NETWORKS_MAX {
-            Some("a policy names at most 64 networks")
+            Some("a key policy may list at most 64 networks")
         } else if (self.rate.uses == 0) != (self.rate.seconds == 0)
             || self.rate.seconds > PERIOD_SECONDS_MAX
         {
-            Some("uses are counted in periods of 1 second to 366 days")
+            Some("a rate limit needs a number of uses and a period of 1 second to 366 days")
         } else {
             None
         }
@@ -283,12 +281,13 @@ impl Rules {
         };
         if self.tags.len() > TAGS_MAX || self.tags.iter().any(wrong_tag) {
             return Some(
-                "a key has at most 50 tags: names of 1 to 128 bytes without =, values of up to 256",
+                "invalid tags: use at most 50, with names of 1 to 128 bytes without '=' and values of up to 256 \
+                 bytes",
             );
         }
         let every = self.rotate_every_s;
         if every != 0 && !(ROTATION_SECONDS_MIN..=ROTATION_SECONDS_MAX).contains(&every) {
-            return Some("a key is rotated every 1 second to 100 years");
+            return Some("the rotation period must be 1 second to 100 years");
         }
         self.policy.over_limit()
     }

@@ -49,12 +49,12 @@ impl SecurityDomain {
         };
         let keys: BTreeSet<_> = self.holders.iter().map(|holder| &holder.public_key).collect();
         if !(2..=DOMAIN_HOLDERS_MAX).contains(&self.holders.len()) {
-            Some("a security domain has 2 to 20 key holders")
+            Some("a security domain needs 2 to 20 key holders")
         } else if !(2..=self.holders.len()).contains(&(self.threshold as usize)) {
-            Some("of the key holders at least two must be needed, and at most all")
+            Some("the threshold must be from 2 to the number of key holders")
         } else if keys.len() != self.holders.len() {
             // One holder with two shares would count as two.
-            Some("a key holder is there twice")
+            Some("the same key holder was given twice")
         } else if !within(&self.public_key, SEALING_KEY_BYTES_MAX)
             || !self.holders.iter().all(sound)
         {

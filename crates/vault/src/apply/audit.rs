@@ -16,15 +16,15 @@ impl State {
         self.authorise(who, &Action::Maintain)?;
         head.cluster_certificate = self.cluster_certificate().unwrap_or_default().to_vec();
         if head.is_invalid() {
-            return Err(bad("the head of an audit log is outside its limits"));
+            return Err(bad("invalid audit log head: a field is empty or too long"));
         }
         if self.member(node).is_none_or(|member| member.hsm_id != head.hsm_id) {
-            return Err(bad("the head of an audit log is of no member"));
+            return Err(bad("cannot commit an audit log head: the HSM is not a member"));
         }
         // A chain's head never moves back.
         let before = self.audit.heads.get(&node).filter(|before| before.chain == head.chain);
         if before.is_some_and(|before| head.sequence < before.sequence) {
-            return Err(bad("the audit log was longer"));
+            return Err(bad("cannot commit an audit log head that is older than the last one"));
         }
         changes.put(RecordKey::AuditHead(node), codec::encode_audit_head(&head));
         self.audit.heads.insert(node, head);

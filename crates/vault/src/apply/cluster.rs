@@ -34,7 +34,7 @@ impl State {
         }
         let printable = cluster_id.bytes().all(|byte| byte.is_ascii_graphic());
         if cluster_id.is_empty() || cluster_id.len() > CLUSTER_ID_CHARS_MAX || !printable {
-            return Err(bad("a cluster's id has 1 to 64 printable characters"));
+            return Err(bad("the cluster id must be 1 to 64 printable characters"));
         }
         check_policy(join_policy)?;
         self.topology = Some(TopologyRecord { join_policy, ..TopologyRecord::default() });
@@ -68,7 +68,7 @@ impl State {
         self.in_phase(Phase::Uninitialized)?;
         let wrong = |der: &[u8]| der.is_empty() || der.len() > CERTIFICATE_BYTES_MAX;
         if wrong(&cluster_certificate) || wrong(&trust_anchor) {
-            return Err(bad("a certificate has 1 to 20,000 bytes"));
+            return Err(bad("the certificate must be 1 to 20,000 bytes long"));
         }
         let Some(cluster) = &mut self.cluster else { return Err(no_cluster()) };
         cluster.cluster_certificate = Some(cluster_certificate);
@@ -115,13 +115,13 @@ impl State {
         self.authorise(who, &Action::InitToken)?;
         check_verifier(&so_verifier)?;
         if label.len() != TOKEN_LABEL_BYTES {
-            return Err(bad("a token's label has 32 bytes, blank-padded"));
+            return Err(bad("the token label must be 32 bytes, padded with blanks"));
         }
         let present = self.user(ADMIN).map_or(0, |so| so.epoch);
         if present != so_epoch {
             return Err(Refusal::new(
                 CKR_PIN_INCORRECT,
-                "the SO's PIN has changed since it was checked",
+                "the SO's PIN was changed during this call: try again",
             ));
         }
         let Some(cluster) = &mut self.cluster else { return Err(no_cluster()) };
@@ -167,7 +167,7 @@ impl State {
             self.put_user(fixed_user(id, "user", Role::CryptoUser), changes);
         }
         let Some(user) = self.user_by_name("user").map(|user| user.id) else {
-            return Err(Refusal::new(CKR_PIN_INVALID, "there is no user"));
+            return Err(Refusal::new(CKR_PIN_INVALID, "cannot set the PIN: the token has no user"));
         };
         self.set_password(user, verifier, None, changes);
         Ok(Outcome::Done)

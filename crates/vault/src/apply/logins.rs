@@ -38,8 +38,8 @@ impl State {
         if user.is_locked() {
             return Err(Refusal::new(
                 CKR_PIN_LOCKED,
-                "the user is locked after too many failed logins: an admin (or the SO) unlocks it \
-                 by setting its password. The cluster's owner unlocks an admin with `strongroom unlock`",
+                "the user is locked after too many failed logins: ask an admin (or the SO) to set a new password. \
+                 The cluster's owner can unlock an admin with `strongroom unlock`",
             ));
         }
         let user = User { failures: user.failures + 1, ..user };
@@ -81,8 +81,8 @@ impl State {
         }
         Err(Refusal::new(
             CKR_FUNCTION_FAILED,
-            "the cluster has 65,536 open logins: log out of some, or wait a few minutes until \
-             idle ones end",
+            "the cluster is at its limit of 65,536 logins: log out of some, or wait a few minutes for idle ones \
+             to expire",
         ))
     }
 
@@ -98,7 +98,9 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if !id.began_cut_off() {
-            return Err(super::bad("the login did not begin on an HSM that was cut off"));
+            return Err(super::bad(
+                "cannot register this login: it is not from a disconnected HSM",
+            ));
         }
         if self.login(id).is_some() {
             // The HSM had no answer and asks again.
@@ -119,7 +121,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if logins.len() > SEEN_LOGINS_MAX {
-            return Err(super::bad("one change sees at most 1,024 logins"));
+            return Err(super::bad("cannot report more than 1,024 active logins at once"));
         }
         let seen_ms = self.progress.time_ms;
         for login in logins.iter().filter_map(|id| self.login(*id).cloned()).collect::<Vec<_>>() {
@@ -151,7 +153,7 @@ impl State {
         let user = user.cloned().ok_or_else(|| {
             Refusal::new(
                 CKR_PIN_INCORRECT,
-                "the user or its password has changed while the password was checked",
+                "the user or password was changed during the login: try again",
             )
         })?;
         self.put_user(User { failures: 0, ..user }, changes);
@@ -168,17 +170,17 @@ impl State {
         // Under the other policies the owner can add an HSM, and so read all keys anyway.
         if matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
             return refused(
-                "the join policy `quorum` does not trust customerCA's key alone: another admin must set a new \
+                "the owner cannot unlock an admin under the join policy `quorum`: another admin must set a new \
                  password with `cloudhsm-cli user change-password`",
             );
         }
         match self.user(id) {
             Some(user) if user.role != Role::Admin => refused(
-                "the owner can unlock only admins: an admin unlocks a crypto user with `cloudhsm-cli user \
-                 change-password`",
+                "the owner can unlock only admins: to unlock a crypto user, run `cloudhsm-cli user \
+                 change-password` as an admin",
             ),
             Some(user) if user.epoch == epoch && user.is_locked() => Ok(user),
-            _ => refused("the admin is not locked, or this signature was used before"),
+            _ => refused("the admin is not locked, or this unlock request was already used"),
         }
     }
 

@@ -29,7 +29,9 @@ impl State {
         match replaces {
             Some(old) => {
                 if !self.present(old)?.is_device(&member) {
-                    return Err(bad("only the same HSM rejoins under a new number"));
+                    return Err(bad(format!(
+                        "cannot rejoin as member {old}: it is a different HSM"
+                    )));
                 }
             }
             None => {
@@ -40,7 +42,8 @@ impl State {
         self.check_place(&member, replaces)?;
         let node = self.progress.next_node;
         let next = node.0.checked_add(1).map(NodeId);
-        self.progress.next_node = next.ok_or_else(|| prohibited("all node numbers are used up"))?;
+        self.progress.next_node =
+            next.ok_or_else(|| prohibited("cannot add an HSM: no node ids are left"))?;
         if let Some(old) = replaces {
             // It keeps the secrets that were sealed to it while it was away.
             for (epoch, sealed) in self.forget_member(old, changes) {
@@ -68,7 +71,7 @@ impl State {
         self.authorise(who, &Action::Maintain)?;
         check_member(&member)?;
         if !matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
-            return Err(prohibited("nobody waits for admins' approval under this join policy"));
+            return Err(prohibited("cannot request approval: the join policy is not `quorum`"));
         }
         self.check_newcomer(&member)?;
         let fingerprint = member.fingerprint();
@@ -77,7 +80,7 @@ impl State {
         let request = match known {
             // Admins approved the device, at any address.
             Some(known) if known.member.is_device(&member) => JoinRequest { member, ..known },
-            Some(_) => return Err(bad("this device key waits already, with other keys beside it")),
+            Some(_) => return Err(bad("a different join request already has this device key")),
             None => {
                 self.make_room_to_wait(changes)?;
                 let requested_ms = self.progress.time_ms;
@@ -98,7 +101,7 @@ impl State {
         let unapproved = unapproved.filter(|(_, request)| request.approvals.is_empty());
         let oldest = unapproved.min_by_key(|(_, request)| request.requested_ms);
         let Some(oldest) = oldest.map(|(fingerprint, _)| *fingerprint) else {
-            return Err(prohibited("16 HSMs wait for approval already"));
+            return Err(prohibited("too many join requests: 16 HSMs already await approval"));
         };
         self.remove_waiting(&oldest, changes);
         Ok(())
@@ -114,7 +117,7 @@ impl State {
         let Some(admin) = who.user() else { return Err(Refusal::not_logged_in()) };
         let request = self.members.waiting.get(fingerprint).cloned();
         let mut request =
-            request.ok_or_else(|| bad("no HSM with this fingerprint waits for approval"))?;
+            request.ok_or_else(|| bad("no pending join request has this fingerprint"))?;
         if request.approvals.insert(admin) {
             self.put_waiting(*fingerprint, request, changes);
         }
@@ -166,14 +169,14 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if fence <= self.fence() {
-            return Err(bad("a recovery raises the fence"));
+            return Err(bad("cannot recover: the recovery statement is out of date"));
         }
         let left: BTreeSet<NodeId> = members.iter().copied().collect();
         for &node in &left {
             self.present(node)?;
         }
         if !self.members.hsms().any(|member| left.contains(&member.node)) {
-            return Err(bad("a recovery leaves an HSM that holds the keys"));
+            return Err(bad("cannot recover from witnesses alone: include an HSM"));
         }
         let gone: Vec<_> = self.members.present.keys().copied().collect();
         for node in gone.into_iter().filter(|node| !left.contains(node)) {
@@ -229,8 +232,8 @@ impl State {
         let fingerprint = member.fingerprint();
         if self.is_revoked(&fingerprint) {
             return Err(prohibited(
-                "this HSM was removed from the cluster, and its device key is revoked: make a new \
-                 one from an empty folder",
+                "this HSM was removed from the cluster, and its device key is revoked: start a new HSM with an \
+                 empty data directory",
             ));
         }
         if self.member_by_key(&fingerprint).is_some() {
@@ -242,33 +245,39 @@ impl State {
     fn check_endorsement(&self, member: &Member, endorsement: &Endorsement) -> Result<(), Refusal> {
         if self.members.present.is_empty() {
             // The one whose secrets become the cluster's.
-            return if member.witness { Err(bad("a witness is no first member")) } else { Ok(()) };
+            return if member.witness {
+                Err(bad("a witness cannot be the first member"))
+            } else {
+                Ok(())
+            };
         }
         match (self.join_policy(), endorsement) {
             (JoinPolicy::Automatic, _) => Ok(()),
             (JoinPolicy::Owner, Endorsement::Owner { certificate }) => {
                 let length = certificate.len();
                 if self.trust_anchor().is_none() {
-                    Err(prohibited("the cluster has no owner yet who could endorse an HSM"))
+                    Err(prohibited("cannot add an HSM: initialize the cluster first"))
                 } else if length == 0 || length > CERTIFICATE_BYTES_MAX {
-                    Err(bad("a certificate has 1 to 20,000 bytes"))
+                    Err(bad("the certificate must be 1 to 20,000 bytes long"))
                 } else {
                     Ok(())
                 }
             }
             (JoinPolicy::Owner, _) => Err(prohibited(
-                "the join policy asks for the owner's certificate of the HSM's host",
+                "cannot add the HSM: the join policy `owner` requires a host certificate from the cluster's owner",
             )),
             (JoinPolicy::Quorum { approvals }, _) => {
                 let request = self.members.waiting.get(&member.fingerprint());
                 let request = request.filter(|request| request.member.is_device(member));
                 let Some(request) = request else {
-                    return Err(prohibited("the HSM has to ask the admins for approval first"));
+                    return Err(prohibited(
+                        "cannot add the HSM: it needs the admins' approval first",
+                    ));
                 };
                 let given = self.approvals(request);
                 if given < approvals as usize {
                     return Err(prohibited(format!(
-                        "{given} of {approvals} admins have approved this HSM"
+                        "cannot add the HSM yet: {given} of {approvals} admins have approved it"
                     )));
                 }
                 Ok(())
@@ -284,22 +293,24 @@ impl State {
         if same_kind >= max {
             return Err(Refusal::new(
                 CKR_FUNCTION_FAILED,
-                format!("a cluster has at most {HSMS_MAX} HSMs and {WITNESSES_MAX} witness"),
+                format!(
+                    "the cluster is full: the limit is {HSMS_MAX} HSMs and {WITNESSES_MAX} witness"
+                ),
             ));
         }
         for other in others() {
             if other.hsm_id == member.hsm_id {
-                return Err(bad("another member has this HSM's id"));
+                return Err(bad("another HSM of the cluster already has this id"));
             }
             if other.address == member.address && other.port_offset == member.port_offset {
-                return Err(bad("another member has this address"));
+                return Err(bad("another HSM of the cluster already has this address"));
             }
         }
         Ok(())
     }
 
     fn present(&self, node: NodeId) -> Result<&Member, Refusal> {
-        self.member(node).ok_or_else(|| bad("no member has this number"))
+        self.member(node).ok_or_else(|| bad(format!("no HSM of the cluster has node id {node}")))
     }
 
     /// Takes a member away for ever.
@@ -376,7 +387,7 @@ impl State {
 fn check_member(member: &Member) -> Result<(), Refusal> {
     match member.invalid() {
         None => Ok(()),
-        Some(what) => Err(bad(format!("the member's {what} is out of range"))),
+        Some(what) => Err(bad(format!("the HSM's {what} is invalid"))),
     }
 }
 

@@ -23,6 +23,7 @@ mod users;
 use cryptoki_sys::CKR_GENERAL_ERROR;
 
 use crate::codec::{self, RecordKey};
+use crate::level::NEW_REFUSAL_TEXTS;
 use crate::refusal::bad;
 use crate::state::{ReplyCache, RequestStatus};
 use crate::{
@@ -71,9 +72,12 @@ impl State {
         }
         // A login that has ended takes no place in the memory; its retry is refused again.
         let who = self.principal(actor)?;
-        let result = self.run(who, command, changes);
+        let mut result = self.run(who, command, changes);
         // Nor does a stranger's refusal, or strangers could fill it.
         if remember && (result.is_ok() || who != Principal::Anonymous) {
+            if self.level() < NEW_REFUSAL_TEXTS {
+                result = result.map_err(Refusal::with_legacy_text);
+            }
             self.remember(client, sequence, lowest_unanswered, &result, changes);
         }
         result
@@ -105,7 +109,9 @@ impl State {
         changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         match command {
-            Command::Approved { .. } => Err(bad("one approval for one command")),
+            Command::Approved { .. } => {
+                Err(bad("a command cannot carry more than one quorum approval"))
+            }
             Command::UseKey { handle, service } => self.use_key(&who, handle, service),
             Command::GenerateToken { service, key, nonce } => {
                 self.generate_token(&who, (service, key), nonce, changes)

@@ -18,7 +18,7 @@ impl State {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
         if certificate.is_empty() || certificate.len() > TRUST_ANCHOR_BYTES_MAX {
-            return Err(bad("a trust anchor with its chain has 1 to 6,980 bytes"));
+            return Err(bad("the trust anchor with its chain must be 1 to 6,980 bytes long"));
         }
         let mut mtls = self.mtls.clone().unwrap_or_default();
         if mtls.anchors.values().any(|there| *there == certificate) {
@@ -32,7 +32,7 @@ impl State {
         }
         let reference = mtls.next;
         mtls.next = reference.checked_add(1).ok_or_else(|| {
-            Refusal::new(CKR_FUNCTION_FAILED, "all numbers of trust anchors are used up")
+            Refusal::new(CKR_FUNCTION_FAILED, "no trust anchor references are left")
         })?;
         mtls.anchors.insert(reference, certificate);
         changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
@@ -49,13 +49,14 @@ impl State {
         self.authorise(who, &Action::Govern)?;
         let mut mtls = self.mtls.clone().unwrap_or_default();
         if mtls.anchors.remove(&reference).is_none() {
-            return Err(bad("there is no trust anchor of this reference"));
+            return Err(bad(format!("no trust anchor has the reference {reference:#04x}")));
         }
         // Nobody could connect any more, not even to set the level.
         if mtls.enforced && mtls.anchors.is_empty() {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "mTLS is enforced under this last trust anchor: set the level to none first",
+                "cannot deregister the last trust anchor while mTLS is enforced: set the enforcement level to \
+                 none first",
             ));
         }
         changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
@@ -75,14 +76,14 @@ impl State {
         if who.user() != Some(ADMIN) {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "the user `admin` sets the enforcement level",
+                "only the user `admin` may set the mTLS enforcement level",
             ));
         }
         let mut mtls = self.mtls.clone().unwrap_or_default();
         if enforced && mtls.anchors.is_empty() {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "register a trust anchor first: nobody could connect",
+                "register a trust anchor first, or enforcing mTLS would lock everyone out",
             ));
         }
         mtls.enforced = enforced;

@@ -20,13 +20,13 @@ impl State {
         changes: &mut EntryChanges,
     ) -> Result<Outcome, Refusal> {
         if objects.is_empty() || objects.len() > OBJECTS_PER_ENTRY_MAX {
-            return Err(bad("one change makes 1 to 4 objects"));
+            return Err(bad("a request must create 1 to 4 objects"));
         }
         let mut ids = BTreeSet::new();
         for object in &objects {
             self.check_new_object(who, object)?;
             if !ids.insert(object.id) {
-                return Err(bad("two objects have one id"));
+                return Err(bad("two of the new objects have the same id"));
             }
         }
         self.has_room_for(objects.iter().map(|object| &object.meta))?;
@@ -45,7 +45,7 @@ impl State {
     pub(super) fn handle_after(&self, count: usize) -> Result<Handle, Refusal> {
         let next = self.progress.next_handle.0.checked_add(count as u64).map(Handle);
         next.filter(|next| !next.is_session())
-            .ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "all handles are used up"))
+            .ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "no object handles are left"))
     }
 
     pub(super) fn check_new_object(
@@ -56,14 +56,14 @@ impl State {
         self.authorise(who, &Action::Create { meta: &object.meta })?;
         attributes::check_new(&object.meta, self.personality())?;
         if !object.meta.flags.contains(AttributeFlags::TOKEN) {
-            return Err(bad("a session object is no token object"));
+            return Err(bad("cannot store a session object: CKA_TOKEN is false"));
         }
         // An object made without a login has no owner.
         if object.owner != who.user().unwrap_or(UserId(0)) {
-            return Err(bad("an object is owned by the user who makes it"));
+            return Err(bad("cannot create an object that another user owns"));
         }
         if object.blob.is_empty() || object.blob.len() > BLOB_BYTES_MAX {
-            return Err(bad("an object's sealed body has 1 byte to 1 MiB"));
+            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl State {
         if object.version != version {
             return Err(Refusal::new(
                 CKR_FUNCTION_FAILED,
-                "the object has changed at the same time; try again",
+                "another request changed the object at the same time; try again",
             ));
         }
         let object = Object { version: version + 1, meta, ..object.clone() };

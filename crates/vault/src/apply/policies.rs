@@ -24,7 +24,9 @@ impl State {
         if let JoinPolicy::Quorum { approvals } = policy
             && self.users.admins() < approvals as usize
         {
-            return Err(bad("there are not so many admins: create them first"));
+            return Err(bad(format!(
+                "cannot require {approvals} approvals: create more admins first"
+            )));
         }
         // Approvals given under the old policy are void.
         self.clear_waiting(changes);
@@ -51,7 +53,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Govern)?;
         if networks.len() > SECURITY_GROUP_NETWORKS_MAX {
-            return Err(bad("a security group has at most 64 networks"));
+            return Err(bad("a security group may have at most 64 networks"));
         }
         self.change_topology(changes, |topology| topology.security_group = networks);
         Ok(Outcome::Done)
@@ -76,7 +78,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if level < self.level() {
-            return Err(bad("a cluster's level is never lowered"));
+            return Err(bad(format!("cannot lower the cluster's log level to {level}")));
         }
         self.members.hsms().try_for_each(|member| check_knows(member, level))?;
         self.set_level(level);
@@ -94,15 +96,15 @@ impl State {
         self.authorise(who, &Action::Govern)?;
         let wrong = |key: &Vec<u8>| key.is_empty() || key.len() > RECOVERY_KEY_BYTES_MAX;
         if keys.len() > RECOVERY_KEYS_MAX || keys.iter().any(wrong) {
-            return Err(bad("there are at most 20 recovery keys, of 1 to 1,024 bytes each"));
+            return Err(bad("expected at most 20 recovery keys, of 1 to 1,024 bytes each"));
         }
         // One key twice would count as two who sign.
         if keys.iter().collect::<BTreeSet<_>>().len() != keys.len() {
-            return Err(bad("a recovery key is there twice"));
+            return Err(bad("the same recovery key was given twice"));
         }
         let none = keys.is_empty() && threshold == 0;
         if !none && !(1..=keys.len()).contains(&(threshold as usize)) {
-            return Err(bad("of the recovery keys at least one must sign, and at most all"));
+            return Err(bad("the threshold must be from 1 to the number of recovery keys"));
         }
         self.change_topology(changes, |topology| {
             topology.recovery_keys = keys;
@@ -122,16 +124,16 @@ impl State {
         let action = if *who == Principal::System { Action::Maintain } else { Action::Govern };
         self.authorise(who, &action)?;
         if certificate.is_empty() || certificate.len() > CERTIFICATE_BYTES_MAX {
-            return Err(bad("a certificate has 1 to 20,000 bytes"));
+            return Err(bad("the certificate must be 1 to 20,000 bytes long"));
         }
         if generation != self.generation() {
-            return Err(bad("the certificate is not of the cluster's newest key"));
+            return Err(bad("the certificate is not for the cluster's newest key"));
         }
         match &mut self.cluster {
             Some(cluster) if cluster.trust_anchor.is_some() => {
                 cluster.cluster_certificate = Some(certificate);
             }
-            _ => return Err(bad("the cluster has no owner's certificate")),
+            _ => return Err(bad("cannot install a certificate: initialize the cluster first")),
         }
         self.put_cluster(changes);
         self.change_topology(changes, |topology| topology.certified_generation = generation);
@@ -154,7 +156,7 @@ impl State {
 pub(super) fn check_policy(policy: JoinPolicy) -> Result<(), Refusal> {
     match policy {
         JoinPolicy::Quorum { approvals } if !(1..=JOIN_APPROVALS_MAX).contains(&approvals) => {
-            Err(bad("a join policy asks for 1 to 20 admins' approval"))
+            Err(bad(format!("the join policy must require 1 to 20 approvals, not {approvals}")))
         }
         _ => Ok(()),
     }

@@ -33,7 +33,7 @@ impl State {
         let Some((service, key)) = self.service_of(who, command) else {
             return match approval {
                 None => Ok(None),
-                Some(_) => Err(bad("no quorum is asked for this: run it without an approval")),
+                Some(_) => Err(bad("this operation needs no quorum: run it without an approval")),
             };
         };
         match approval {
@@ -160,25 +160,25 @@ impl State {
             return Err(service.failed("the token has expired"));
         }
         if token.service != service || token.key != key {
-            return Err(service.failed("the token is for something else"));
+            return Err(service.failed("the token is for another service or key"));
         }
         if !matches!(who, Principal::User { login, .. } if *login == token.login) {
-            return Err(service.failed("the token is of another login"));
+            return Err(service.failed("the token was generated under another login"));
         }
         let mut approvers = BTreeSet::new();
         for (name, signature) in &approval.signatures {
             let user = self.user_by_name(name).filter(|user| self.may_approve(service, key, user));
             let user = user.ok_or_else(|| {
-                service.failed("a signature is of somebody who can't approve this")
+                service.failed(format!("'{name:.32}' is not an approver for this operation"))
             })?;
             let good = user.approver().is_some_and(|public_key| {
                 is_signed(public_key, &approval.approval_data, signature)
             });
             if !good {
-                return Err(service.failed("a signature is wrong"));
+                return Err(service.failed(format!("the signature of {name} is invalid")));
             }
             if !approvers.insert(user.id) {
-                return Err(service.failed("an approver has signed twice"));
+                return Err(service.failed(format!("{name} has signed twice")));
             }
         }
         let required = self.approvals_required(service, key).max(1);
@@ -216,7 +216,7 @@ impl State {
             (Service::KeyUsage | Service::KeyManagement, Some(Role::CryptoUser)) => {
                 Ok(Outcome::Done)
             }
-            _ => Err(bad("such a use needs no token")),
+            _ => Err(bad("this operation does not take a quorum token")),
         }
     }
 
@@ -241,10 +241,12 @@ impl State {
                     self.owns(who, object)?;
                 }
             }
-            _ => return Err(prohibited("this role has no tokens for this service")),
+            _ => return Err(prohibited("your role cannot generate tokens for this service")),
         }
         if service.is_of_key() != (key != Handle(0)) {
-            return Err(bad("a token of a key service is for one key, others for none"));
+            return Err(bad(
+                "only key-usage and key-management tokens take a key, and they need one",
+            ));
         }
         let now = self.time_ms();
         // "One active token per admin service per user": a new one takes the old one's place.
@@ -258,14 +260,14 @@ impl State {
         if self.quorum.tokens.len() - gone.len() >= QUORUM_TOKENS_MAX {
             return Err(Refusal::new(
                 CKR_FUNCTION_FAILED,
-                "the cluster has 1,024 quorum tokens: delete some, or wait until they expire",
+                "the cluster is at its limit of 1,024 quorum tokens: delete some, or wait until they expire",
             ));
         }
         let mut record = self.quorum.record.unwrap_or_default();
         let id = record.next_token;
-        record.next_token = id.checked_add(1).ok_or_else(|| {
-            Refusal::new(CKR_FUNCTION_FAILED, "all numbers of quorum tokens are used up")
-        })?;
+        record.next_token = id
+            .checked_add(1)
+            .ok_or_else(|| Refusal::new(CKR_FUNCTION_FAILED, "no quorum token ids are left"))?;
         for id in gone {
             self.remove_token(id, changes);
         }
@@ -286,7 +288,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         let user = who.user().ok_or_else(Refusal::not_logged_in)?;
         if all && who.role() != Some(Role::Admin) {
-            return Err(prohibited("only an admin deletes the tokens of others"));
+            return Err(prohibited("only an admin may delete other users' tokens"));
         }
         let tokens = self.quorum.tokens.values().filter(|token| all || token.user == user);
         for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
@@ -324,20 +326,20 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         if !(1..=QUORUM_MAX).contains(&value) {
-            return Err(bad("a quorum value is 1 (none) to 8"));
+            return Err(bad(format!("the quorum value must be 1 (no quorum) to 8, not {value}")));
         }
         let admins = u32::try_from(self.users.admins()).unwrap_or(u32::MAX);
         if value > admins {
-            return Err(bad(
-                "a quorum value is at most the number of admins: nobody could reach it",
-            ));
+            return Err(bad(format!(
+                "the quorum value {value} exceeds the number of admins ({admins})"
+            )));
         }
         let mut record = self.quorum.record.unwrap_or_default();
         match service {
             Service::User => record.values.user = value,
             Service::Quorum => record.values.quorum = value,
             Service::Cluster => record.values.cluster = value,
-            _ => return Err(bad("the services with a value are user, quorum and cluster")),
+            _ => return Err(bad("the service must be user, quorum or cluster")),
         }
         self.quorum.record = Some(record);
         self.put_quorum(changes);
@@ -353,7 +355,7 @@ impl State {
         self.authorise(who, &Action::ManageUsers)?;
         let allowed = 1..=TOKEN_SECONDS_MAX;
         if ![generated, approved].iter().flatten().all(|seconds| allowed.contains(seconds)) {
-            return Err(bad("a token holds for 1 to 86,400 seconds"));
+            return Err(bad("a token timeout must be 1 to 86,400 seconds"));
         }
         let mut record = self.quorum.record.unwrap_or_default();
         record.timeouts.generated = generated.unwrap_or(record.timeouts.generated);
@@ -383,12 +385,14 @@ impl State {
         let (signer, used) = match change {
             SignerChange::Register { key, mfa } => {
                 if !mfa && !own {
-                    return Err(prohibited("everybody registers their own key for quorum"));
+                    return Err(prohibited("you cannot register a quorum key for another user"));
                 }
                 let used = self.check_possession(login, &key)?;
                 let had_mfa = user.has_mfa();
                 if had_mfa && !mfa && old.is_some_and(|old| old.public_key != key.public_key) {
-                    return Err(bad("with MFA the same key serves for quorum: change it there"));
+                    return Err(bad(
+                        "your MFA key is also your quorum key: change the MFA key instead",
+                    ));
                 }
                 let public_key = key.public_key;
                 let mfa = mfa || had_mfa;
@@ -425,7 +429,7 @@ impl State {
     /// Whether a key may be registered in this login. Returns the token that its proof uses up.
     fn check_possession(&self, login: LoginId, key: &SignerKey) -> Result<u32, Refusal> {
         if !is_signer_key(&key.public_key) {
-            return Err(bad("the key that approves is an RSA key of 2,048 bits"));
+            return Err(bad("the quorum or MFA key must be a 2,048-bit RSA key"));
         }
         let token = quorum::named_by(&key.approval_data)
             .and_then(|(id, _)| self.quorum.tokens.get(&id))
@@ -438,12 +442,12 @@ impl State {
                         .is_some_and(|data| data[..] == key.approval_data[..])
             })
             .ok_or_else(|| {
-                bad("the token is not one that this login asked for, or it is too old")
+                bad("the token has expired or is from another login: generate a new one")
             })?;
         if !is_signed(&key.public_key, &key.approval_data, &key.signature) {
             return Err(Refusal::new(
                 cryptoki_sys::CKR_SIGNATURE_INVALID,
-                "the token's signature is not by this key",
+                "the token's signature does not match this public key",
             ));
         }
         Ok(token.id)

@@ -32,7 +32,7 @@ impl State {
         if !admin && who.user() != Some(owner) {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "a key is replicated by its owner or an admin",
+                "cannot replicate the key: you are neither its owner nor an admin",
             ));
         }
         let is_crypto_user =
@@ -40,7 +40,7 @@ impl State {
         let shared = access.shared.len() <= SHARED_USERS_MAX
             && access.shared.iter().all(|id| *id != owner && is_crypto_user(*id));
         if !is_crypto_user(owner) || !shared {
-            return Err(bad("a key is a crypto user's, and shared with others"));
+            return Err(bad("cannot replicate the key: its owner and users must be crypto users"));
         }
         if access.highest_quorum() > QUORUM_MAX.min(access.associated()) {
             return Err(bad("Invalid quorum value provided."));
@@ -51,19 +51,21 @@ impl State {
         }
         attributes::check_new(&meta, self.personality())?;
         if !meta.flags.contains(AttributeFlags::TOKEN) || !crate::rules::is_key(&meta) {
-            return Err(bad("token keys are replicated"));
+            return Err(bad("only token keys can be replicated"));
         }
         if rules.over_limit().is_some() || rules.version.is_some() || rules.rotate_every_s != 0 {
-            return Err(bad("a replicated key has a policy and tags, and is the first version"));
+            return Err(bad(
+                "cannot replicate a key with a rotation schedule, versions or invalid tags",
+            ));
         }
         if blob.is_empty() || blob.len() > BLOB_BYTES_MAX {
-            return Err(bad("an object's sealed body has 1 byte to 1 MiB"));
+            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
         }
         self.has_room_for([&meta].into_iter())?;
         let handle = self.progress.next_handle;
         let next = handle.0.checked_add(1).map(Handle).filter(|next| !next.is_session());
         let next =
-            next.ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "all handles are used up"))?;
+            next.ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "no object handles are left"))?;
         self.progress.next_handle = next;
         changes.0.push(StateChange::PutBlob { id, blob });
         self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
@@ -83,7 +85,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::ManageUsers)?;
         if signer.as_ref().is_some_and(|signer| signer.public_key.len() > SIGNER_KEY_BYTES_MAX) {
-            return Err(bad("a user's registered key is an RSA key of 2,048 bits"));
+            return Err(bad("cannot replicate the user: its quorum or MFA key is too long"));
         }
         if let Some(user) = self.user_by_name(name) {
             let same = user.role == role

@@ -26,7 +26,9 @@ impl State {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
         if !is_key(&object.meta) {
-            return Err(bad("keys have tags, a policy and versions; this object is none"));
+            return Err(bad(format!(
+                "cannot set tags or a policy: object {handle:#x} is not a key"
+            )));
         }
         let old = self.rules(handle).cloned().unwrap_or_default();
         let counts_anew = change.uses_max.is_some() || change.rate.is_some();
@@ -38,9 +40,9 @@ impl State {
         let fixed =
             flags.contains(AttributeFlags::TRUSTED) || !flags.contains(AttributeFlags::MODIFIABLE);
         if fixed && new.policy != old.policy {
-            return Err(prohibited(
-                "the key's CKA_MODIFIABLE is false or its CKA_TRUSTED true: its policy stays",
-            ));
+            return Err(prohibited(format!(
+                "cannot change the policy of key {handle:#x}: CKA_MODIFIABLE is false or CKA_TRUSTED is true"
+            )));
         }
         if new.rotate_every_s != 0 && old.rotate_every_s != new.rotate_every_s {
             self.may_rotate(object)?;
@@ -58,17 +60,19 @@ impl State {
     /// Whether a key can have a new version at all.
     fn may_rotate(&self, object: &Object) -> Result<(), Refusal> {
         if !is_key(&object.meta) || object.meta.class == CKO_PUBLIC_KEY {
-            return Err(bad("secret and private keys are rotated; public keys go with theirs"));
+            return Err(bad(
+                "only secret and private keys can be rotated: for a pair, name the private key",
+            ));
         }
         if object.meta.flags.contains(AttributeFlags::TRUSTED) {
             return Err(prohibited(
-                "an admin trusts this very key: make a new one, and have it trusted",
+                "cannot rotate a trusted key: create a new one, and have an admin mark it as trusted",
             ));
         }
         if self.is_replaced(object) {
             return Err(Refusal::new(
                 CKR_FUNCTION_FAILED,
-                "the key has a newer version: that is the one to rotate",
+                "the key has a newer version: rotate that one instead",
             ));
         }
         Ok(())
@@ -119,13 +123,13 @@ impl State {
     fn check_rotation(&self, who: &Principal, keys: &[(Handle, NewObject)]) -> Result<(), Refusal> {
         self.in_phase(crate::Phase::Active)?;
         let Some(((first, _), others)) = keys.split_first() else {
-            return Err(bad("one key is rotated at a time, or a pair"));
+            return Err(bad("the request names no key to rotate"));
         };
         let object = self.object(*first).ok_or_else(Refusal::no_such_object)?;
         if *who == Principal::System {
             let due_ms = self.rules(*first).map_or(0, |rules| rules.rotate_at_ms);
             if due_ms == 0 || due_ms > self.progress.time_ms {
-                return Err(prohibited("no new version of this key is due"));
+                return Err(prohibited(format!("key {first:#x} is not due for rotation")));
             }
         }
         self.may_rotate(object)?;
@@ -138,7 +142,7 @@ impl State {
             })
         };
         if others.len() > 1 || !others.iter().all(is_public) {
-            return Err(bad("with a private key its own public key is rotated, and no other"));
+            return Err(bad("only a private key's own public key can be rotated with it"));
         }
         let mut ids = BTreeSet::new();
         for (old, new) in keys {
@@ -148,7 +152,7 @@ impl State {
             }
             self.check_successor(old, new)?;
             if !ids.insert(new.id) {
-                return Err(bad("two objects have one id"));
+                return Err(bad("two of the new objects have the same id"));
             }
         }
         Ok(())
@@ -158,21 +162,21 @@ impl State {
         if self.is_replaced(old) || self.version(old.handle) >= VERSIONS_MAX {
             return Err(Refusal::new(
                 CKR_FUNCTION_FAILED,
-                "the key has a newer version, or 1,000 of them",
+                "cannot rotate the key: it has a newer version, or already 1,000 versions",
             ));
         }
         let generated_by = new.meta.generated_by;
         let mut expected = attributes::successor(&old.meta, generated_by);
         expected.check_value = new.meta.check_value;
         if new.meta != expected || generated_by.is_none() {
-            return Err(bad("a new version of a key has the attributes of the old one"));
+            return Err(bad("the key's new version must have the same attributes as the old one"));
         }
         attributes::check_new(&new.meta, self.personality())?;
         if new.owner != old.owner {
-            return Err(bad("a new version of a key is owned as the old one"));
+            return Err(bad("the key's new version must have the same owner as the old one"));
         }
         if new.blob.is_empty() || new.blob.len() > BLOB_BYTES_MAX {
-            return Err(bad("an object's sealed body has 1 byte to 1 MiB"));
+            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
         }
         Ok(())
     }

@@ -23,18 +23,22 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if self.secrets_epoch().checked_add(1) != Some(epoch) {
-            return Err(bad("the secrets were rotated by another, or an epoch was left out"));
+            return Err(bad(format!(
+                "cannot rotate the cluster's secrets: epoch {epoch} is not the next one"
+            )));
         }
         let count = sealed.len();
         let sealed: BTreeMap<_, _> = sealed.into_iter().collect();
         // A member that is left out could not go on, and one that is gone must not.
         let holders: BTreeSet<NodeId> = self.members.hsms().map(|member| member.node).collect();
         if count != sealed.len() || !sealed.keys().eq(&holders) {
-            return Err(bad("new secrets are sealed to each HSM of the cluster, and to no other"));
+            return Err(bad(
+                "cannot rotate the cluster's secrets: expected exactly one copy for each HSM",
+            ));
         }
         let wrong = |sealed: &Vec<u8>| sealed.is_empty() || sealed.len() > SEALED_SECRETS_BYTES_MAX;
         if sealed.values().any(wrong) {
-            return Err(bad("sealed secrets have 1 byte to 16 KiB"));
+            return Err(bad("the encrypted cluster secrets are empty or larger than 16 KiB"));
         }
         for (node, sealed) in sealed {
             self.put_sealed(epoch, node, sealed, changes);
@@ -60,10 +64,12 @@ impl State {
         self.authorise(who, &Action::Maintain)?;
         let bytes: usize = objects.iter().map(|(_, _, blob)| blob.len()).sum();
         if objects.is_empty() || objects.len() > REMASK_OBJECTS_MAX || bytes > REMASK_BYTES_MAX {
-            return Err(bad("one change masks 1 to 1,024 objects of 4 MiB together anew"));
+            return Err(bad(
+                "a request must re-encrypt 1 to 1,024 objects, at most 4 MiB in total",
+            ));
         }
         if objects.iter().any(|(_, _, blob)| blob.is_empty() || blob.len() > BLOB_BYTES_MAX) {
-            return Err(bad("an object's sealed body has 1 byte to 1 MiB"));
+            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
         }
         for (handle, id, blob) in objects {
             // The handle alone would do; the id makes sure that no blob lands under another object.
@@ -84,7 +90,7 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.authorise(who, &Action::Maintain)?;
         if failures.is_empty() || failures.len() > USERS_MAX {
-            return Err(bad("one change adds 1 to 1,024 users' failed logins"));
+            return Err(bad("a report of failed logins must cover 1 to 1,024 users"));
         }
         for &(id, epoch, count) in failures {
             let user = self.user(id).filter(|user| user.epoch == epoch && user.verifier.is_some());

@@ -34,14 +34,14 @@ impl State {
 
     fn check_access(&self, who: &Principal, access: &KeyPermissions) -> Result<(), Refusal> {
         if access.shared.len() > SHARED_USERS_MAX {
-            return Err(bad("a key is shared with at most 1,024 users"));
+            return Err(bad("a key cannot be shared with more than 1,024 users"));
         }
         let other_crypto_user = |id: &UserId| {
             let user = self.user(*id).filter(|user| user.role == Role::CryptoUser);
             user.is_some() && who.user() != Some(*id)
         };
         if !access.shared.iter().all(other_crypto_user) {
-            return Err(bad("a key is shared with other crypto users"));
+            return Err(bad("a key can be shared only with other crypto users"));
         }
         if access.highest_quorum() > QUORUM_MAX.min(access.associated()) {
             return Err(bad("Invalid quorum value provided."));
@@ -61,33 +61,35 @@ impl State {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
         if !has_owner_alone(&object.meta) {
-            return Err(bad(
-                "secret and private keys are shared; public keys are everybody's to use",
-            ));
+            return Err(bad(format!(
+                "cannot share object {handle:#x}: only secret and private keys can be shared"
+            )));
         }
         let user = self.named(name, role)?;
         if user.role != Role::CryptoUser {
-            return Err(bad("a key is shared with crypto users"));
+            return Err(bad(format!("cannot share the key with {name}: not a crypto user")));
         }
         if user.id == object.owner {
-            return Err(bad("the key is this user's own"));
+            return Err(bad(format!("key {handle:#x} is owned by {name}: name another user")));
         }
         let id = user.id;
         let mut access = self.access(handle).cloned().unwrap_or_default();
         if share {
             self.check_enabled(handle, CKR_ACTION_PROHIBITED)?;
             if !access.shared.insert(id) {
-                return Err(bad("the key is shared with this user already"));
+                return Err(bad(format!("key {handle:#x} is already shared with {name}")));
             }
             if access.shared.len() > SHARED_USERS_MAX {
-                return Err(bad("a key is shared with at most 1,024 users"));
+                return Err(bad("a key cannot be shared with more than 1,024 users"));
             }
         } else {
             if !access.shared.remove(&id) {
-                return Err(bad("the key is not shared with this user"));
+                return Err(bad(format!("key {handle:#x} is not shared with {name}")));
             }
             if access.highest_quorum() > access.associated() {
-                return Err(bad("fewer users than the key's quorum would be left"));
+                return Err(bad(
+                    "cannot unshare the key: fewer users than its quorum would be left",
+                ));
             }
         }
         self.put_access(handle, access, changes);
@@ -121,7 +123,7 @@ impl State {
         if user.role == Role::Admin && highest > 1 && self.users.admins() <= highest {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "the admin is needed for a quorum: create another one, or set a lower value first",
+                "the admin is needed for a quorum: create another admin or lower the quorum value first",
             ));
         }
         let needed = |handle: Handle| {
@@ -131,7 +133,7 @@ impl State {
         if self.shared_with(user.id).any(needed) {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "the user is needed for the quorum of a key that others own",
+                "cannot delete the user: it is needed for the quorum of a key shared with it",
             ));
         }
         Ok(())

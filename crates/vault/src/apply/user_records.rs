@@ -68,7 +68,9 @@ impl State {
         self.authorise(who, &Action::Maintain)?;
         let (now, now_ms) = (self.now(), self.time_ms());
         let due = self.user_records.get(id).filter(|record| record.is_due(now));
-        let mut record = due.cloned().ok_or_else(|| bad("nothing is due for this record"))?;
+        let mut record = due
+            .cloned()
+            .ok_or_else(|| bad(format!("no scheduled action is due for record {id}")))?;
         if now.has_reached(record.content.ends_ms, record.ends_running_ms) {
             self.remove_user_record(id, changes);
             return Ok(Outcome::Done);
@@ -105,7 +107,7 @@ impl State {
         let RecordTransaction { puts, deletes, conditions: _ } = transaction;
         let names: BTreeSet<&String> = puts.iter().map(|put| &put.name).chain(deletes).collect();
         if names.len() > TRANSACTION_RECORDS_MAX || names.len() < puts.len() + deletes.len() {
-            return Err(bad("a transaction changes at most 16 records, each once"));
+            return Err(bad("a transaction may change at most 16 records, each only once"));
         }
         let mut weight_bytes = self.user_records.weight_bytes();
         for (place, put) in puts.iter().enumerate() {
@@ -119,7 +121,7 @@ impl State {
             if !name.is_empty()
                 && (deletes.contains(name) || parent.is_none_or(|parent| !parent.parent.is_empty()))
             {
-                return Err(bad("a record's parent must exist, and must have no parent"));
+                return Err(bad("the parent record does not exist, or has a parent itself"));
             }
             weight_bytes += put.content.weight_bytes(&put.name);
             weight_bytes -= old.map_or(0, |old| old.content.weight_bytes(&old.name));
@@ -129,7 +131,7 @@ impl State {
         if weight_bytes > if adds { USER_RECORDS_BYTES_MAX } else { 2 * USER_RECORDS_BYTES_MAX } {
             return Err(Refusal::new(
                 CKR_DEVICE_MEMORY,
-                "the cluster holds 256 MiB of records; delete some first",
+                "the cluster is at its limit of 256 MiB of records; delete some first",
             ));
         }
         Ok(())
@@ -146,7 +148,7 @@ impl State {
                 return Err(bad("a record's key must be neither destroyable nor modifiable"));
             }
             if !ids.insert(object.id) || ids.len() > OBJECTS_PER_ENTRY_MAX {
-                return Err(bad("a transaction makes at most 4 keys, each with its own id"));
+                return Err(bad("a transaction may create at most 4 keys, with distinct ids"));
             }
         }
         self.handle_after(puts.len() + ids.len())?;
@@ -211,16 +213,16 @@ impl State {
 
 fn check_put(put: &RecordWrite, old: Option<&UserRecord>) -> Result<(), Refusal> {
     if !(1..=USER_RECORD_NAME_BYTES_MAX).contains(&put.name.len()) {
-        return Err(bad("a record's name has 1 to 320 bytes"));
+        return Err(bad("the record name must be 1 to 320 bytes long"));
     }
     if put.content.value.len() > USER_RECORD_VALUE_BYTES_MAX {
-        return Err(Refusal::new(CKR_DEVICE_MEMORY, "a record holds at most 64 KiB"));
+        return Err(Refusal::new(CKR_DEVICE_MEMORY, "the record is larger than 64 KiB"));
     }
     if (1..ROTATION_MS_MIN).contains(&put.content.rotate_every_ms) {
-        return Err(bad("a record gets at most one new key an hour"));
+        return Err(bad("the record's rotation period must be at least an hour"));
     }
     if old.is_some_and(|old| old.content.parent.is_empty() != put.content.parent.is_empty()) {
-        return Err(bad("a record can change its parent, but not gain or lose one"));
+        return Err(bad("cannot add or remove the parent of an existing record"));
     }
     let held = old.into_iter().flat_map(|old| &old.keys).map(|key| key.number);
     let mut numbers: BTreeSet<u32> = held.collect();
@@ -229,7 +231,9 @@ fn check_put(put: &RecordWrite, old: Option<&UserRecord>) -> Result<(), Refusal>
         || !put.add.iter().all(|key| numbers.insert(key.number))
         || numbers.len() > USER_RECORD_KEYS_MAX
     {
-        return Err(bad("a record holds at most 1024 keys, each under its own number"));
+        return Err(bad(
+            "the record would have over 1,024 keys, or a key number is unknown or taken",
+        ));
     }
     Ok(())
 }

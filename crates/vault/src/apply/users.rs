@@ -24,14 +24,15 @@ impl State {
         check_verifier(&verifier)?;
         let name = canonical_name(name)?;
         if !matches!(role, Role::Admin | Role::CryptoUser) {
-            return Err(bad("a user's role is admin or crypto-user"));
+            return Err(bad("the role must be admin or crypto-user"));
         }
         if self.user_by_name(&name).is_some() {
-            return Err(bad("a user of this name exists already"));
+            return Err(bad(format!("a user named {name} already exists")));
         }
         let max = self.users_max();
         if self.users.len() >= max {
-            let message = format!("the cluster has {max} users already, and can't have more");
+            let message =
+                format!("cannot create the user: the cluster is at its limit of {max} users");
             return Err(Refusal::new(CKR_FUNCTION_FAILED, message));
         }
         let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
@@ -60,20 +61,19 @@ impl State {
         let user = self.named(name, role)?;
         let id = user.id;
         if role == Role::Admin && self.users.admins() == 1 {
-            return Err(prohibited("this is the last admin: create another one first"));
+            return Err(prohibited("cannot delete the last admin: create another one first"));
         }
         self.check_not_needed(user)?;
         if self.objects.owned_by(id) > 0 {
-            return Err(prohibited(
-                "the user owns objects: they must be deleted first, by the user",
-            ));
+            return Err(prohibited(format!(
+                "the user owns objects: log in as {name} and delete them first"
+            )));
         }
         // CloudHSM: a user who is logged in cannot be deleted.
         if self.logins().any(|login| login.user == id) {
-            return Err(prohibited(
-                "the user is logged in: the user must log out first, or an admin change the \
-                 password, which ends all logins",
-            ));
+            return Err(prohibited(format!(
+                "the user is logged in: wait until {name} logs out, or change the password to force a logout"
+            )));
         }
         self.end_shares(id, changes);
         self.remove_user(id, changes);
@@ -150,20 +150,19 @@ impl State {
         let id = self.progress.next_user;
         let next = id.0.checked_add(1);
         self.progress.next_user =
-            UserId(next.ok_or_else(|| {
-                Refusal::new(CKR_FUNCTION_FAILED, "all users' numbers are used up")
-            })?);
+            UserId(next.ok_or_else(|| Refusal::new(CKR_FUNCTION_FAILED, "no user ids are left"))?);
         Ok(id)
     }
 
     /// A user with a password of their own, by name and role.
     pub(super) fn named(&self, name: &str, role: Role) -> Result<&User, Refusal> {
         let user = self.users.of_role(name, role);
-        let user = user.ok_or_else(|| bad("there is no user of this name and role"))?;
+        let user =
+            user.ok_or_else(|| bad(format!("there is no user '{name:.32}' with this role")))?;
         match role {
             Role::Admin | Role::CryptoUser => Ok(user),
             Role::UnactivatedAdmin => Err(bad("activate the cluster first: `cluster activate`")),
-            Role::ApplianceUser => Err(bad("the appliance user is the HSM's own")),
+            Role::ApplianceUser => Err(bad("the appliance user is built in and cannot be changed")),
         }
     }
 }
@@ -174,14 +173,14 @@ impl State {
 fn canonical_name(name: &str) -> Result<String, Refusal> {
     let valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if name.is_empty() || name.len() > USER_NAME_CHARS_MAX || !name.bytes().all(valid) {
-        return Err(bad("a user's name has 1 to 31 letters, digits and underscores"));
+        return Err(bad("the user name must be 1 to 31 letters, digits or underscores"));
     }
     Ok(name.to_ascii_lowercase())
 }
 
 pub(super) fn check_verifier(verifier: &PasswordVerifier) -> Result<(), Refusal> {
     if verifier.0.is_empty() || verifier.0.len() > VERIFIER_BYTES_MAX {
-        return Err(Refusal::new(CKR_PIN_INVALID, "the password's verifier is malformed"));
+        return Err(Refusal::new(CKR_PIN_INVALID, "the password hash is malformed"));
     }
     Ok(())
 }

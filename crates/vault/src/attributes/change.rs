@@ -6,7 +6,7 @@
 use cryptoki_sys::*;
 
 use super::table::{self, AttributeSpec, AttributeStorage, Mutability, ObjectKind};
-use super::value::{Attribute, invalid};
+use super::value::Attribute;
 use crate::guard::{AttackGuard, is_enforced};
 use crate::limits::TEMPLATE_ATTRIBUTES_MAX;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal, Role};
@@ -27,7 +27,10 @@ pub fn change(
     template: &[Attribute],
 ) -> Result<ObjectMetadata, Refusal> {
     if template.len() > TEMPLATE_ATTRIBUTES_MAX {
-        return Err(Refusal::new(CKR_TEMPLATE_INCONSISTENT, "more than 128 attributes"));
+        return Err(Refusal::new(
+            CKR_TEMPLATE_INCONSISTENT,
+            "the template has more than 128 attributes",
+        ));
     }
     let object_kind = kind_of(meta)?;
     let mut new = meta.clone();
@@ -84,13 +87,19 @@ pub(crate) fn check_change(
 ) -> Result<(), Refusal> {
     let object_kind = kind_of(old)?;
     if let Some(what) = new.over_limit() {
-        return Err(invalid("a changed object", &format!("has too long a {what}")));
+        return Err(Refusal::new(
+            CKR_ATTRIBUTE_VALUE_INVALID,
+            format!("the new {what} is too long"),
+        ));
     }
     let fixed = |meta: &ObjectMetadata| {
         (meta.class, meta.key_type, meta.size_bits, meta.check_value, meta.generated_by)
     };
     if fixed(old) != fixed(new) {
-        return Err(Refusal::new(CKR_ATTRIBUTE_READ_ONLY, "what a key is does not change"));
+        return Err(Refusal::new(
+            CKR_ATTRIBUTE_READ_ONLY,
+            "a key's class, type, size and origin cannot be changed",
+        ));
     }
     let mut changed = false;
     for row in table::TABLE {
@@ -120,7 +129,7 @@ pub(crate) fn check_change(
     {
         return Err(Refusal::new(
             CKR_ACTION_PROHIBITED,
-            "the object's CKA_MODIFIABLE is false: it does not change",
+            "cannot change the object: its CKA_MODIFIABLE is false",
         ));
     }
     Ok(())
@@ -139,7 +148,7 @@ fn may_change(
     if admin && personality == Personality::CloudHsm && row.mutability != Mutability::ByAdmin {
         return Err(Refusal::new(
             CKR_ATTRIBUTE_READ_ONLY,
-            format!("{} is changed by the key's owner, not by an admin", row.name),
+            format!("an admin cannot change {}: log in as the key's owner", row.name),
         ));
     }
     let allowed = match row.mutability {
@@ -181,12 +190,12 @@ fn unknown() -> Refusal {
 
 fn read_only(row: &AttributeSpec) -> Refusal {
     let why = match row.mutability {
-        Mutability::Never => "does not change",
-        Mutability::OnlyOn => "only changes from false to true",
-        Mutability::OnlyOff => "only changes from true to false",
-        Mutability::ByAdmin => "is changed by an admin",
-        Mutability::UntilTrusted => "of a trusted key is changed by an admin",
-        Mutability::Free => "cannot change so",
+        Mutability::Never => "is read-only",
+        Mutability::OnlyOn => "can be changed only from false to true",
+        Mutability::OnlyOff => "can be changed only from true to false",
+        Mutability::ByAdmin => "can be changed only by an admin",
+        Mutability::UntilTrusted => "of a trusted key can be changed only by an admin",
+        Mutability::Free => "cannot be set to this value",
     };
     Refusal::new(CKR_ATTRIBUTE_READ_ONLY, format!("{} {why}", row.name))
 }

@@ -28,7 +28,7 @@ pub fn copy(
     {
         return Err(Refusal::new(
             CKR_ACTION_PROHIBITED,
-            "the object's CKA_COPYABLE is false or its CKA_TRUSTED true: it is not copied",
+            "cannot copy the object: CKA_COPYABLE is false or CKA_TRUSTED is true",
         ));
     }
     no_contradiction(template)?;
@@ -42,7 +42,7 @@ pub fn copy(
     if fixed && template.iter().any(modifiable) {
         return Err(Refusal::new(
             CKR_ATTRIBUTE_READ_ONLY,
-            "the object's CKA_MODIFIABLE is false: so is its copy's",
+            "CKA_MODIFIABLE cannot be true for the copy of an unmodifiable object",
         ));
     }
     let mut open = meta.clone();
@@ -53,13 +53,16 @@ pub fn copy(
     }
     for attribute in moves {
         let on = attribute.as_boolean().ok_or_else(|| {
-            Refusal::new(CKR_ATTRIBUTE_VALUE_INVALID, "the value is neither CK_TRUE nor CK_FALSE")
+            Refusal::new(
+                CKR_ATTRIBUTE_VALUE_INVALID,
+                "CKA_TOKEN and CKA_PRIVATE must be CK_TRUE or CK_FALSE",
+            )
         })?;
         let private = attribute.kind == CKA_PRIVATE;
         if private && !on && meta.flags.contains(AttributeFlags::PRIVATE) {
             return Err(Refusal::new(
                 CKR_TEMPLATE_INCONSISTENT,
-                "a copy of a private object is private",
+                "CKA_PRIVATE cannot be false for the copy of a private object",
             ));
         }
         new.flags.set(if private { AttributeFlags::PRIVATE } else { AttributeFlags::TOKEN }, on);

@@ -90,11 +90,11 @@ pub fn draft(
     let object_kind = ObjectKind::of(class, key_type).ok_or_else(|| {
         Refusal::new(
             CKR_TEMPLATE_INCONSISTENT,
-            "no object of this CKA_CLASS and CKA_KEY_TYPE can be kept here",
+            "this combination of CKA_CLASS and CKA_KEY_TYPE is not supported",
         )
     })?;
     if !exists(origin, object_kind) {
-        return Err(inconsistent("an object of this class cannot be made in this way"));
+        return Err(inconsistent("this function cannot create an object of this class"));
     }
 
     let mut draft = ObjectDraft {
@@ -205,11 +205,11 @@ impl ObjectDraft {
             (self.given(CKA_VALUE), self.given_number(CKA_VALUE_LEN))
             && value.len() as u64 != length
         {
-            return Err(inconsistent("CKA_VALUE_LEN is not the length of CKA_VALUE"));
+            return Err(inconsistent("CKA_VALUE_LEN does not match the length of CKA_VALUE"));
         }
         match self.meta.over_limit() {
             None => Ok(()),
-            Some(what) => Err(invalid("a template", &format!("has too long a {what}"))),
+            Some(what) => Err(invalid(&format!("the template's {what}"), "is too long")),
         }
     }
 }
@@ -246,17 +246,18 @@ fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Resu
         TemplateRule::Mandatory | TemplateRule::Optional(_) | TemplateRule::True => Ok(()),
         TemplateRule::Only(value) if attribute.as_boolean() == Some(value) => Ok(()),
         TemplateRule::Only(value) => Err(inconsistent(format!(
-            "{} can only be {} for such a key",
+            "{} must be {} for this type of key",
             row.name,
             if value { "true" } else { "false" }
         ))),
         TemplateRule::Absent if attribute.as_boolean() == Some(false) && is_flag(row) => Ok(()),
         TemplateRule::Absent => {
-            Err(inconsistent(format!("{} does not belong to such an object here", row.name)))
+            Err(inconsistent(format!("{} is not allowed in this template", row.name)))
         }
-        TemplateRule::ByHsm => {
-            Err(Refusal::new(CKR_ATTRIBUTE_READ_ONLY, format!("{} is set by the HSM", row.name)))
-        }
+        TemplateRule::ByHsm => Err(Refusal::new(
+            CKR_ATTRIBUTE_READ_ONLY,
+            format!("{} is set by the HSM: remove it from the template", row.name),
+        )),
     }
 }
 
@@ -295,10 +296,10 @@ fn chosen(
     let Some(attribute) = template.iter().find(|attribute| attribute.kind == kind) else {
         return Ok(implied);
     };
-    let given = attribute.as_number().ok_or_else(|| invalid(name, "is no CK_ULONG"))?;
+    let given = attribute.as_number().ok_or_else(|| invalid(name, "is not a CK_ULONG"))?;
     match implied {
         Some(implied) if implied != given => {
-            Err(inconsistent(format!("{name} is not what the mechanism makes")))
+            Err(inconsistent(format!("{name} in the template does not match the mechanism")))
         }
         _ => Ok(Some(given)),
     }
@@ -309,7 +310,7 @@ fn required(template: &[&Attribute], kind: u64, name: &str) -> Result<u64, Refus
 }
 
 fn incomplete(name: &str) -> Refusal {
-    Refusal::new(CKR_TEMPLATE_INCOMPLETE, format!("the template must give {name}"))
+    Refusal::new(CKR_TEMPLATE_INCOMPLETE, format!("the template lacks {name}"))
 }
 
 fn inconsistent(what: impl Into<String>) -> Refusal {
@@ -319,9 +320,12 @@ fn inconsistent(what: impl Into<String>) -> Refusal {
 /// Checks metadata of a new object that comes with a command, whoever drafted it.
 pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Result<(), Refusal> {
     let object_kind = ObjectKind::of(meta.class, meta.key_type)
-        .ok_or_else(|| inconsistent("no object of this class and type can be kept here"))?;
+        .ok_or_else(|| inconsistent("this object class and key type are not supported"))?;
     if let Some(what) = meta.over_limit() {
-        return Err(invalid("a new object", &format!("has too long a {what}")));
+        return Err(Refusal::new(
+            CKR_ATTRIBUTE_VALUE_INVALID,
+            format!("the new object's {what} is too long"),
+        ));
     }
     for row in table::TABLE {
         match row.place {
@@ -329,7 +333,7 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
                 if meta.flags.contains(flag) && !row.is_of(object_kind) =>
             {
                 return Err(inconsistent(format!(
-                    "{} does not belong to such an object",
+                    "{} is not valid for this type of object",
                     row.name
                 )));
             }
@@ -339,7 +343,9 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
     for (&kind, value) in &meta.more {
         let row = table::find(kind)
             .filter(|row| row.place == AttributeStorage::More && row.is_of(object_kind))
-            .ok_or_else(|| inconsistent("an attribute does not belong to such an object"))?;
+            .ok_or_else(|| {
+                inconsistent(format!("attribute {kind:#x} is not valid for this object"))
+            })?;
         row.value_type.check(&Attribute::new(kind, value.clone()), row.name)?;
     }
     let flags = meta.flags;
@@ -347,7 +353,7 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
         && object_kind.is_secret()
         && !flags.contains(AttributeFlags::PRIVATE)
     {
-        return Err(inconsistent("a private or secret key is private"));
+        return Err(inconsistent("CKA_PRIVATE must be true for private and secret keys"));
     }
     let contradicts = |always, now: bool| flags.contains(always) && !now;
     if contradicts(AttributeFlags::ALWAYS_SENSITIVE, flags.contains(AttributeFlags::SENSITIVE))
@@ -356,7 +362,9 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
             !flags.contains(AttributeFlags::EXTRACTABLE),
         )
     {
-        return Err(inconsistent("a key is said to have always been what it is not"));
+        return Err(inconsistent(
+            "CKA_ALWAYS_SENSITIVE or CKA_NEVER_EXTRACTABLE contradicts the key",
+        ));
     }
     Ok(())
 }

@@ -50,12 +50,12 @@ pub fn encode_template(template: &[Attribute]) -> Vec<u8> {
 pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
     let invalid = |what| Refusal::new(CKR_ATTRIBUTE_VALUE_INVALID, what);
     if value.len() > META_VALUE_BYTES_MAX {
-        return Err(invalid("a template within a template is longer than 4 KiB"));
+        return Err(invalid("the nested template is longer than 4 KiB"));
     }
-    let message = TemplateMessage::decode(value)
-        .map_err(|_| invalid("a template within a template is malformed"))?;
+    let message =
+        TemplateMessage::decode(value).map_err(|_| invalid("the nested template is malformed"))?;
     if message.attributes.len() > NESTED_TEMPLATE_ATTRIBUTES_MAX {
-        return Err(invalid("a template within a template has more than 32 attributes"));
+        return Err(invalid("the nested template has more than 32 attributes"));
     }
     let mut template: Vec<Attribute> = Vec::with_capacity(message.attributes.len());
     for AttributeMessage { kind, value } in message.attributes {
@@ -64,10 +64,10 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
             .filter(|row| {
                 row.value_type != ValueType::Template && row.place != AttributeStorage::Secret
             })
-            .ok_or_else(|| invalid("a template within a template names an unknown attribute"))?;
+            .ok_or_else(|| invalid("the nested template has an unsupported attribute"))?;
         row.value_type.check(&attribute, row.name)?;
         if template.iter().any(|other| other.kind == kind) {
-            return Err(invalid("a template within a template names an attribute twice"));
+            return Err(invalid("the nested template has an attribute twice"));
         }
         template.push(attribute);
     }
@@ -111,8 +111,8 @@ pub fn merge(caller: &[Attribute], added: &[Attribute]) -> Result<Vec<Attribute>
             Some(_) => {
                 return Err(Refusal::new(
                     CKR_TEMPLATE_INCONSISTENT,
-                    "the template contradicts what the other key demands: its CKA_UNWRAP_TEMPLATE, or \
-                     that what comes of it is sensitive and wrapped by trusted keys only",
+                    "the template conflicts with an attribute inherited from the unwrapping or base key: check \
+                     its CKA_UNWRAP_TEMPLATE, CKA_SENSITIVE and CKA_WRAP_WITH_TRUSTED",
                 ));
             }
         }

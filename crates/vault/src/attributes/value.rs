@@ -97,15 +97,15 @@ impl ValueType {
                 Err(invalid(name, "is neither CK_TRUE nor CK_FALSE"))
             }
             Self::Number => match attribute.as_number() {
-                None => Err(invalid(name, "is no CK_ULONG")),
+                None => Err(invalid(name, "is not a CK_ULONG")),
                 Some(number) if number == CK_UNAVAILABLE_INFORMATION => {
                     Err(invalid(name, "is CK_UNAVAILABLE_INFORMATION"))
                 }
                 Some(_) => Ok(()),
             },
-            Self::Date if !is_date(value) => Err(invalid(name, "is no date YYYYMMDD")),
+            Self::Date if !is_date(value) => Err(invalid(name, "is not a date (YYYYMMDD)")),
             Self::Mechanisms if !value.len().is_multiple_of(8) => {
-                Err(invalid(name, "is no list of mechanisms"))
+                Err(invalid(name, "is not a list of mechanisms"))
             }
             Self::Template => template::decode_template(value).map(drop),
             Self::Boolean | Self::Bytes | Self::Date | Self::Mechanisms => Ok(()),

@@ -157,9 +157,7 @@ impl State {
             Action::Copy(object) => {
                 self.owns(who, object)?;
                 if self.is_guarded(object.handle) {
-                    Err(prohibited(
-                        "what is asked for each use of the key would not hold for a copy",
-                    ))
+                    Err(prohibited("cannot copy a key that has a quorum or a key policy"))
                 } else {
                     Ok(())
                 }
@@ -169,13 +167,13 @@ impl State {
                 if object.meta.flags.contains(AttributeFlags::DESTROYABLE) {
                     Ok(())
                 } else {
-                    Err(prohibited("the object's CKA_DESTROYABLE is false: it stays"))
+                    Err(prohibited("cannot destroy the object: its CKA_DESTROYABLE is false"))
                 }
             }
             Action::ChangeMeta { object, new } => self.may_change(who, object, new),
             Action::KeepRecords => match who.role() {
                 Some(Role::CryptoUser) => Ok(()),
-                Some(_) => Err(prohibited("only crypto users keep records")),
+                Some(_) => Err(prohibited("only crypto users may read or write records")),
                 None => Err(Refusal::not_logged_in()),
             },
             Action::ManageUsers => {
@@ -199,7 +197,7 @@ impl State {
                 }
             }
             Action::SetUp if *who == Principal::System => Ok(()),
-            Action::SetUp => Err(prohibited("only the HSM's provisioner sets up a cluster")),
+            Action::SetUp => Err(prohibited("only the HSM's provisioner may set up a cluster")),
             Action::Govern => {
                 self.in_phase(Phase::Active)?;
                 needs_role(who, Role::Admin)
@@ -210,7 +208,7 @@ impl State {
                 None => Err(Refusal::not_logged_in()),
             },
             Action::Maintain if *who != Principal::System => {
-                Err(prohibited("only the cluster's HSMs do this"))
+                Err(prohibited("only the cluster's HSMs may do this"))
             }
             Action::Maintain if self.cluster.is_none() => {
                 Err(prohibited("the cluster is not created yet"))
@@ -226,7 +224,7 @@ impl State {
                 if *who == Principal::System || who.user() == Some(*user) {
                     Ok(())
                 } else {
-                    Err(prohibited("a login is ended by its own user"))
+                    Err(prohibited("you cannot log out another user"))
                 }
             }
         }
@@ -241,8 +239,12 @@ impl State {
                 CKR_USER_PIN_NOT_INITIALIZED,
                 "the token is not initialised: call C_InitToken",
             ),
-            Phase::Uninitialized => prohibited("the cluster is not initialised by its owner yet"),
-            Phase::Initialized => prohibited("the cluster is not activated: `cluster activate`"),
+            Phase::Uninitialized => {
+                prohibited("the cluster is not initialised: its owner must call InitializeCluster")
+            }
+            Phase::Initialized => {
+                prohibited("the cluster is not activated: run `cloudhsm-cli cluster activate`")
+            }
             Phase::Active => prohibited("the cluster is active already"),
         })
     }
@@ -254,8 +256,12 @@ impl State {
         Err(Refusal::new(
             CKR_FUNCTION_NOT_SUPPORTED,
             match personality {
-                Personality::CloudHsm => "a token of personality `token` has no such users",
-                Personality::Token => "personality `cloudhsm` sets up tokens and users elsewhere",
+                Personality::CloudHsm => {
+                    "this needs a CloudHSM cluster, and this HSM is a plain PKCS#11 token"
+                }
+                Personality::Token => {
+                    "a CloudHSM cluster does not support C_InitToken and C_InitPIN: use cloudhsm-cli"
+                }
             },
         ))
     }

@@ -92,14 +92,14 @@ impl State {
         if meta.flags.contains(AttributeFlags::TRUSTED) && !by_admin {
             return Err(Refusal::new(
                 CKR_ATTRIBUTE_READ_ONLY,
-                "CKA_TRUSTED is set to true by an admin, after the key is made",
+                "cannot create a key with CKA_TRUSTED true: an admin must set it afterwards",
             ));
         }
         let private = meta.flags.contains(AttributeFlags::PRIVATE);
         match (self.personality(), who.role()) {
             (_, Some(Role::CryptoUser)) => Ok(()),
             (Personality::CloudHsm, Some(_)) => {
-                Err(prohibited("admins manage users; keys are made by crypto users"))
+                Err(prohibited("an admin cannot create keys: log in as a crypto user"))
             }
             (Personality::CloudHsm, None) => Err(Refusal::not_logged_in()),
             (Personality::Token, _) if private || *who == Principal::System => {
@@ -123,7 +123,7 @@ impl State {
         if admin && self.personality() == Personality::CloudHsm {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
-                "admins manage users; keys are used by crypto users",
+                "an admin cannot use keys: log in as a crypto user",
             ));
         }
         // CloudHSM: a user with whom a key is shared may not "delete, export, share, unshare, derive, wrap, or
@@ -137,7 +137,7 @@ impl State {
         {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
-                "the key is shared with you: its owner alone wraps and derives with it",
+                "the key is only shared with you: only its owner may wrap or derive with it",
             ));
         }
         // Its wraps are safe only if it has no other use: AES in counter mode, as an encryption or a MAC, is the key
@@ -146,7 +146,7 @@ impl State {
         if is_trusted_secret(object) && other_use && is_enforced(AttackGuard::TrustedUse) {
             return Err(Refusal::new(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
-                "the key's CKA_TRUSTED is true: it wraps and unwraps, and does nothing else",
+                "the key's CKA_TRUSTED is true, so it can only wrap and unwrap",
             ));
         }
         if object.meta.flags.contains(flag) {
@@ -186,7 +186,7 @@ impl State {
         if !flags.contains(AttributeFlags::EXTRACTABLE) && is_enforced(AttackGuard::Extractable) {
             return Err(Refusal::new(
                 CKR_KEY_UNEXTRACTABLE,
-                "the key's CKA_EXTRACTABLE is false: it never leaves the HSM",
+                "cannot wrap the key: its CKA_EXTRACTABLE is false",
             ));
         }
         let wants_trusted =
@@ -197,8 +197,8 @@ impl State {
         {
             return Err(Refusal::new(
                 CKR_KEY_NOT_WRAPPABLE,
-                "the key's CKA_WRAP_WITH_TRUSTED or CKA_TRUSTED is true: wrap it by a key that an admin \
-                 trusts",
+                "the key's CKA_WRAP_WITH_TRUSTED or CKA_TRUSTED is true: use a wrapping key that an admin has \
+                 marked as trusted",
             ));
         }
         let AttributeValue::Value(template) = attributes::read(&wrapping.meta, CKA_WRAP_TEMPLATE)

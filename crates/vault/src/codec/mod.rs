@@ -81,7 +81,7 @@ pub const FORMAT: u8 = 1;
 #[non_exhaustive]
 pub enum Error {
     /// Longer than any valid encoding: nothing was parsed.
-    #[error("{actual} bytes where at most {max} are allowed")]
+    #[error("too long: {actual} bytes, and the limit is {max}")]
     TooLong {
         /// The actual length.
         actual: usize,
@@ -89,10 +89,10 @@ pub enum Error {
         max: usize,
     },
     /// Written by another format.
-    #[error("format {0} is not known to this build")]
+    #[error("unknown format {0}: upgrade Strongroom")]
     UnknownFormat(u8),
     /// An entry whose command this build doesn't know: it must not be applied here.
-    #[error("the entry's command is not known to this build")]
+    #[error("the log entry has an unknown command: upgrade Strongroom")]
     UnknownCommand,
     /// Not a message, cut off, or empty.
     #[error("malformed")]

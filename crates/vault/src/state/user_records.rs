@@ -128,7 +128,7 @@ impl State {
         if self.level() < HAS_USER_RECORDS {
             return Err(Refusal::new(
                 CKR_ACTION_PROHIBITED,
-                "the cluster's log is still that of version 0.1.0: run `strongroom upgrade --raise` first",
+                "the cluster still uses the log format of version 0.1.0: run `strongroom upgrade --raise` first",
             ));
         }
         who.user().ok_or_else(Refusal::not_logged_in)

@@ -215,7 +215,7 @@ const CASES: &[Case] = &[
     ("a token of another key", KEY_REFUSAL, |p| {
         under(p, "alice", (Service::KeyUsage, p.own), &["alice", "bob"], use_key(p.shared))
     }),
-    ("an approval for what needs none", "no quorum is asked", |p| {
+    ("an approval for what needs none", "this operation needs no quorum", |p| {
         let close = Command::CloseLogins { logins: Vec::new() };
         under(p, "admin", USER, &["admin", "ada"], close)
     }),
@@ -315,11 +315,11 @@ const CASES: &[Case] = &[
     }),
     // Roles that have no say at all.
     ("a crypto user creates a user", "only an admin", |p| p.apply("alice", zoe())),
-    ("a crypto user asks for an admin's token", "this role has no tokens", |p| {
+    ("a crypto user asks for an admin's token", "your role cannot generate tokens", |p| {
         let (service, key, nonce) = (Service::User, Handle(0), [9; 16]);
         p.apply("alice", Command::GenerateToken { service, key, nonce })
     }),
-    ("an admin asks for a key's token", "this role has no tokens", |p| {
+    ("an admin asks for a key's token", "your role cannot generate tokens", |p| {
         let (service, key, nonce) = (Service::KeyUsage, p.shared, [9; 16]);
         p.apply("admin", Command::GenerateToken { service, key, nonce })
     }),
@@ -334,7 +334,7 @@ const CASES: &[Case] = &[
     ("a crypto user deletes all tokens", "only an admin", |p| {
         p.apply("alice", Command::DeleteTokens { all: true })
     }),
-    ("an approval in an approval", "no quorum is asked", |p| {
+    ("an approval in an approval", "this operation needs no quorum", |p| {
         let outer = p.approval("admin", USER, &["admin", "ada"]);
         let inner = Command::Approved { approval: outer.clone(), command: Box::new(zoe()) };
         p.approved("admin", outer, inner)

@@ -1,7 +1,9 @@
 //! Why the vault refuses, each with the PKCS#11 code that an application sees.
 //!
-//! The state keeps the refusals of `apply` for retries, with their words. Rewording one changes the state's digest,
-//! so it needs a new level like any other change to `apply`.
+//! The state remembers the refusals of `apply` for retries, and their text is part of its digest. So once a level is
+//! released, its texts are frozen like the rest of `apply`. `legacy` has those of levels 0 and 1.
+
+mod legacy;
 
 use cryptoki_sys::*;
 
