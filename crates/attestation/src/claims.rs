@@ -150,7 +150,7 @@ impl KeyClaims {
     pub(crate) fn from_der(der: &[u8]) -> Result<Self, EvidenceError> {
         let (tbs, mut claims) = (TbsEvidence::from_der(der)?, Self::default());
         if tbs.version != VERSION {
-            return Err(EvidenceError::Refused("it has a newer form: upgrade Strongroom"));
+            return Err(EvidenceError::Refused("it has a newer format: upgrade Strongroom"));
         }
         for &claim in Claim::ALL {
             let (element, kind) =

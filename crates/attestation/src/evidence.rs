@@ -19,7 +19,7 @@ const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.100
 #[derive(Debug, thiserror::Error)]
 pub enum EvidenceError {
     /// It does not parse.
-    #[error("it is damaged, or not what `cloudhsm-cli key attest` writes: {0}")]
+    #[error("it is damaged, or was not written by `cloudhsm-cli key attest`: {0}")]
     Form(#[from] der::Error),
     /// A certificate does not parse.
     #[error("a certificate is damaged: {0}")]
@@ -66,7 +66,7 @@ pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, EvidenceError> {
     let Evidence { tbs, signatures, intermediates } = Evidence::from_der(evidence)?;
     let ([block], [cluster]) = (&signatures[..], &intermediates[..]) else {
         return Err(EvidenceError::Refused(
-            "it must have one signature and one cluster's certificate",
+            "it must have exactly one signature and one cluster certificate",
         ));
     };
     let (tbs, owner) = (tbs.to_der()?, Certificate::from_der(owner)?);
@@ -80,10 +80,10 @@ pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, EvidenceError> {
     chain::verify(profile, &owner, &[&cluster, &signer], None).map_err(|error| {
         EvidenceError::Refused(match (error.depth, error.fault) {
             (1, ChainFault::Name(_) | ChainFault::NoCluster(_)) => {
-                "its certificate is not that of the cluster that it names"
+                "its certificate does not belong to the cluster that it names"
             }
             (0, _) | (1, ChainFault::Issuer | ChainFault::Signature(_)) => {
-                "its cluster's certificate is not under this CA: give that cluster's customerCA.crt"
+                "its cluster certificate was not issued by this CA: pass that cluster's customerCA.crt"
             }
             (1, _) | (_, ChainFault::Issuer | ChainFault::Signature(_)) => {
                 "the cluster has not certified its signer"
@@ -99,12 +99,12 @@ pub fn verify(evidence: &[u8], owner: &[u8]) -> Result<Value, EvidenceError> {
 
     require(
         claims.get(Claim::AK_SPKI)?.to_der()? == signer.public_key,
-        "it names another attestation key",
+        "it names an attestation key other than the one that signed it",
     )?;
     let time = claims.get(Claim::TIMESTAMP)?.decode_as::<GeneralizedTime>()?.to_unix_duration();
     require(
         cluster.check_time(time.as_secs()).is_ok(),
-        "the cluster's certificate was not valid at its time",
+        "the cluster's certificate was not valid when the evidence was created",
     )?;
 
     let mut shown = claims.to_json()?;

@@ -12,5 +12,5 @@ pub use claims::{Claim, KeyCapability, KeyClaims};
 pub use evidence::{ATTESTATION_KEY_USAGE, EvidenceError, PEM_LABEL, assemble, verify};
 
 /// Every statement says this, under its signature.
-pub const NOTICE: &str = "This is the word of software, not of certified hardware: root on an HSM's machine can read keys and \
-    forge evidence. Publicly trusted code-signing certificates need certified hardware.";
+pub const NOTICE: &str = "This evidence comes from software, not certified hardware: root on an HSM's machine can read keys and forge \
+ evidence. Publicly trusted code-signing certificates need certified hardware.";

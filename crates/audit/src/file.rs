@@ -98,10 +98,10 @@ impl FileHeader {
     /// [`MalformedLine`].
     pub fn from_line(line: &str) -> Result<Self, MalformedLine> {
         const NOT: MalformedLine =
-            MalformedLine("the first line is not that of an exported audit log");
+            MalformedLine("the first line is not the header of an exported audit log");
         let value: Value = serde_json::from_str(line).map_err(|_| NOT)?;
         if value["strongroom_audit"].as_u64() != Some(FORMAT) {
-            return Err(MalformedLine("it is not an audit log of format 1"));
+            return Err(MalformedLine("unsupported audit log format: expected format 1"));
         }
         let text = |name: &str| value[name].as_str().map(str::to_owned).ok_or(NOT);
         let first = value["first"].as_u64().filter(|first| *first > 0).ok_or(NOT)?;
@@ -149,7 +149,8 @@ impl Record {
     /// # Errors
     /// [`MalformedLine`].
     pub fn from_line(line: &str) -> Result<Self, MalformedLine> {
-        const NOT: MalformedLine = MalformedLine("it is not SEQUENCE KIND HASH BODY");
+        const NOT: MalformedLine =
+            MalformedLine("malformed record: expected SEQUENCE KIND HASH BODY");
         let mut fields = line.split(' ');
         let mut field = || fields.next().ok_or(NOT);
         let (sequence, kind, hash, body) = (field()?, field()?, field()?, field()?);
@@ -159,7 +160,7 @@ impl Record {
         let kind = kind.parse().ok().and_then(RecordKind::from_byte);
         Ok(Self {
             sequence: sequence.parse().map_err(|_| NOT)?,
-            kind: kind.ok_or(MalformedLine("its kind is not known"))?,
+            kind: kind.ok_or(MalformedLine("unknown record kind"))?,
             hash: from_hex(hash).ok_or(NOT)?,
             body: match body {
                 "-" => Vec::new(),

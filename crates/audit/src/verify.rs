@@ -33,7 +33,7 @@ pub enum VerifyError {
         position: u64,
     },
     /// A repeated or early number.
-    #[error("record {position} is out of order: {due} is due there")]
+    #[error("record {position} is out of order: expected record {due}")]
     OutOfOrder {
         /// The number found.
         position: u64,
@@ -41,15 +41,15 @@ pub enum VerifyError {
         due: u64,
     },
     /// A record's hash does not fit the chain.
-    #[error("record {position} was changed, or one before it: the chain does not hold it")]
+    #[error("record {position} was changed, or one before it: its hash does not match")]
     Changed {
         /// The record's number.
         position: u64,
     },
     /// A checkpoint that is not the HSM's, or signs another chain.
     #[error(
-        "the checkpoint at record {position} is not this HSM's signature of this chain: something between \
-         records {after} and {position} was changed"
+        "the checkpoint at record {position} has an invalid signature: something between records {after} and \
+         {position} was changed"
     )]
     Checkpoint {
         /// The record's number.
@@ -64,7 +64,7 @@ pub enum VerifyError {
         position: u64,
     },
     /// The cluster agreed on another chain.
-    #[error("the cluster has agreed on another record {position} of {hsm_id}")]
+    #[error("record {position} of {hsm_id} differs from the one that the cluster recorded")]
     OtherHead {
         /// The record's number.
         position: u64,
@@ -73,7 +73,7 @@ pub enum VerifyError {
     },
     /// A start's count of lost uses differs from the chain's allowance.
     #[error(
-        "record {position} says that {claimed} uses may be lost, and the chain allowed {allowed}"
+        "record {position} reports up to {claimed} lost key uses, but earlier records imply {allowed}"
     )]
     LostUses {
         /// The start.
@@ -150,7 +150,7 @@ impl std::fmt::Display for Finding {
                 write!(f, "{hsm_id}: records {from} to {to} are missing: the cluster knows of them")
             }
             Self::NoFile { hsm_id, to } => {
-                write!(f, "{hsm_id} has a log of {to} records or more, and no file of it is here")
+                write!(f, "no file was given for {hsm_id}, whose log has at least {to} records")
             }
         }
     }
@@ -333,7 +333,7 @@ impl LogVerifier {
             }
             RecordKind::Uses => {
                 let Some(_) = uses::decode(body) else {
-                    return Err(malformed("its block of uses does not decode"));
+                    return Err(malformed("its list of key uses does not decode"));
                 };
                 self.report.uses = self.report.uses.saturating_add(uses::count(body));
             }

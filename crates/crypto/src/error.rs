@@ -9,7 +9,7 @@ use crate::backend::BackendError;
 #[non_exhaustive]
 pub enum Error {
     /// The caller's input has a length that the mechanism or key size can't take.
-    #[error("the data's length does not fit the mechanism and key")]
+    #[error("the data has an invalid length for this mechanism and key")]
     DataLength,
     /// The caller's input has a right length and a wrong value.
     #[error("the data is not valid for the mechanism")]
@@ -18,19 +18,19 @@ pub enum Error {
     #[error("the encrypted data is not valid")]
     EncryptedDataInvalid,
     /// A ciphertext has a length that no encryption gives.
-    #[error("the encrypted data's length is not possible for the mechanism and key")]
+    #[error("the encrypted data has an invalid length for this mechanism and key")]
     EncryptedDataLength,
     /// A wrapped key doesn't unwrap: it was altered, or made with another key or parameter.
     #[error("the wrapped key is not valid")]
     WrappedKeyInvalid,
     /// A wrapped key has a length that no wrapping gives.
-    #[error("the wrapped key's length is not possible for the mechanism and key")]
+    #[error("the wrapped key has an invalid length for this mechanism and key")]
     WrappedKeyLength,
     /// The signature has the right length but doesn't verify.
     #[error("the signature does not verify")]
     SignatureInvalid,
     /// The signature has a length that no signature of this key has.
-    #[error("the signature's length is not possible for the mechanism and key")]
+    #[error("the signature has an invalid length for this mechanism and key")]
     SignatureLength,
     /// The key is of a type or class that the mechanism doesn't take.
     #[error("the key has the wrong type for this mechanism")]

@@ -151,7 +151,7 @@ impl Connection {
         let taken = self.take_approvals(approvals, access);
         let result = match operation {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
-            None => Err(Error::arguments("this HSM does not know the operation")),
+            None => Err(Error::arguments("this HSM does not know the operation: upgrade it")),
         };
         // The state behind the answer must be on disk first, or a crash could take it back.
         let result = self.engine.wait(self.saw).and(result);
@@ -165,7 +165,7 @@ impl Connection {
             Ok(outcome) => (CKR_OK, String::new(), outcome),
             Err(error) => {
                 if matches!(error, Error::Damaged(_) | Error::Bug(_) | Error::SelfTest) {
-                    tracing::error!(%error, peer = %self.channel.peer, "a request failed by the HSM's fault");
+                    tracing::error!(%error, peer = %self.channel.peer, "a request failed with an internal error");
                 }
                 session_objects.clear();
                 retry = error.retry();
@@ -212,9 +212,13 @@ impl Connection {
         match self.level {
             Some(level) if level == api_level => {}
             Some(level) => {
-                return Err(Error::arguments(format!("this connection speaks level {level}")));
+                return Err(Error::arguments(format!(
+                    "expected API level {level} on this connection, but got {api_level}"
+                )));
             }
-            None => return Err(Error::arguments("a connection begins with Hello")),
+            None => {
+                return Err(Error::arguments("the first request on a connection must be Hello"));
+            }
         }
         if !works_while_cut_off(&operation) {
             self.engine.check_contact()?;
@@ -238,7 +242,7 @@ impl Connection {
             Operation::TrustAnchors(_) => self.trust_anchors().map(Some),
             operation if self.client.is_none() => {
                 drop(operation);
-                Err(Error::arguments("attach this connection first"))
+                Err(Error::arguments("send Attach on this connection first"))
             }
             operation => self.run_attached(operation),
         }
@@ -246,7 +250,7 @@ impl Connection {
 
     fn run_attached(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
         if self.conditions.len() > TRANSACTION_RECORDS_MAX {
-            return Err(Error::arguments("a request has at most 16 conditions"));
+            return Err(Error::arguments("a request may have at most 16 conditions"));
         }
         // The vault checks a write's conditions, when it applies the write.
         if !self.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {
@@ -371,7 +375,7 @@ impl Connection {
 
     /// The client that the connection is attached to.
     pub(crate) fn client(&self) -> Result<&Arc<ClientContext>, Error> {
-        self.client.as_ref().ok_or(Error::Bug("no client"))
+        self.client.as_ref().ok_or(Error::Bug("the connection has no client"))
     }
 
     /// Reads the state without a login.

@@ -156,7 +156,11 @@ impl Engine {
     /// While the audit log is full, the HSM serves only the requests that an admin needs to prune it.
     pub fn set_log_full(&self, full: bool) {
         if self.log_full.swap(full, Ordering::AcqRel) != full {
-            tracing::warn!(full, "the audit log has no room, or has room again");
+            tracing::warn!(
+                full,
+                "the audit log {}",
+                if full { "is full" } else { "has room again" }
+            );
         }
     }
 
@@ -183,7 +187,7 @@ impl Engine {
 
     pub(crate) fn note_lost_entry(&self, index: LogIndex) {
         if self.lost.fetch_max(index.0, Ordering::Relaxed) < index.0 {
-            tracing::error!(%index, "a client has seen an entry that the majority has not got");
+            tracing::error!(%index, "changes were lost: a client has seen a log entry that the cluster no longer has");
         }
     }
 
@@ -206,23 +210,25 @@ impl Engine {
         let connected = !self.is_cut_off();
         if connected && let Err(error) = self.merge_partition_logins() {
             tracing::warn!(
-                "the cluster has not yet received the logins from while this HSM was cut off: {error}"
+                "cannot report the logins made while this HSM was cut off; will retry: {error}"
             );
         }
         self.sweep();
         if connected && let Err(error) = self.remask_step(SCANNED_MAX) {
-            tracing::warn!("objects are not yet under the new masking key: {error}");
+            tracing::warn!(
+                "cannot re-encrypt objects with the new masking key; will retry: {error}"
+            );
         }
         if connected {
             if let Err(error) = self.tick_if_needed() {
-                tracing::warn!("the cluster's time is not brought up to date yet: {error}");
+                tracing::warn!("cannot update the cluster's time; will retry: {error}");
             }
             self.release_idle_leases();
             if let Err(error) = self.run_schedules() {
-                tracing::warn!("a record's schedule is not carried out yet: {error}");
+                tracing::warn!("cannot run a scheduled rotation or deletion; will retry: {error}");
             }
             if let Err(error) = self.rotate_due() {
-                tracing::warn!("a key that is due has no new version yet: {error}");
+                tracing::warn!("cannot rotate a key that is due; will retry: {error}");
             }
         }
         let now_ms = (self.clock)();
@@ -277,7 +283,7 @@ impl Engine {
         let passed = *PASSED.get_or_init(|| match strongroom_crypto::self_test() {
             Ok(()) => true,
             Err(error) => {
-                tracing::error!(%error, "the self-test failed: no key is used");
+                tracing::error!(%error, "the self-test failed: all key operations are disabled");
                 false
             }
         });
@@ -293,7 +299,9 @@ impl Engine {
     ) -> Result<Arc<ObjectContent>, Error> {
         if let Some(content) = self.contents.get(object.id) {
             if !content.origin.allows(&object.meta) {
-                return Err(Error::Damaged("an object's record does not match its sealed content"));
+                return Err(Error::Damaged(
+                    "an object's metadata does not match its encrypted content",
+                ));
             }
             return Ok(content);
         }
@@ -331,7 +339,7 @@ impl Engine {
         if !self.is_there(object) {
             return Err(Refusal::no_such_object().into());
         }
-        const MISSING: &str = "an object's masked blob is missing";
+        const MISSING: &str = "an object's encrypted content is missing";
         self.replicator.damaged(MISSING);
         Err(Error::Damaged(MISSING))
     }

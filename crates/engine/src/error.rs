@@ -26,7 +26,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Replication(#[from] ReplicationError),
     /// The cluster's fault: this HSM is behind what the client has seen already.
-    #[error("this HSM has not caught up with your last change: try again, or ask another HSM")]
+    #[error("this HSM has not caught up with your last change: try again, or use another HSM")]
     Behind,
     /// The cluster's fault: this HSM is cut off from the majority. Nothing was done.
     #[error("{0}")]
@@ -46,10 +46,10 @@ pub(crate) enum Error {
     #[error("too many passwords are being checked; try again later")]
     Busy,
     /// Storage's fault: failed logins can't be counted, so none is tried.
-    #[error("failed logins can't be counted on this HSM; ask another one")]
+    #[error("this HSM cannot record failed logins, so it refuses all logins: use another HSM")]
     Counters,
     /// Storage's fault: a sealed record is missing, does not open, or is not what the vault says.
-    #[error("a stored record failed its check: {0}")]
+    #[error("a stored record failed its integrity check: {0}")]
     Damaged(&'static str),
     /// The backend's known-answer tests failed: no key is used.
     #[error("the self-test of the algorithms failed")]

@@ -35,9 +35,7 @@ impl RecordValue for Account {
 impl Account {
     pub(crate) fn read(attempt: &Attempt<'_>) -> error::Result<Self> {
         let missing = || {
-            ApiError::not_found(
-                "this crypto user has no KMS account: `strongroom kms init` makes one",
-            )
+            ApiError::not_found("this crypto user has no KMS account: run `strongroom kms init`")
         };
         Ok(attempt.get::<Self>(ACCOUNT)?.ok_or_else(missing)?.value.clone())
     }
@@ -68,20 +66,20 @@ impl AccountOwner {
     /// Makes the crypto user an account, unless it is this one already.
     pub fn init(&self, id: &str, region: &str) -> Result<(), Error> {
         if id.len() != 12 || !id.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(Error("an account id has 12 digits".to_owned()));
+            return Err(Error(format!("invalid account id {id:?}: expected 12 digits")));
         }
         if !is_word(region, 32, "-") || region != region.to_lowercase() {
-            return Err(Error(
-                "a region's name has lower-case letters, digits and hyphens: eu-central-1"
-                    .to_owned(),
-            ));
+            return Err(Error(format!(
+                "invalid region {region:?}: use lower-case letters, digits and hyphens, as in eu-central-1"
+            )));
         }
         let wanted = Account { id: id.to_owned(), region: region.to_owned() };
         Ok(self.0.run(RecordSource::Fresh, |attempt| match attempt.get::<Account>(ACCOUNT)? {
             None => attempt.put(wanted.put(ACCOUNT, RecordContent::default())),
             Some(known) if known.value == wanted => Ok(()),
             Some(known) => Err(ApiError::invalid(format!(
-                "this crypto user is account {} in {}, and ARNs never change: use another crypto user",
+                "this crypto user already has the KMS account {} in {}, and ARNs never change: use another crypto \
+                 user",
                 known.value.id, known.value.region
             ))),
         })?)
@@ -229,7 +227,7 @@ fn check(
     settings: &AccessKey,
 ) -> error::Result<()> {
     if listener_kind == ListenerKind::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
-        return Err(ApiError::invalid("a user's name has 1 to 64 letters, digits and +=,.@_-"));
+        return Err(ApiError::invalid("the user name must be 1 to 64 letters, digits and +=,.@_-"));
     }
     settings
         .keys

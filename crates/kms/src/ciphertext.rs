@@ -22,7 +22,8 @@ pub(crate) fn context<'a>(input: Input<'a>, member: &str) -> Result<EncryptionCo
         > CONTEXT_BYTES_MAX
     {
         return Err(ApiError::invalid(format!(
-            "{member} is too large: its keys and values, and 4 bytes for each pair, may have {CONTEXT_BYTES_MAX} bytes."
+            "{member} is too large: the limit is {CONTEXT_BYTES_MAX} bytes, counting keys, values and 4 bytes per \
+             pair."
         )));
     }
     Ok(context)

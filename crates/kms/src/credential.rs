@@ -93,7 +93,9 @@ impl AccessKey {
 impl Record<AccessKey> {
     /// Has an HSM decrypt the secret.
     pub(crate) fn unseal(&self, attempt: &Attempt<'_>) -> Result<SecretAccessKey> {
-        let key = self.key(1).ok_or_else(|| internal("an access key's record holds no key"))?;
+        let key = self
+            .key(1)
+            .ok_or_else(|| internal("the access key is damaged: its encryption key is missing"))?;
         let bytes = attempt.salted_decrypt(
             key.handle,
             self.name.clone().into(),
@@ -101,7 +103,7 @@ impl Record<AccessKey> {
         )?;
         String::from_utf8(bytes)
             .map(SecretAccessKey::from)
-            .map_err(|_| internal("an access key's secret is not text"))
+            .map_err(|_| internal("the access key is damaged: its secret is not UTF-8"))
     }
 }
 
@@ -141,7 +143,7 @@ impl Authenticator {
             attempt.settle();
             return refuse(ErrorCode::Throttling, "Rate exceeded");
         }
-        record.ok_or_else(|| internal("a signature verified without a secret"))
+        record.ok_or_else(|| internal("the signature was accepted for an unknown access key"))
     }
 
     /// An access key's record, with its secret.

@@ -111,7 +111,10 @@ pub(crate) fn open_token(token: &str) -> Result<(KeyId, String)> {
         Some((KeyId::parse(parts.next()?)?, parts.next().filter(|id| is_id(id))?.to_owned()))
     };
     open().ok_or_else(|| {
-        ApiError::new(INVALID_GRANT_TOKEN, "This is no token that CreateGrant has returned.")
+        ApiError::new(
+            INVALID_GRANT_TOKEN,
+            "The grant token is invalid: use one that CreateGrant returned.",
+        )
     })
 }
 

@@ -67,7 +67,7 @@ fn outage(gateway: &Gateway, refusal: Option<u64>) -> Option<Problem> {
     });
     let error = result.err()?;
     if gateway.outage.read().unwrap_or_else(PoisonError::into_inner).is_none() {
-        tracing::error!("no HSM serves this gateway: {}", error.message);
+        tracing::error!("the gateway cannot use any HSM: {}", error.message);
     }
     let message = match refusal {
         Some(CKR_PIN_INCORRECT) => {
@@ -76,7 +76,7 @@ fn outage(gateway: &Gateway, refusal: Option<u64>) -> Option<Problem> {
         Some(_) => {
             "the KMS gateway's crypto user is locked: set a new password, and restart the gateway with it"
         }
-        None => "no HSM serves the KMS gateway: its log has the cause",
+        None => "the KMS gateway cannot use any HSM: see its log for the cause",
     };
     Some(Problem::new(Severity::Outage, message))
 }
@@ -86,7 +86,7 @@ fn log_changes(before: &[Problem], now: &[Problem]) {
         tracing::warn!("{}", problem.message);
     }
     if before.iter().any(Problem::is_outage) && !now.iter().any(Problem::is_outage) {
-        tracing::info!("the HSMs serve this gateway again");
+        tracing::info!("the gateway can use the HSMs again");
     }
 }
 

@@ -132,7 +132,7 @@ impl Key {
             (KeyId::parse(record.id()), KeySpec::named(&value.spec), KeyUsage::named(&value.usage))
         else {
             return Err(internal(format!(
-                "A newer gateway made {}: upgrade this one.",
+                "{} was created by a newer gateway: upgrade this gateway.",
                 record.name
             )));
         };

@@ -70,7 +70,8 @@ pub(crate) fn bind(
     path: &Path,
     key: &str,
 ) -> std::result::Result<UnixListener, Error> {
-    status(gateway, key).map_err(|e| Error(format!("the key for Kubernetes: {}", e.message)))?;
+    status(gateway, key)
+        .map_err(|e| Error(format!("cannot use the KMS key for Kubernetes: {}", e.message)))?;
     let bind = || {
         let is_socket = fs::symlink_metadata(path).is_ok_and(|it| it.file_type().is_socket());
         if is_socket
@@ -199,7 +200,7 @@ fn encrypt(
     run(gateway, "Encrypt", Some(key), event, |ctx| {
         if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
             return Err(ApiError::invalid(format!(
-                "The plaintext has 1 to {PLAINTEXT_BYTES_MAX} bytes."
+                "The plaintext must be 1 to {PLAINTEXT_BYTES_MAX} bytes long."
             )));
         }
         let cipher = AuthorizedCipher::for_encryption(ctx)?;

@@ -214,7 +214,12 @@ impl Gateway {
             }
             (Some(front), ..) => front,
             (None, true, "/metrics") => return text(200, self.metrics().to_string()),
-            (None, ..) => return text(404, "this port has /metrics and /ping\n".to_owned()),
+            (None, ..) => {
+                return text(
+                    404,
+                    "not found: this port serves only /metrics and /ping\n".to_owned(),
+                );
+            }
         };
         let mut event =
             RequestEvent { source: from.ip().to_string(), is_plain_http, ..RequestEvent::begin() };
@@ -241,7 +246,7 @@ impl Gateway {
         });
         answered
             .await
-            .unwrap_or_else(|| text(500, "the gateway has a bug; its log has more\n".to_owned()))
+            .unwrap_or_else(|| text(500, "internal error: see the gateway's log\n".to_owned()))
     }
 
     fn respond(
@@ -286,7 +291,7 @@ impl Gateway {
         if let Some(Err(e)) = written {
             metrics.events_lost += 1;
             if metrics.events_lost.is_power_of_two() {
-                tracing::error!(lost = metrics.events_lost, "an event can't be written: {e}");
+                tracing::error!(lost = metrics.events_lost, "cannot write to the event log: {e}");
             }
         }
     }

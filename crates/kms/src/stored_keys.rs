@@ -57,8 +57,8 @@ pub(crate) fn problem(findings: &[PolicyFinding]) -> Option<Problem> {
         format!(" and of {} more keys", others.len())
     };
     let message = format!(
-        "the stored KMS policy of {}{others} would be refused now, or has changed its meaning: `strongroom kms \
-         check-policies` has the details",
+        "the stored KMS policy of {}{others} is invalid or means something else in this version: run `strongroom \
+         kms check-policies`",
         first.key_arn
     );
     Some(Problem::new(Severity::Warning, message))

@@ -62,7 +62,7 @@ pub struct ChainError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChainFault {
     /// The profile has no certificate at this depth, or needs one.
-    #[error("is missing, or one too many")]
+    #[error("is missing, or the chain is too long")]
     Length,
     /// Its issuer is not the subject above it.
     #[error("was issued by another CA")]
@@ -74,7 +74,7 @@ pub enum ChainFault {
     #[error("has a key that is not allowed: {0}")]
     Key(SignatureError),
     /// It has a critical extension that we don't check.
-    #[error("has a critical extension {0} that is not known")]
+    #[error("has the unknown critical extension {0}")]
     CriticalExtension(ObjectIdentifier),
     /// Its X.509 version does not fit its place.
     #[error("is X.509 version {0}, and must be version 3")]
@@ -86,13 +86,13 @@ pub enum ChainFault {
     #[error("has a key usage that does not allow it to sign certificates")]
     CannotIssue,
     /// More CAs follow than its path length allows.
-    #[error("has a path length that allows no CA so far below it")]
+    #[error("has more CAs below it than its path length allows")]
     PathLength,
     /// A CA's certificate is in the place of a leaf.
-    #[error("is a CA's, and must not be")]
+    #[error("is a CA certificate, but must be a leaf")]
     IsCa,
     /// A leaf's key usage lacks digitalSignature.
-    #[error("is not for digital signatures")]
+    #[error("lacks the key usage digitalSignature")]
     CannotSign,
     /// A leaf's extended key usage does not fit.
     #[error("is not for {0}")]
@@ -101,7 +101,7 @@ pub enum ChainFault {
     #[error("does not have the common name {}", .0.escape_default())]
     Name(String),
     /// The name that it is claimed to certify is not of a cluster.
-    #[error("is that of {}, which is no cluster", .0.escape_default())]
+    #[error("names {}, which is not a cluster", .0.escape_default())]
     NoCluster(String),
     /// Its validity has not begun.
     #[error("is not valid before {0}")]

@@ -36,7 +36,7 @@ impl CertificateRequest {
     /// [`MalformedCertificate`], also if its own key has not signed it.
     pub fn from_pem(pem: &str) -> Result<Self, MalformedCertificate> {
         let bad = |problem: String| {
-            MalformedCertificate::new(format!("no certification request: {problem}"))
+            MalformedCertificate::new(format!("not a valid certificate signing request: {problem}"))
         };
         // The second label is Microsoft's and old OpenSSL's.
         let labels = ["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"];
@@ -64,7 +64,7 @@ fn parts(name: &Name) -> Result<Vec<NamePart>, MalformedCertificate> {
         let mut attributes = relative.iter();
         let (Some(attribute), None) = (attributes.next(), attributes.next()) else {
             return Err(MalformedCertificate::new(
-                "a part of the name is several at once".to_owned(),
+                "the name has a multi-valued RDN, which is not supported".to_owned(),
             ));
         };
         let text = AnyRef::from(&attribute.value);

@@ -43,7 +43,7 @@ const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
     /// It is not on the list. Holds its name, with an article.
-    #[error("{0} is not allowed ({ALLOWED} are)")]
+    #[error("{0} is not allowed (allowed: {ALLOWED})")]
     NotAllowed(String),
     /// It is on the list, and wrong.
     #[error("the signature is wrong")]

@@ -58,7 +58,7 @@ pub fn generate_rsa(bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
     .map_err(Error::backend("RSA key generation"))?;
     // aws-lc rounds odd sizes down to a multiple of 128. Ours are such multiples, so the size must match.
     if key.bits() != bits {
-        return Err(Error::Backend("RSA key generation gave another size"));
+        return Err(Error::Backend("the generated RSA key has the wrong size"));
     }
     Ok(Key::RsaPrivate(RsaPrivate::adopt(key)))
 }

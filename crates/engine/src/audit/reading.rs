@@ -86,7 +86,7 @@ impl Connection {
         let status = self.engine.host.audit_standing(false).map_err(refused)?;
         if status.chain_id[..] != request.chain_id {
             return Err(Error::arguments(
-                "the file is from another audit chain of this HSM: export the log again",
+                "the file is not from this HSM's current audit log: export the log again",
             ));
         }
         if request.sequence <= status.before.sequence {
@@ -94,9 +94,13 @@ impl Connection {
         }
         let records = self.engine.host.audit_records(request.sequence, 0).map_err(refused)?;
         let record = records.first().filter(|record| record.sequence == request.sequence);
-        let record = record.ok_or_else(|| Error::arguments("the log has no such record"))?;
+        let record = record.ok_or_else(|| {
+            Error::arguments(format!("the audit log has no record {}", request.sequence))
+        })?;
         if record.kind != RecordKind::Checkpoint || record.hash[..] != request.hash {
-            return Err(Error::arguments("only up to a checkpoint that was exported, by its hash"));
+            return Err(Error::arguments(
+                "cannot prune: the file must end in a checkpoint of this audit log; export it again",
+            ));
         }
         let user = self.login().map(|login| login.user);
         let name = self.read_state(|state| {
@@ -111,7 +115,9 @@ impl Connection {
         let policy = match AuditUses::try_from(request.uses) {
             Ok(AuditUses::Each) => AuditPolicy::Each,
             Ok(AuditUses::Counted) => AuditPolicy::Counted,
-            Err(_) => return Err(Error::arguments("there is no such audit policy")),
+            Err(_) => {
+                return Err(Error::arguments(format!("unknown audit policy {}", request.uses)));
+            }
         };
         self.govern(Command::SetAuditPolicy { policy })?;
         self.engine.follow_audit_policy();

@@ -133,7 +133,7 @@ impl PartitionLogins {
         if logins.len() >= LOGINS_MAX {
             return Err(Error::caller(
                 CKR_FUNCTION_FAILED,
-                "this HSM is cut off, and gives no more logins until it is not",
+                "too many logins while this HSM is cut off from the majority: use another HSM",
             ));
         }
         logins.insert(id, login);
@@ -150,9 +150,12 @@ impl PartitionLogins {
                 count: *count,
             })
             .collect();
-        let counters = self.counters.as_ref().ok_or(Error::Bug("no local counters"))?;
+        let counters = self
+            .counters
+            .as_ref()
+            .ok_or(Error::Bug("this HSM has no file for counting failed logins"))?;
         counters.save(&kept).map_err(|error| {
-            tracing::error!("failed logins can't be counted: {error}");
+            tracing::error!("cannot save the count of failed logins: {error}");
             Error::Counters
         })
     }
@@ -238,7 +241,7 @@ impl Engine {
                 Ok(_) => {}
                 // The client learns at its next request that the login is gone.
                 Err(Error::Refused(refusal)) => {
-                    tracing::info!("a login from while this HSM was cut off ends: {refusal}");
+                    tracing::info!("closing a login made while this HSM was cut off: {refusal}");
                 }
                 Err(error) => return Err(error),
             }

@@ -25,11 +25,9 @@ impl Connection {
     /// C_Login: proves a password, gives a ticket. The connection itself does not change: the client attaches with the
     /// ticket.
     pub(crate) fn log_in(&mut self, login: &Login) -> Result<message::Outcome, Error> {
-        let public_key: [u8; 32] = login
-            .client_public_key
-            .as_slice()
-            .try_into()
-            .map_err(|_| Error::arguments("an Ed25519 public key has 32 bytes"))?;
+        let public_key: [u8; 32] = login.client_public_key.as_slice().try_into().map_err(|_| {
+            Error::arguments("the client's Ed25519 public key must be 32 bytes long")
+        })?;
         let role = requested_role(login.role)?;
         self.check_pin_is_set(role)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &public_key));
@@ -71,7 +69,9 @@ impl Connection {
     pub(crate) fn child_ticket(&mut self, asked: &ChildTicket) -> Result<message::Outcome, Error> {
         let parent = self.login().and(self.claim).ok_or_else(Error::not_logged_in)?;
         if self.read_state(strongroom_vault::State::level) < CHILD_TICKETS {
-            return Err(Error::arguments("tickets for children need `strongroom upgrade --raise`"));
+            return Err(Error::arguments(
+                "cannot share a login with child processes: run `strongroom upgrade --raise` first",
+            ));
         }
         let child = ChildKey::endorsed(asked, &parent.client_key, self.client()?.id)
             .map_err(|error| Error::caller(CKR_SIGNATURE_INVALID, error.to_string()))?;
@@ -209,7 +209,7 @@ pub(crate) fn requested_role(role: i32) -> Result<Role, Error> {
         Ok(message::Role::UnactivatedAdmin) => Ok(Role::UnactivatedAdmin),
         Ok(message::Role::ApplianceUser) => Ok(Role::ApplianceUser),
         Ok(message::Role::Unspecified) | Err(_) => {
-            Err(Error::caller(CKR_USER_TYPE_INVALID, "there is no such role"))
+            Err(Error::caller(CKR_USER_TYPE_INVALID, format!("unknown role {role}")))
         }
     }
 }

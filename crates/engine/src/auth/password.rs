@@ -47,13 +47,13 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
     match personality {
         Personality::CloudHsm => {
             let text = std::str::from_utf8(password)
-                .map_err(|_| Error::caller(CKR_PIN_INVALID, "a password is UTF-8 text"))?;
+                .map_err(|_| Error::caller(CKR_PIN_INVALID, "the password is not valid UTF-8"))?;
             let characters = text.chars().count();
             if !(limits::PASSWORD_CHARS_MIN..=limits::PASSWORD_CHARS_MAX).contains(&characters) {
                 return Err(Error::caller(
                     CKR_PIN_LEN_RANGE,
                     format!(
-                        "a password has {} to {} characters",
+                        "the password must have {} to {} characters",
                         limits::PASSWORD_CHARS_MIN,
                         limits::PASSWORD_CHARS_MAX
                     ),
@@ -71,7 +71,7 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
                 return Err(Error::caller(
                     CKR_PIN_LEN_RANGE,
                     format!(
-                        "a PIN has {} to {} bytes",
+                        "the PIN must have {} to {} bytes",
                         limits::PIN_BYTES_MIN,
                         limits::PIN_BYTES_MAX
                     ),
@@ -213,7 +213,9 @@ impl HashAlgorithm {
                 .name("password".into())
                 .spawn_scoped(scope, on_its_own)
             {
-                Ok(thread) => thread.join().unwrap_or(Err(Error::Bug("a hash panicked"))),
+                Ok(thread) => {
+                    thread.join().unwrap_or(Err(Error::Bug("the password hashing thread panicked")))
+                }
                 Err(_) => self.compute(password, salt),
             }
         })

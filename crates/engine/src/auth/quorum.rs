@@ -31,7 +31,7 @@ impl Connection {
             || (approvals.iter())
                 .any(|approval| approval.signatures.len() > limits::APPROVAL_SIGNATURES_MAX);
         if too_many {
-            return Err(Error::arguments("more approvals than one request can need"));
+            return Err(Error::arguments("the request has too many approvals or signatures"));
         }
         self.approvals.extend(approvals.into_iter().map(|approval| {
             Approval {
@@ -86,9 +86,12 @@ impl Connection {
         let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
             return Ok(None);
         };
-        self.require_personality(Personality::CloudHsm, "a token's keys belong to its one user")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "only CloudHSM clusters support shared keys",
+        )?;
         if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
-            return Err(Error::arguments("a key is shared with at most 1,024 users"));
+            return Err(Error::arguments("a key cannot be shared with more than 1,024 users"));
         }
         let shared = self.read_state(|state| {
             let id = |name: &String| {
@@ -98,13 +101,16 @@ impl Connection {
             let ids = shared_users.iter().map(id);
             ids.collect::<Option<std::collections::BTreeSet<UserId>>>()
         });
-        let shared =
-            shared.ok_or_else(|| Error::arguments("a key is shared with other crypto users"))?;
+        let shared = shared
+            .ok_or_else(|| Error::arguments("a key can be shared only with other crypto users"))?;
         Ok(Some(KeyPermissions { shared, manage_quorum, use_quorum }))
     }
 
     pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {
-        self.require_personality(Personality::CloudHsm, "a token's keys belong to its one user")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "only CloudHSM clusters support shared keys",
+        )?;
         if self.already_done()? {
             return Ok(());
         }
@@ -150,7 +156,10 @@ impl Connection {
         &mut self,
         request: &GenerateQuorumToken,
     ) -> Result<Outcome, Error> {
-        self.require_personality(Personality::CloudHsm, "a token has no quorum")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "only CloudHSM clusters support quorum tokens",
+        )?;
         let approval_data = match self.remembered()? {
             Some(strongroom_vault::Outcome::TokenGenerated(data)) => data,
             Some(_) => return Err(Error::Bug("token")),
@@ -235,7 +244,7 @@ impl Connection {
         if self.already_done()? {
             return Ok(());
         }
-        let key = request.key.ok_or_else(|| Error::arguments("give a key"))?;
+        let key = request.key.ok_or_else(|| Error::arguments("the request has no public key"))?;
         let own = self.view(|state, who| {
             let user = who.user().and_then(|user| state.user(user));
             Ok(user.map(|user| (user.name.clone(), user.role)))
@@ -342,7 +351,7 @@ impl Connection {
                 self.may(&Action::Govern)?;
                 let certificate = request.certificate;
                 if certificate.len() > limits::TRUST_ANCHOR_BYTES_MAX {
-                    return Err(Error::arguments("a trust anchor has at most 6,980 bytes"));
+                    return Err(Error::arguments("the trust anchor is longer than 6,980 bytes"));
                 }
                 let check = self.engine.host.check_trust_anchor(&certificate);
                 check.map_err(|why| Error::caller(CKR_FUNCTION_FAILED, why))?;
@@ -353,7 +362,7 @@ impl Connection {
             strongroom_vault::Outcome::TrustAnchorRegistered(new) => {
                 Ok(self.trust_anchors_of(|reference| reference == new))
             }
-            _ => Err(Error::Bug("trust anchor")),
+            _ => Err(Error::Bug("expected the new trust anchor's reference")),
         }
     }
 
@@ -379,7 +388,7 @@ impl Connection {
         if self.channel.anchor.is_none() {
             return Err(Error::caller(
                 CKR_ACTION_PROHIBITED,
-                "set the enforcement level over a connection that has a client certificate",
+                "cannot set the enforcement level: connect with a client certificate first",
             ));
         }
         self.change(Command::SetMtlsEnforcement { enforced: request.enforced })?;
@@ -401,9 +410,9 @@ impl Connection {
                 None => !state.mtls_enforced(),
             };
             if !certified {
-                Some("this cluster requires a client certificate under a registered trust anchor")
+                Some("this cluster requires a client certificate issued by a registered trust anchor")
             } else if from.is_some_and(|from| !state.lets_in(from)) {
-                Some("the cluster's security group does not let this address in any more")
+                Some("the cluster's security group no longer allows this address")
             } else {
                 None
             }
@@ -428,7 +437,7 @@ fn requested_service(service: i32) -> Result<Service, Error> {
         .ok()
         .and_then(Service::of)
         .filter(|service| *service != Service::Login)
-        .ok_or_else(|| Error::arguments("there is no such service"))
+        .ok_or_else(|| Error::arguments(format!("unknown quorum service {service}")))
 }
 
 pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {
@@ -438,7 +447,7 @@ pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {
 
 fn checked_name(name: &str) -> Result<String, Error> {
     if name.len() > limits::USER_NAME_CHARS_MAX {
-        return Err(Error::arguments("there is no user of this name and role"));
+        return Err(Error::arguments("there is no user with this name and role"));
     }
     Ok(name.to_ascii_lowercase())
 }

@@ -85,11 +85,11 @@ impl ChildKey {
 /// Why a ticket or its proof is not accepted. The caller sees one code for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TicketError {
-    #[error("this cluster did not issue the ticket")]
+    #[error("the login ticket is not from this cluster")]
     Forged,
-    #[error("the ticket's key did not sign this connection")]
+    #[error("the proof of the login ticket is invalid for this connection")]
     WrongProof,
-    #[error("the login's key did not endorse this client and its key")]
+    #[error("the child process's ticket has no valid signature from its parent")]
     NotEndorsed,
 }
 
@@ -128,14 +128,16 @@ impl TicketIssuer {
 
     /// Bytes with their MAC under the newest key.
     pub(crate) fn authenticate(&self, signed: &[u8]) -> Result<Vec<u8>, Error> {
-        let key = self.key(self.0.epoch()).ok_or(Error::Bug("no newest ticket key"))?;
+        let key =
+            self.key(self.0.epoch()).ok_or(Error::Bug("the current ticket key is missing"))?;
         let mac = symmetric::hmac_sha256(key.as_bytes(), signed);
         Ok([signed, &mac].concat())
     }
 
     /// The MAC over a login's challenge, which only this cluster's HSMs can make.
     pub(crate) fn challenge(&self, message: &[u8]) -> Result<[u8; 16], Error> {
-        let key = self.0.ticket(self.0.epoch()).ok_or(Error::Bug("no newest ticket key"))?;
+        let key =
+            self.0.ticket(self.0.epoch()).ok_or(Error::Bug("the current ticket key is missing"))?;
         let key = symmetric::derive(key.as_bytes(), b"strongroom challenge 1");
         let mac = symmetric::hmac_sha256(key.as_bytes(), message);
         mac.first_chunk().copied().ok_or(Error::Bug("MAC"))

@@ -25,13 +25,13 @@ impl Connection {
     pub(crate) fn init_token(&mut self, request: &InitToken) -> Result<(), Error> {
         self.require_personality(
             Personality::Token,
-            "a CloudHSM cluster is initialised by its owner",
+            "a CloudHSM cluster does not support C_InitToken",
         )?;
         if self.already_done()? {
             return Ok(());
         }
         if request.label.len() != LABEL_BYTES {
-            return Err(Error::arguments("a token's label has 32 bytes, blank-padded"));
+            return Err(Error::arguments("the token label must be 32 bytes, padded with blanks"));
         }
         let label = request.label.clone();
         let command = if self.read_state(State::phase) == Phase::Uninitialized {
@@ -53,7 +53,10 @@ impl Connection {
 
     /// C_InitPIN: the SO sets the normal user's PIN.
     pub(crate) fn init_pin(&mut self, request: &InitPin) -> Result<(), Error> {
-        self.require_personality(Personality::Token, "an admin creates users")?;
+        self.require_personality(
+            Personality::Token,
+            "C_InitPIN is not supported: use `cloudhsm-cli user create`",
+        )?;
         if self.already_done()? {
             return Ok(());
         }

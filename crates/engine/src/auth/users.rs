@@ -18,7 +18,10 @@ use crate::error::Error;
 impl Connection {
     /// The first admin's password makes the cluster active.
     pub(crate) fn activate_cluster(&mut self, request: &ActivateCluster) -> Result<(), Error> {
-        self.require_personality(Personality::CloudHsm, "a token is initialised, not activated")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "cannot activate a plain token: call C_InitToken",
+        )?;
         if self.already_done()? {
             return Ok(());
         }
@@ -28,7 +31,10 @@ impl Connection {
     }
 
     pub(crate) fn create_user(&mut self, request: &mut CreateUser) -> Result<(), Error> {
-        self.require_personality(Personality::CloudHsm, "a token has one user, made by C_InitPIN")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "cannot create users on a plain token: call C_InitPIN",
+        )?;
         if self.already_done()? {
             return Ok(());
         }
@@ -36,7 +42,7 @@ impl Connection {
         if !matches!(role, Role::Admin | Role::CryptoUser) {
             return Err(Error::caller(
                 CKR_USER_TYPE_INVALID,
-                "admins and crypto users can be created",
+                "the role must be admin or crypto-user",
             ));
         }
         check_name(&request.user)?;
@@ -49,7 +55,10 @@ impl Connection {
     }
 
     pub(crate) fn delete_user(&mut self, request: &DeleteUser) -> Result<(), Error> {
-        self.require_personality(Personality::CloudHsm, "a token's users go with C_InitToken")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "cannot delete a plain token's users; C_InitToken resets it",
+        )?;
         if self.already_done()? {
             return Ok(());
         }
@@ -72,7 +81,7 @@ impl Connection {
         let Some(old) = &request.old_password else {
             // "C_SetPIN modifies the PIN of the user that is currently logged in", and wants the old
             // one (PKCS#11 2.40, 5.5).
-            self.not(Personality::Token, "give the old PIN")?;
+            self.not(Personality::Token, "the old PIN is required")?;
             self.may_change_credentials(&name, role)?;
             let verifier = self.new_verifier(&request.password)?;
             let (mfa, quorum) = (request.deregister_mfa, request.deregister_quorum);
@@ -213,7 +222,7 @@ fn check_name(name: &str) -> Result<(), Error> {
         Ok(())
     } else {
         Err(Error::arguments(format!(
-            "a user name has 1 to {} letters, digits and _",
+            "the user name must be 1 to {} letters, digits or underscores",
             limits::USER_NAME_CHARS_MAX
         )))
     }

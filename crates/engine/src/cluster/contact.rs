@@ -39,8 +39,8 @@ impl Engine {
         }
         let cause = if self.uses.log().disk_is_full() { "disk full: " } else { "" };
         Err(Error::CutOff(format!(
-            "{cause}this HSM has been cut off from the majority of its cluster for {} s, and may use \
-             keys for {allowed} s (`cloudhsm-cli cluster cut-off-policy set`): ask another HSM",
+            "{cause}this HSM has been cut off from the majority of its cluster for {} s, and may use keys for \
+             only {allowed} s (see `cloudhsm-cli cluster cut-off-policy set`): use another HSM",
             for_.as_secs()
         )))
     }
@@ -49,7 +49,7 @@ impl Engine {
     pub(crate) fn no_change(&self) -> Error {
         if self.uses.log().disk_is_full() {
             return Error::CutOff(
-                "disk full: this HSM uses keys but takes no change. Free some space on its disk"
+                "disk full: this HSM can use keys but accepts no changes. Free some space on its disk"
                     .to_owned(),
             );
         }
@@ -58,9 +58,8 @@ impl Engine {
             None => String::new(),
         };
         Error::CutOff(format!(
-            "this HSM is cut off from the majority of its cluster{leader}: keys can be used, \
-             nothing can be changed. Ask another HSM; if most HSMs are lost for good, \
-             `strongroom recover` goes on with those that are left"
+            "this HSM is cut off from the majority of its cluster{leader}: keys can be used, but nothing can be \
+             changed. Use another HSM; if most HSMs are lost for good, run `strongroom recover`"
         ))
     }
 

@@ -96,7 +96,9 @@ impl Connection {
             Ok(message::JoinPolicy::Automatic) => JoinPolicy::Automatic,
             Ok(message::JoinPolicy::Owner) => JoinPolicy::Owner,
             Ok(message::JoinPolicy::Quorum) => JoinPolicy::Quorum { approvals: request.approvals },
-            Err(_) => return Err(Error::arguments("there is no such join policy")),
+            Err(_) => {
+                return Err(Error::arguments(format!("unknown join policy {}", request.policy)));
+            }
         };
         self.govern(Command::SetJoinPolicy { policy })
     }
@@ -104,7 +106,7 @@ impl Connection {
     pub(crate) fn approve_join(&mut self, request: &ApproveJoin) -> Result<(), Error> {
         let fingerprint = request.fingerprint.as_slice().try_into();
         let fingerprint =
-            fingerprint.map_err(|_| Error::arguments("a fingerprint has 32 bytes"))?;
+            fingerprint.map_err(|_| Error::arguments("the fingerprint must be 32 bytes long"))?;
         self.govern(Command::ApproveJoin { fingerprint })
     }
 
@@ -132,7 +134,7 @@ impl Connection {
     pub(crate) fn set_recovery_keys(&mut self, request: SetRecoveryKeys) -> Result<(), Error> {
         let SetRecoveryKeys { keys, threshold } = request;
         if keys.len() > strongroom_vault::limits::RECOVERY_KEYS_MAX {
-            return Err(Error::arguments("too many recovery keys"));
+            return Err(Error::arguments("too many recovery keys: the limit is 20"));
         }
         for key in &keys {
             self.engine.host.check_recovery_key(key).map_err(Error::arguments)?;
@@ -156,7 +158,7 @@ impl Connection {
         }
         self.may(&Action::Govern)?;
         if request.signed_certificate.len() > strongroom_wire::limits::CERTIFICATE_BYTES_MAX {
-            return Err(Error::arguments("the certificate is too long"));
+            return Err(Error::arguments("the certificate is longer than 20,000 bytes"));
         }
         let (cluster_certificate, generation) =
             self.engine.host.check_certificate(&request.signed_certificate).map_err(refused)?;
@@ -228,8 +230,8 @@ fn warnings(
     let mut warnings = Vec::new();
     if lost {
         warnings.push(
-            "clients have seen a newer state than the cluster has: it was recovered from fewer \
-             HSMs, or put back to an older state"
+            "changes were lost: clients have seen a newer state than the cluster has. It was recovered or rolled \
+             back"
                 .to_owned(),
         );
     }
@@ -241,8 +243,8 @@ fn warnings(
     }
     if state.cluster_key_compromised() {
         warnings.push(
-            "an HSM was removed without proof that it destroyed its secrets: sign the new cluster \
-             key (`cluster csr`, `cluster install-certificate`), or clients can be deceived"
+            "an HSM was removed without proof that it destroyed its secrets, so it could impersonate the cluster: \
+             certify the new cluster key (`cluster csr`, `cluster install-certificate`)"
                 .to_owned(),
         );
     }
@@ -259,17 +261,18 @@ fn warnings(
     }
     match serving(state).count() {
         1 if of_owner => {
-            warnings.push("one HSM: its keys are lost with its disk".to_owned());
+            warnings.push("only one HSM: if its disk fails, the keys are lost".to_owned());
         }
         2 if state.members().all(|member| !member.witness) => {
-            warnings.push("two HSMs and no witness: changes need both".to_owned());
+            warnings
+                .push("two HSMs and no witness: if one fails, nothing can be changed".to_owned());
         }
         _ => {}
     }
     let known = |node: NodeId| standings.iter().any(|status| status.node == node);
     if !standings.is_empty() {
         for member in state.members().filter(|member| !known(member.node)) {
-            warnings.push(format!("{} has no part in agreement", member.hsm_id));
+            warnings.push(format!("{} is not taking part in replication", member.hsm_id));
         }
     }
     warnings

@@ -48,7 +48,7 @@ pub trait EngineEnvironment: Send + Sync {
     /// # Errors
     /// The reason, for the user.
     fn attest(&self, _claims: strongroom_attestation::KeyClaims) -> Result<Vec<u8>, String> {
-        Err("this HSM has no key to sign evidence with".to_owned())
+        Err("this HSM has no attestation key".to_owned())
     }
 
     /// The status of this HSM's audit log. With `sign`, it first signs the new records.
@@ -79,7 +79,7 @@ pub trait EngineEnvironment: Send + Sync {
     }
 }
 
-const NO_LOG: &str = "this HSM keeps no audit log that could be read";
+const NO_LOG: &str = "this HSM has no audit log";
 
 /// One member's Raft role and lag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +122,7 @@ pub trait LocalCounters: Send + Sync {
 /// The host of an HSM without a cluster.
 pub(crate) struct StandaloneEnvironment;
 
-const ALONE: &str = "this HSM has no cluster key of an owner";
+const ALONE: &str = "this HSM is standalone and has no cluster key";
 
 impl EngineEnvironment for StandaloneEnvironment {
     fn csr(&self) -> Result<(String, u64), String> {

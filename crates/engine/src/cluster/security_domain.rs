@@ -131,7 +131,7 @@ fn holder_key(spki: &[u8]) -> Result<Key, Error> {
             && spki.len() <= HOLDER_KEY_BYTES_MAX
     });
     key.ok_or_else(|| {
-        Error::arguments("a key holder's key is an RSA public key of 2048 to 4096 bits")
+        Error::arguments("a key holder's key must be an RSA public key of 2048 to 4096 bits")
     })
 }
 

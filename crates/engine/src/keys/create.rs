@@ -49,7 +49,7 @@ impl Connection {
             return object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let key_type = draft.meta.key_type.ok_or(Error::Bug("key type"))?;
+        let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let length = material::value_length(key_type, &mut draft.given)?;
         self.engine.self_tested()?;
         let key = strongroom_crypto::generate_secret(material::stored_type(key_type), length)?;
@@ -80,7 +80,7 @@ impl Connection {
             return object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let key_type = draft.meta.key_type.ok_or(Error::Bug("key type"))?;
+        let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let length = material::value_length(key_type, &mut draft.given)?;
         if !(strongroom_crypto::mechanism::DERIVED_BYTES_MIN..=material::SECRET_BYTES_MAX)
             .contains(&length)
@@ -131,7 +131,8 @@ impl Connection {
         // All generators check the pair's consistency.
         let private_key =
             self.generate_private(mechanism, &mut public.given, &mut private.given)?;
-        let public_key = private_key.public_key().ok_or(Error::Bug("no public half"))?;
+        let public_key =
+            private_key.public_key().ok_or(Error::Bug("the private key has no public key"))?;
         let made =
             self.make(vec![generated(public, public_key), generated(private, private_key)])?;
         pair_reply(&made)
@@ -185,12 +186,12 @@ impl Connection {
                 if !same {
                     return Err(Error::caller(
                         CKR_TEMPLATE_INCONSISTENT,
-                        "the templates say different CKA_PARAMETER_SETs",
+                        "CKA_PARAMETER_SET differs between the two templates",
                     ));
                 }
                 strongroom_crypto::generate_scheme(scheme)?
             }
-            _ => return Err(Error::Bug("pair mechanism")),
+            _ => return Err(Error::Bug("the mechanism does not generate key pairs")),
         })
     }
 
@@ -240,7 +241,7 @@ impl Connection {
         given: Option<&message::Mechanism>,
         function: u64,
     ) -> Result<&'static Mechanism, Error> {
-        let given = given.ok_or_else(|| Error::arguments("give a mechanism"))?;
+        let given = given.ok_or_else(|| Error::arguments("the request has no mechanism"))?;
         let mechanism = mechanism::find(given.kind)
             .filter(|found| self.offered(found) & function != 0)
             .ok_or_else(operations::mechanism_invalid)?;
@@ -287,7 +288,7 @@ impl Connection {
                 None => {
                     return Err(Error::caller(
                         CKR_FUNCTION_FAILED,
-                        "this pair was made, and its session half was lost with an HSM",
+                        "the key pair was created, but its session key was lost when an HSM failed",
                     ));
                 }
             }
@@ -308,7 +309,7 @@ impl Connection {
         let given = content.attributes.iter().filter(|attribute| attribute.kind != ENCAPSULATED);
         let made =
             self.make(vec![PendingObject { meta, key, attributes: given.cloned().collect() }])?;
-        made.first().copied().ok_or(Error::Bug("one handle expected"))
+        made.first().copied().ok_or(Error::Bug("expected one handle"))
     }
 
     /// Makes objects: all or none. Handles come in the order of the objects.
@@ -403,7 +404,7 @@ impl Connection {
         {
             return Err(Error::caller(
                 CKR_TEMPLATE_INCONSISTENT,
-                "CKK_DES2 is too weak a key type",
+                "cannot create a CKK_DES2 key: the key type is too weak",
             ));
         }
         let short = |new: &PendingObject| {
@@ -427,7 +428,7 @@ fn generate_rsa(given: &mut Vec<Attribute>, weak_too: bool) -> Result<Key, Error
     let exponent = template::require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
     let invalid = || {
         let least = if weak_too { "3" } else { "65537" };
-        let message = format!("CKA_PUBLIC_EXPONENT is odd and {least} or more");
+        let message = format!("CKA_PUBLIC_EXPONENT must be odd and at least {least}");
         Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, message)
     };
     let zeros = exponent.iter().take_while(|byte| **byte == 0).count();
@@ -482,7 +483,7 @@ fn interleave(
 pub(crate) fn object_reply(made: &[Handle]) -> Result<message::Outcome, Error> {
     match made {
         [handle] => Ok(message::Outcome::Object(ObjectReply { handle: handle.0 })),
-        _ => Err(Error::Bug("one handle expected")),
+        _ => Err(Error::Bug("expected one handle")),
     }
 }
 
@@ -492,7 +493,7 @@ fn pair_reply(made: &[Handle]) -> Result<message::Outcome, Error> {
             public_handle: public.0,
             private_handle: private.0,
         })),
-        _ => Err(Error::Bug("two handles expected")),
+        _ => Err(Error::Bug("expected two handles")),
     }
 }
 

@@ -187,7 +187,7 @@ impl Engine {
             if (idle || self.is_draining())
                 && let Err(error) = lease.give_back(self)
             {
-                tracing::warn!(handle = %lease.handle, %error, "a key's leased uses could not be returned, and count as used");
+                tracing::warn!(handle = %lease.handle, %error, "cannot release a key's reserved uses; they count against its limit");
             }
         }
         let state = self.replicator.state().read();

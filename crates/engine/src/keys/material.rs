@@ -156,7 +156,7 @@ fn pq_private(key_type: Option<u64>, given: &mut Vec<Attribute>) -> Result<Key, 
         && !value.is_empty()
         && key.scheme_expanded().is_none_or(|expanded| !expanded.ct_eq(&value))
     {
-        return Err(inconsistent("CKA_VALUE is not the key of CKA_SEED"));
+        return Err(inconsistent("CKA_VALUE does not match CKA_SEED"));
     }
     Ok(key)
 }
@@ -172,7 +172,10 @@ pub(crate) fn parameter_set(
     let set = require(given, CKA_PARAMETER_SET, "CKA_PARAMETER_SET")?;
     let set = ulong(&set, "CKA_PARAMETER_SET")?;
     key_type.and_then(|key_type| Scheme::from_parameter_set(key_type, set)).ok_or_else(|| {
-        Error::caller(CKR_PARAMETER_SET_NOT_SUPPORTED, "CKA_PARAMETER_SET is not known")
+        Error::caller(
+            CKR_PARAMETER_SET_NOT_SUPPORTED,
+            format!("CKA_PARAMETER_SET {set} is not supported"),
+        )
     })
 }
 
@@ -209,13 +212,13 @@ pub(crate) fn unwrapped(
             if let Some(length) = take(given, CKA_VALUE_LEN)
                 && ulong(&length, "CKA_VALUE_LEN")? != bytes.len() as u64
             {
-                return Err(inconsistent("CKA_VALUE_LEN is not the wrapped key's length"));
+                return Err(inconsistent("CKA_VALUE_LEN does not match the wrapped key's length"));
             }
             Key::from_secret(stored_type(key_type), bytes.into_plain()).map_err(|error| match error
             {
                 strongroom_crypto::Error::KeySize => Error::caller(
                     CKR_WRAPPED_KEY_LEN_RANGE,
-                    "the wrapped key has a length that its type does not have",
+                    "the wrapped key's length is invalid for its key type",
                 ),
                 _ => invalid(),
             })
@@ -231,7 +234,7 @@ pub(crate) fn unwrapped(
             }
             Ok(key)
         }
-        _ => Err(inconsistent("secret and private keys can be unwrapped")),
+        _ => Err(inconsistent("only secret and private keys can be unwrapped")),
     }
 }
 
@@ -293,9 +296,9 @@ pub(crate) fn value_length(key_type: u64, given: &mut Vec<Attribute>) -> Result<
     };
     let length = usize::try_from(ulong(&length, "CKA_VALUE_LEN")?).unwrap_or(usize::MAX);
     match fixed {
-        Some(fixed) if fixed != length => {
-            Err(inconsistent("CKA_VALUE_LEN is not the length of this key type"))
-        }
+        Some(fixed) if fixed != length => Err(inconsistent(format!(
+            "CKA_VALUE_LEN must be {fixed} for this key type, not {length}"
+        ))),
         _ => Ok(length),
     }
 }
@@ -309,7 +312,7 @@ pub(crate) fn curve(params: &[u8]) -> Result<Curve, Error> {
 }
 
 fn curve_unknown() -> Error {
-    Error::caller(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS is not the name of a known curve")
+    Error::caller(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS does not name a supported curve")
 }
 
 fn bare_point(value: &[u8], curve: Curve) -> Result<&[u8], Error> {

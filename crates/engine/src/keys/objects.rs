@@ -103,7 +103,7 @@ impl Connection {
     pub(crate) fn get_attributes(&mut self, request: &GetAttributes) -> Result<Outcome, Error> {
         if request.kinds.len() > limits::ATTRIBUTE_TYPES_MAX {
             return Err(Error::arguments(format!(
-                "ask for at most {} attributes at once",
+                "cannot read more than {} attributes at once",
                 limits::ATTRIBUTE_TYPES_MAX
             )));
         }
@@ -135,7 +135,7 @@ impl Connection {
             bytes += value.len();
             attributes.push(AttributeReply { kind: *kind, status, value });
             if bytes > limits::ATTRIBUTES_READ_BYTES_MAX {
-                return Err(Error::arguments("ask for fewer attributes at once"));
+                return Err(Error::arguments("the attributes are too large: read fewer at once"));
             }
         }
         Ok(Outcome::Attributes(AttributesReply { attributes }))
@@ -180,7 +180,7 @@ impl Connection {
                     {
                         return Err(Error::caller(
                             CKR_TEMPLATE_INCONSISTENT,
-                            "CKA_TOKEN can't be true and something else",
+                            "the template gives CKA_TOKEN two different values",
                         ));
                     }
                     return self.keep(&session, template).map(Some);
@@ -222,7 +222,7 @@ impl Connection {
         if self.client()?.objects.replace(session, after) {
             Ok(())
         } else {
-            Err(Error::caller(CKR_FUNCTION_FAILED, "the object changed meanwhile; try again"))
+            Err(Error::caller(CKR_FUNCTION_FAILED, "another request changed the object; try again"))
         }
     }
 
@@ -251,14 +251,14 @@ impl Connection {
         if !session.object.meta.flags.contains(AttributeFlags::MODIFIABLE) {
             return Err(Error::caller(
                 CKR_ACTION_PROHIBITED,
-                "the object's CKA_MODIFIABLE is false: it does not change",
+                "cannot change the object: its CKA_MODIFIABLE is false",
             ));
         }
         meta.flags.set(AttributeFlags::TOKEN, true);
         // Another HSM may have made it, which does not show in the object that the client restored.
         let made = match self.made_before(&[&meta])?.as_deref() {
             Some(&[made]) => made,
-            Some(_) => return Err(Error::Bug("one handle expected")),
+            Some(_) => return Err(Error::Bug("expected one handle")),
             None => {
                 self.may_create(&meta)?;
                 self.make_of(meta, &session.content)?

@@ -91,7 +91,7 @@ impl Connection {
         let keys: usize = puts.iter().map(|put| put.add.len()).sum();
         if keys > OBJECTS_PER_ENTRY_MAX || puts.len() + deletes.len() > TRANSACTION_RECORDS_MAX {
             return Err(Error::arguments(
-                "a transaction changes at most 16 records and makes at most 4 keys",
+                "a transaction may change at most 16 records and create at most 4 keys",
             ));
         }
         let conditions =
@@ -134,7 +134,7 @@ impl Connection {
             _ => {
                 return Err(Error::caller(
                     CKR_ACTION_PROHIBITED,
-                    "a record takes only modifiable session keys",
+                    "only modifiable session keys can be added to a record",
                 ));
             }
         };

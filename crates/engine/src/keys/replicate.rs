@@ -107,7 +107,10 @@ opaque!(ReplicationPayload, KeyBody, UserBody);
 
 impl Connection {
     pub(crate) fn masking_keys(&mut self) -> Result<message::Outcome, Error> {
-        self.require_personality(Personality::CloudHsm, "a token has no clones")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "only CloudHSM clusters support replication",
+        )?;
         self.view(|_, who| who.user().map(drop).ok_or_else(Error::not_logged_in))?;
         let (domain, cluster_id) =
             self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
@@ -120,7 +123,10 @@ impl Connection {
         &mut self,
         request: &ExtractMasked,
     ) -> Result<message::Outcome, Error> {
-        self.require_personality(Personality::CloudHsm, "a token has no clones")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "only CloudHSM clusters support replication",
+        )?;
         let result = self.extracted(request);
         if self.login().is_some() {
             self.event(ChangeRecord {
@@ -187,14 +193,12 @@ impl Connection {
         self.view(|state, who| {
             state.authorise(who, &Action::ManageUsers)?;
             let user = state.user_by_name(&request.user).filter(|user| user.role == role);
-            let unknown = || Error::arguments("there is no user of this name and role");
+            let unknown = || Error::arguments("there is no user with this name and role");
             // The destination gives its own number, and counts failures and epochs itself.
             let User { name, role, verifier, signer, id: _, failures: _, epoch: _ } =
                 user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
-                Error::arguments(
-                    "this user has no password and can't be replicated: every cluster has its own",
-                )
+                Error::arguments("cannot replicate a built-in user that has no password")
             })?;
             let Signer { public_key, mfa, quorum } =
                 signer.unwrap_or(Signer { public_key: Vec::new(), mfa: false, quorum: false });
@@ -214,7 +218,10 @@ impl Connection {
         &mut self,
         request: &InsertMasked,
     ) -> Result<Option<message::Outcome>, Error> {
-        self.require_personality(Personality::CloudHsm, "a token has no clones")?;
+        self.require_personality(
+            Personality::CloudHsm,
+            "only CloudHSM clusters support replication",
+        )?;
         match self.remembered()? {
             Some(Outcome::Created(made)) => {
                 return crate::keys::create::object_reply(&made).map(Some);
@@ -235,12 +242,12 @@ impl Connection {
         match (body.key, body.user) {
             (Some(key), None) => self.insert_key(&domain, key).map(Some),
             (None, Some(user)) => self.insert_user(&user).map(|()| None),
-            _ => Err(Error::Damaged("a parcel holds a key or a user")),
+            _ => Err(Error::Damaged("the replicated data holds neither a key nor a user")),
         }
     }
 
     fn insert_key(&mut self, domain: &[u8; 16], body: KeyBody) -> Result<message::Outcome, Error> {
-        const DAMAGED: Error = Error::Damaged("a parcel's key is malformed");
+        const DAMAGED: Error = Error::Damaged("the replicated key is malformed");
         let id = ObjectId::from_slice(&body.id).ok_or(DAMAGED)?;
         let meta: ObjectMetadata = codec::decode_meta(&body.meta).map_err(|_| DAMAGED)?;
         let content: ObjectContent = mask::decode(body.content.ok_or(DAMAGED)?)?;
@@ -276,7 +283,7 @@ impl Connection {
             Outcome::Created(made) if made.len() == 1 => {
                 Ok(message::Outcome::Object(ObjectReply { handle: made[0].0 }))
             }
-            _ => Err(Error::Bug("a replicated key")),
+            _ => Err(Error::Bug("expected one handle for the replicated key")),
         }
     }
 
@@ -333,8 +340,8 @@ impl mask::ObjectMasker {
         let (&epoch, fingerprint) = common.ok_or_else(|| {
             Error::caller(
                 CKR_KEY_NOT_WRAPPABLE,
-                "The clusters have no masking key in common: neither was made from a backup of the other, \
-                 or one has new keys since an HSM left it. Wrap the key instead",
+                "The clusters have no masking key in common: neither was created from a backup of the other, or \
+                 one replaced its keys when an HSM left. Wrap the key instead",
             )
         })?;
         let mut salt = [0; SALT_BYTES];

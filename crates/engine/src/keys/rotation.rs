@@ -34,7 +34,7 @@ impl Connection {
             }
             None => {
                 let VisibleObject::Token(object) = self.object(Handle(request.handle))? else {
-                    return Err(Error::arguments("a session key has no versions"));
+                    return Err(Error::arguments("cannot rotate a session key: use a token key"));
                 };
                 // The vault checks this again, and more.
                 self.may(&Action::Own(&object))?;
@@ -131,7 +131,7 @@ impl Engine {
         let Some(object) = due else { return Ok(()) };
         let keys = self.successors(&object)?;
         self.propose_own(Command::RotateKeys { keys })?;
-        tracing::info!(handle = %object.handle, "a key has a new version");
+        tracing::info!(handle = %object.handle, "rotated a key");
         Ok(())
     }
 
@@ -141,7 +141,9 @@ impl Engine {
         let content = self.content(&domain, object)?;
         let old = content.key()?;
         if !matches!(object.meta.class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
-            return Err(Error::arguments("rotate the private key: the public one goes with it"));
+            return Err(Error::arguments(
+                "cannot rotate this object: name a secret key or a private key",
+            ));
         }
         self.self_tested()?;
         let key = generate_like(old)?;
@@ -212,13 +214,15 @@ fn generate_like(old: &Key) -> Result<Key, Error> {
             strongroom_crypto::generate_secret(key_type, old.to_stored().len())?
         }
         KeyKind::RsaPrivate => {
-            let exponent = old.rsa_public_exponent().ok_or(Error::Bug("no public exponent"))?;
+            let exponent = old
+                .rsa_public_exponent()
+                .ok_or(Error::Bug("the RSA key has no public exponent"))?;
             strongroom_crypto::generate_rsa(old.size_bits(), &exponent)?
         }
         KeyKind::EcPrivate(curve) => strongroom_crypto::generate_ec(curve)?,
         KeyKind::SchemePrivate(scheme) => strongroom_crypto::generate_scheme(scheme)?,
         KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => {
-            return Err(Error::Bug("a public key is made with its private one"));
+            return Err(Error::Bug("cannot generate a public key alone"));
         }
     })
 }
@@ -236,6 +240,10 @@ fn generator(old: &Object) -> Result<u64, Error> {
         row.offers(function) && row.key_type.is_some() && row.key_type == old.meta.key_type
     };
     MECHANISMS.iter().find(makes).map(|row| row.number).ok_or_else(|| {
-        Refusal::new(CKR_KEY_TYPE_INCONSISTENT, "no key of this type is made in the HSM").into()
+        Refusal::new(
+            CKR_KEY_TYPE_INCONSISTENT,
+            "cannot rotate the key: the HSM cannot generate its type",
+        )
+        .into()
     })
 }

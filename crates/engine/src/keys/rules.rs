@@ -106,8 +106,11 @@ fn change_of(request: SetKeyRules) -> Result<RulesChange, Error> {
 
 /// `10.0.0.0/8`, or an address alone.
 pub(crate) fn network(text: &str) -> Result<Network, Error> {
-    let unclear =
-        || Error::arguments("a network is an address and a prefix length, such as 10.0.0.0/8");
+    let unclear = || {
+        Error::arguments(format!(
+            "invalid network {text:.64}: expected CIDR notation, such as 10.0.0.0/8"
+        ))
+    };
     let (address, prefix) = match text.split_once('/') {
         Some((address, prefix)) => (address, Some(prefix)),
         None => (text, None),

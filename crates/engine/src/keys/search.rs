@@ -64,7 +64,7 @@ impl Connection {
         let after = Handle(request.after);
         if request.kinds.len() > limits::FOUND_KINDS_MAX {
             let most = limits::FOUND_KINDS_MAX;
-            return Err(Error::arguments(format!("a search brings at most {most} attributes")));
+            return Err(Error::arguments(format!("a search may return at most {most} attributes")));
         }
         if after == Handle(0) || !request.kinds.is_empty() {
             // A search must miss nothing, and the client may cache its page, so start with a read barrier.

@@ -15,7 +15,7 @@ pub(crate) fn attributes(template: Option<Template>) -> Result<Vec<Attribute>, E
     let mut template = template.unwrap_or_default().attributes;
     if template.len() > limits::TEMPLATE_ATTRIBUTES_MAX {
         return Err(Error::arguments(format!(
-            "a template has at most {} attributes",
+            "the template has more than {} attributes",
             limits::TEMPLATE_ATTRIBUTES_MAX
         )));
     }
@@ -31,7 +31,7 @@ pub(crate) fn attributes(template: Option<Template>) -> Result<Vec<Attribute>, E
             if attribute.value.len() > bytes_max {
                 return Err(Error::caller(
                     CKR_ATTRIBUTE_VALUE_INVALID,
-                    format!("attribute {:#x} has at most {bytes_max} bytes", attribute.kind),
+                    format!("attribute {:#x} is longer than {bytes_max} bytes", attribute.kind),
                 ));
             }
             let value = std::mem::take(&mut attribute.value);

@@ -140,7 +140,8 @@ impl ObjectMasker {
         strongroom_crypto::random(&mut nonce)?;
         let associated = associated(domain, id, content.origin.class, content.origin.key_type);
         let epoch = self.0.epoch();
-        let key = self.key(epoch, domain, id)?.ok_or(Error::Bug("no newest masking key"))?;
+        let key =
+            self.key(epoch, domain, id)?.ok_or(Error::Bug("the current masking key is missing"))?;
         let sealed = key.seal(nonce, &associated, &body);
         let mut blob = Vec::with_capacity(1 + EPOCH_BYTES + NONCE_BYTES + sealed.len());
         blob.push(FORMAT);
@@ -161,17 +162,18 @@ impl ObjectMasker {
         meta: &ObjectMetadata,
         blob: &[u8],
     ) -> Result<Arc<ObjectContent>, Error> {
-        let damaged = || Error::Damaged("a masked object does not open");
+        let damaged = || Error::Damaged("cannot decrypt a stored object");
         let (epoch, rest) = epoch_of(blob).ok_or_else(damaged)?;
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(damaged)?;
         let key = self.key(epoch, domain, id)?;
-        let key =
-            key.ok_or(Error::Damaged("this HSM lacks the masking key of an object's epoch"))?;
+        let key = key.ok_or(Error::Damaged("this HSM lacks the key that encrypts an object"))?;
         let associated = associated(domain, id, meta.class, meta.key_type);
         let body = key.open(*nonce, &associated, sealed).map_err(|_| damaged())?;
         let content = decode(MaskedPayload::decode(body.as_bytes()).map_err(|_| damaged())?)?;
         if !content.origin.allows(meta) {
-            return Err(Error::Damaged("an object's record does not match its sealed content"));
+            return Err(Error::Damaged(
+                "an object's metadata does not match its encrypted content",
+            ));
         }
         Ok(Arc::new(content))
     }
@@ -252,7 +254,7 @@ pub(crate) fn decode(mut body: MaskedPayload) -> Result<ObjectContent, Error> {
 }
 
 fn decode_key(key: &BodyKey) -> Result<Key, Error> {
-    let damaged = || Error::Damaged("a masked key has an unknown form");
+    let damaged = || Error::Damaged("a stored key has an unknown format");
     let curve = || Curve::from_params(&key.curve).ok_or_else(damaged);
     let scheme = || Scheme::from_name(&key.scheme).ok_or_else(damaged);
     let kind = match key.form {

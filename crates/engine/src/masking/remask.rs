@@ -129,7 +129,10 @@ impl Engine {
             let content = match self.masking.unmask(&domain, object.id, &object.meta, &blob) {
                 Ok(content) => content,
                 Err(error) => {
-                    tracing::error!(handle = object.handle.0, "can't be masked again: {error}");
+                    tracing::error!(
+                        handle = object.handle.0,
+                        "cannot re-encrypt an object: {error}"
+                    );
                     progress.stuck = true;
                     continue;
                 }

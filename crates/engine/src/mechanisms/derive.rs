@@ -61,7 +61,7 @@ impl Connection {
         }
         self.may_create(&draft.meta)?;
         let attributes::ObjectDraft { mut meta, given: mut attributes } = draft;
-        let key_type = meta.key_type.ok_or(Error::Bug("key type"))?;
+        let key_type = meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let fixed = strongroom_crypto::fixed_length(key_type);
         let length = match template::take(&mut attributes, CKA_VALUE_LEN) {
             Some(length) => Some(template::ulong(&length, "CKA_VALUE_LEN")?),
@@ -167,12 +167,12 @@ fn with_bare_point<'a>(params: Params<'a>, key: &Key) -> Result<Params<'a>, Erro
     match (params, key.kind()) {
         (Params::Agreement { kdf, shared_info, peer }, KeyKind::SchemePrivate(scheme)) => {
             let peer = der::bare(peer, &[scheme.public_bytes()])
-                .ok_or_else(|| Error::parameter("the public data is not a key on this curve"))?;
+                .ok_or_else(|| Error::parameter("pPublicData is not a public key on this curve"))?;
             Ok(Params::Agreement { kdf, shared_info, peer })
         }
         (Params::Agreement { kdf, shared_info, peer }, KeyKind::EcPrivate(curve)) => {
             let peer = der::ec_point(peer, curve.field_bytes())
-                .ok_or_else(|| Error::parameter("the public data is not a point on this curve"))?;
+                .ok_or_else(|| Error::parameter("pPublicData is not a point on this curve"))?;
             Ok(Params::Agreement { kdf, shared_info, peer })
         }
         (params, _) => Ok(params),

@@ -51,7 +51,7 @@ impl Connection {
     /// The answer to a request that has run and is sent again, because its answer was lost on the way. The
     /// ciphertext can't be made again, so the new key keeps it.
     fn encapsulated_before(&mut self, made: &[Handle]) -> Result<Outcome, Error> {
-        let [handle] = made else { return Err(Error::Bug("one handle expected")) };
+        let [handle] = made else { return Err(Error::Bug("expected one handle")) };
         let content = self.object(*handle)?.content(self)?;
         let ciphertext = content
             .given(ENCAPSULATED)
@@ -123,12 +123,12 @@ impl Connection {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         secret.truncate(length);
-        let key_type = meta.key_type.ok_or(Error::Bug("key type"))?;
+        let key_type = meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
         create::describe(&mut meta, &key);
         let kept = ciphertext.map(|bytes| Attribute { kind: ENCAPSULATED, value: bytes.to_vec() });
         attributes.extend(kept);
         let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
-        made.first().map(|handle| handle.0).ok_or(Error::Bug("one handle expected"))
+        made.first().map(|handle| handle.0).ok_or(Error::Bug("expected one handle"))
     }
 }

@@ -51,7 +51,10 @@ pub(crate) const ENCRYPT: KeyFunction = purpose(CKF_ENCRYPT, AttributeFlags::ENC
 pub(crate) const DECRYPT: KeyFunction = purpose(CKF_DECRYPT, AttributeFlags::DECRYPT);
 
 pub(crate) fn mechanism_invalid() -> Error {
-    Error::caller(CKR_MECHANISM_INVALID, "the HSM does not have this mechanism for this function")
+    Error::caller(
+        CKR_MECHANISM_INVALID,
+        "the HSM does not support this mechanism for this function",
+    )
 }
 
 impl Connection {
@@ -99,7 +102,7 @@ impl Connection {
         if self.engine.identity.fips_mode && 8 * hash.len() < wanted {
             return Err(Error::caller(
                 CKR_MECHANISM_INVALID,
-                "the digest's security strength is weaker than the key's",
+                "FIPS mode: the digest's security strength is weaker than the key's",
             ));
         }
         Ok(())
@@ -216,7 +219,7 @@ impl Connection {
         let bytes = request.bytes as usize;
         if bytes > limits::RANDOM_BYTES_MAX {
             return Err(Error::arguments(format!(
-                "ask for at most {} random bytes at once",
+                "cannot generate more than {} random bytes at once",
                 limits::RANDOM_BYTES_MAX
             )));
         }
@@ -236,7 +239,8 @@ impl Connection {
         handle: u64,
         mechanism: Option<&message::Mechanism>,
     ) -> Result<(&'static Mechanism, Arc<ObjectContent>), Error> {
-        let mechanism = mechanism.ok_or_else(|| Error::arguments("give a mechanism"))?;
+        let mechanism =
+            mechanism.ok_or_else(|| Error::arguments("the request has no mechanism"))?;
         let mechanism = mechanism::find(mechanism.kind)
             .filter(|found| self.offered(found) & purpose.function != 0)
             .ok_or_else(mechanism_invalid)?;
@@ -351,13 +355,13 @@ fn check_key(
     if !meta.key_type.is_some_and(|key_type| mechanism.takes(key_type)) {
         return Err(Error::caller(
             purpose.type_inconsistent,
-            format!("{} needs another type of key", mechanism.name),
+            format!("the key has the wrong type for {}", mechanism.name),
         ));
     }
     if !attributes::allows_mechanism(meta, mechanism.number) {
         return Err(Error::caller(
             CKR_MECHANISM_INVALID,
-            "the key's CKA_ALLOWED_MECHANISMS does not name this mechanism",
+            format!("the key's CKA_ALLOWED_MECHANISMS does not include {}", mechanism.name),
         ));
     }
     Ok(())
@@ -387,7 +391,7 @@ fn check_input(
 pub(crate) fn check_length(data: &[u8], too_long: CK_RV) -> Result<(), Error> {
     if data.len() > limits::DATA_BYTES_MAX {
         let max = limits::DATA_BYTES_MAX;
-        return Err(Error::caller(too_long, format!("one operation takes at most {max} bytes")));
+        return Err(Error::caller(too_long, format!("the data is longer than {max} bytes")));
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ pub(crate) fn read<'a>(
     mechanism: &Mechanism,
     parameter: Option<&'a Parameter>,
 ) -> Result<Params<'a>, Error> {
-    let wrong = || Error::parameter(format!("{} takes another parameter", mechanism.name));
+    let wrong = || Error::parameter(format!("missing or wrong parameter for {}", mechanism.name));
     match (mechanism.parameter(), parameter) {
         (ParameterForm::None | ParameterForm::KeyWrapIv, None) => Ok(Params::None),
         (ParameterForm::None | ParameterForm::KeyWrapIv, Some(Parameter::Iv(iv)))
@@ -110,8 +110,9 @@ fn read_gcm(gcm: &GcmParameter) -> Params<'_> {
 /// hash; if the signature mechanism includes hashing, then this value must match the hash algorithm
 /// indicated by the signature mechanism" (PKCS#11 2.40, mechanisms, 2.1.9).
 fn read_pss<'a>(mechanism: &Mechanism, pss: &PssParameter) -> Result<Params<'a>, Error> {
-    let hash = Hash::from_mechanism(pss.hash).ok_or_else(|| Error::parameter("unknown hash"))?;
-    let mgf = Hash::from_mgf(pss.mgf).ok_or_else(|| Error::parameter("unknown mask function"))?;
+    let hash = Hash::from_mechanism(pss.hash)
+        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
+    let mgf = Hash::from_mgf(pss.mgf).ok_or_else(|| Error::parameter("unsupported MGF (mgf)"))?;
     if mechanism.hash.is_some_and(|fixed| fixed != hash) {
         return Err(Error::parameter("the hash in the parameter does not match the mechanism"));
     }
@@ -122,8 +123,9 @@ fn read_pss<'a>(mechanism: &Mechanism, pss: &PssParameter) -> Result<Params<'a>,
 }
 
 fn read_oaep(oaep: &OaepParameter) -> Result<Params<'_>, Error> {
-    let hash = Hash::from_mechanism(oaep.hash).ok_or_else(|| Error::parameter("unknown hash"))?;
-    let mgf = Hash::from_mgf(oaep.mgf).ok_or_else(|| Error::parameter("unknown mask function"))?;
+    let hash = Hash::from_mechanism(oaep.hash)
+        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
+    let mgf = Hash::from_mgf(oaep.mgf).ok_or_else(|| Error::parameter("unsupported MGF (mgf)"))?;
     Ok(Params::Oaep { hash, mgf, label: &oaep.label })
 }
 
@@ -132,7 +134,7 @@ const CONTEXT_BYTES_MAX: usize = 255;
 
 fn context(bytes: &[u8]) -> Result<&[u8], Error> {
     if bytes.len() > CONTEXT_BYTES_MAX {
-        return Err(Error::parameter("a context has at most 255 bytes"));
+        return Err(Error::parameter("the context is longer than 255 bytes"));
     }
     Ok(bytes)
 }
@@ -142,14 +144,17 @@ fn read_signing_context(
     given: &SigningContextParameter,
 ) -> Result<Params<'_>, Error> {
     if !matches!(given.hedge, CKH_HEDGE_PREFERRED | CKH_HEDGE_REQUIRED) {
-        return Err(Error::parameter("signatures are always hedged here"));
+        return Err(Error::parameter(
+            "deterministic signing is not supported: use CKH_HEDGE_PREFERRED",
+        ));
     }
     let hash = match (form, given.hash) {
-        (ParameterForm::HashSigningContext, hash) => {
-            Some(Hash::from_mechanism(hash).ok_or_else(|| Error::parameter("unknown hash"))?)
-        }
+        (ParameterForm::HashSigningContext, hash) => Some(
+            Hash::from_mechanism(hash)
+                .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?,
+        ),
         (_, 0) => None,
-        (..) => return Err(Error::parameter("the mechanism names the hash")),
+        (..) => return Err(Error::parameter("this mechanism takes no hash in its parameter")),
     };
     Ok(Params::SigningContext { context: context(&given.context)?, hash })
 }
@@ -190,9 +195,10 @@ fn read_counter_kdf(kdf: &CounterKdfParameter) -> Result<Params<'_>, Error> {
     };
     let counter = kdf.counter.as_ref().map(field);
     let counter = counter.filter(|counter| matches!(counter.bits, 8 | 16 | 24 | 32));
-    let counter = counter.ok_or_else(|| Error::parameter("give a counter of 8 to 32 bits"))?;
+    let counter = counter
+        .ok_or_else(|| Error::parameter("the KDF needs a counter of 8, 16, 24 or 32 bits"))?;
     if kdf.fixed.len() > KDF_BYTES_MAX {
-        return Err(Error::parameter("the input is too long"));
+        return Err(Error::parameter("the KDF's input data is too long"));
     }
     Ok(Params::CounterKdf(CounterKdf {
         prf,
@@ -205,9 +211,10 @@ fn read_counter_kdf(kdf: &CounterKdfParameter) -> Result<Params<'_>, Error> {
 }
 
 fn read_hkdf(hkdf: &HkdfParameter) -> Result<Params<'_>, Error> {
-    let hash = Hash::from_mechanism(hkdf.hash).ok_or_else(|| Error::parameter("unknown hash"))?;
+    let hash = Hash::from_mechanism(hkdf.hash)
+        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
     if hkdf.salt.len() > KDF_BYTES_MAX || hkdf.info.len() > KDF_BYTES_MAX {
-        return Err(Error::parameter("salt and info are too long"));
+        return Err(Error::parameter("the HKDF salt or info is too long"));
     }
     Ok(Params::Hkdf(Hkdf {
         extract: hkdf.extract,
@@ -219,14 +226,15 @@ fn read_hkdf(hkdf: &HkdfParameter) -> Result<Params<'_>, Error> {
 }
 
 fn read_pbkdf2(pbkdf2: &Pbkdf2Parameter) -> Result<Params<'_>, Error> {
-    let hash = Hash::from_mechanism(pbkdf2.hash).ok_or_else(|| Error::parameter("unknown hash"))?;
+    let hash = Hash::from_mechanism(pbkdf2.hash)
+        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
     if !(1..=PBKDF2_ITERATIONS_MAX).contains(&pbkdf2.iterations) {
         return Err(Error::parameter(format!(
-            "PBKDF2 takes 1 to {PBKDF2_ITERATIONS_MAX} iterations"
+            "PBKDF2 needs 1 to {PBKDF2_ITERATIONS_MAX} iterations"
         )));
     }
     if pbkdf2.salt.len() > KDF_BYTES_MAX || pbkdf2.password.len() > KDF_BYTES_MAX {
-        return Err(Error::parameter("salt and password are too long"));
+        return Err(Error::parameter("the PBKDF2 salt or password is too long"));
     }
     Ok(Params::Pbkdf2 {
         hash,
@@ -273,7 +281,7 @@ pub(crate) fn fresh_gcm_iv(
         Personality::CloudHsm if iv.is_empty() || zeroed => true,
         Personality::CloudHsm => {
             return Err(Error::parameter(
-                "the HSM makes the IV: give 12 zero bytes, or none, and read it back",
+                "the HSM generates the GCM IV: pass 12 zero bytes or no IV, and read it back afterwards",
             ));
         }
     };

@@ -59,11 +59,14 @@ impl Connection {
     fn plaintext_of(&self, request: &mut SaltedEncrypt) -> Result<(SecretBytes, Vec<u8>), Error> {
         let random_bytes = request.random_bytes as usize;
         if random_bytes.max(request.data.len()) > PLAINTEXT_BYTES_MAX {
-            return Err(Error::caller(CKR_DATA_LEN_RANGE, "such a message has at most 64 KiB"));
+            return Err(Error::caller(CKR_DATA_LEN_RANGE, "the plaintext is longer than 64 KiB"));
         }
         if let Some(pair) = request.pair.take() {
             let key = self.generate_unkept_pair(pair)?;
-            return Ok((key.to_pkcs8()?, key.to_spki().ok_or(Error::Bug("no public half"))?));
+            return Ok((
+                key.to_pkcs8()?,
+                key.to_spki().ok_or(Error::Bug("the private key has no public key"))?,
+            ));
         }
         if random_bytes == 0 {
             return Ok((SecretBytes::new(std::mem::take(&mut request.data)), Vec::new()));

@@ -70,7 +70,7 @@ impl Connection {
         if !matches!(target.meta().class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
             return Err(Error::caller(
                 CKR_KEY_NOT_WRAPPABLE,
-                "secret and private keys can be wrapped",
+                "only secret and private keys can be wrapped",
             ));
         }
         self.may(&Action::Wrap { wrapping: wrapping.record(), target: target.record() })?;
@@ -207,9 +207,10 @@ fn exported(key: &Key) -> Result<SecretBytes, Error> {
         KeyKind::RsaPrivate | KeyKind::EcPrivate(_) | KeyKind::SchemePrivate(_) => {
             Ok(key.to_pkcs8()?)
         }
-        KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => {
-            Err(Error::caller(CKR_KEY_NOT_WRAPPABLE, "public keys need no wrapping"))
-        }
+        KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => Err(Error::caller(
+            CKR_KEY_NOT_WRAPPABLE,
+            "cannot wrap a public key: read its attributes",
+        )),
     }
 }
 

@@ -21,7 +21,7 @@ impl Connection {
         let level = strongroom_wire::negotiate(hello.api_level_min, hello.api_level_max)
             .ok_or_else(|| {
                 Error::arguments(format!(
-                    "this HSM speaks levels {} to {}",
+                    "client and HSM versions are incompatible: this HSM supports API levels {} to {}",
                     strongroom_wire::API_LEVEL_MIN,
                     strongroom_wire::API_LEVEL_MAX
                 ))
@@ -69,7 +69,7 @@ impl Connection {
     /// Ties the connection to a client. A second Attach replaces the first.
     pub(crate) fn attach(&mut self, attach: &Attach) -> Result<(), Error> {
         let client = ClientId::from_slice(&attach.client_id)
-            .ok_or_else(|| Error::arguments("a client id has 16 bytes"))?;
+            .ok_or_else(|| Error::arguments("the client id must be 16 bytes long"))?;
         let claim = if attach.ticket.is_empty() {
             None
         } else {

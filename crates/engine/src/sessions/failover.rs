@@ -80,7 +80,7 @@ impl Connection {
     /// CKR_OBJECT_HANDLE_INVALID, and CKR_DEVICE_MEMORY over the limits.
     pub(crate) fn restore_objects(&mut self, request: &RestoreObjects) -> Result<(), Error> {
         if request.objects.len().max(request.destroyed.len()) > limits::SESSION_OBJECTS_MAX {
-            return Err(Error::arguments("more objects than a client may have"));
+            return Err(Error::arguments("too many session objects to restore"));
         }
         self.client()?.objects.forget(&request.destroyed);
         self.engine.self_tested()?;

@@ -102,7 +102,7 @@ impl SessionObjectSealer {
         let epoch = self.0.epoch();
         let holder = BlobBinding { client, login: needs, domain };
         let key = self.key(epoch, holder, handle, version)?;
-        let key = key.ok_or(Error::Bug("no newest ticket key"))?;
+        let key = key.ok_or(Error::Bug("the current ticket key is missing"))?;
         let mut nonce = [0; NONCE_BYTES];
         strongroom_crypto::random(&mut nonce)?;
         let body = encode(kept);

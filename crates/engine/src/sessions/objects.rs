@@ -238,7 +238,7 @@ impl SessionObjects {
         if let Some(made) = store.made.get(&sequence) {
             return Ok(made.clone());
         }
-        let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects");
+        let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects: destroy some");
         if store.objects.len() + objects.len() > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
@@ -270,7 +270,7 @@ impl SessionObjects {
                 && present.is_none_or(|present| present < kept.version())
         };
         let kept: Vec<ClientCopy> = kept.into_iter().filter(|kept| newer(&store, kept)).collect();
-        let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects");
+        let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects: destroy some");
         let alias = kept.iter().filter(|kept| matches!(kept, ClientCopy::Alias(_))).count();
         if store.alias.len() + alias > limits::SESSION_OBJECTS_MAX {
             return Err(full());

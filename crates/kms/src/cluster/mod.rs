@@ -105,7 +105,7 @@ impl Cluster {
             let [jitter] = crate::random()?;
             std::thread::sleep(Duration::from_micros(retries * 8 * u64::from(jitter)));
         }
-        refuse(ErrorCode::Throttling, "Others keep changing this resource. Try again.")
+        refuse(ErrorCode::Throttling, "Too many concurrent changes to this resource. Try again.")
     }
 
     /// rustls decrypts in place, so a connection holds its last answer. Closing it has the allocator wipe that.

@@ -95,7 +95,7 @@ fn target(ctx: &RequestContext<'_>, name: &str) -> Result<Key> {
     {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
-            format!("A key has at most {PER_KEY_MAX} aliases."),
+            format!("The key is at its limit of {PER_KEY_MAX} aliases."),
         );
     }
     Ok(key)

@@ -30,12 +30,12 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     {
         let operation = strongroom_aws::error::shown(operation);
         return Err(ApiError::invalid(format!(
-            "{operation} is no grant operation for this kind of key."
+            "{operation} is not a valid grant operation for this kind of key."
         )));
     }
     if key.spec != KeySpec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
         return Err(ApiError::invalid(
-            "Only symmetric encryption keys have an encryption context to constrain.",
+            "Encryption context constraints need a symmetric encryption key.",
         ));
     }
     let principals = KnownPrincipals::read(ctx.attempt, ctx.account)?;
@@ -51,7 +51,7 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
-            format!("A grantee has at most {PER_GRANTEE_MAX} grants for a key."),
+            format!("The grantee is at its limit of {PER_GRANTEE_MAX} grants for this key."),
         );
     }
     ctx.stop_dry_run()?;
@@ -151,7 +151,7 @@ fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
     // An ignored constraint would allow more than the caller meant.
     if constraints.is_some_and(|given| given.names().any(|name| !CONSTRAINTS.contains(&name))) {
         return Err(ApiError::invalid(format!(
-            "The only constraints are {}.",
+            "Unknown grant constraint: expected {}.",
             CONSTRAINTS.join(" and ")
         )));
     }
@@ -177,7 +177,7 @@ fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<ContextPairs>> {
         || given.iter().any(|(key, value)| key.chars().count().max(value.chars().count()) > 384)
     {
         return Err(ApiError::invalid(format!(
-            "{name} has at most 8 pairs of up to 384 characters."
+            "{name} may have at most 8 pairs of up to 384 characters."
         )));
     }
     Ok(Some(ContextPairs {
@@ -219,6 +219,6 @@ fn checked_id(id: &str) -> Result<&str> {
     if grant::is_id(id) {
         Ok(id)
     } else {
-        refuse(INVALID_GRANT_ID, "A grant id has 64 hexadecimal digits.")
+        refuse(INVALID_GRANT_ID, "The grant id must be 64 hexadecimal digits.")
     }
 }

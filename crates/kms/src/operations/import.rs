@@ -58,7 +58,7 @@ pub(super) fn parameters(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         )
     {
         return Err(ApiError::invalid(
-            "Such a key is too long for RSAES_OAEP: use RSA_AES_KEY_WRAP_SHA_256.",
+            "This key spec is too long for RSAES_OAEP: use RSA_AES_KEY_WRAP_SHA_256.",
         ));
     }
     let (private, _) =
@@ -171,7 +171,7 @@ fn unwrap(ctx: &RequestContext<'_>, key: &Key) -> Result<u64> {
     let invalid = || {
         ApiError::new(
             INVALID_IMPORT_TOKEN,
-            "GetParametersForImport did not return this token for this key.",
+            "The import token is not valid for this key: call GetParametersForImport.",
         )
     };
     let end =
@@ -247,11 +247,12 @@ fn number_for(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<u32> {
         }
         (true, Some(_)) => refuse(
             INCORRECT_MATERIAL,
-            "The key had this material before: use EXISTING_KEY_MATERIAL.",
+            "This key material was imported before: use EXISTING_KEY_MATERIAL.",
         ),
-        (true, None) if key.spec != KeySpec::Aes && !before.is_empty() => {
-            refuse(UNSUPPORTED, "Only a symmetric encryption key can have a second material.")
-        }
+        (true, None) if key.spec != KeySpec::Aes && !before.is_empty() => refuse(
+            UNSUPPORTED,
+            "Only a symmetric encryption key can have more than one key material.",
+        ),
         (true, None) if before.iter().any(|material| material.pending) => refuse(
             INVALID_STATE,
             "Other key material is pending rotation: rotate the key, or delete that material.",

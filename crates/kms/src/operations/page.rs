@@ -20,8 +20,12 @@ pub(super) struct PageRequest {
 impl PageRequest {
     pub(super) fn of(ctx: &RequestContext<'_>) -> Result<Self> {
         let tokens = PageTokenCodec { key: MARKER_KEY, question: ctx.action.into() };
-        let invalid =
-            || ApiError::new(INVALID_MARKER, "The Marker is not a NextMarker of this operation.");
+        let invalid = || {
+            ApiError::new(
+                INVALID_MARKER,
+                "The Marker is invalid: pass the NextMarker that this operation returned.",
+            )
+        };
         let after = ctx
             .input
             .text("Marker")?

@@ -38,7 +38,7 @@ pub(super) fn check(ctx: &RequestContext<'_>, key: &Key, text: &str) -> Result<(
     if text.len() > BYTES_MAX {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
-            format!("A key policy has at most {BYTES_MAX} bytes."),
+            format!("The key policy is longer than {BYTES_MAX} bytes."),
         );
     }
     let policy = Policy::parse(text)?;
@@ -64,9 +64,7 @@ pub(super) fn check(ctx: &RequestContext<'_>, key: &Key, text: &str) -> Result<(
 
 fn key_of(ctx: &RequestContext<'_>) -> Result<Key> {
     if ctx.input.text("PolicyName")?.is_some_and(|name| name != NAME) {
-        return Err(ApiError::not_found(
-            "No such policy exists: a key's one policy is named default.",
-        ));
+        return Err(ApiError::not_found("No such policy exists: the only policy name is default."));
     }
     ctx.managed()
 }

@@ -75,7 +75,7 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
-            format!("A key has at most {ON_DEMAND_MAX} rotations on demand."),
+            format!("The key is at its limit of {ON_DEMAND_MAX} on-demand rotations."),
         );
     }
     if (1..ctx.now_ms() + CONFLICT_MS).contains(&key.record.content.rotate_at_ms) {
@@ -136,7 +136,7 @@ fn symmetric(ctx: &RequestContext<'_>) -> Result<Key> {
     if key.spec != KeySpec::Aes {
         return refuse(
             UNSUPPORTED,
-            format!("{} is no symmetric encryption key, so it can't be rotated.", key.arn),
+            format!("{} is not a symmetric encryption key, so it can't be rotated.", key.arn),
         );
     }
     Ok(key)

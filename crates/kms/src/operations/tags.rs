@@ -45,7 +45,7 @@ pub(super) fn added(input: Input<'_>, mut tags: Tags) -> Result<Tags> {
     if tags.len() > TAGS_MAX {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
-            format!("A key has at most {TAGS_MAX} tags."),
+            format!("A key may have at most {TAGS_MAX} tags."),
         );
     }
     Ok(tags)

@@ -296,7 +296,11 @@ fn object<'a>(value: &'a Value, known: &[&str]) -> Result<&'a Map<String, Value>
         .as_object()
         .ok_or_else(|| malformed(format!("expected an object with {}", known.join(", "))))?;
     match members.keys().find(|name| !known.contains(&name.as_str())) {
-        Some(name) => Err(malformed(format!("{} is none of {}", shown(name), known.join(", ")))),
+        Some(name) => Err(malformed(format!(
+            "unexpected element {}: expected one of {}",
+            shown(name),
+            known.join(", ")
+        ))),
         None => Ok(members),
     }
 }

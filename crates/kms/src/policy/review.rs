@@ -51,7 +51,7 @@ impl Policy {
     }
 }
 
-const NOW_EVALUATED: &str = "always denied, and is evaluated now";
+const NOW_EVALUATED: &str = "is now evaluated; version 0.2.0 always denied access instead";
 
 impl Statement {
     fn review(
@@ -88,7 +88,7 @@ impl Statement {
         if self.denies != actions.negated
             && let Some(pattern) = actions.values.iter().find(is_unknown)
         {
-            return Err(format!("the action '{}' matches none of KMS's", shown(pattern)));
+            return Err(format!("'{}' matches no KMS action", shown(pattern)));
         }
         let mut on_keys = operations::actions().filter(|(_, is_on_key)| *is_on_key);
         if !on_keys.any(|(name, _)| actions.fits(|pattern| matches(pattern, &name))) {
@@ -213,8 +213,9 @@ impl Condition {
         has_variables: bool,
     ) -> PolicyReview {
         let (name, key_name) = (self.name(), self.key_name.to_lowercase());
-        let operator = ConditionOperator::parse(&self.operator_name)
-            .ok_or_else(|| format!("'{}' is no condition operator", shown(&self.operator_name)))?;
+        let operator = ConditionOperator::parse(&self.operator_name).ok_or_else(|| {
+            format!("'{}' is not a condition operator", shown(&self.operator_name))
+        })?;
         let is_single =
             ["kms:encryptioncontext:", "aws:requesttag/"].iter().any(|it| key_name.starts_with(it));
         if operator.set == Some(SetOperator::ForAllValues) && is_single {
@@ -224,7 +225,7 @@ impl Condition {
         }
         let key = ConditionKey::parse(&self.key_name);
         if key.is_none() && !exists_at_aws(&self.key_name) {
-            return Err(format!("'{}' is no condition key", shown(&self.key_name)));
+            return Err(format!("'{}' is not a condition key", shown(&self.key_name)));
         }
         if operator.comparison == Comparison::Null && self.values.len() > 1 {
             return Err(format!("{name} takes one value"));
@@ -283,7 +284,7 @@ fn review_variables(text: &str, has_variables: bool) -> PolicyReview {
     }
     match ValueTemplate::parse(text) {
         Err(variable) if !exists_at_aws(variable.split(',').next().unwrap_or_default().trim()) => {
-            Err(format!("'{}' is no policy variable", shown(variable)))
+            Err(format!("'{}' is not a policy variable", shown(variable)))
         }
         _ => Ok(()),
     }
@@ -324,7 +325,7 @@ fn value_fault(
     }
     if let Some(domain) = key.domain().filter(|_| is_text) {
         let is_possible = domain.iter().any(|it| comparison.compare(&pattern, it) == Some(true));
-        return (!is_possible).then(|| format!("{quoted} is none of {}", domain.join(", ")));
+        return (!is_possible).then(|| format!("{quoted} is not one of {}", domain.join(", ")));
     }
     match key {
         _ if has_wildcards || !is_text => None,
@@ -332,7 +333,7 @@ fn value_fault(
             principals.fault(value)
         }
         ConditionKey::Account if !is_account_id(value) => {
-            Some(format!("{quoted} is no account id"))
+            Some(format!("{quoted} is not an account id"))
         }
         ConditionKey::RequestAlias | ConditionKey::ResourceAliases
             if !value.to_lowercase().starts_with("alias/") =>

@@ -69,7 +69,9 @@ pub(super) fn encrypt(
     // The value is a promise that just these bytes decrypt, so it is computed first.
     let integrity = message.integrity_value();
     if !bool::from(message.open(attempt, versions)?.ct_eq(&plaintext)) {
-        return Err(internal("A ciphertext did not decrypt to its plaintext."));
+        return Err(internal(
+            "Encryption failed its self-check: the ciphertext did not decrypt to the plaintext.",
+        ));
     }
     Ok(output.blob("ciphertextDataIntegrityValue", &integrity))
 }
@@ -84,7 +86,7 @@ pub(super) fn decrypt(
     let iv = input.must_blob("initializationVector", IV_BYTES..=16)?;
     let tag = input.must_blob("authenticationTag", TAG_BYTES..=TAG_BYTES)?;
     if ![IV_BYTES, 16].contains(&iv.len()) {
-        return Err(ApiError::invalid("The initializationVector has 12 or 16 bytes."));
+        return Err(ApiError::invalid("The initializationVector must be 12 or 16 bytes long."));
     }
     Ok(DocumentBuilder::default().blob(
         "plaintext",
@@ -167,7 +169,7 @@ fn aad_and(input: Input<'_>, member: &str) -> Result<(Vec<u8>, Vec<u8>)> {
     if aad.len().max(data.len()) > DATA_BYTES_MAX {
         return refuse(
             UNSUPPORTED,
-            format!("The {member} and the AAD have at most {DATA_BYTES_MAX} bytes each."),
+            format!("The {member} and the AAD may have at most {DATA_BYTES_MAX} bytes each."),
         );
     }
     Ok((aad, data))

@@ -48,7 +48,10 @@ enum XksAction {
 }
 
 fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
-    let proxy = gateway.xks.as_ref().ok_or_else(|| internal("the proxy is off"))?;
+    let proxy = gateway
+        .xks
+        .as_ref()
+        .ok_or_else(|| internal("the external key store proxy is not enabled"))?;
     let parts: Vec<&str> =
         request.path.strip_prefix(&proxy.path).unwrap_or_default().split('/').collect();
     let on_key;
@@ -58,10 +61,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, XksAction::Encrypt))),
         ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, XksAction::Decrypt))),
         _ => {
-            return refuse(
-                INVALID_PATH,
-                "The path is not this proxy's XksProxyUriPath with one of the four calls.",
-            );
+            return refuse(INVALID_PATH, "Unknown path: check the key store's XksProxyUriPath.");
         }
     };
     if request.method != "POST" {
@@ -147,7 +147,7 @@ fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
     match [&access.disabled, &access.keys].map(|labels| labels.iter().any(|named| named == label)) {
         // The same answer whether or not the HSMs have such a key.
         [false, false] => {
-            Err(ApiError::not_found("No key with this id is named for this access key."))
+            Err(ApiError::not_found("This access key has no permission for a key with this id."))
         }
         [disabled, _] => Ok(!disabled),
     }
@@ -157,7 +157,7 @@ fn check_label(label: &str) -> Result<()> {
     match is_word(label, 128, "._-") {
         true => Ok(()),
         false => {
-            Err(ApiError::invalid("An external key's id has 1 to 128 letters, digits and ._-"))
+            Err(ApiError::invalid("The external key id must be 1 to 128 letters, digits and ._-"))
         }
     }
 }
