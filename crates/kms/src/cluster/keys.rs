@@ -1,14 +1,15 @@
 //! Making and using keys in the HSM. A new key is a session key until a record takes it.
 
 use cryptoki_sys::*;
+use strongroom_client::{Call as _, NewKey};
 use strongroom_wire::message::{
-    Attribute, Decrypt, Encrypt, GenerateKeyPair, GetAttributes, HeldKey, Mechanism, Operation,
-    Outcome, SaltedDecrypt, SaltedEncrypt, SaltedReply, Sign, Template,
+    Attribute, Decrypt, Encrypt, GenerateKeyPair, HeldKey, Mechanism, Operation, SaltedDecrypt,
+    SaltedEncrypt, SaltedReply, Sign, Template,
 };
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 use strongroom_wire::wipe::Wiped;
 
-use super::{Attempt, unexpected};
+use super::Attempt;
 use crate::error::{self, Result};
 
 /// A template, attribute by attribute.
@@ -67,31 +68,16 @@ impl Attempt<'_> {
     /// Runs an operation that makes session keys. Returns the key, and the public key if it is a pair.
     pub(crate) fn make(&self, operation: Operation) -> Result<(u64, Option<u64>)> {
         self.open_session();
-        match self.call(operation)? {
-            Some(Outcome::Object(made)) => Ok((made.handle, None)),
-            Some(Outcome::Pair(made)) => Ok((made.private_handle, Some(made.public_handle))),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Runs an operation whose answer is bytes.
-    pub(crate) fn bytes(&self, operation: Operation) -> Result<Vec<u8>> {
-        match self.call(operation)? {
-            Some(Outcome::Data(mut reply) | Outcome::Signature(mut reply)) => {
-                Ok(std::mem::take(&mut reply.data))
-            }
-            Some(Outcome::Encrypted(reply)) => Ok(reply.data),
-            _ => Err(unexpected()),
-        }
+        Ok(match self.hsm().call_as(operation)? {
+            NewKey::Single(handle) => (handle, None),
+            NewKey::Pair(pair) => (pair.private_handle, Some(pair.public_handle)),
+        })
     }
 
     pub(crate) fn attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>> {
-        let request = Operation::GetAttributes(GetAttributes { handle, kinds: vec![kind] });
-        let Some(Outcome::Attributes(reply)) = self.call(request)? else {
-            return Err(unexpected());
-        };
-        let known = reply.attributes.first().filter(|attribute| attribute.status == CKR_OK);
-        known.map(|attribute| attribute.value.clone()).ok_or_else(unexpected)
+        let attribute = self.hsm().get_attributes(handle, vec![kind])?.pop();
+        let value = attribute.filter(|it| it.status == CKR_OK).map(|it| it.value.clone());
+        value.ok_or_else(|| error::internal(format!("key {handle:#x} lacks attribute {kind:#x}")))
     }
 
     /// Whether a key is the crypto user's own. Any other user can share one with it, unasked.
@@ -114,7 +100,7 @@ impl Attempt<'_> {
         data: Vec<u8>,
         prehashed: bool,
     ) -> Result<Vec<u8>> {
-        self.bytes(Operation::Sign(Sign { handle, mechanism: Some(mechanism), data, prehashed }))
+        Ok(self.hsm().sign(Sign { handle, mechanism: Some(mechanism), data, prehashed })?)
     }
 
     pub(crate) fn encrypt(
@@ -123,11 +109,8 @@ impl Attempt<'_> {
         mechanism: Mechanism,
         data: &[u8],
     ) -> Result<Vec<u8>> {
-        self.bytes(Operation::Encrypt(Encrypt {
-            handle,
-            mechanism: Some(mechanism),
-            data: data.to_vec(),
-        }))
+        let request = Encrypt { handle, mechanism: Some(mechanism), data: data.to_vec() };
+        Ok(self.hsm().encrypt(request)?.data)
     }
 
     pub(crate) fn decrypt(
@@ -136,11 +119,8 @@ impl Attempt<'_> {
         mechanism: Mechanism,
         data: &[u8],
     ) -> Result<Vec<u8>> {
-        self.bytes(Operation::Decrypt(Decrypt {
-            handle,
-            mechanism: Some(mechanism),
-            data: data.to_vec(),
-        }))
+        let request = Decrypt { handle, mechanism: Some(mechanism), data: data.to_vec() };
+        Ok(self.hsm().call_as(Operation::Decrypt(request))?)
     }
 
     /// With `reveal`, the answer has the plaintext too.
@@ -158,10 +138,7 @@ impl Attempt<'_> {
             Plaintext::Random(bytes) => request.random_bytes = bytes as u32,
             Plaintext::PrivateKey(pair) => request.pair = Some(pair),
         }
-        match self.call(Operation::SaltedEncrypt(request))? {
-            Some(Outcome::Salted(reply)) => Ok(reply),
-            _ => Err(unexpected()),
-        }
+        Ok(self.hsm().salted_encrypt(request)?)
     }
 
     pub(crate) fn salted_decrypt(
@@ -170,10 +147,7 @@ impl Attempt<'_> {
         aad: Vec<u8>,
         ciphertext: &[u8],
     ) -> Result<Vec<u8>> {
-        self.bytes(Operation::SaltedDecrypt(SaltedDecrypt {
-            handle,
-            aad,
-            ciphertext: ciphertext.to_vec(),
-        }))
+        let request = SaltedDecrypt { handle, aad, ciphertext: ciphertext.to_vec() };
+        Ok(self.hsm().call_as(Operation::SaltedDecrypt(request))?)
     }
 }

@@ -10,19 +10,15 @@ mod records;
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::pin::{token_user, user_and_password};
-use strongroom_client::{CallOptions, Client};
-use strongroom_wire::message::{
-    CloseSession, Operation, Outcome, Personality, RecordVersion, Role,
-};
+use strongroom_client::{Call, CallOptions, Client, StoredPin, UnexpectedReply};
+use strongroom_wire::message::{Operation, Outcome, Personality, RecordVersion, Role};
 use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 use zeroize::Zeroizing;
 
-use crate::error::{self, ErrorCode, Result, refuse};
+use crate::error::{self, ApiError, ErrorCode, Result, refuse};
 use cache::RecordCache;
 pub(crate) use keys::{Plaintext, TemplateBuilder, held};
 pub(crate) use records::{Record, RecordFilter, RecordValue};
@@ -36,8 +32,8 @@ pub(crate) struct Cluster {
     pub(crate) client: Client,
     /// The crypto user's name.
     user: String,
-    /// For a new login. The cluster's refusal takes its place: more attempts would lock the user.
-    pin: Mutex<std::result::Result<Zeroizing<String>, u64>>,
+    /// For a new login.
+    pin: StoredPin,
     /// The log's level at the last read.
     level: AtomicU32,
     cache: RecordCache,
@@ -71,7 +67,7 @@ impl Cluster {
         Ok(Self {
             client,
             user: user.to_owned(),
-            pin: Mutex::new(Ok(pin)),
+            pin: StoredPin::new(pin.as_bytes()),
             level: AtomicU32::new(0),
             cache: RecordCache::default(),
             sessions: AtomicU64::new(1),
@@ -126,17 +122,15 @@ impl Cluster {
     /// Logs in again if the login has ended, as it does when a cluster is recovered. Returns the code with which the
     /// cluster has refused the PIN, now or before.
     pub(crate) fn keep_login(&self) -> Option<u64> {
-        let mut kept = self.pin.lock().unwrap_or_else(PoisonError::into_inner);
-        if let (None, Ok(pin)) = (self.client.logged_in(), &*kept)
-            && let Err(e) = self.client.login_with_pin(pin.as_bytes())
-            && [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&e.ckr())
-        {
+        if self.pin.rejection().is_none() {
+            // After any other error, the next round tries again.
+            let _ = self.client.ensure_login(|| self.pin.login(&self.client));
+            let e = self.pin.rejection()?;
             tracing::error!(
                 "the cluster no longer takes this PIN: {e}. Restart the gateway with the new one"
             );
-            *kept = Err(e.ckr());
         }
-        kept.as_ref().err().copied()
+        self.pin.rejection().map(strongroom_client::Error::ckr)
     }
 }
 
@@ -169,19 +163,8 @@ enum AttemptValidity {
 }
 
 impl Attempt<'_> {
-    /// Asks an HSM, on the condition that no record read so far has changed.
-    pub(crate) fn call(&self, operation: Operation) -> Result<Option<Outcome>> {
-        let beside =
-            CallOptions { conditions: self.read.borrow().clone(), ..CallOptions::default() };
-        let is_use = !matches!(
-            operation,
-            Operation::ReadRecords(_) | Operation::FindObjects(_) | Operation::GetAttributes(_)
-        );
-        let result = self.cluster.client.call_with(self.session.get(), operation, beside);
-        self.cluster.used.fetch_or(is_use, Ordering::Relaxed);
-        let is_stale = result.as_ref().is_err_and(|e| e.ckr() == CKR_STRONGROOM_RECORD_CHANGED);
-        self.set(if is_stale { AttemptValidity::Stale } else { AttemptValidity::Final });
-        result.map_err(|e| error::of_hsm(&e))
+    pub(crate) fn hsm(&self) -> Hsm<'_> {
+        Hsm(self)
     }
 
     /// Says that the refusal that follows does not depend on records.
@@ -217,15 +200,45 @@ impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if self.session.get() != 0 {
             // If this fails, the client closes the session when it reaches the HSM again.
-            let _ = self
-                .cluster
-                .client
-                .call(self.session.get(), Operation::CloseSession(CloseSession {}));
+            let _ = self.cluster.client.session(self.session.get()).close_session();
             self.cluster.open_sessions.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
-fn unexpected() -> error::ApiError {
-    error::internal("the HSM's answer does not fit the request")
+/// Sends an attempt's requests, on the condition that no record read so far has changed.
+#[derive(Clone, Copy)]
+pub(crate) struct Hsm<'a>(&'a Attempt<'a>);
+
+impl Call for Hsm<'_> {
+    type Error = HsmError;
+
+    fn call(self, operation: Operation) -> std::result::Result<Option<Outcome>, HsmError> {
+        let Self(attempt @ Attempt { cluster, read, session, .. }) = self;
+        let options = CallOptions { conditions: read.borrow().clone(), ..CallOptions::default() };
+        let is_use = !matches!(
+            operation,
+            Operation::ReadRecords(_) | Operation::FindObjects(_) | Operation::GetAttributes(_)
+        );
+        let result = cluster.client.call_with(session.get(), operation, options);
+        cluster.used.fetch_or(is_use, Ordering::Relaxed);
+        let is_stale = result.as_ref().is_err_and(|e| e.ckr() == CKR_STRONGROOM_RECORD_CHANGED);
+        attempt.set(if is_stale { AttemptValidity::Stale } else { AttemptValidity::Final });
+        result.map_err(|e| HsmError(error::of_hsm(&e)))
+    }
+}
+
+/// A failed request, as KMS reports it.
+pub(crate) struct HsmError(ApiError);
+
+impl From<UnexpectedReply> for HsmError {
+    fn from(reply: UnexpectedReply) -> Self {
+        Self(error::internal(reply))
+    }
+}
+
+impl From<HsmError> for ApiError {
+    fn from(error: HsmError) -> Self {
+        error.0
+    }
 }

@@ -3,12 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use strongroom_client::Call as _;
 use strongroom_wire::message::{
-    HeldKey, Operation, Outcome, PutRecord, ReadRecords, RecordContent, RecordVersion,
-    RecordsReply, UserRecord, WriteRecords,
+    HeldKey, PutRecord, ReadRecords, RecordContent, RecordVersion, RecordsReply, UserRecord,
+    WriteRecords,
 };
 
-use super::{Attempt, RecordSource, unexpected};
+use super::{Attempt, RecordSource};
 use crate::error::{Result, internal};
 
 /// The first byte of a value. A gateway refuses values of a later format, whose new fields it would ignore.
@@ -153,7 +154,7 @@ impl Attempt<'_> {
     pub(crate) fn write(&self, puts: Vec<PutRecord>, deletes: Vec<String>) -> Result<()> {
         let names: Vec<String> =
             puts.iter().map(|put| &put.name).chain(&deletes).cloned().collect();
-        self.call(Operation::WriteRecords(WriteRecords { puts, deletes }))?;
+        self.hsm().write_records(WriteRecords { puts, deletes })?;
         // The attempt's own change is no reason to run it again.
         self.read.borrow_mut().clear();
         names.iter().for_each(|name| self.cluster.cache.remove(name));
@@ -176,9 +177,7 @@ impl Attempt<'_> {
         let [prefix, parent, after] = [prefix, parent, after].map(str::to_owned);
         let request =
             ReadRecords { prefix, after, parent, max, fresh: self.source == RecordSource::Fresh };
-        let Some(Outcome::Records(reply)) = self.call(Operation::ReadRecords(request))? else {
-            return Err(unexpected());
-        };
+        let reply = self.hsm().read_records(request)?;
         self.hsm_time_ms.set(reply.time_ms);
         self.cluster.level.store(reply.level, Ordering::Relaxed);
         // Unless it was asked for fresh records, the HSM may be behind.

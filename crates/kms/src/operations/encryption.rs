@@ -3,6 +3,7 @@
 use cryptoki_sys::*;
 use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::input::missing;
+use strongroom_client::Call as _;
 use strongroom_wire::message::{
     DeriveKey, EcdhParameter, Mechanism, Operation, Parameter, Random, SaltedReply,
 };
@@ -109,7 +110,7 @@ pub(super) fn random(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         .ok_or_else(|| missing("NumberOfBytes"))?;
     ctx.authorise_in_account()?;
     Ok(DocumentBuilder::default()
-        .blob("Plaintext", &ctx.attempt.bytes(Operation::Random(Random { bytes: bytes as u32 }))?))
+        .blob("Plaintext", &ctx.attempt.hsm().random(Random { bytes: bytes as u32 })?))
 }
 
 pub(super) fn shared_secret(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {

@@ -1,9 +1,10 @@
 //! Signatures and MACs.
 
 use strongroom_aws::document::{Document, DocumentBuilder};
+use strongroom_client::Call as _;
 use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
-use strongroom_wire::message::{Mechanism, Operation, Verify};
+use strongroom_wire::message::{Mechanism, Verify};
 
 use crate::error::{ApiError, ErrorCode, INVALID_MAC, INVALID_SIGNATURE, Result, internal};
 use crate::key::{Key, PUBLIC};
@@ -96,15 +97,9 @@ impl SigningRequest {
             signature = ecdsa_from_der(&signature, curve.field_bytes()).ok_or_else(invalid)?;
         }
         let handle = key.handle(if key.usage == KeyUsage::Mac { 1 } else { PUBLIC })?;
-        let verify = Operation::Verify(Verify {
-            handle,
-            mechanism: Some(mechanism),
-            data,
-            prehashed,
-            signature,
-        });
-        ctx.attempt
-            .call(verify)
+        let request = Verify { handle, mechanism: Some(mechanism), data, prehashed, signature };
+        let verified = ctx.attempt.hsm().verify(request).map_err(ApiError::from);
+        verified
             .map_err(|error| if error.code == INVALID_SIGNATURE { invalid() } else { error })?;
         Ok(output.with(&format!("{member}Valid"), Document::Bool(true)))
     }

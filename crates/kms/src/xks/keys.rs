@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use cryptoki_sys::*;
-use strongroom_wire::limits::FIND_HANDLES_MAX;
-use strongroom_wire::message::{FindObjects, Known, Operation, Outcome};
+use strongroom_client::{Call as _, Search};
+use strongroom_wire::message::Known;
 use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
 
 use crate::cluster::{Attempt, TemplateBuilder};
@@ -60,25 +60,15 @@ pub(crate) fn check_key(attempt: &Attempt<'_>, label: &str) -> Result<()> {
 }
 
 fn find(attempt: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
-    let wanted = || {
-        TemplateBuilder::default()
-            .number(CKA_KEY_TYPE, CKK_AES)
-            .number(CKA_VALUE_LEN, 32)
-            .bytes(CKA_LABEL, label)
-            .bytes(CKA_STRONGROOM_VERSION, [])
-    };
-    let (mut handles, mut after) = (BTreeMap::new(), 0);
-    loop {
-        let kinds = vec![CKA_STRONGROOM_VERSION];
-        let search = FindObjects {
-            template: wanted().template(),
-            after,
-            max: FIND_HANDLES_MAX as u32,
-            kinds,
-        };
-        let Some(Outcome::Found(found)) = attempt.call(Operation::FindObjects(search))? else {
-            return Err(internal("the HSM's answer is no search result"));
-        };
+    let wanted = TemplateBuilder::default()
+        .number(CKA_KEY_TYPE, CKK_AES)
+        .number(CKA_VALUE_LEN, 32)
+        .bytes(CKA_LABEL, label)
+        .bytes(CKA_STRONGROOM_VERSION, []);
+    let search = Search::new(wanted.template().unwrap_or_default());
+    let mut handles = BTreeMap::new();
+    for page in attempt.hsm().search(search.with_attributes(vec![CKA_STRONGROOM_VERSION])) {
+        let found = page?;
         for (object, &handle) in found.objects.iter().zip(&found.handles) {
             let number = match object.at(0) {
                 Known::Value(&[a, b, c, d, ..]) => u32::from_le_bytes([a, b, c, d]),
@@ -89,10 +79,6 @@ fn find(attempt: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
                     "Several keys have the label {label}: rename all but one."
                 )));
             }
-        }
-        match found.handles.last() {
-            Some(&last) if found.more => after = last,
-            _ => break,
         }
     }
     let missing = || {
