@@ -318,22 +318,21 @@ impl MechanismKind {
                 "CKM_GENERIC_SECRET_KEY_GEN: CKA_VALUE_LEN is in bytes."),
             Self::GenerateRsa => facts(MechanismFamily::Generation, RSA, ParameterForm::None, Whole,
                 "CKM_RSA_PKCS_KEY_PAIR_GEN and CKM_RSA_X9_31_KEY_PAIR_GEN are the same generator: \
-                 probable primes as FIPS 186-5 has them, not X9.31's auxiliary primes. CKA_PUBLIC_EXPONENT \
-                 is odd, from 65,537 up to 4 bytes; without it, it is 65,537. Personality `token` makes keys with smaller \
-                 ones from 3, for tests of others, but not in FIPS mode."),
+                 probable primes as in FIPS 186-5, not X9.31's auxiliary primes. CKA_PUBLIC_EXPONENT \
+                 must be odd, at least 65,537 (the default) and at most 4 bytes long. Outside FIPS mode, personality `token` \
+                 also accepts exponents from 3, which other projects' test suites use."),
             Self::GenerateEc => facts(MechanismFamily::Generation, EC, ParameterForm::None, Whole,
                 "CKM_EC_KEY_PAIR_GEN: CKA_EC_PARAMS is the DER object identifier of a named curve, or its name as a \
-                 PrintableString; with that of Ed25519 it makes such a pair of the type CKK_EC, as CloudHSM does."),
+                 PrintableString; Ed25519's identifier gives an Ed25519 pair of type CKK_EC, as CloudHSM does."),
             Self::RsaPkcs => facts(MechanismFamily::Rsa, RSA, ParameterForm::None, Whole,
                 "CKM_RSA_PKCS signs its input as it is, usually a DER DigestInfo. For bad \
                  padding, decryption and unwrapping return unrelated bytes instead of an error (implicit \
-                 rejection), so an attacker learns nothing. C_SignRecover and C_VerifyRecover want CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER."),
+                 rejection), so an attacker learns nothing. C_SignRecover and C_VerifyRecover need CKA_SIGN_RECOVER and CKA_VERIFY_RECOVER."),
             Self::RsaRaw => facts(MechanismFamily::Rsa, RSA, ParameterForm::None, Whole,
-                "CKM_RSA_X_509 is the bare function: data is filled up with zeros in front, and must be below the \
+                "CKM_RSA_X_509 is raw RSA: the data is left-padded with zeros, and must be below the \
                  modulus. A user who can sign with it can also decrypt. Use CKA_ALLOWED_MECHANISMS to forbid it for a key."),
             Self::RsaPss => facts(MechanismFamily::Rsa, RSA, ParameterForm::Pss, Whole,
-                "PSS: hashAlg is the mechanism's hash, mgf any of CKG_MGF1_SHA1 to SHA512, the salt up to \
-                 what the modulus has room for. CKM_RSA_PKCS_PSS takes the digest."),
+                "PSS: hashAlg is the mechanism's hash, mgf any of CKG_MGF1_SHA1 to SHA512, and the salt any length that fits the modulus. CKM_RSA_PKCS_PSS takes the digest."),
             Self::RsaOaep => facts(MechanismFamily::Rsa, RSA, ParameterForm::Oaep, Whole,
                 "OAEP: any hash and mask function of SHA-1 to SHA-512, and a label."),
             Self::Ecdsa => facts(MechanismFamily::Ecdsa, EC, ParameterForm::None, Whole,
@@ -341,84 +340,84 @@ impl MechanismKind {
                  which the leftmost bits count (FIPS 186-5, 6.4)."),
             Self::GenerateEdwards => facts(MechanismFamily::Generation, EDWARDS, ParameterForm::None, Whole,
                 "CKM_EC_EDWARDS_KEY_PAIR_GEN: CKA_EC_PARAMS names Ed25519, by object identifier or as `edwards25519`. \
-                 Ed448 is left out: the backend lacks it."),
+                 Ed448 is not supported: the backend lacks it."),
             Self::GenerateMontgomery => facts(MechanismFamily::Generation, MONTGOMERY, ParameterForm::None, Whole,
                 "CKM_EC_MONTGOMERY_KEY_PAIR_GEN: CKA_EC_PARAMS names X25519, by object identifier or as \
-                 `curve25519`. X448 is left out: the backend lacks it."),
+                 `curve25519`. X448 is not supported: the backend lacks it."),
             Self::GenerateMlDsa => facts(MechanismFamily::Generation, ML_DSA, ParameterForm::None, Whole,
                 "CKM_ML_DSA_KEY_PAIR_GEN and CKM_ML_KEM_KEY_PAIR_GEN: put CKA_PARAMETER_SET in the public key's \
                  template. Sizes are of the public key, in bytes. A private key is kept as its seed (CKA_SEED)."),
             Self::GenerateSlhDsa => facts(MechanismFamily::Generation, SLH_DSA, ParameterForm::None, Whole,
                 "CKM_SLH_DSA_KEY_PAIR_GEN: all twelve parameter sets of FIPS 205, by CKA_PARAMETER_SET in the public \
-                 key's template. A private key has CKA_VALUE, as FIPS 205 has it. The HSM tests a new pair, so \
+                 key's template. A private key has CKA_VALUE in FIPS 205's encoding. The HSM tests a new pair, so \
                  generation takes a little longer than a signature."),
             Self::SlhDsa => facts(MechanismFamily::PostQuantum, SLH_DSA, ParameterForm::SigningContext, Whole,
-                "CKM_SLH_DSA signs the message itself, of 1 MiB at most, in the context of CK_SIGN_ADDITIONAL_CONTEXT or \
-                 none, hedged. A signature takes from 15 ms (SHA2-128f) to 4 s (SHAKE-192s) on the machine of \
-                 performance.md: the sets of SHA2 are some five times as fast as SHAKE's, and `f` twenty times as `s`."),
+                "CKM_SLH_DSA signs the message itself, up to 1 MiB, with an optional CK_SIGN_ADDITIONAL_CONTEXT. Signatures are \
+                 hedged. A signature takes from 15 ms (SHA2-128f) to 4 s (SHAKE-192s) on the machine of \
+                 performance.md: SHA2 sets are about five times as fast as SHAKE sets, and `f` sets twenty times as fast as `s` sets."),
             Self::HashSlhDsa => facts(MechanismFamily::PostQuantum, SLH_DSA, ParameterForm::SigningContext, Whole,
                 "CKM_HASH_SLH_DSA_SHA256 and others hash the message in the library; CKM_HASH_SLH_DSA takes the digest, \
-                 of the hash in CK_HASH_SIGN_ADDITIONAL_CONTEXT. SHA-1 is refused; SHAKE is left out."),
+                 of the hash in CK_HASH_SIGN_ADDITIONAL_CONTEXT. SHA-1 is refused; SHAKE is not supported."),
             Self::GenerateMlKem => facts(MechanismFamily::Generation, ML_KEM, ParameterForm::None, Whole, ""),
             Self::Eddsa => facts(MechanismFamily::Eddsa, EDWARDS, ParameterForm::Eddsa, Whole,
-                "CKM_EDDSA (each signature is verified before it leaves): without a parameter or a context Ed25519, with a context in CK_EDDSA_PARAMS Ed25519ctx, and if phFlag is true \
-                 Ed25519ph, whose message is hashed in the library. A context has at most 255 bytes."),
+                "CKM_EDDSA is Ed25519 by default, Ed25519ctx with a context (up to 255 bytes) in CK_EDDSA_PARAMS, and Ed25519ph \
+                 if phFlag is true; the library then hashes the message. The HSM verifies each signature before returning it."),
             Self::MlDsa => facts(MechanismFamily::PostQuantum, ML_DSA, ParameterForm::SigningContext, Whole,
                 "CKM_ML_DSA: a parameter may give a context of at most 255 bytes. Signatures are always hedged: \
-                 CKH_DETERMINISTIC_REQUIRED is CKR_MECHANISM_PARAM_INVALID, because the backend has no other."),
+                 CKH_DETERMINISTIC_REQUIRED is CKR_MECHANISM_PARAM_INVALID, because the backend cannot sign deterministically."),
             Self::HashMlDsa => facts(MechanismFamily::PostQuantum, ML_DSA, ParameterForm::SigningContext, Whole,
                 "HashML-DSA: the message is hashed in the library, so it may be of any size. CKM_HASH_ML_DSA takes \
                  the digest, and in its parameter the hash; SHA-1 is refused."),
             Self::MlDsaMu => facts(MechanismFamily::PostQuantum, ML_DSA, ParameterForm::None, Whole,
                 "CKM_CLOUDHSM_EXT_MU_ML_DSA: the data is the 64 bytes of mu."),
             Self::MlKem => facts(MechanismFamily::PostQuantum, ML_KEM, ParameterForm::None, Whole,
-                "CKM_ML_KEM: the new key has 32 bytes, or the first of them if CKA_VALUE_LEN says 14 or more. A ciphertext of the right length that is not for the key \
+                "CKM_ML_KEM: the new key has 32 bytes, or is truncated to CKA_VALUE_LEN (at least 14). A ciphertext of the right length that is not for the key \
                  gives another key and no error (implicit rejection)."),
             Self::Ecdh => facts(MechanismFamily::Agreement, EC, ParameterForm::Ecdh, Whole,
                 "CKM_ECDH1_DERIVE: pPublicData is the peer's point, bare or in its OCTET STRING; one off the curve \
                  is CKR_MECHANISM_PARAM_INVALID. The KDF is CKD_NULL (the last bytes of the secret, without shared \
                  data), CKD_SHA1_KDF to CKD_SHA512_KDF (ANSI X9.63) or CKD_SHA1_KDF_SP800 to \
-                 CKD_SHA512_KDF_SP800 (SP 800-56C); the last ten want CKA_VALUE_LEN. A derived key has 14 \
-                 bytes at least. X25519 keys serve as well. All curves have the cofactor 1, so CKM_ECDH1_COFACTOR_DERIVE is the same."),
+                 CKD_SHA512_KDF_SP800 (SP 800-56C); these ten need CKA_VALUE_LEN. A derived key has 14 \
+                 bytes at least. X25519 keys work too. All curves have the cofactor 1, so CKM_ECDH1_COFACTOR_DERIVE is the same."),
             Self::RsaAesKeyWrap => facts(MechanismFamily::Rsa, RSA, ParameterForm::RsaAes, Whole,
-                "CKM_RSA_AES_KEY_WRAP: OAEP of an AES key that is made for it (128, 192 or 256 bits), then RFC 5649 \
-                 under that key: private keys and secrets of any length."),
+                "CKM_RSA_AES_KEY_WRAP: RSA-OAEP wraps a temporary AES key (128, 192 or 256 bits), which wraps the target \
+                 as in RFC 5649. It takes private keys and secrets of any length."),
             Self::CounterKdf => facts(MechanismFamily::Derivation, SECRET, ParameterForm::CounterKdf, Whole,
                 "CKM_SP800_108_COUNTER_KDF and CloudHSM's number for it: HMAC of a generic secret or an AES \
                  key, or CKM_AES_CMAC of an AES key; byte arrays, one counter of 8 to 32 bits and at most one \
                  length of 8 to 64, in any order. Additional derived keys are refused. A derived key has 14 bytes at least."),
             Self::Hkdf => facts(MechanismFamily::Derivation, SECRET, ParameterForm::Hkdf, Whole,
-                "CKM_HKDF_DERIVE: extract, expand or both, with any hash here; the salt null or bytes, not a key. \
+                "CKM_HKDF_DERIVE: extract, expand or both, with any supported hash; the salt is null or bytes, not a key. \
                  CKM_HKDF_DATA gives the same as a CKO_DATA object, of any length, which you can read. Its base key must \
                  have CKA_WRAP_WITH_TRUSTED false, and in personality `cloudhsm` CKA_EXTRACTABLE true."),
             Self::AesEcbData => facts(MechanismFamily::Derivation, AES, ParameterForm::EncryptData { iv: false }, Whole,
                 "CKM_AES_ECB_ENCRYPT_DATA and CKM_AES_CBC_ENCRYPT_DATA: the new key is the caller's data, whole blocks \
-                 of 16 bytes, encrypted by the base key; of a shorter one, the first bytes. FIPS mode has neither."),
+                 of 16 bytes, encrypted by the base key; a shorter key takes the first bytes. FIPS mode refuses both."),
             Self::AesCbcData => facts(MechanismFamily::Derivation, AES, ParameterForm::EncryptData { iv: true }, Whole, ""),
             Self::HashDerive => facts(MechanismFamily::Derivation, SECRET, ParameterForm::None, Whole,
-                "CKM_…_KEY_DERIVATION: the hash of an AES key's or generic secret's value, of which the first \
-                 bytes are the key if CKA_VALUE_LEN says so."),
+                "CKM_…_KEY_DERIVATION: the hash of an AES key's or generic secret's value, truncated to \
+                 CKA_VALUE_LEN if you give it."),
             Self::Shake128Derive | Self::Shake256Derive => facts(MechanismFamily::Derivation, SECRET, ParameterForm::None, Whole, ""),
             Self::Pbkdf2 => facts(MechanismFamily::Generation, NO_KEY, ParameterForm::Pbkdf2, Whole,
                 "CKM_PKCS5_PBKD2: C_GenerateKey makes a key from a password. CKA_KEY_TYPE defaults to \
-                 CKK_GENERIC_SECRET. 1 to 2,000,000 iterations; FIPS mode wants 1,000 and a salt of 16 bytes (SP 800-132)."),
+                 CKK_GENERIC_SECRET. 1 to 2,000,000 iterations; FIPS mode needs at least 1,000, and 16 bytes of salt (SP 800-132)."),
             Self::GenerateFixed => facts(MechanismFamily::Generation, NO_KEY, ParameterForm::None, Whole,
-                "Key types of one length (triple-DES of three keys and of two, ChaCha20, AES-XTS): CKA_VALUE_LEN may be left out."),
+                "Fixed-length key types (three-key and two-key triple-DES, ChaCha20, AES-XTS): CKA_VALUE_LEN may be left out."),
             Self::Hmac => facts(MechanismFamily::Macs, SECRET, ParameterForm::None, Whole,
                 "HMAC takes generic secrets, and keys of its own type (CKK_SHA256_HMAC for CKM_SHA256_HMAC). \
                  CKM_…_KEY_GEN makes those."),
             Self::HmacGeneral => facts(MechanismFamily::Macs, SECRET, ParameterForm::MacLength, Whole,
-                "CKM_…_GENERAL: a MAC of 4 bytes at least; a shorter one is guessed too soon (SP 800-224)."),
+                "CKM_…_GENERAL: the MAC must have at least 4 bytes; a shorter one is too easy to guess (SP 800-224)."),
             Self::Cmac => facts(MechanismFamily::Macs, AES, ParameterForm::None, Whole, ""),
             Self::CmacGeneral => facts(MechanismFamily::Macs, AES, ParameterForm::MacLength, Whole, ""),
             Self::Gmac => facts(MechanismFamily::Macs, AES, ParameterForm::Gcm, Whole,
-                "CKM_AES_GMAC: CK_GCM_PARAMS with the caller's IV, no pAAD, and a tag of 96 to 128 bits. An IV \
-                 must never come twice under one key."),
+                "CKM_AES_GMAC: CK_GCM_PARAMS with the caller's IV, no pAAD, and a tag of 96 to 128 bits. Never reuse \
+                 an IV with the same key."),
             Self::Digest => facts(MechanismFamily::Digests, NO_KEY, ParameterForm::None, Whole,
-                "Digests are made in the library and need no login."),
+                "Digests are computed in the library and need no login."),
             Self::AesGcm => facts(MechanismFamily::Aes, AES, ParameterForm::Gcm, Sealed(0),
-                "CKM_AES_GCM in personality `cloudhsm`: the HSM makes the IV. Give 12 zero bytes, into \
-                 which it is written. In personality `token` the caller's IV counts, of 1 to 1,024 bytes. \
+                "CKM_AES_GCM in personality `cloudhsm`: the HSM generates the IV. Pass 12 zero bytes, which it \
+                 overwrites. Personality `token` uses the caller's IV, of 1 to 1,024 bytes. \
                  ulTagBits is 96, 104, 112, 120 or 128. Ciphertext and tag are one piece; decryption \
                  gives nothing before the tag is checked."),
             Self::AesGcmWithIv => facts(MechanismFamily::Aes, AES, ParameterForm::Gcm, Sealed(12),
@@ -426,9 +425,9 @@ impl MechanismKind {
                  it there."),
             Self::AesCbc => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Chained(16),
                 "CKM_AES_CBC and CKM_AES_ECB take whole blocks of 16 bytes. CKM_AES_CBC unwraps secret keys that \
-                 others have wrapped, and wraps none. The key that unwraps by it has CKA_DECRYPT too."),
+                 others have wrapped, and wraps none. The unwrapping key also needs CKA_DECRYPT."),
             Self::AesCbcPad => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Padded(16, ck::CKM_AES_CBC),
-                "CKM_AES_CBC_PAD pads as PKCS#7. The key that unwraps by it has CKA_DECRYPT too."),
+                "CKM_AES_CBC_PAD pads as PKCS#7. The unwrapping key also needs CKA_DECRYPT."),
             Self::AesEcb => facts(MechanismFamily::Aes, AES, ParameterForm::None, Blocks(16), ""),
             Self::AesCtr => facts(MechanismFamily::Aes, AES, ParameterForm::Counter, Counted(16),
                 "CKM_AES_CTR: ulCounterBits from 1 to 128; a counter never wraps within an operation."),
@@ -440,17 +439,15 @@ impl MechanismKind {
                  operation is one data unit, of 16 bytes at least. The backend has no XTS with \
                  AES-128."),
             Self::AesCcm => facts(MechanismFamily::Aes, AES, ParameterForm::Ccm, Sealed(0),
-                "CKM_AES_CCM: a nonce of 7 to 13 bytes that never comes twice under one key, a MAC of 8 to 16 \
-                 bytes (decryption: 4 to 16), and ulDataLen as long as the plaintext. To wrap a key, ulDataLen is not looked \
-                 at: its length is the HSM's to know."),
+                "CKM_AES_CCM: a unique nonce of 7 to 13 bytes, a MAC of 8 to 16 \
+                 bytes (decryption: 4 to 16), and ulDataLen as long as the plaintext. Wrapping a key ignores ulDataLen."),
             Self::ChaCha20 => facts(MechanismFamily::ChaCha20, CHACHA20, ParameterForm::ChaCha20, Counted(64),
                 "CKM_CHACHA20: the nonce has 96 bits and the counter 32 (RFC 8439); other widths are refused."),
             Self::ChaCha20Poly1305 => facts(MechanismFamily::ChaCha20, CHACHA20, ParameterForm::ChaCha20Poly1305, Sealed(0),
-                "CKM_CHACHA20_POLY1305: a nonce of 12 bytes that never comes twice under one key; the tag has \
+                "CKM_CHACHA20_POLY1305: the nonce has 12 bytes and must be unique for the key; the tag has \
                  16 bytes and follows the ciphertext."),
             Self::Des3Ecb => facts(MechanismFamily::Des3, DES3, ParameterForm::None, Blocks(8),
-                "Triple-DES is for legacy data: FIPS mode decrypts with it and does nothing else. The \
-                 three keys must differ from one to the next. Existing two-key keys (CKK_DES2) work too."),
+                "Triple-DES is for legacy data: FIPS mode decrypts with it and does nothing else. Adjacent subkeys must differ. Existing two-key keys (CKK_DES2) work too."),
             Self::Des3Cbc => facts(MechanismFamily::Des3, DES3, ParameterForm::Iv(8), Chained(8), ""),
             Self::Des3CbcPad => facts(MechanismFamily::Des3, DES3, ParameterForm::Iv(8), Padded(8, ck::CKM_DES3_CBC), ""),
             Self::AesKeyWrap => facts(MechanismFamily::AesKeyWrap, AES, ParameterForm::KeyWrapIv, Whole,
