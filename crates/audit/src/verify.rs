@@ -150,7 +150,7 @@ impl std::fmt::Display for Finding {
                 write!(f, "{hsm_id}: records {from} to {to} are missing: the cluster knows of them")
             }
             Self::NoFile { hsm_id, to } => {
-                write!(f, "no file was given for {hsm_id}, whose log has at least {to} records")
+                write!(f, "{hsm_id} has a log of {to} records or more, but no file was given")
             }
         }
     }

@@ -118,6 +118,6 @@ mod tests {
         let refused = |pem: &str| CertificateRequest::from_pem(pem).unwrap_err().to_string();
         assert!(refused(&pem::encode("CERTIFICATE REQUEST", &der)).contains("signature"));
         assert!(refused(&pem::encode("PRIVATE KEY", &der)).contains("PRIVATE KEY"));
-        assert!(refused("no PEM").contains("no certification request"));
+        assert!(refused("no PEM").contains("not a valid certificate signing request"));
     }
 }

@@ -316,7 +316,7 @@ fn what_an_operator_must_know_is_told_to_everybody() {
     link.catch_up();
     link.cut_off_for(Some(5));
     let warnings = info(&mut client).warnings.join("\n");
-    for part in ["cut off", "without proof", "two HSMs", "hsm-2 has no part"] {
+    for part in ["cut off", "without proof", "two HSMs", "hsm-2 is not taking part"] {
         assert!(warnings.contains(part), "{part}: {warnings}");
     }
 }

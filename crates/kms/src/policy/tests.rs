@@ -202,7 +202,7 @@ fn rule_that_can_never_match_is_a_fault_that_names_the_cause() {
         (json!({ "Action": null, "NotAction": "kms:Decrpyt" }), "kms:decrpyt"),
         (deny("Resource", json!("arn:aws:kms:r:111122223333:alias/shop")), "leave out this key"),
         (when("StringEqual", tenant, json!("bob")), "StringEqual"),
-        (when("StringEquals", "kms:EncryptionContex:tenant", json!("bob")), "no condition key"),
+        (when("StringEquals", "kms:EncryptionContex:tenant", json!("bob")), "not a condition key"),
         (when("StringEquals", tenant, json!("${aws:usrname}")), "aws:usrname"),
         (when("Bool", "aws:SecureTransport", json!("no")), "true or false"),
         (when("IpAddress", "aws:SourceIp", json!("10.0.0.0/33")), "10.0.0.0/33"),

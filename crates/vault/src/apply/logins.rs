@@ -81,7 +81,7 @@ impl State {
         }
         Err(Refusal::new(
             CKR_FUNCTION_FAILED,
-            "the cluster is at its limit of 65,536 logins: log out of some, or wait a few minutes for idle ones \
+            "the cluster is at its limit of 65,536 open logins: log out of some, or wait a few minutes for idle ones \
              to expire",
         ))
     }
