@@ -46,6 +46,7 @@ fn nid(scheme: Scheme) -> Option<c_int> {
 
 /// The bytes before the seed in a PKCS#8 key that holds nothing else (RFC 9935 and RFC 9881, section 6): version 0, the
 /// algorithm, and an octet string that holds `[0]` with the seed.
+#[rustfmt::skip] // one element a line
 fn seed_prefix(scheme: Scheme) -> [u8; 22] {
     let (branch, set) = match scheme {
         Scheme::MlKem512 => (0x04, 0x01),
@@ -57,28 +58,9 @@ fn seed_prefix(scheme: Scheme) -> [u8; 22] {
     };
     let seed = scheme.seed_bytes() as u8;
     [
-        0x30,
-        20 + seed,
-        0x02,
-        0x01,
-        0x00,
-        0x30,
-        0x0b,
-        0x06,
-        0x09,
-        0x60,
-        0x86,
-        0x48,
-        0x01,
-        0x65,
-        0x03,
-        0x04,
-        branch,
-        set,
-        0x04,
-        2 + seed,
-        0x80,
-        seed,
+        0x30, 20 + seed, 0x02, 0x01, 0x00,
+        0x30, 0x0b, 0x06, 0x09, 0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, branch, set,
+        0x04, 2 + seed, 0x80, seed,
     ]
 }
 

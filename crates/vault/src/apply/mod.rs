@@ -345,3 +345,10 @@ fn is_remembered(command: &Command) -> bool {
             | Command::CloseLogins { .. }
     )
 }
+
+fn check_blob(blob: &[u8]) -> Result<(), Refusal> {
+    if blob.is_empty() || blob.len() > crate::limits::BLOB_BYTES_MAX {
+        return Err(bad("the encrypted object is empty or larger than 1 MiB"));
+    }
+    Ok(())
+}

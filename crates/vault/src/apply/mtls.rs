@@ -1,11 +1,12 @@
 //! Trust anchors of client certificates, and whether clients must have one.
 
-use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED};
+use cryptoki_sys::CKR_FUNCTION_FAILED;
 
 use super::cluster::ADMIN;
 use super::{EntryChanges, bad};
 use crate::codec::{self, RecordKey};
 use crate::limits::{TRUST_ANCHOR_BYTES_MAX, TRUST_ANCHORS_MAX};
+use crate::refusal::prohibited;
 use crate::{Action, Outcome, Personality, Principal, Refusal, State};
 
 impl State {
@@ -53,8 +54,7 @@ impl State {
         }
         // Nobody could connect any more, not even to set the level.
         if mtls.enforced && mtls.anchors.is_empty() {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
+            return Err(prohibited(
                 "cannot deregister the last trust anchor while mTLS is enforced: set the enforcement level to \
                  none first",
             ));
@@ -74,15 +74,11 @@ impl State {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
         if who.user() != Some(ADMIN) {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
-                "only the user `admin` may set the mTLS enforcement level",
-            ));
+            return Err(prohibited("only the user `admin` may set the mTLS enforcement level"));
         }
         let mut mtls = self.mtls.clone().unwrap_or_default();
         if enforced && mtls.anchors.is_empty() {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
+            return Err(prohibited(
                 "register a trust anchor first, or enforcing mTLS would lock everyone out",
             ));
         }

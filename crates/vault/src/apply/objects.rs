@@ -6,7 +6,7 @@ use cryptoki_sys::{CKR_DEVICE_MEMORY, CKR_FUNCTION_FAILED};
 
 use super::{EntryChanges, bad};
 use crate::attributes;
-use crate::limits::{BLOB_BYTES_MAX, OBJECTS_PER_ENTRY_MAX};
+use crate::limits::OBJECTS_PER_ENTRY_MAX;
 use crate::{
     Action, AttributeFlags, Handle, NewObject, Object, ObjectMetadata, Outcome, Principal, Refusal,
     State, StateChange, UserId,
@@ -62,9 +62,7 @@ impl State {
         if object.owner != who.user().unwrap_or(UserId(0)) {
             return Err(bad("cannot create an object that another user owns"));
         }
-        if object.blob.is_empty() || object.blob.len() > BLOB_BYTES_MAX {
-            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
-        }
+        super::check_blob(&object.blob)?;
         Ok(())
     }
 

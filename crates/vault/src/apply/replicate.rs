@@ -1,14 +1,15 @@
 //! Keys and users of another cluster that has the same masking keys. The engine has opened them: only an
 //! HSM of such a cluster can have sealed them.
 
-use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_DEVICE_MEMORY, CKR_FUNCTION_FAILED};
+use cryptoki_sys::CKR_FUNCTION_FAILED;
 
 use super::{EntryChanges, bad};
 use crate::attributes;
-use crate::limits::{BLOB_BYTES_MAX, QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
+use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
+use crate::refusal::prohibited;
 use crate::rules::Rules;
 use crate::{
-    Action, AttributeFlags, Handle, KeyPermissions, NewObject, Object, Outcome, PasswordVerifier,
+    Action, AttributeFlags, KeyPermissions, NewObject, Object, Outcome, PasswordVerifier,
     Personality, Phase, Principal, Refusal, Role, Signer, State, StateChange, User, UserId,
 };
 
@@ -30,8 +31,7 @@ impl State {
             return Err(Refusal::not_logged_in());
         }
         if !admin && who.user() != Some(owner) {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
+            return Err(prohibited(
                 "cannot replicate the key: you are neither its owner nor an admin",
             ));
         }
@@ -58,14 +58,10 @@ impl State {
                 "cannot replicate a key with a rotation schedule, versions or invalid tags",
             ));
         }
-        if blob.is_empty() || blob.len() > BLOB_BYTES_MAX {
-            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
-        }
+        super::check_blob(&blob)?;
         self.has_room_for([&meta].into_iter())?;
         let handle = self.progress.next_handle;
-        let next = handle.0.checked_add(1).map(Handle).filter(|next| !next.is_session());
-        let next =
-            next.ok_or_else(|| Refusal::new(CKR_DEVICE_MEMORY, "no object handles are left"))?;
+        let next = self.handle_after(1)?;
         self.progress.next_handle = next;
         changes.0.push(StateChange::PutBlob { id, blob });
         self.put_object(Object { handle, id, owner, version: 1, meta }, changes);

@@ -7,7 +7,7 @@ use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_FUNCTION_FAILED};
 use super::{EntryChanges, bad};
 use crate::attributes;
 use crate::codec::{self, RecordKey};
-use crate::limits::{BLOB_BYTES_MAX, LEASES_MAX, VERSIONS_MAX};
+use crate::limits::{LEASES_MAX, VERSIONS_MAX};
 use crate::refusal::prohibited;
 use crate::rules::{KeyPolicy, KeyVersion, Rules, RulesChange, UseLease, UseLedger, is_key};
 use crate::{
@@ -175,9 +175,7 @@ impl State {
         if new.owner != old.owner {
             return Err(bad("the key's new version must have the same owner as the old one"));
         }
-        if new.blob.is_empty() || new.blob.len() > BLOB_BYTES_MAX {
-            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
-        }
+        super::check_blob(&new.blob)?;
         Ok(())
     }
 

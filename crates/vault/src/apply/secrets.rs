@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{EntryChanges, bad};
 use crate::codec::RecordKey;
 use crate::limits::{
-    BLOB_BYTES_MAX, LOGIN_FAILURES_MAX, REMASK_BYTES_MAX, REMASK_OBJECTS_MAX, ROTATIONS_MAX,
+    LOGIN_FAILURES_MAX, REMASK_BYTES_MAX, REMASK_OBJECTS_MAX, ROTATIONS_MAX,
     SEALED_SECRETS_BYTES_MAX, USERS_MAX,
 };
 use crate::{
@@ -68,9 +68,7 @@ impl State {
                 "a request must re-encrypt 1 to 1,024 objects, at most 4 MiB in total",
             ));
         }
-        if objects.iter().any(|(_, _, blob)| blob.is_empty() || blob.len() > BLOB_BYTES_MAX) {
-            return Err(bad("the encrypted object is empty or larger than 1 MiB"));
-        }
+        objects.iter().try_for_each(|(_, _, blob)| super::check_blob(blob))?;
         for (handle, id, blob) in objects {
             // The handle alone would do; the id makes sure that no blob lands under another object.
             if self.object(handle).is_some_and(|object| object.id == id) {
@@ -109,6 +107,7 @@ mod tests {
     use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_PIN_LOCKED};
 
     use super::*;
+    use crate::limits::BLOB_BYTES_MAX;
     use crate::testing::members::witness;
     use crate::testing::{TestVault, aes, ckr, verifier};
     use crate::{Actor, Command, Personality, Role};

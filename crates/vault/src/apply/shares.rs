@@ -6,6 +6,7 @@ use super::{EntryChanges, bad};
 use crate::codec::{self, RecordKey};
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX};
 use crate::quorum::Service;
+use crate::refusal::prohibited;
 use crate::{
     Handle, KeyPermissions, NewObject, ObjectMetadata, Outcome, Personality, Principal, Refusal,
     Role, State, User, UserId,
@@ -121,8 +122,7 @@ impl State {
         let values = self.quorum_values();
         let highest = values.user.max(values.quorum).max(values.cluster) as usize;
         if user.role == Role::Admin && highest > 1 && self.users.admins() <= highest {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
+            return Err(prohibited(
                 "the admin is needed for a quorum: create another admin or lower the quorum value first",
             ));
         }
@@ -131,8 +131,7 @@ impl State {
                 .is_some_and(|access| access.highest_quorum() >= access.associated().max(2))
         };
         if self.shared_with(user.id).any(needed) {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
+            return Err(prohibited(
                 "cannot delete the user: it is needed for the quorum of a key shared with it",
             ));
         }

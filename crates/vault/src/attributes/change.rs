@@ -9,6 +9,7 @@ use super::table::{self, AttributeSpec, AttributeStorage, Mutability, ObjectKind
 use super::value::Attribute;
 use crate::guard::{AttackGuard, is_enforced};
 use crate::limits::TEMPLATE_ATTRIBUTES_MAX;
+use crate::refusal::prohibited;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal, Role};
 
 /// The metadata that an object has after C_SetAttributeValue.
@@ -127,10 +128,7 @@ pub(crate) fn check_change(
     let trust_only = new.flags.0 ^ old.flags.0 == AttributeFlags::TRUSTED.0;
     if changed && !old.flags.contains(AttributeFlags::MODIFIABLE) && !(trust_only && is_admin(who))
     {
-        return Err(Refusal::new(
-            CKR_ACTION_PROHIBITED,
-            "cannot change the object: its CKA_MODIFIABLE is false",
-        ));
+        return Err(prohibited("cannot change the object: its CKA_MODIFIABLE is false"));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use cryptoki_sys::*;
 
 use super::change::{change, no_contradiction};
 use super::value::Attribute;
+use crate::refusal::prohibited;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal};
 
 /// The metadata of a copy of an object with some attributes different.
@@ -26,8 +27,7 @@ pub fn copy(
     if !meta.flags.contains(AttributeFlags::COPYABLE)
         || meta.flags.contains(AttributeFlags::TRUSTED)
     {
-        return Err(Refusal::new(
-            CKR_ACTION_PROHIBITED,
+        return Err(prohibited(
             "cannot copy the object: CKA_COPYABLE is false or CKA_TRUSTED is true",
         ));
     }

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use cryptoki_sys::CKR_ACTION_PROHIBITED;
-
 use crate::clock::ClusterTime;
 use crate::level::HAS_USER_RECORDS;
+use crate::refusal::prohibited;
 use crate::user_records::{CKR_RECORD_CHANGED, UserRecord};
 use crate::{Action, Handle, LogIndex, Principal, Refusal, State, UserId};
 
@@ -126,8 +125,7 @@ impl State {
     pub fn records_owner(&self, who: &Principal) -> Result<UserId, Refusal> {
         self.authorise(who, &Action::KeepRecords)?;
         if self.level() < HAS_USER_RECORDS {
-            return Err(Refusal::new(
-                CKR_ACTION_PROHIBITED,
+            return Err(prohibited(
                 "the cluster still uses the log format of version 0.1.0: run `strongroom upgrade --raise` first",
             ));
         }
