@@ -1,4 +1,4 @@
-//! `audit export --archive`: adds each HSM's new records to a folder or a bucket, once or on a schedule.
+//! `audit export --archive`: adds each HSM's new records to a directory or a bucket, once or on a schedule.
 //!
 //! The archive's file names are the only state, so a run can be killed at any moment. It never deletes a file.
 
@@ -12,7 +12,7 @@ use strongroom_client::Client;
 use strongroom_files::hex;
 use strongroom_pki::calendar::{self, DAY_SECONDS};
 use strongroom_provisioner::directory::create_private_dir;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
 use crate::{export, verify};
@@ -36,9 +36,9 @@ pub struct ArchiveSettings<'a> {
 pub fn run(
     settings: &ArchiveSettings<'_>,
     trust: TrustAnchors,
-    connect: impl Fn() -> Result<Client, Error>,
+    connect: impl Fn() -> Result<Client>,
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result {
     let destination = settings.destination;
     let bucket = destination
         .contains("://")
@@ -82,7 +82,7 @@ struct Archive<'a> {
 }
 
 impl Archive<'_> {
-    fn round(&mut self, client: &Client) -> Result<(), Error> {
+    fn round(&mut self, client: &Client) -> Result {
         let cluster = client.info().cluster_id;
         let names = self.names(&cluster)?;
         let hsms = export::hsms(client, self.settings.hsms)?;
@@ -105,7 +105,7 @@ impl Archive<'_> {
         Error::if_any(failed)
     }
 
-    fn names(&self, cluster: &str) -> Result<Vec<String>, Error> {
+    fn names(&self, cluster: &str) -> Result<Vec<String>> {
         let names: std::io::Result<Vec<String>> = match &self.bucket {
             Some(bucket) => {
                 bucket.list(cluster).map(|files| files.into_iter().map(|(name, _)| name).collect())
@@ -131,7 +131,7 @@ impl Archive<'_> {
         cluster: &str,
         names: &[String],
         mut status: AuditStatusReply,
-    ) -> Result<(), Error> {
+    ) -> Result {
         let prefix = format!("{}_{}_", status.hsm_id, short(&status.chain_id));
         skip_archived(
             client,
@@ -171,7 +171,7 @@ impl Archive<'_> {
         Ok(())
     }
 
-    fn store(&self, file: &Path, name: &str, report: &VerifyReport) -> Result<(), Error> {
+    fn store(&self, file: &Path, name: &str, report: &VerifyReport) -> Result {
         let path = Path::new(self.settings.destination).join(name);
         let Some(bucket) = &self.bucket else {
             let sync_folders = |()| {
@@ -198,7 +198,7 @@ fn skip_archived<'a>(
     client: &Client,
     parts: impl Iterator<Item = &'a str>,
     status: &mut AuditStatusReply,
-) -> Result<(), Error> {
+) -> Result {
     let parse = |part: &'a str| match part.strip_suffix(".audit")?.split('_').collect::<Vec<_>>()[..]
     {
         [first, last, hash] => Some((first.parse::<u64>().ok()?, last.parse::<u64>().ok()?, hash)),
@@ -213,7 +213,7 @@ fn skip_archived<'a>(
     let Some((last, hash)) = end else { return Ok(()) };
     let record = client.audit_records(&status.hsm_id, last)?.into_iter().next();
     let record = record.filter(|record| short(&record.hash) == hash).ok_or_else(|| {
-        Error::Usage(format!("record {last} on the HSM differs from the archived one; the HSM may run from an older copy of its disk. Keep this archive, and start a new one"))
+        usage!("record {last} on the HSM differs from the archived one; the HSM may run from an older copy of its disk. Keep this archive, and start a new one")
     })?;
     status.before_hash = record.hash;
     Ok(())
@@ -223,11 +223,11 @@ fn short(bytes: &[u8]) -> String {
     hex(bytes.get(..NAME_BYTES).unwrap_or(bytes))
 }
 
-/// A hidden folder for a file that is not verified yet.
+/// A hidden directory for a file that is not verified yet.
 struct ScratchDir(PathBuf);
 
 impl ScratchDir {
-    fn below(parent: &Path) -> Result<Self, Error> {
+    fn below(parent: &Path) -> Result<Self> {
         let path = parent.join(format!(".strongroom-audit-{}", std::process::id()));
         create_private_dir(&path).map(|()| Self(path))
     }

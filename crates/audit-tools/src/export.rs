@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use strongroom_audit::{RecordKind, TrustAnchors};
 use strongroom_client::Client;
 use strongroom_provisioner::directory::create_private_dir;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
 use crate::{source, verify};
@@ -20,12 +20,7 @@ const ROUNDS_MAX: usize = 64;
 ///
 /// # Errors
 /// If an HSM does not answer, or a file cannot be written.
-pub fn run(
-    client: &Client,
-    named: &[String],
-    out: &Path,
-    progress: &Progress,
-) -> Result<(), Error> {
+pub fn run(client: &Client, named: &[String], out: &Path, progress: &Progress) -> Result {
     create_private_dir(out)?;
     let mut failed = Vec::new();
     let hsms = hsms(client, named)?;
@@ -47,10 +42,7 @@ pub fn run(
 
 /// Tells all HSMs to sign their logs. Asks again if one knows of a later end of another's log than that one has named:
 /// `verify` would take the difference for missing records.
-pub(crate) fn signed_together(
-    client: &Client,
-    hsms: &[String],
-) -> Vec<Result<AuditStatusReply, Error>> {
+pub(crate) fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<AuditStatusReply>> {
     let sign = |hsm_id: &String| Ok(client.audit_status(hsm_id, true)?);
     let mut statuses: Vec<_> = hsms.iter().map(sign).collect();
     for _ in 0..ROUNDS_MAX {
@@ -73,7 +65,7 @@ pub fn export(
     client: &Client,
     mut status: AuditStatusReply,
     out: &Path,
-) -> Result<(PathBuf, AuditStatusReply), Error> {
+) -> Result<(PathBuf, AuditStatusReply)> {
     let path = out.join(format!("{}.audit", status.hsm_id));
     let partial = path.with_extension("audit.new");
     let mut file = create(&partial)?;
@@ -98,7 +90,7 @@ pub fn export(
     Ok((path, status))
 }
 
-fn create(path: &Path) -> Result<BufWriter<File>, Error> {
+fn create(path: &Path) -> Result<BufWriter<File>> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
     Ok(BufWriter::new(options.open(path).map_err(Error::file(path))?))
@@ -113,7 +105,7 @@ pub fn prune(
     trust: &TrustAnchors,
     files: &[PathBuf],
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result {
     for path in files {
         let report = verify::verify_part(trust, path, |_| {})?;
         verify::check_beginning(&report, path)?;
@@ -135,7 +127,7 @@ pub fn prune(
 }
 
 /// The named HSMs, else all of the cluster, or the local one.
-pub fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>, Error> {
+pub fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>> {
     if !named.is_empty() {
         return Ok(named.to_vec());
     }

@@ -1,9 +1,9 @@
 //! Logs in as somebody who may read audit logs.
 
 use strongroom_client::{Client, Config};
-use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::{Region, log_in_admin};
 use strongroom_provisioner::reconcile::client_config;
+use strongroom_provisioner::{Result, usage};
 use strongroom_wire::message::Role;
 use zeroize::Zeroizing;
 
@@ -14,7 +14,7 @@ const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 ///
 /// # Errors
 /// If there is no login, or the cluster refuses it.
-pub fn connect(region: &Region) -> Result<Client, Error> {
+pub fn connect(region: &Region) -> Result<Client> {
     let config = match region.client_config() {
         file if file.exists() => client_config::read(region)?,
         _ => Config::load()?,
@@ -30,17 +30,15 @@ pub fn connect(region: &Region) -> Result<Client, Error> {
     };
     match (role, &pin) {
         (Some(role), Some(pin)) => {
-            let (user, password) = pin
-                .split_once(':')
-                .ok_or_else(|| Error::Usage("CLOUDHSM_PIN must be user:password".to_owned()))?;
+            let (user, password) =
+                pin.split_once(':').ok_or_else(|| usage!("CLOUDHSM_PIN must be user:password"))?;
             client.login(user, role, password.as_bytes())?;
         }
         _ => {
             let credentials = region.credentials()?.ok_or_else(|| {
-                Error::Usage(
+                usage!(
                     "only admins can read the audit log: set CLOUDHSM_ROLE=admin and \
                      CLOUDHSM_PIN=user:password"
-                        .to_owned(),
                 )
             })?;
             log_in_admin(region, &client, &credentials.admin)?;

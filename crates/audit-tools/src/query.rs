@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use strongroom_audit::{Record, show};
 use strongroom_client::Client;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result};
 
 use crate::source;
 
@@ -35,10 +35,7 @@ pub struct RecordFilter {
 }
 
 /// Calls `each` with the records of an exported file.
-pub fn in_file(
-    path: &Path,
-    mut each: impl FnMut(Record) -> Result<(), Error>,
-) -> Result<(), Error> {
+pub fn in_file(path: &Path, mut each: impl FnMut(Record) -> Result) -> Result {
     let mut is_header = true;
     source::each_line(path, |line| match std::mem::take(&mut is_header) {
         true => Ok(()),
@@ -52,8 +49,8 @@ pub fn on_hsm(
     hsm_id: &str,
     last: Option<u64>,
     follow: bool,
-    mut each: impl FnMut(Record) -> Result<(), Error>,
-) -> Result<(), Error> {
+    mut each: impl FnMut(Record) -> Result,
+) -> Result {
     let mut status = client.audit_status(hsm_id, false)?;
     let hsm_id = status.hsm_id.clone();
     let start = last.map_or(0, |count| status.last.saturating_sub(count).saturating_add(1));

@@ -7,14 +7,11 @@ use std::path::Path;
 use strongroom_audit::file::{CertificatePair, FileHeader, LINE_BYTES_MAX, SignedHead};
 use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
 use strongroom_client::Client;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result};
 use strongroom_wire::message::{AuditCertificates, AuditRecord, AuditStatusReply};
 
 /// Calls `with` for each line of a file, the first one included.
-pub(crate) fn each_line(
-    path: &Path,
-    mut with: impl FnMut(&str) -> Result<(), Error>,
-) -> Result<(), Error> {
+pub(crate) fn each_line(path: &Path, mut with: impl FnMut(&str) -> Result) -> Result {
     let mut file = BufReader::new(File::open(path).map_err(Error::file(path))?);
     let mut line = String::new();
     loop {
@@ -32,7 +29,7 @@ pub(crate) fn each_line(
 }
 
 /// A file's header, not yet verified.
-pub(crate) fn first_line(path: &Path) -> Result<FileHeader, Error> {
+pub(crate) fn first_line(path: &Path) -> Result<FileHeader> {
     let (file, mut line) = (File::open(path).map_err(Error::file(path))?, String::new());
     BufReader::new(file.take(LINE_BYTES_MAX as u64))
         .read_line(&mut line)
@@ -52,8 +49,8 @@ pub(crate) fn each_record(
     hsm_id: &str,
     from: u64,
     last: u64,
-    mut with: impl FnMut(Record) -> Result<(), Error>,
-) -> Result<(), Error> {
+    mut with: impl FnMut(Record) -> Result,
+) -> Result {
     let mut next = from;
     while next <= last {
         let page = client.audit_records(hsm_id, next)?;
@@ -86,7 +83,7 @@ fn record_of(record: AuditRecord) -> Option<Record> {
 }
 
 /// The first line of an export.
-pub(crate) fn header(status: &AuditStatusReply) -> Result<FileHeader, Error> {
+pub(crate) fn header(status: &AuditStatusReply) -> Result<FileHeader> {
     let hash = status.before_hash.as_slice().try_into();
     let chain_id = status.chain_id.as_slice().try_into();
     let certificates = |given: &AuditCertificates| CertificatePair {

@@ -8,7 +8,7 @@ use strongroom_audit::{
 };
 use strongroom_files::escape;
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::{Error, Progress, certificates};
+use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
 use crate::source;
 
@@ -21,7 +21,7 @@ pub fn run(
     files: &[PathBuf],
     allow_missing: &[String],
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result {
     let mut reports = Vec::new();
     for (path, _) in &in_order(files)? {
         let report = verify_part(trust, path, |_| {})?;
@@ -48,7 +48,7 @@ pub fn run(
         join(&mut reports, report).map_err(Error::file(path))?;
     }
     let found = compare(&reports).map_err(|fault| Error::Multiple(vec![fault.to_string()]))?;
-    // The files of one HSM can be checked alone. A folder, or the files of several HSMs, stand for the cluster.
+    // The files of one HSM can be checked alone. A directory, or the files of several HSMs, stand for the cluster.
     let is_archive = files.iter().any(|path| path.is_dir())
         || reports.windows(2).any(|pair| pair[0].hsm_id != pair[1].hsm_id);
     let mut missing = Vec::new();
@@ -70,9 +70,9 @@ pub fn run(
     Error::if_any(missing)
 }
 
-/// These files and the `.audit` files below these folders, by HSM, chain and first record. A pipe can be read
+/// These files and the `.audit` files below these directories, by HSM, chain and first record. A pipe can be read
 /// only once, so it gets no header, and keeps its place among pipes.
-pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHeader>)>, Error> {
+pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHeader>)>> {
     let (mut left, mut files) = (paths.to_vec(), Vec::new());
     while let Some(path) = left.pop() {
         if !path.is_dir() {
@@ -91,9 +91,7 @@ pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHea
         }
     }
     if files.is_empty() {
-        return Err(Error::Usage(
-            "there is no .audit file: `strongroom audit export` writes them".into(),
-        ));
+        bail!("there is no .audit file: `strongroom audit export` writes them");
     }
     files.reverse();
     files.sort_by_cached_key(|(_, header)| {
@@ -105,7 +103,7 @@ pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHea
 }
 
 /// Checks that a file is a log of this cluster, under its customerCA.
-pub fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport, Error> {
+pub fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport> {
     let ca = region.customer_ca().certificate;
     let trust =
         TrustAnchors::under(&certificates::read_certificate(&ca)?).map_err(Error::file(&ca))?;
@@ -131,7 +129,7 @@ pub(crate) fn verify_part(
     trust: &TrustAnchors,
     path: &Path,
     mut each: impl FnMut(&Record),
-) -> Result<VerifyReport, Error> {
+) -> Result<VerifyReport> {
     let mut verifier: Option<LogVerifier> = None;
     let fault = |fault: VerifyError| Error::file(path)(fault);
     source::each_line(path, |line| {
@@ -144,7 +142,7 @@ pub(crate) fn verify_part(
     verifier.ok_or_else(|| Error::file(path)("the file is empty"))?.finish_part().map_err(fault)
 }
 
-pub(crate) fn check_beginning(report: &VerifyReport, path: &Path) -> Result<(), Error> {
+pub(crate) fn check_beginning(report: &VerifyReport, path: &Path) -> Result {
     if report.has_beginning {
         return Ok(());
     }

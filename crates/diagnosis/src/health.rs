@@ -29,7 +29,7 @@ pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
     warnings.chain(state).map(warning).chain(status.problems.iter().cloned()).collect()
 }
 
-/// The problems of the KMS gateway and the control plane that belong to a cluster's folder.
+/// The problems of the KMS gateway and the control plane that belong to a cluster's directory.
 pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
     let mut problems = gateway::problems(region);
     problems.extend(strongroom_control::held_backups(&clusters::region_of(region).control()));

@@ -1,4 +1,4 @@
-//! The console's view of clusters: their HSMs over port 2224, their hosts and their folders.
+//! The console's view of clusters: their HSMs over port 2224, their hosts and their directories.
 
 use std::fs::{self};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -12,7 +12,7 @@ use strongroom_console::{
 };
 use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::{HsmDescription, Region, clusters, read_json, shell_quote};
-use strongroom_provisioner::{Error, certificates, driver};
+use strongroom_provisioner::{Error, Result, certificates, driver, usage};
 use strongroom_wire::admin::LoadReply;
 
 use crate::{doctor, health};
@@ -95,7 +95,7 @@ impl HsmSampler for AdminSampler {
 }
 
 impl AdminSampler {
-    fn try_sample(&mut self) -> Result<HsmSample, Error> {
+    fn try_sample(&mut self) -> Result<HsmSample> {
         let mut hsm = self.connection.take().map_or_else(|| self.connect(), Ok)?;
         let (status, load) = match hsm.load() {
             // A witness has no load, nor has an HSM that waits to join.
@@ -113,7 +113,7 @@ impl AdminSampler {
         })
     }
 
-    fn connect(&mut self) -> Result<AdminClient, Error> {
+    fn connect(&mut self) -> Result<AdminClient> {
         let hsm = find(&self.region, &self.hsm_id)?;
         self.fingerprint = certificates::parse_certificate(&self.region.device_certificate(&hsm))?
             .public_key_sha256();
@@ -121,12 +121,12 @@ impl AdminSampler {
     }
 }
 
-fn find(region: &Region, hsm_id: &str) -> Result<HsmDescription, Error> {
+fn find(region: &Region, hsm_id: &str) -> Result<HsmDescription> {
     let found = region.description()?.hsms.into_iter().find(|hsm| hsm.hsm_id == hsm_id);
-    found.ok_or_else(|| Error::Usage(format!("this region has not started {hsm_id}")))
+    found.ok_or_else(|| usage!("this region has not started {hsm_id}"))
 }
 
-/// Only plain files count, so that no link leads out of the folder.
+/// Only plain files count, so that no link leads out of the directory.
 fn export(entry: &fs::DirEntry) -> Option<AuditExport> {
     let name = entry.file_name().into_string().ok().filter(|name| name.ends_with(".audit"))?;
     let file = entry.metadata().ok().filter(fs::Metadata::is_file)?;

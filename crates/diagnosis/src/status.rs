@@ -8,7 +8,7 @@ use strongroom_hsm::mode_name;
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region};
 use strongroom_provisioner::driver::in_parallel;
-use strongroom_provisioner::{Error, Progress, driver};
+use strongroom_provisioner::{Error, Progress, Result, driver};
 use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::Problem;
@@ -27,7 +27,7 @@ const OTHER_SEAL: &str =
 /// One HSM's status.
 struct HsmStatus {
     hsm: HsmDescription,
-    status: Result<StatusReply, Error>,
+    status: Result<StatusReply>,
     client: ClientView,
     problems: Vec<Problem>,
 }
@@ -77,7 +77,7 @@ impl HsmStatus {
     fn new(
         region: &Region,
         hsm: HsmDescription,
-        status: Result<StatusReply, Error>,
+        status: Result<StatusReply>,
         client: ClientView,
     ) -> Self {
         let problems = status.iter().flat_map(|status| health::of_hsm(region, status)).collect();

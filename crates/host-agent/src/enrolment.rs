@@ -7,7 +7,7 @@ use strongroom_provisioner::driver::agent_protocol::{
     AgentReply, AgentRequest, EnrolmentSecret, HostCapacity, unexpected_reply,
 };
 use strongroom_provisioner::driver::{EnrolledHost, HostRegistry};
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result, bail};
 use zeroize::Zeroizing;
 
 use crate::token::EnrolmentToken;
@@ -18,12 +18,10 @@ pub fn add(
     name: &str,
     read_token: impl FnOnce(&mut String) -> io::Result<usize>,
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result {
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     if name.is_empty() || !name.bytes().all(is_name) {
-        return Err(Error::Usage(format!(
-            "invalid host name {name:?}: use letters, digits and hyphens"
-        )));
+        bail!("invalid host name {name:?}: use letters, digits and hyphens");
     }
     let hosts = HostRegistry::of(region);
     let mut line = Zeroizing::new(String::new());
@@ -39,9 +37,7 @@ pub fn add(
     if let Some(known) = hosts.find(name)?
         && known.fingerprint != host.fingerprint
     {
-        return Err(Error::Usage(format!(
-            "a different host is already enrolled as {name}; remove it first"
-        )));
+        bail!("a different host is already enrolled as {name}; remove it first");
     }
     let AgentReply::Capacity(capacity) =
         hosts.call_host(&host, &AgentRequest::Enrol(EnrolmentSecret(token.secret.clone())))?
@@ -53,7 +49,7 @@ pub fn add(
 }
 
 /// Reports each host: its HSMs, its capacity, and whether it responds.
-pub fn list(region: &Region, progress: &Progress) -> Result<(), Error> {
+pub fn list(region: &Region, progress: &Progress) -> Result {
     let (hosts, placed) = (HostRegistry::of(region), placed(region)?);
     for host in hosts.all()? {
         let count = placed.iter().filter(|hsm| hsm.host.as_ref() == Some(&host.name)).count();
@@ -76,27 +72,25 @@ fn describe(capacity: &HostCapacity) -> String {
 }
 
 /// Removes a host. One that has HSMs needs `force`.
-pub fn remove(region: &Region, name: &str, force: bool) -> Result<(), Error> {
+pub fn remove(region: &Region, name: &str, force: bool) -> Result {
     let hosts = HostRegistry::of(region);
     if hosts.find(name)?.is_none() {
-        return Err(Error::Usage(format!(
-            "there is no host {name}; `strongroom host list` lists them"
-        )));
+        bail!("there is no host {name}; `strongroom host list` lists them");
     }
     let placed = placed(region)?;
     let mut here = placed.iter().filter(|hsm| hsm.host.as_deref() == Some(name));
     if let (Some(hsm), false) = (here.next(), force) {
-        return Err(Error::Usage(format!(
+        bail!(
             "{name} still runs {}: delete that HSM first. If the host is lost for ever, --force replaces its \
              HSMs",
             hsm.hsm_id
-        )));
+        );
     }
     hosts.remove(name)
 }
 
 /// The HSMs of all clusters of a control plane.
-fn placed(region: &Region) -> Result<Vec<HsmDescription>, Error> {
+fn placed(region: &Region) -> Result<Vec<HsmDescription>> {
     let clusters = region.api_clusters()?.into_iter();
     Ok(clusters.flat_map(|(_, description)| description.hsms).collect())
 }

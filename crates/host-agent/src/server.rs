@@ -19,7 +19,7 @@ use strongroom_provisioner::driver::agent_protocol::{
 };
 use strongroom_provisioner::driver::{Driver as _, Process, Supervisor};
 use strongroom_provisioner::seal::SealSetting;
-use strongroom_provisioner::{Error, Progress, certificates};
+use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
 use strongroom_seal::write_atomically;
 
 use crate::token;
@@ -48,7 +48,7 @@ pub struct AgentSettings {
 }
 
 /// Serves until the process ends, which may be at any time.
-pub fn run(settings: AgentSettings, progress: &Progress) -> Result<(), Error> {
+pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
     let region = Region::at(&settings.dir);
     create_private_dir(region.dir())?;
     if settings.listen.ip().is_unspecified() {
@@ -114,20 +114,18 @@ impl Agent {
         stream.flush()
     }
 
-    fn handle(&self, caller: &str, request: AgentRequest) -> Result<AgentReply, Error> {
+    fn handle(&self, caller: &str, request: AgentRequest) -> Result<AgentReply> {
         let control = self.region.dir().join(CONTROL);
         if let AgentRequest::Enrol(secret) = &request {
             if !token::redeem(self.region.dir(), secret)? {
-                return Err(Error::Usage("the token is wrong, used or expired".to_owned()));
+                bail!("the token is wrong, used or expired");
             }
             write_json(&control, &caller)?;
             tracing::info!("enrolled by the control plane {caller}");
             return Ok(AgentReply::Capacity(self.settings.capacity.clone()));
         }
         if read_json::<String>(&control)?.is_none_or(|known| known != caller) {
-            return Err(Error::Usage(
-                "this host is not enrolled with this control plane".to_owned(),
-            ));
+            bail!("this host is not enrolled with this control plane");
         }
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
@@ -171,7 +169,7 @@ impl Agent {
         hsm: &HsmDescription,
         provisioner: &str,
         position: &[u8],
-    ) -> Result<bool, Error> {
+    ) -> Result<bool> {
         if !self.settings.capacity.addresses.contains(&hsm.address) {
             let message = format!(
                 "cannot start an HSM on {}: that address is not in the agent's --addresses",
@@ -180,10 +178,9 @@ impl Agent {
             return Err(Error::Usage(message));
         }
         if cluster.backup_key_dir.is_some() && self.settings.backup_key_dir.is_none() {
-            return Err(Error::Usage(
+            bail!(
                 "this host lacks the region's backup key: copy its directory here, and pass it as --fleet"
-                    .to_owned(),
-            ));
+            );
         }
         if let Some(process) = self.supervisor(hsm).process()
             && !process.wait_for_exit(EXIT_GRACE)?
@@ -211,11 +208,7 @@ impl Agent {
     }
 
     /// Ends an HSM's process. Returns whether there was one.
-    fn end(
-        &self,
-        hsm: &HsmDescription,
-        how: fn(&Process) -> Result<(), Error>,
-    ) -> Result<bool, Error> {
+    fn end(&self, hsm: &HsmDescription, how: fn(&Process) -> Result) -> Result<bool> {
         let Some(process) = self.supervisor(hsm).process() else { return Ok(false) };
         how(&process)?;
         self.supervisor(hsm).await_exit(Some(&process))?;
@@ -227,7 +220,7 @@ impl Agent {
         Supervisor { region: &self.region, hsm }
     }
 
-    fn files(&self, hsm: &HsmDescription, ran: bool) -> Result<AgentReply, Error> {
+    fn files(&self, hsm: &HsmDescription, ran: bool) -> Result<AgentReply> {
         let read = |path: PathBuf| match std::fs::read(&path) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -242,15 +235,14 @@ impl Agent {
     }
 }
 
-/// An HSM's id is a folder's name here.
-fn check_id(hsm: &HsmDescription) -> Result<(), Error> {
+/// An HSM's id is a directory's name here.
+fn check_id(hsm: &HsmDescription) -> Result {
     let id = hsm.hsm_id.strip_prefix("hsm-");
     match id.is_some_and(|id| !id.is_empty() && id.bytes().all(|b| b.is_ascii_alphanumeric())) {
         true => Ok(()),
-        false => Err(Error::Usage(format!(
-            "invalid HSM id {:?}: expected hsm- and letters or digits",
-            hsm.hsm_id
-        ))),
+        false => {
+            Err(usage!("invalid HSM id {:?}: expected hsm- and letters or digits", hsm.hsm_id))
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use strongroom_pki::calendar::now;
 use strongroom_provisioner::certificates::pinned_tls;
 use strongroom_provisioner::directory::{KeyFiles, read_json, write_json};
 use strongroom_provisioner::driver::agent_protocol::EnrolmentSecret;
-use strongroom_provisioner::{Error, certificates};
+use strongroom_provisioner::{Error, Result, certificates, usage};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub(crate) const LISTEN: &str = "listen.json";
@@ -39,15 +39,15 @@ pub(crate) struct EnrolmentToken {
     pub secret: String,
 }
 
-/// Issues a token for the agent in this folder, replacing any earlier one.
+/// Issues a token for the agent in this directory, replacing any earlier one.
 ///
 /// # Errors
 /// If no agent has run there.
-pub fn issue(dir: &Path) -> Result<Zeroizing<String>, Error> {
+pub fn issue(dir: &Path) -> Result<Zeroizing<String>> {
     let address: Option<SocketAddr> = read_json(&dir.join(LISTEN))?;
     let address = address.ok_or_else(|| {
         let dir = dir.display();
-        Error::Usage(format!("no agent has run in {dir}: start `strongroom host run` first"))
+        usage!("no agent has run in {dir}: start `strongroom host run` first")
     })?;
     let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
     strongroom_crypto::random(&mut *bytes).map_err(Error::other)?;
@@ -62,8 +62,8 @@ pub fn issue(dir: &Path) -> Result<Zeroizing<String>, Error> {
 /// Spends the current token if the secret matches. Returns whether it did.
 ///
 /// # Errors
-/// If the agent's folder can't be changed.
-pub(crate) fn redeem(dir: &Path, secret: &EnrolmentSecret) -> Result<bool, Error> {
+/// If the agent's directory can't be changed.
+pub(crate) fn redeem(dir: &Path, secret: &EnrolmentSecret) -> Result<bool> {
     let file = dir.join(FILE);
     let Some(issued) = read_json::<TokenRecord>(&file)? else { return Ok(false) };
     let is_right = verify_slices_are_equal(&hash(&secret.0), &issued.hash).is_ok();
@@ -79,7 +79,7 @@ pub(crate) fn redeem(dir: &Path, secret: &EnrolmentSecret) -> Result<bool, Error
 }
 
 impl EnrolmentToken {
-    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
         let mut parts = text.trim().split('/');
         let mut next = || parts.next().unwrap_or_default().to_owned();
         let (address, fingerprint, secret) = (next(), next(), next());
@@ -87,9 +87,8 @@ impl EnrolmentToken {
             Ok(address) if secret.len() == 2 * SECRET_BYTES => {
                 Ok(Self { address, fingerprint, secret })
             }
-            _ => Err(Error::Usage(
+            _ => Err(usage!(
                 "invalid enrolment token: run `strongroom host token` on the host to get one"
-                    .to_owned(),
             )),
         }
     }

@@ -10,7 +10,7 @@ pub enum Error {
     /// The caller's fault: an invalid option.
     #[error("{0}")]
     Usage(String),
-    /// There is no region in the folder.
+    /// There is no region in the directory.
     #[error("there is no region in {}; `strongroom up` creates one", .0.display())]
     NoRegion(PathBuf),
     /// A file of the region does not read.
@@ -131,4 +131,19 @@ impl Error {
         let file = file.to_owned();
         move |problem| Self::File { file, problem: problem.to_string() }
     }
+}
+
+/// A result with this crate's [`Error`].
+pub type Result<T = (), E = Error> = std::result::Result<T, E>;
+
+/// An [`Error::Usage`] with a formatted message.
+#[macro_export]
+macro_rules! usage {
+    ($($message:tt)*) => { $crate::Error::Usage(format!($($message)*)) };
+}
+
+/// Returns an [`Error::Usage`] with a formatted message.
+#[macro_export]
+macro_rules! bail {
+    ($($message:tt)*) => { return Err($crate::usage!($($message)*)) };
 }

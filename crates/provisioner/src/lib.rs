@@ -28,5 +28,5 @@ mod progress;
 pub mod reconcile;
 pub mod seal;
 
-pub use error::Error;
+pub use error::{Error, Result};
 pub use progress::Progress;

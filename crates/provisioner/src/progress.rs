@@ -1,5 +1,6 @@
 //! How long operations report what they have done. The caller decides where the lines go.
 
+use std::cell::Cell;
 use std::fmt::Display;
 use std::time::Instant;
 
@@ -7,20 +8,20 @@ use std::time::Instant;
 pub struct Progress {
     output: fn(&dyn Display),
     started: Instant,
-    step_started: Instant,
+    step_started: Cell<Instant>,
 }
 
 impl Progress {
     /// Passes each line to `output`.
     pub fn new(output: fn(&dyn Display)) -> Self {
         let now = Instant::now();
-        Self { output, started: now, step_started: now }
+        Self { output, started: now, step_started: Cell::new(now) }
     }
 
     /// Reports a finished step, with its duration.
-    pub fn step(&mut self, what: impl Display) {
-        self.line(format_args!("  {:>6} ms  {what}", self.step_started.elapsed().as_millis()));
-        self.step_started = Instant::now();
+    pub fn step(&self, what: impl Display) {
+        let elapsed = self.step_started.replace(Instant::now()).elapsed();
+        self.line(format_args!("  {:>6} ms  {what}", elapsed.as_millis()));
     }
 
     /// Reports a line that is not a step.

@@ -8,8 +8,8 @@ use serde_json::Value;
 use strongroom_aws::s3::ENV_CALLER;
 use strongroom_cli::ControlPlane;
 use strongroom_control::RegionAccess;
-use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::{Region, clusters, read_json, write_json};
+use strongroom_provisioner::{Error, Result, usage};
 
 /// The variables that send AWS's tools to the API.
 const ENDPOINTS: [&str; 5] = [
@@ -25,15 +25,15 @@ const ENDPOINTS: [&str; 5] = [
 pub struct RegionApi {
     /// Its address.
     pub listen: SocketAddr,
-    /// Absolute. The file has it relative to the region's folder if it is inside, so that the folder can move.
+    /// Absolute. The file has it relative to the region's directory if it is inside, so that the directory can move.
     pub region_file: PathBuf,
     /// The console's URL, if it has started.
     pub console: Option<String>,
 }
 
 impl RegionApi {
-    /// The API of a region's folder, or of the folder of one of its clusters.
-    pub fn of(folder: &Region) -> Result<Option<Self>, Error> {
+    /// The API of a region's directory, or of the directory of one of its clusters.
+    pub fn of(folder: &Region) -> Result<Option<Self>> {
         let region = clusters::region_of(folder);
         let saved = read_json(&file(&region))?
             .map(|api: Self| Self { region_file: region.dir().join(api.region_file), ..api });
@@ -44,7 +44,7 @@ impl RegionApi {
     }
 
     /// Writes the file that [`RegionApi::of`] reads.
-    pub(crate) fn save(mut self, region: &Region) -> Result<(), Error> {
+    pub(crate) fn save(mut self, region: &Region) -> Result {
         if let Ok(inside) = self.region_file.strip_prefix(region.dir()) {
             self.region_file = inside.to_owned();
         }
@@ -65,12 +65,12 @@ impl RegionApi {
     }
 
     /// The region file's accounts and access keys.
-    pub fn access(&self) -> Result<RegionAccess, Error> {
+    pub fn access(&self) -> Result<RegionAccess> {
         Ok(RegionAccess::read(&self.region_file)?)
     }
 
     /// The variables that AWS's tools need, for the first account.
-    pub fn variables(&self) -> Result<Vec<(&'static str, String)>, Error> {
+    pub fn variables(&self) -> Result<Vec<(&'static str, String)>> {
         let access = self.access()?;
         let region = access.region();
         let mut variables = ENDPOINTS.map(|name| (name, self.endpoint())).to_vec();
@@ -89,8 +89,8 @@ impl RegionApi {
     pub(crate) fn as_owner_of<T>(
         &self,
         cluster_id: &str,
-        work: impl FnOnce(&dyn Fn(&str, Value) -> Result<Value, Error>) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        work: impl FnOnce(&dyn Fn(&str, Value) -> Result<Value>) -> Result<T>,
+    ) -> Result<T> {
         let (access, endpoint) = (self.access()?, &self.endpoint());
         for (access_key_id, secret_access_key) in access.keys() {
             let control = ControlPlane {
@@ -107,9 +107,9 @@ impl RegionApi {
                 return work(&call);
             }
         }
-        Err(Error::Usage(format!(
+        Err(usage!(
             "the region has no cluster {cluster_id}; `strongroom status` lists its clusters"
-        )))
+        ))
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use strongroom_hsm::describe_backup;
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::{Region, clusters};
-use strongroom_provisioner::{Error, driver};
+use strongroom_provisioner::{Error, Result, driver, usage};
 use strongroom_wire::admin::HsmState;
 
 use crate::api::RegionApi;
@@ -20,7 +20,7 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The file of a backup that is given by id or path; by default the newest of the region's cluster.
-pub fn find(region: &Region, backup: Option<&str>) -> Result<PathBuf, Error> {
+pub fn find(region: &Region, backup: Option<&str>) -> Result<PathBuf> {
     let dir = backups_dir(region);
     match backup {
         Some(id) if id.starts_with("backup-") && !id.contains('/') => Ok(dir.join(id)),
@@ -30,7 +30,7 @@ pub fn find(region: &Region, backup: Option<&str>) -> Result<PathBuf, Error> {
 }
 
 /// The cluster that a backup is of, or else the default one.
-pub fn cluster_of(region: &Region, file: &Path) -> Result<Region, Error> {
+pub fn cluster_of(region: &Region, file: &Path) -> Result<Region> {
     let source = describe_backup(file).map_err(Error::other)?.cluster_id;
     let mut dirs = clusters::all(region)?.into_iter().map(|(dir, _)| dir);
     let found = dirs.find(|dir| clusters::id(dir).is_ok_and(|id| id == source));
@@ -38,11 +38,7 @@ pub fn cluster_of(region: &Region, file: &Path) -> Result<Region, Error> {
 }
 
 /// Backs a cluster up, and returns the backup's id. `warn` hears of HSMs that it waits for.
-pub fn create(
-    region: &Region,
-    cluster_id: Option<&str>,
-    warn: impl Fn(String),
-) -> Result<String, Error> {
+pub fn create(region: &Region, cluster_id: Option<&str>, warn: impl Fn(String)) -> Result<String> {
     let cluster_id = match cluster_id {
         Some(id) => id.to_owned(),
         None => clusters::id(&clusters::default(region)?)?,
@@ -52,9 +48,9 @@ pub fn create(
 
 fn back_up(
     cluster_id: &str,
-    call: &dyn Fn(&str, Value) -> Result<Value, Error>,
+    call: &dyn Fn(&str, Value) -> Result<Value>,
     warn: impl Fn(String),
-) -> Result<String, Error> {
+) -> Result<String> {
     let made = call("CreateBackup", json!({ "ClusterId": cluster_id }))?;
     let id = made["Backup"]["BackupId"].as_str().unwrap_or_default().to_owned();
     let deadline = Instant::now() + BACKUP_TIMEOUT;
@@ -83,7 +79,7 @@ fn back_up(
     }
 }
 
-/// The folder in which the region's control plane keeps backups.
+/// The directory in which the region's control plane keeps backups.
 fn backups_dir(region: &Region) -> PathBuf {
     let access = RegionApi::of(region).ok().flatten().and_then(|api| api.access().ok());
     let named = access.and_then(|access| access.backups_folder());
@@ -91,7 +87,7 @@ fn backups_dir(region: &Region) -> PathBuf {
 }
 
 /// The newest backup of a cluster.
-fn newest(dir: &Path, cluster_id: &str) -> Result<PathBuf, Error> {
+fn newest(dir: &Path, cluster_id: &str) -> Result<PathBuf> {
     let entries = std::fs::read_dir(dir).map_err(Error::file(dir))?;
     let files = entries
         .flatten()
@@ -102,12 +98,12 @@ fn newest(dir: &Path, cluster_id: &str) -> Result<PathBuf, Error> {
     let newest = own.max_by_key(|(description, _)| description.made_ms);
     newest.map(|(_, path)| path).ok_or_else(|| {
         let dir = dir.display();
-        Error::Usage(format!("there is no backup of {cluster_id} in {dir}"))
+        usage!("there is no backup of {cluster_id} in {dir}")
     })
 }
 
 /// Connects to the one HSM of the region that waits for a backup.
-pub fn restoring_hsm(region: &Region) -> Result<AdminClient, Error> {
+pub fn restoring_hsm(region: &Region) -> Result<AdminClient> {
     let mut waiting = Vec::new();
     for (cluster, description) in clusters::all(region)? {
         let connected =
@@ -118,9 +114,8 @@ pub fn restoring_hsm(region: &Region) -> Result<AdminClient, Error> {
         waiting.extend(connected.filter_map(waits).take(1));
     }
     let hsm = waiting.pop().ok_or_else(|| {
-        Error::Usage(
+        usage!(
             "no HSM is waiting for a backup's shares: create an HSM in the restored cluster first"
-                .to_owned(),
         )
     })?;
     if !waiting.is_empty() {

@@ -19,7 +19,7 @@ use strongroom_hsm::{LogDestination, start_detached};
 use strongroom_provisioner::directory::addresses::{ZONES, hsm_location};
 use strongroom_provisioner::directory::{ClusterDescription, Region, clusters, create_private_dir};
 use strongroom_provisioner::driver::Process;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
@@ -34,7 +34,7 @@ pub const ACCOUNT: &str = "111122223333";
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Called by the control plane once it listens, so that other commands find it.
-pub fn register(region: &Region, api: RegionApi) -> Result<(), Error> {
+pub fn register(region: &Region, api: RegionApi) -> Result {
     api.save(region)?;
     strongroom_hsm::hold_process_lock(&region.control().join("process"))?;
     Ok(write_atomically(&pid_file(region), std::process::id().to_string().as_bytes())?)
@@ -69,8 +69,8 @@ pub fn start(
     region: &Region,
     description: &ClusterDescription,
     foreground: bool,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     let Some(listen) = description.control else { return Ok(()) };
     if process(region).is_some() {
         progress.step(format_args!("the region's API is already running on http://{listen}"));
@@ -121,14 +121,14 @@ pub fn start(
 }
 
 /// Stops the control plane, if it runs. Returns whether it ran.
-pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
+pub(crate) fn stop(region: &Region) -> Result<bool> {
     let Some(process) = process(region) else { return Ok(false) };
     process.stop("the control plane").map(|()| true)
 }
 
 /// The region file of a region of `up`: three zones beside its HSMs, one account, a key that may do
 /// everything and one that may read.
-fn write_region_file(region: &Region, description: &ClusterDescription) -> Result<(), Error> {
+fn write_region_file(region: &Region, description: &ClusterDescription) -> Result {
     let path = region.region_file();
     let (Some(first), false) = (description.hsms.first(), path.exists()) else { return Ok(()) };
     let mut subnets = Vec::new();
@@ -184,16 +184,16 @@ pub fn is_running(region: &Region) -> bool {
 ///
 /// # Errors
 /// The control plane does not run.
-pub fn running_api(folder: &Region) -> Result<RegionApi, Error> {
+pub fn running_api(folder: &Region) -> Result<RegionApi> {
     RegionApi::of(folder)?.filter(|_| is_running(&clusters::region_of(folder))).ok_or_else(|| {
-        Error::Usage(format!(
+        usage!(
             "this command needs the control plane, which is not running; {}",
             how_to_start(folder)
-        ))
+        )
     })
 }
 
-/// Tells the user how to start the stopped parts in this folder.
+/// Tells the user how to start the stopped parts in this directory.
 pub fn how_to_start(folder: &Region) -> String {
     let region = clusters::region_of(folder);
     if clusters::is_api_managed(folder) && is_running(&region) {
@@ -205,12 +205,12 @@ pub fn how_to_start(folder: &Region) -> String {
     }
 }
 
-fn hex_id(prefix: &str) -> Result<String, Error> {
+fn hex_id(prefix: &str) -> Result<String> {
     Ok(format!("{prefix}0{}", &*random(16, b"0123456789abcdef")?))
 }
 
 /// Random characters from an alphabet of 16, 32 or 64, so that all are equally likely.
-fn random(count: usize, of: &[u8]) -> Result<Zeroizing<String>, Error> {
+fn random(count: usize, of: &[u8]) -> Result<Zeroizing<String>> {
     let mut bytes = Zeroizing::new(vec![0; count]);
     strongroom_crypto::random(&mut bytes).map_err(Error::other)?;
     let char = |byte: &u8| char::from(of[usize::from(*byte) % of.len()]);
@@ -218,7 +218,7 @@ fn random(count: usize, of: &[u8]) -> Result<Zeroizing<String>, Error> {
 }
 
 /// Tells the user of `up` where the running control plane has its console.
-fn announce_console(region: &Region, progress: &mut Progress) {
+fn announce_console(region: &Region, progress: &Progress) {
     match RegionApi::of(region).ok().flatten().and_then(|api| api.console) {
         Some(url) => progress.step(format_args!("the console is on {url}")),
         None => progress.step("! the console is not running; `strongroom console` says why"),

@@ -1,7 +1,7 @@
 //! `strongroom down`: stops a region's control plane and the HSMs of all its clusters, and returns when they are gone.
 
 use strongroom_provisioner::directory::{Region, clusters};
-use strongroom_provisioner::{Error, Progress, driver};
+use strongroom_provisioner::{Progress, Result, driver};
 
 use crate::{control, gateway};
 
@@ -9,7 +9,7 @@ use crate::{control, gateway};
 ///
 /// # Errors
 /// If there is no region, or an HSM does not stop. The other HSMs are stopped anyway.
-pub fn run(region: &Region, progress: &mut Progress) -> Result<(), Error> {
+pub fn run(region: &Region, progress: &Progress) -> Result {
     // Stop it first, or it would treat the HSMs as failed.
     if control::stop(region)? {
         progress.step("the region's API stopped");
@@ -41,7 +41,7 @@ pub fn run(region: &Region, progress: &mut Progress) -> Result<(), Error> {
 }
 
 /// Stops the control plane and the HSMs that it runs on this machine. HSMs on other hosts outlive a service's restart.
-pub(crate) fn stop_services_and_api_clusters(region: &Region) -> Result<(), Error> {
+pub(crate) fn stop_services_and_api_clusters(region: &Region) -> Result {
     control::stop(region)?;
     gateway::stop(region)?;
     let mut stopped = Vec::new();

@@ -1,7 +1,7 @@
 //! `strongroom env`: the variables that a shell needs to use a region.
 
-use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::{Region, StoredSecret, clusters};
+use strongroom_provisioner::{Error, Result};
 
 use crate::api::RegionApi;
 use crate::libraries::EmbeddedLibraries;
@@ -12,7 +12,7 @@ pub fn variables(
     region: &Region,
     embedded: EmbeddedLibraries,
     warn: impl Fn(String),
-) -> Result<Vec<(&'static str, String)>, Error> {
+) -> Result<Vec<(&'static str, String)>> {
     let has_cluster = clusters::all(region)?.iter().any(|(folder, _)| folder.dir() == region.dir());
     let text = |path: &std::path::Path| path.display().to_string();
     let mut variables = vec![

@@ -10,7 +10,7 @@ use std::time::Duration;
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
 use strongroom_provisioner::directory::{HsmDescription, Region};
 use strongroom_provisioner::driver::Supervisor;
-use strongroom_provisioner::{Error, Progress, driver};
+use strongroom_provisioner::{Error, Progress, Result, driver};
 
 use crate::{down, upgrade};
 
@@ -28,7 +28,7 @@ pub(crate) struct SignalListener {
 
 impl SignalListener {
     /// From now on no signal ends this process by itself.
-    pub(crate) fn listen() -> Result<Self, Error> {
+    pub(crate) fn listen() -> Result<Self> {
         let stop_requested = Arc::new(AtomicBool::new(false));
         // Before the wake-up, because the woken thread reads this.
         for signal in [SIGTERM, SIGINT] {
@@ -53,7 +53,7 @@ pub(crate) fn supervise(
     mut children: Vec<(HsmDescription, Child)>,
     mut signals: SignalListener,
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result {
     let mut problems = Vec::new();
     let mut is_stopping = false;
     // Reported after the ends of the HSMs that did stop.

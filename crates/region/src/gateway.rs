@@ -22,7 +22,7 @@ use strongroom_provisioner::directory::{
 };
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::reconcile::{client_config, members, users};
-use strongroom_provisioner::{Error, Progress, certificates};
+use strongroom_provisioner::{Error, Progress, Result, certificates, usage};
 use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
@@ -58,8 +58,8 @@ pub fn start(
     region: &Region,
     description: &ClusterDescription,
     foreground: bool,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     let Some([plain, tls, metrics]) = ports(description) else { return Ok(()) };
     let has_level_0 = || {
         members::connect_to_leader(region, &description.serving())
@@ -101,7 +101,7 @@ pub fn start(
 }
 
 /// Stops the gateway, and returns whether it ran.
-pub(crate) fn stop(region: &Region) -> Result<bool, Error> {
+pub(crate) fn stop(region: &Region) -> Result<bool> {
     Process::holding(&process_lock(region))
         .map_or(Ok(false), |process| process.stop("the KMS gateway").map(|()| true))
 }
@@ -113,7 +113,7 @@ pub fn status(region: &Region) -> Option<(SocketAddr, bool)> {
 }
 
 /// The gateway's part of `strongroom env`.
-pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> {
+pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
     let state =
         read_json::<GatewayState>(&state_file(region))?.filter(|state| state.address.is_some());
     let (Some(state), Some([plain, tls, _])) = (state, region.find()?.as_ref().and_then(ports))
@@ -129,12 +129,9 @@ pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>, Error> 
 }
 
 /// Logs in as the region's KMS user.
-pub fn log_in(region: &Region) -> Result<AccountOwner, Error> {
+pub fn log_in(region: &Region) -> Result<AccountOwner> {
     let missing = || {
-        Error::Usage(format!(
-            "this region has no KMS user: `strongroom up{}` creates one",
-            region.dir_option()
-        ))
+        usage!("this region has no KMS user: `strongroom up{}` creates one", region.dir_option())
     };
     let state: GatewayState = read_json(&state_file(region))?.ok_or_else(missing)?;
     password(region).try_once(|| Ok(AccountOwner::open(client_config::read(region)?, state.pin())?))
@@ -181,7 +178,7 @@ pub fn process_lock(region: &Region) -> PathBuf {
 }
 
 /// Makes the user, the account and the certificate. The next `up` finishes what a killed one began.
-fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
+fn set_up(region: &Region, address: IpAddr) -> Result {
     let file = state_file(region);
     let mut state = match read_json(&file)? {
         Some(state) => state,
@@ -191,10 +188,8 @@ fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
         users::add_crypto_user(region, &state.login)?;
         // Only here does an access key of the region file count: its operator is the owner.
         let access = RegionAccess::read(&region.region_file())?;
-        let key = access
-            .keys()
-            .next()
-            .ok_or_else(|| Error::Usage("the region file has no access key".to_owned()))?;
+        let key =
+            access.keys().next().ok_or_else(|| usage!("the region file has no access key"))?;
         log_in(region)?
             .init_with_example(control::ACCOUNT, access.region(), key, EXAMPLE)
             .map_err(Error::other)?;
@@ -208,7 +203,7 @@ fn set_up(region: &Region, address: IpAddr) -> Result<(), Error> {
 }
 
 /// The password is on disk before an HSM hears of it.
-fn first_state(region: &Region) -> Result<GatewayState, Error> {
+fn first_state(region: &Region) -> Result<GatewayState> {
     if users::user_exists(region, USER)? {
         return Err(Error::file(&state_file(region))(format!(
             "the file with the password of {USER} is missing: restore it from a copy"

@@ -8,7 +8,7 @@ use strongroom_provisioner::directory::{
     ClusterDescription, HsmDescription, PendingRemoval, Region,
 };
 use strongroom_provisioner::driver::Supervisor;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result, bail};
 
 /// The number and addresses of HSMs that the user asks for. What is not set stays as it is.
 #[derive(Clone, Copy, Default)]
@@ -31,11 +31,9 @@ pub(crate) fn resize(
     description: &mut ClusterDescription,
     count: usize,
     layout: HsmLayout,
-) -> Result<(), Error> {
+) -> Result {
     if layout.witness && count != 2 {
-        return Err(Error::Usage(format!(
-            "--witness needs exactly two HSMs, not {count}: use --hsms 2 --witness"
-        )));
+        bail!("--witness needs exactly two HSMs, not {count}: use --hsms 2 --witness");
     }
     let staying = |hsm: &&mut HsmDescription| !hsm.witness && stays(hsm);
     let present = description.hsms.iter_mut().filter(staying).count();
@@ -81,7 +79,7 @@ fn free_location(
     description: &ClusterDescription,
     first: IpAddr,
     witness: bool,
-) -> Result<HsmLocation, Error> {
+) -> Result<HsmLocation> {
     let mut number = 0;
     loop {
         let location = hsm_location(first, number)?;
@@ -100,8 +98,8 @@ pub(crate) fn readdress(
     region: &Region,
     mut description: ClusterDescription,
     layout: HsmLayout,
-    progress: &mut Progress,
-) -> Result<ClusterDescription, Error> {
+    progress: &Progress,
+) -> Result<ClusterDescription> {
     let Some(first) = description.hsms.first().cloned() else { return Ok(description) };
     let before = description.clone();
     let address = layout.address.unwrap_or(first.address);
@@ -125,11 +123,11 @@ pub(crate) fn readdress(
             continue;
         }
         if (Supervisor { region, hsm: old }).process().is_some() {
-            return Err(Error::Usage(format!(
+            bail!(
                 "cannot move {} to {to} while it is running on {from}: run `strongroom down{}` first",
                 old.hsm_id,
                 region.dir_option()
-            )));
+            );
         }
         progress.step(format_args!("{} moved from {from} to {to}", old.hsm_id));
         // Beside the first one, wherever that is.

@@ -1,15 +1,15 @@
 //! The client libraries: those beside this program, else the ones that it carries.
 //!
 //! One file is the product. Copied alone to another machine, or made by `cargo install`, the program has no
-//! libraries beside it; it then writes its own into the region's folder, and programs load them from there.
+//! libraries beside it; it then writes its own into the region's directory, and programs load them from there.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::{Region, create_private_dir};
+use strongroom_provisioner::{Error, Result};
 
 /// The PKCS#11 module.
 const MODULE: &str = "libstrongroom_pkcs11.so";
@@ -20,8 +20,8 @@ pub type EmbeddedLibraries = &'static [(&'static str, &'static [u8])];
 /// The PKCS#11 module that programs of this region load.
 ///
 /// # Errors
-/// If the region's folder can't be written.
-pub fn module(region: &Region, embedded: EmbeddedLibraries) -> Result<PathBuf, Error> {
+/// If the region's directory can't be written.
+pub fn module(region: &Region, embedded: EmbeddedLibraries) -> Result<PathBuf> {
     let program = std::env::current_exe().map_err(Error::io("cannot find this program's file"))?;
     let beside = program.parent().unwrap_or(Path::new("/"));
     // As built, and as a package lays them out.
@@ -33,7 +33,7 @@ pub fn module(region: &Region, embedded: EmbeddedLibraries) -> Result<PathBuf, E
 }
 
 /// Writes the libraries if they are missing or another version's; gives the module's place.
-fn unpack(dir: &Path, program: &Path, embedded: EmbeddedLibraries) -> Result<PathBuf, Error> {
+fn unpack(dir: &Path, program: &Path, embedded: EmbeddedLibraries) -> Result<PathBuf> {
     create_private_dir(dir)?;
     for (name, library) in embedded.iter().copied() {
         let path = dir.join(name);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use strongroom_provisioner::directory::{Region, clusters};
 use strongroom_provisioner::operations::remove;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Progress, Result, bail};
 
 use crate::control;
 
@@ -23,12 +23,7 @@ pub enum RemovalKind {
 }
 
 /// Removes an HSM of any cluster of the region.
-pub fn run(
-    region: &Region,
-    hsm_id: &str,
-    removal: RemovalKind,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+pub fn run(region: &Region, hsm_id: &str, removal: RemovalKind, progress: &Progress) -> Result {
     let cluster = clusters::of_hsm(region, hsm_id)?;
     match removal {
         _ if clusters::is_api_managed(&cluster) => through_api(&cluster, hsm_id, removal, progress),
@@ -41,12 +36,12 @@ fn through_api(
     cluster: &Region,
     hsm_id: &str,
     removal: RemovalKind,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     if cluster.description()?.serving().len() < 2 {
-        return Err(Error::Usage(format!(
+        bail!(
             "{hsm_id} is the only HSM with the keys; add another with `aws cloudhsmv2 create-hsm` first"
-        )));
+        );
     }
     let cluster_id = clusters::id(cluster)?;
     control::running_api(cluster)?.as_owner_of(&cluster_id, |call| {
@@ -73,10 +68,7 @@ fn through_api(
     })
 }
 
-fn wait(
-    describe: impl Fn() -> Result<Value, Error>,
-    is_done: impl Fn(&Value) -> bool,
-) -> Result<(), Error> {
+fn wait(describe: impl Fn() -> Result<Value>, is_done: impl Fn(&Value) -> bool) -> Result {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let hsm = describe()?;
@@ -86,10 +78,10 @@ fn wait(
         if Instant::now() > deadline {
             let [id, state, why] = ["HsmId", "State", "StateMessage"]
                 .map(|name| hsm[name].as_str().unwrap_or_default());
-            return Err(Error::Usage(format!(
+            bail!(
                 "{id} is still {state}: {why}\nThe control plane keeps trying this step; follow it with \
                  `aws cloudhsmv2 describe-clusters`"
-            )));
+            );
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -4,10 +4,10 @@ use std::io::Read as _;
 use std::os::unix::net::UnixStream;
 
 use signal_hook::consts::{SIGINT, SIGTERM};
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result};
 
 /// Catches SIGTERM and SIGINT from now on. Returns a function that waits for one of them.
-pub fn catch_stop_signals() -> Result<impl FnOnce() + Send + 'static, Error> {
+pub fn catch_stop_signals() -> Result<impl FnOnce() + Send + 'static> {
     let failed = "cannot install the signal handlers";
     let (mut receiver, sender) = UnixStream::pair().map_err(Error::io(failed))?;
     for signal in [SIGTERM, SIGINT] {

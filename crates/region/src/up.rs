@@ -13,7 +13,7 @@ use strongroom_provisioner::directory::{
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::reconcile::{Reconciler, users};
 use strongroom_provisioner::seal::SealSetting;
-use strongroom_provisioner::{Error, Progress, certificates};
+use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
 use crate::layout::HsmLayout;
 use crate::libraries::EmbeddedLibraries;
@@ -46,7 +46,7 @@ pub struct UpSettings {
 ///
 /// # Errors
 /// A step failed. Earlier steps stay done.
-pub fn run(region: &Region, settings: &UpSettings, progress: &mut Progress) -> Result<(), Error> {
+pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Result {
     progress.line(format_args!("Strongroom region in {}", region.dir().display()));
 
     let mut description = describe(region, settings, progress)?;
@@ -55,16 +55,16 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &mut Progress) -> R
     }
     let in_progress = File::open(region.dir()).ok().filter(|folder| folder.lock_shared().is_ok());
     let was_set_up = region.is_set_up();
-    let mut reconciler = Reconciler::new(settings.foreground);
+    let mut reconciler = Reconciler::new(region, progress, settings.foreground);
     // From here on a signal stops the HSMs cleanly, once `up` has finished.
     let signals = settings.foreground.then(foreground::SignalListener::listen).transpose()?;
     let mut restarts = 0;
     let done = loop {
-        reconciler.start(region, &description, progress)?;
-        let done = reconciler.reconcile(region, &mut description, progress).and_then(|()| {
+        reconciler.start(&description)?;
+        let done = reconciler.reconcile(&mut description).and_then(|()| {
             first_use::start(region, &libraries::module(region, settings.libraries)?)
         });
-        if restarts == RESTARTS_MAX || !reconciler.has_exited_hsm(region, &description) {
+        if restarts == RESTARTS_MAX || !reconciler.has_exited_hsm(&description) {
             break done;
         }
         restarts += 1;
@@ -115,12 +115,12 @@ pub fn is_in_progress(region: &Region) -> bool {
         .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
-/// The region's folder and description, made if they are missing.
+/// The region's directory and description, made if they are missing.
 fn describe(
     region: &Region,
     settings: &UpSettings,
-    progress: &mut Progress,
-) -> Result<ClusterDescription, Error> {
+    progress: &Progress,
+) -> Result<ClusterDescription> {
     create_private_dir(region.dir())?;
     if let Some(before) = relocation::update_paths(region)? {
         progress.step(format_args!(
@@ -142,15 +142,14 @@ fn describe(
             certificates::create_provisioner_identity(&region.provisioner())?;
             let cluster_id = new_cluster_id()?;
             progress.step(format_args!("region directory created for {cluster_id}"));
-            let fips = settings.fips == Some(true);
-            ClusterDescription { cluster_id, fips, ..ClusterDescription::default() }
+            ClusterDescription::new(&cluster_id, settings.fips == Some(true))
         }
     };
     if settings.fips.is_some_and(|fips| fips != description.fips) {
         let (is, dir) = (mode_name(description.fips), region.dir().display());
-        return Err(Error::Usage(format!(
+        bail!(
             "the cluster in {dir} is in mode {is}, which cannot be changed: create another region with --dir"
-        )));
+        );
     }
     let before = description.clone();
     if let Some(seal) = &settings.seal {
@@ -179,7 +178,7 @@ fn describe(
     Ok(description)
 }
 
-fn new_cluster_id() -> Result<String, Error> {
+fn new_cluster_id() -> Result<String> {
     let id = new_hsm_id()?;
     Ok(format!("cluster-{}", id.trim_start_matches("hsm-")))
 }

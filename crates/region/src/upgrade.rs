@@ -5,7 +5,7 @@ use std::fs::{File, TryLockError};
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
-use strongroom_provisioner::{Error, Progress, driver};
+use strongroom_provisioner::{Error, Progress, Result, driver, usage};
 
 use crate::{control, gateway};
 
@@ -14,7 +14,7 @@ use crate::{control, gateway};
 ///
 /// # Errors
 /// If there are none, or one does not come back: the others go on as they were.
-pub fn run(region: &Region, raise: bool, progress: &mut Progress) -> Result<(), Error> {
+pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
     let own = region.find()?.map(|description| (region.clone(), description));
     let clusters: Vec<_> = own.iter().cloned().chain(region.api_clusters()?).collect();
     if clusters.is_empty() {
@@ -49,14 +49,14 @@ pub fn run(region: &Region, raise: bool, progress: &mut Progress) -> Result<(), 
 ///
 /// # Errors
 /// If another upgrade is running.
-fn lock(region: &Region) -> Result<File, Error> {
+fn lock(region: &Region) -> Result<File> {
     let path = region.dir().join("upgrade.lock");
     let file = File::create(&path).map_err(Error::file(&path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(Error::Usage(
-            "another `strongroom upgrade` is already running in this region".to_owned(),
-        )),
+        Err(TryLockError::WouldBlock) => {
+            Err(usage!("another `strongroom upgrade` is already running in this region"))
+        }
         Err(TryLockError::Error(e)) => Err(Error::file(&path)(e)),
     }
 }

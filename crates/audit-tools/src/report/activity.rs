@@ -5,7 +5,7 @@ use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_audit::show::time;
 use strongroom_audit::{Finding, compare};
 use strongroom_files::hex;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result};
 
 use super::holdings::locations;
 use super::{DAY_MS, ReportSection, reference};
@@ -20,7 +20,7 @@ pub(crate) fn gaps(
     summary: &LogSummary,
     from: Option<u64>,
     to: Option<u64>,
-) -> Result<ReportSection, Error> {
+) -> Result<ReportSection> {
     let mut rows = Vec::new();
     let mut add =
         |gap: String, at: Option<RecordLocation>| rows.push(json!({ "gap": gap, "record": at }));

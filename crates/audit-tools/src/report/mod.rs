@@ -15,7 +15,7 @@ use serde_json::Value;
 use strongroom_audit::TrustAnchors;
 use strongroom_audit::show::time;
 use strongroom_pki::calendar::DAY_SECONDS;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::Result;
 
 use crate::report::summary::LogSummary;
 
@@ -62,7 +62,7 @@ impl ComplianceReport {
         paths: &[PathBuf],
         from: Option<u64>,
         to: Option<u64>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let summary = LogSummary::read(trust, paths, from.unwrap_or(0)..to.unwrap_or(u64::MAX))?;
         let mut sections = vec![activity::gaps(&summary, from, to)?];
         sections.extend(

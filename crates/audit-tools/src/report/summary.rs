@@ -10,7 +10,7 @@ use strongroom_audit::inventory::{ClusterInventory, InventoryPage, KeyEntry};
 use strongroom_audit::records::ChangeRecord;
 use strongroom_audit::uses::{self, KeyOperation};
 use strongroom_audit::{Record, RecordKind, VerifyReport, is_management, join};
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result, bail};
 use strongroom_vault::Handle;
 
 use crate::verify;
@@ -86,7 +86,7 @@ impl LogSummary {
         trust: &strongroom_audit::TrustAnchors,
         paths: &[PathBuf],
         period: Range<u64>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self> {
         let mut summary = Self { period, first_ms: u64::MAX, ..Self::default() };
         for (path, header) in verify::in_order(paths)? {
             let header =
@@ -117,9 +117,9 @@ impl LogSummary {
         }
         // A file's first line is not signed, and an inventory is.
         if summary.hsms.values().any(|(_, cluster)| cluster.cluster_id != summary.cluster_id) {
-            return Err(Error::Usage(
-                "a file's header and its records name different clusters; the file may have been altered".into(),
-            ));
+            bail!(
+                "a file's header and its records name different clusters; the file may have been altered"
+            );
         }
         summary.first_ms = summary.first_ms.min(summary.last_ms());
         Ok(summary)

@@ -42,7 +42,7 @@ fn check(region: &Region, label: Option<&str>, report: &mut DoctorReport) {
     region::check_file(region, report);
     let mut environment = Environment::current();
     let dir = region.dir().to_owned();
-    // A control plane's folder has no client.json: its clients have their own.
+    // A control plane's directory has no client.json: its clients have their own.
     let has_only_a_control_plane =
         dir.join("control").exists() && !dir.join("region.json").exists();
     if !region.is_default() && !has_only_a_control_plane {

@@ -37,7 +37,7 @@ pub(crate) fn check_file(region: &Region, report: &mut DoctorReport) {
     }
 }
 
-/// Asks the configured cluster's HSMs on port 2224, if this user can read its region's folder.
+/// Asks the configured cluster's HSMs on port 2224, if this user can read its region's directory.
 pub(crate) fn check_hsms(
     region: &Region,
     config: &Config,

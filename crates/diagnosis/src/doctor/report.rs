@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use strongroom_console::StatusLevel;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result};
 
 /// The checks, in order.
 const PARTS: [&str; 9] = [
@@ -132,7 +132,7 @@ impl DoctorReport {
     }
 
     /// Fails if a part does.
-    pub fn result(&self) -> Result<(), Error> {
+    pub fn result(&self) -> Result {
         let failed = self.0.iter().filter(|found| found.verdict == Verdict::Failed);
         let failed: Vec<String> = failed.map(|found| format!("{} fails", found.part)).collect();
         Error::if_any(failed)

@@ -13,7 +13,7 @@ use strongroom_wire::backup::{
 };
 
 use super::AdminClient;
-use crate::Error;
+use crate::{Error, Result};
 
 /// Bytes of a file that are given at a time.
 const PART_BYTES: usize = 1024 * 1024;
@@ -25,7 +25,7 @@ impl AdminClient {
     ///
     /// # Errors
     /// If the HSM refuses or does not answer, or the file can't be written: it may be there in part.
-    pub fn back_up(&mut self, to: &Path, with_backup_key: bool) -> Result<(), Error> {
+    pub fn back_up(&mut self, to: &Path, with_backup_key: bool) -> Result {
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(to);
         let mut file = file.map_err(Error::file(to))?;
         let mut operation = AdminOperation::MakeBackup(MakeBackup { fleet: with_backup_key });
@@ -41,7 +41,7 @@ impl AdminClient {
     }
 
     /// Sends the HSM a backup to restore or compare.
-    pub fn send_backup(&mut self, from: &Path, restore: bool) -> Result<BackupContents, Error> {
+    pub fn send_backup(&mut self, from: &Path, restore: bool) -> Result<BackupContents> {
         let file = File::open(from).map_err(Error::file(from))?;
         let mut left = file.metadata().map_err(Error::file(from))?.len();
         self.set_timeout(RESTORE_TIMEOUT)?;
@@ -60,13 +60,13 @@ impl AdminClient {
     }
 
     /// The key to seal shares to for this HSM, and the number of shares that it has.
-    pub fn domain_key(&mut self) -> Result<ShareStanding, Error> {
+    pub fn domain_key(&mut self) -> Result<ShareStanding> {
         let reply = self.call(AdminOperation::DomainKey(DomainKey {}))?;
         reply.shares.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Gives the HSM a share.
-    pub fn give_share(&mut self, sealed: Vec<u8>) -> Result<ShareStanding, Error> {
+    pub fn give_share(&mut self, sealed: Vec<u8>) -> Result<ShareStanding> {
         let reply = self.call(AdminOperation::GiveShare(GiveShare { sealed }))?;
         reply.shares.ok_or_else(|| self.incomplete_reply())
     }

@@ -30,7 +30,7 @@ pub use self::status::{
 };
 use crate::certificates::pinned_tls;
 use crate::directory::{HsmDescription, Region};
-use crate::{Error, certificates};
+use crate::{Error, Result, certificates};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The answer time-out. Adding or removing a member needs consensus and new secrets.
@@ -48,11 +48,7 @@ impl AdminClient {
     /// # Errors
     /// [`Error::NotRunning`] if nothing listens; [`Error::Unreachable`] if the listener does not answer or is not this
     /// HSM; [`Error::File`] if the region's own files do not read.
-    pub fn connect(
-        region: &Region,
-        hsm: &HsmDescription,
-        timeout: Duration,
-    ) -> Result<Self, Error> {
+    pub fn connect(region: &Region, hsm: &HsmDescription, timeout: Duration) -> Result<Self> {
         let tls = tls(region, hsm)?;
         let unreachable = |e: &dyn std::fmt::Display| unreachable(hsm, e);
         let stream = TcpStream::connect_timeout(&hsm.admin_address(), timeout)
@@ -77,33 +73,29 @@ impl AdminClient {
     }
 
     /// The HSM's status.
-    pub fn status(&mut self) -> Result<StatusReply, Error> {
+    pub fn status(&mut self) -> Result<StatusReply> {
         self.status_with_digest(false)
     }
 
     /// The HSM's status. `digest` adds a hash of its state, which takes a while.
-    pub fn status_with_digest(&mut self, digest: bool) -> Result<StatusReply, Error> {
+    pub fn status_with_digest(&mut self, digest: bool) -> Result<StatusReply> {
         let reply = self.call(AdminOperation::Status(Status { digest }))?;
         reply.status.ok_or_else(|| self.incomplete_reply())
     }
 
     /// The cluster's certificate signing request, PEM.
-    pub(crate) fn cluster_request(&mut self) -> Result<String, Error> {
+    pub(crate) fn cluster_request(&mut self) -> Result<String> {
         Ok(self.call(AdminOperation::ClusterCsr(ClusterCsr {}))?.cluster_csr)
     }
 
     /// Gives the HSM its owner's certificates, PEM.
-    pub fn initialize(
-        &mut self,
-        signed_certificate: String,
-        trust_anchor: String,
-    ) -> Result<(), Error> {
+    pub fn initialize(&mut self, signed_certificate: String, trust_anchor: String) -> Result {
         self.call(AdminOperation::Initialize(Initialize { signed_certificate, trust_anchor }))
             .map(drop)
     }
 
     /// The HSM's identity, signed by its device key.
-    pub(crate) fn device(&mut self) -> Result<SignedDevice, Error> {
+    pub(crate) fn device(&mut self) -> Result<SignedDevice> {
         let reply = self.call(AdminOperation::DeviceInfo(DeviceInfo {}))?;
         reply.device.ok_or_else(|| self.incomplete_reply())
     }
@@ -114,38 +106,34 @@ impl AdminClient {
         cluster_id: &str,
         welcomers: Vec<Vec<u8>>,
         trust_anchor: String,
-    ) -> Result<(), Error> {
+    ) -> Result {
         let cluster_id = cluster_id.to_owned();
         self.call(AdminOperation::Join(Join { cluster_id, welcomers, trust_anchor })).map(drop)
     }
 
     /// Asks a member to admit an HSM.
-    pub fn add(
-        &mut self,
-        device: SignedDevice,
-        endorsement: Vec<Vec<u8>>,
-    ) -> Result<AddHsmReply, Error> {
+    pub fn add(&mut self, device: SignedDevice, endorsement: Vec<Vec<u8>>) -> Result<AddHsmReply> {
         let add = AddHsm { device: Some(device), endorsement };
         let reply = self.call(AdminOperation::AddHsm(add))?;
         reply.added.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Asks a member to remove another one.
-    pub fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply, Error> {
+    pub fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply> {
         let remove = RemoveHsm { hsm_id: hsm_id.to_owned(), force, receipt: Vec::new() };
         let reply = self.call(AdminOperation::RemoveHsm(remove))?;
         reply.removed.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Tells the HSM to leave its cluster.
-    pub fn leave(&mut self) -> Result<RemovalReply, Error> {
+    pub fn leave(&mut self) -> Result<RemovalReply> {
         let leave = Leave { hsm_id: self.hsm.hsm_id.clone() };
         let reply = self.call(AdminOperation::Leave(leave))?;
         reply.removed.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Tells the HSM to destroy its secrets. There is no reply: its `record` confirms it.
-    pub fn zeroise(&mut self, record: &Path) -> Result<(), Error> {
+    pub fn zeroise(&mut self, record: &Path) -> Result {
         let zeroise = Zeroise { hsm_id: self.hsm.hsm_id.clone() };
         match self.call(AdminOperation::Zeroise(zeroise)) {
             Err(Error::Unreachable { .. }) if record.exists() => Ok(()),
@@ -155,7 +143,7 @@ impl AdminClient {
     }
 
     /// Tells a member where another one listens now.
-    pub(crate) fn update_address(&mut self, hsm: &HsmDescription) -> Result<(), Error> {
+    pub(crate) fn update_address(&mut self, hsm: &HsmDescription) -> Result {
         self.call(AdminOperation::UpdateAddress(UpdateAddress {
             hsm_id: hsm.hsm_id.clone(),
             address: hsm.address.to_string(),
@@ -165,22 +153,22 @@ impl AdminClient {
     }
 
     /// Raises the log's level to the highest that all HSMs have reported.
-    pub fn raise_level(&mut self) -> Result<(), Error> {
+    pub fn raise_level(&mut self) -> Result {
         self.call(AdminOperation::RaiseLevel(RaiseLevel {})).map(drop)
     }
 
     /// Releases the scheduled destructions that wait for time that the clock has skipped.
-    pub fn confirm_clock(&mut self) -> Result<(), Error> {
+    pub fn confirm_clock(&mut self) -> Result {
         self.call(AdminOperation::ConfirmClock(ConfirmClock {})).map(drop)
     }
 
     /// Unlocks an admin.
-    pub fn unlock_admin(&mut self, request: UnlockAdmin) -> Result<(), Error> {
+    pub fn unlock_admin(&mut self, request: UnlockAdmin) -> Result {
         self.call(AdminOperation::UnlockAdmin(request)).map(drop)
     }
 
     /// Sets the cluster's capacity, which depends on its HSM type.
-    pub(crate) fn set_quota(&mut self, quota: ClusterQuota) -> Result<(), Error> {
+    pub(crate) fn set_quota(&mut self, quota: ClusterQuota) -> Result {
         let ClusterQuota { keys, asymmetric_keys, users } = quota;
         self.call(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users })).map(drop)
     }
@@ -189,40 +177,36 @@ impl AdminClient {
     pub(crate) fn recovery_statement(
         &mut self,
         survivors: Vec<String>,
-    ) -> Result<RecoveryStatementReply, Error> {
+    ) -> Result<RecoveryStatementReply> {
         let reply =
             self.call(AdminOperation::RecoveryStatement(RecoveryStatement { survivors }))?;
         reply.recovery.ok_or_else(|| self.incomplete_reply())
     }
 
     /// Goes on without the majority.
-    pub fn recover(
-        &mut self,
-        statement: Vec<u8>,
-        signatures: Vec<RecoverySignature>,
-    ) -> Result<(), Error> {
+    pub fn recover(&mut self, statement: Vec<u8>, signatures: Vec<RecoverySignature>) -> Result {
         self.call(AdminOperation::Recover(Recover { statement, signatures })).map(drop)
     }
 
     /// The management part of its audit log, from a record on.
-    pub(crate) fn management_log(&mut self, from: u64) -> Result<ManagementLogReply, Error> {
+    pub(crate) fn management_log(&mut self, from: u64) -> Result<ManagementLogReply> {
         let reply = self.call(AdminOperation::ManagementLog(ManagementLog { from }))?;
         reply.management_log.ok_or_else(|| self.incomplete_reply())
     }
 
     /// The HSM's status and load.
-    pub fn load(&mut self) -> Result<(StatusReply, LoadReply), Error> {
+    pub fn load(&mut self) -> Result<(StatusReply, LoadReply)> {
         let reply = self.call(AdminOperation::Load(Load {}))?;
         reply.status.zip(reply.load).ok_or_else(|| self.incomplete_reply())
     }
 
     /// Asks the HSM to stop; it will, after it has answered.
-    pub(crate) fn shut_down(&mut self) -> Result<(), Error> {
+    pub(crate) fn shut_down(&mut self) -> Result {
         self.call(AdminOperation::Shutdown(Shutdown {})).map(drop)
     }
 
     /// Waits this long for each answer from now on.
-    pub(crate) fn set_timeout(&self, timeout: Duration) -> Result<(), Error> {
+    pub(crate) fn set_timeout(&self, timeout: Duration) -> Result {
         let set = self.stream.sock.set_read_timeout(Some(timeout));
         set.map_err(|e| unreachable(&self.hsm, &e))
     }
@@ -234,7 +218,7 @@ impl AdminClient {
         )
     }
 
-    pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply, Error> {
+    pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply> {
         let request = AdminRequest { api_level: API_LEVEL_MAX, operation: Some(operation) };
         frame::write(&mut self.stream, &request, FRAME_BYTES_MAX)
             .map_err(|e| unreachable(&self.hsm, &e))?;
@@ -252,7 +236,7 @@ fn unreachable(hsm: &HsmDescription, problem: &dyn std::fmt::Display) -> Error {
     }
 }
 
-fn tls(region: &Region, hsm: &HsmDescription) -> Result<Arc<ClientConfig>, Error> {
+fn tls(region: &Region, hsm: &HsmDescription) -> Result<Arc<ClientConfig>> {
     let device_file = region.device_certificate(hsm);
     if !device_file.exists() {
         return Err(Error::NotRunning(hsm.hsm_id.clone()));

@@ -15,14 +15,14 @@ use rcgen::{
     KeyUsagePurpose, PublicKeyData, SanType, SigningKey,
 };
 use rustls::pki_types::CertificateDer;
-use strongroom_control::request::{ClusterRequest, P256PublicKey, distinguished_name};
-use strongroom_files::{key, pem, read};
+use strongroom_control::csr::{ClusterRequest, P256PublicKey, distinguished_name};
+use strongroom_files::{key, pem};
 use strongroom_pki::Certificate;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
-use crate::Error;
-use crate::directory::{KeyFiles, Region};
+use crate::directory::{KeyFiles, Region, read_file};
+use crate::{Error, Result, bail};
 
 /// The validity of a trial region's certificates.
 const FIRST_YEAR: i32 = 2020;
@@ -31,12 +31,12 @@ const LAST_YEAR: i32 = 2049;
 const ENDORSEMENT: &str = "cannot certify the joining HSM";
 
 /// Makes the provisioner's key and certificate, if they are missing.
-pub fn create_provisioner_identity(files: &KeyFiles) -> Result<(), Error> {
+pub fn create_provisioner_identity(files: &KeyFiles) -> Result {
     create_identity(files, "Strongroom provisioner")
 }
 
 /// Makes the key and certificate that a process is known by, if they are missing.
-pub fn create_identity(files: &KeyFiles, common_name: &str) -> Result<(), Error> {
+pub fn create_identity(files: &KeyFiles, common_name: &str) -> Result {
     let mut params = params_named(common_name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     create_self_signed(files, "cannot create this process's certificate", &params)
@@ -44,11 +44,7 @@ pub fn create_identity(files: &KeyFiles, common_name: &str) -> Result<(), Error>
 
 /// Makes a TLS server's certificate for an address, in place of an older one. It is self-signed: a key under customerCA
 /// could pose as a cluster.
-pub fn create_server_certificate(
-    files: &KeyFiles,
-    common_name: &str,
-    address: IpAddr,
-) -> Result<(), Error> {
+pub fn create_server_certificate(files: &KeyFiles, common_name: &str, address: IpAddr) -> Result {
     const WHAT: &str = "TLS certificate";
     let mut params = params_named(common_name);
     params.subject_alt_names = vec![
@@ -64,7 +60,7 @@ pub fn create_server_certificate(
 }
 
 /// Makes customerCA, if it is missing.
-pub(crate) fn create_customer_ca(files: &KeyFiles) -> Result<(), Error> {
+pub(crate) fn create_customer_ca(files: &KeyFiles) -> Result {
     create_self_signed(files, "customerCA", &customer_ca())
 }
 
@@ -72,7 +68,7 @@ pub(crate) fn create_customer_ca(files: &KeyFiles) -> Result<(), Error> {
 ///
 /// # Errors
 /// If the request does not parse, or a file does not read.
-pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String, Error> {
+pub(crate) fn sign_cluster(files: &KeyFiles, request: &str) -> Result<String> {
     const WHAT: &str = "cluster certificate";
     let request = ClusterRequest::from_pem(request)
         .map_err(|problem| Error::Certificate { what: WHAT, problem })?;
@@ -111,7 +107,7 @@ pub(crate) fn key_of_device(certificate: &[u8]) -> Result<[u8; 32], Error> {
 ///
 /// # Errors
 /// If neither is here, a file does not read, or the device's certificate does not parse.
-pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>> {
     let device = Certificate::from_der(device)
         .map_err(|e| Error::Certificate { what: ENDORSEMENT, problem: e.to_string() })?;
     let device = P256PublicKey::from_info(&device.public_key)
@@ -123,12 +119,12 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
         return Ok(chain);
     }
     if !owner.key.exists() {
-        return Err(Error::Usage(format!(
+        bail!(
             "cannot add an HSM: the join policy is `owner`, and customerCA.key is not here. Have the owner \
              enrol this host with the files {} and {}",
             host.certificate.display(),
             host.key.display(),
-        )));
+        );
     }
     let mut join = params_named(strongroom_pki::chain::JOIN_NAME);
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -141,10 +137,9 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>, Er
 }
 
 /// The certificates by which the owner has enrolled this host, and a signer for the last of them.
-fn enrolment_chain(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>), Error> {
+fn enrolment_chain(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, KeyPair>)> {
     let bad = |problem: String| Error::file(&host.certificate)(problem);
-    let chain = read(&host.certificate, |file| pem::certificates(file, usize::MAX))
-        .map_err(Error::file(&host.certificate))?;
+    let chain = read_file(&host.certificate, |file| pem::certificates(file, usize::MAX))?;
     let last = chain.last().ok_or_else(|| bad("the file contains no certificate".to_owned()))?;
     let key = read_key(&host.key)?;
     let certified = Certificate::from_der(last).map_err(|e| bad(e.to_string()))?;
@@ -160,7 +155,7 @@ fn enrolment_chain(host: &KeyFiles) -> Result<(Vec<Vec<u8>>, Issuer<'static, Key
 }
 
 /// A certificate over an HSM's device key, DER.
-fn certify_device(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<u8>, Error> {
+fn certify_device(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Result<Vec<u8>> {
     let mut hsm = params_named("Strongroom HSM");
     hsm.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     Ok(hsm.signed_by(device, issuer).map_err(creating(ENDORSEMENT))?.der().to_vec())
@@ -171,40 +166,36 @@ fn certify_device(device: &P256PublicKey, issuer: &Issuer<'_, KeyPair>) -> Resul
 ///
 /// # Errors
 /// If the file holds no key of P-256, P-384 or RSA.
-pub fn sign(key: &Path, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Error> {
+pub fn sign(key: &Path, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>)> {
     let pair = read_key(key)?;
     let signature = pair.sign(message).map_err(Error::file(key))?;
     Ok((pair.subject_public_key_info(), signature))
 }
 
 /// A public key in a file: SubjectPublicKeyInfo in DER.
-pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>, Error> {
-    read(path, key::public).map_err(Error::file(path))
+pub(crate) fn read_public_key(path: &Path) -> Result<Vec<u8>> {
+    read_file(path, key::public)
 }
 
 /// A certificate in a file.
-pub fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, Error> {
-    Ok(read(path, pem::certificate).map_err(Error::file(path))?.into())
+pub fn read_certificate(path: &Path) -> Result<CertificateDer<'static>> {
+    Ok(read_file(path, pem::certificate)?.into())
 }
 
 /// The same, parsed.
-pub fn parse_certificate(path: &Path) -> Result<Certificate, Error> {
+pub fn parse_certificate(path: &Path) -> Result<Certificate> {
     Certificate::from_der(&read_certificate(path)?).map_err(Error::file(path))
 }
 
 /// A private key in a file.
-pub fn read_key(path: &Path) -> Result<KeyPair, Error> {
-    let pkcs8 = read(path, key::private).map_err(Error::file(path))?;
+pub fn read_key(path: &Path) -> Result<KeyPair> {
+    let pkcs8 = read_file(path, key::private)?;
     KeyPair::try_from(pkcs8.as_slice()).map_err(Error::file(path))
 }
 
 /// Makes a self-signed certificate and its key. The certificate is written last: if it is there, both are. A key that
 /// has lost its certificate stays.
-fn create_self_signed(
-    files: &KeyFiles,
-    what: &'static str,
-    params: &CertificateParams,
-) -> Result<(), Error> {
+fn create_self_signed(files: &KeyFiles, what: &'static str, params: &CertificateParams) -> Result {
     if files.certificate.exists() {
         return Ok(());
     }

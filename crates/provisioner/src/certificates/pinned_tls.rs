@@ -10,7 +10,7 @@ use strongroom_files::hex;
 use strongroom_pki::tls::TlsVerifier;
 
 use crate::directory::KeyFiles;
-use crate::{Error, certificates};
+use crate::{Error, Result, certificates};
 
 /// SHA-256 of a certificate, in hexadecimal digits.
 pub fn fingerprint(certificate: &[u8]) -> String {
@@ -18,7 +18,7 @@ pub fn fingerprint(certificate: &[u8]) -> String {
 }
 
 /// The configuration of a client that shows `own`, and takes the one server with this certificate.
-pub fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>, Error> {
+pub fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>> {
     let provider = Arc::new(backend::default_provider());
     let verifier = TlsVerifier::accepting(move |shown| fingerprint(shown.der()) == server);
     let (certificate, key) = identity(own)?;
@@ -34,7 +34,7 @@ pub fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>, Error
 
 /// The configuration of a server that shows `own`, and accepts any client that proves its certificate's key. The server
 /// must check afterwards whose certificate it is.
-pub fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
+pub fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>> {
     let provider = Arc::new(backend::default_provider());
     let verifier = TlsVerifier::accepting(|_| true);
     let (certificate, key) = identity(own)?;
@@ -49,7 +49,7 @@ pub fn server(own: &KeyFiles) -> Result<Arc<ServerConfig>, Error> {
     Ok(Arc::new(config))
 }
 
-fn identity(own: &KeyFiles) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), Error> {
+fn identity(own: &KeyFiles) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>)> {
     let certificate = certificates::read_certificate(&own.certificate)?;
     let key = certificates::read_key(&own.key)?.serialize_der();
     Ok((certificate, key.try_into().map_err(Error::file(&own.key))?))

@@ -10,22 +10,22 @@ use strongroom_hsm::{describe_backup, mode_name};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
-use super::{ProcessProvisioner, Result, final_if_refused, retryable};
+use super::{ProcessProvisioner, TaskResult, final_if_refused};
 use crate::admin::state_text;
 use crate::directory::clusters;
-use crate::driver;
+use crate::{Error, driver};
 
 impl BackupOperations for ProcessProvisioner {
-    fn back_up(&self, cluster_id: &str, file: &Path) -> Result<()> {
+    fn back_up(&self, cluster_id: &str, file: &Path) -> TaskResult<()> {
         let region = self.region.cluster(cluster_id);
         let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
         // The cluster of `up` has a backup key of its own, even if the region file names none.
-        let is_allowed = self.backup_key_dir.is_some() || !clusters::is_api_managed(&region);
-        let fleet = is_allowed && region.description().map_err(retryable)?.backup_key_dir.is_some();
+        let is_allowed = self.settings.fleet.is_some() || !clusters::is_api_managed(&region);
+        let fleet = is_allowed && region.description()?.backup_key_dir.is_some();
         hsm.back_up(file, fleet).map_err(final_if_refused)
     }
 
-    fn describe(&self, file: &Path) -> std::result::Result<BackupMetadata, String> {
+    fn describe(&self, file: &Path) -> Result<BackupMetadata, String> {
         let backup = describe_backup(file).map_err(|e| e.to_string())?;
         Ok(BackupMetadata {
             mode: mode_name(backup.fips).to_owned(),
@@ -40,14 +40,14 @@ impl BackupOperations for ProcessProvisioner {
         place: &HsmPlacement,
         policy: JoinPolicy,
         file: &Path,
-    ) -> Result<()> {
+    ) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description().map_err(retryable)?;
+        let mut description = region.description()?;
         let backup = describe_backup(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
         // HSMs that join check the cluster by it.
         let anchor = pem::encode("CERTIFICATE", &backup.trust_anchor);
         let path = region.customer_ca().certificate;
-        write_atomically(&path, anchor.as_bytes()).map_err(|e| retryable(e.into()))?;
+        write_atomically(&path, anchor.as_bytes()).map_err(Error::from)?;
         self.save_placement(&region, &mut description, place, policy, true)?;
         stop_point("restore-hsm:described");
 
@@ -56,17 +56,17 @@ impl BackupOperations for ProcessProvisioner {
             return Err(ProvisionError::Later("the HSM was removed in the meantime".to_owned()));
         };
         self.start(&region, &description, &hsm)?;
-        let mut admin = driver::connect(&region, &hsm).map_err(retryable)?;
-        let mut status = admin.status().map_err(retryable)?;
+        let mut admin = driver::connect(&region, &hsm)?;
+        let mut status = admin.status()?;
         if status.state() == HsmState::Waiting {
             admin.send_backup(file, true).map_err(final_if_refused)?;
             stop_point("restore-hsm:restored");
-            status = admin.status().map_err(retryable)?;
+            status = admin.status()?;
         }
         // The owner certified the original cluster, so HSMs and clients use its id.
         if description.cluster_id != status.cluster_id && !status.cluster_id.is_empty() {
             description.cluster_id.clone_from(&status.cluster_id);
-            region.save_description(&description).map_err(retryable)?;
+            region.save_description(&description)?;
         }
         match status.state() {
             HsmState::Serving => Ok(()),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_control::PlacementConstraints;
 
-use crate::Error;
+use crate::Result;
 use crate::driver::agent_protocol::{AgentReply, AgentRequest, HostCapacity};
 use crate::driver::{EnrolledHost, HostRegistry};
 
@@ -106,7 +106,7 @@ impl HostWatch {
     }
 
     /// The host that has an address.
-    pub(super) fn of(&self, address: IpAddr) -> Result<Option<String>, Error> {
+    pub(super) fn of(&self, address: IpAddr) -> Result<Option<String>> {
         self.hosts.all()?;
         Ok(self.all().into_iter().find(|host| host.has(address)).map(|host| host.name))
     }

@@ -9,12 +9,11 @@ mod observer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::process::Child;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rcgen::PublicKeyData as _;
-use strongroom_control::request::ClusterRequest;
+use strongroom_control::csr::ClusterRequest;
 use strongroom_control::{
     ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings, JoinPolicy,
     OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
@@ -34,7 +33,7 @@ use crate::directory::{
 use crate::driver::{AgentClient, HostRegistry, StartOutcome, supervisor};
 use crate::reconcile::Reconciler;
 use crate::seal::SealSetting;
-use crate::{Error, Progress, certificates, driver};
+use crate::{Error, Progress, Result, certificates, driver};
 
 /// Ten times the longest silence of a running member.
 const RECENT_CONTACT_MS: u64 = 10_000;
@@ -42,13 +41,9 @@ const RECENT_CONTACT_MS: u64 = 10_000;
 /// Runs the HSMs of a control plane.
 pub struct ProcessProvisioner {
     region: Region,
-    port_offset: u16,
-    /// The folder of the region's backup key, if its HSMs have one.
-    backup_key_dir: Option<PathBuf>,
+    settings: HsmSettings,
     /// The seal of this machine's HSMs.
     seal: SealSetting,
-    /// How many HSMs may run on this machine.
-    here_max: usize,
     /// The other machines.
     hosts: Arc<HostWatch>,
     /// The HSMs that this process started and must reap.
@@ -57,7 +52,16 @@ pub struct ProcessProvisioner {
     impaired: Mutex<BTreeMap<String, String>>,
 }
 
-type Result<T> = std::result::Result<T, ProvisionError>;
+type TaskResult<T> = Result<T, ProvisionError>;
+
+impl From<Error> for ProvisionError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::HostUnreachable { .. } => Self::Away(error.to_string()),
+            other => Self::Later(other.to_string()),
+        }
+    }
+}
 
 /// Only an HSM's own refusal is final. Other errors may pass.
 fn final_if_refused(error: Error) -> ProvisionError {
@@ -67,15 +71,8 @@ fn final_if_refused(error: Error) -> ProvisionError {
     }
 }
 
-fn retryable(error: Error) -> ProvisionError {
-    match error {
-        Error::HostUnreachable { .. } => ProvisionError::Away(error.to_string()),
-        other => ProvisionError::Later(other.to_string()),
-    }
-}
-
 /// Gives existing HSMs this seal from their next start on.
-fn apply_seal(region: &Region, seal: &SealSetting) -> std::result::Result<(), Error> {
+fn apply_seal(region: &Region, seal: &SealSetting) -> Result {
     if *seal == SealSetting::File {
         return Ok(());
     }
@@ -89,22 +86,12 @@ fn apply_seal(region: &Region, seal: &SealSetting) -> std::result::Result<(), Er
 impl ProcessProvisioner {
     /// Starts watching the region's hosts.
     pub fn new(region: &Region, settings: HsmSettings, seal: SealSetting) -> Self {
-        let HsmSettings { port_offset, fleet, here_max, host_lost } = settings;
-        let hosts = HostWatch::start(HostRegistry::of(region), host_lost);
-        let (region, children) = (region.clone(), Mutex::default());
-        if let Err(e) = apply_seal(&region, &seal) {
+        let hosts = HostWatch::start(HostRegistry::of(region), settings.host_lost);
+        if let Err(e) = apply_seal(region, &seal) {
             tracing::error!("cannot change the seal of existing HSMs: {e}");
         }
-        Self {
-            region,
-            port_offset,
-            backup_key_dir: fleet,
-            seal,
-            here_max,
-            hosts,
-            children,
-            impaired: Mutex::default(),
-        }
+        let (children, impaired) = Default::default();
+        Self { region: region.clone(), settings, seal, hosts, children, impaired }
     }
 
     /// Starts an HSM, and keeps its process to reap it later.
@@ -113,10 +100,8 @@ impl ProcessProvisioner {
         region: &Region,
         description: &ClusterDescription,
         hsm: &HsmDescription,
-    ) -> Result<()> {
-        if let StartOutcome::Spawned(child) =
-            driver::of(region, hsm).start(description, false).map_err(retryable)?
-        {
+    ) -> TaskResult<()> {
+        if let StartOutcome::Spawned(child) = driver::of(region, hsm).start(description, false)? {
             self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
         }
         Ok(())
@@ -130,14 +115,14 @@ impl ProcessProvisioner {
         place: &HsmPlacement,
         policy: JoinPolicy,
         joins: bool,
-    ) -> Result<()> {
+    ) -> TaskResult<()> {
         let mark = clusters::parked_marker(region);
         if mark.exists() {
-            fs::remove_file(&mark).map_err(|e| retryable(Error::file(&mark)(e)))?;
+            fs::remove_file(&mark).map_err(Error::file(&mark))?;
         }
         let before = description.clone();
         description.owner_admits = policy == JoinPolicy::Owner;
-        description.backup_key_dir.clone_from(&self.backup_key_dir);
+        description.backup_key_dir.clone_from(&self.settings.fleet);
         match description.hsms.iter_mut().find(|hsm| hsm.hsm_id == place.hsm_id) {
             // A parked HSM comes back, perhaps elsewhere; or an attempt is repeated.
             Some(hsm) => {
@@ -148,14 +133,14 @@ impl ProcessProvisioner {
             None => description.hsms.push(self.new_hsm(place, joins)?),
         }
         if *description != before {
-            region.save_description(description).map_err(retryable)?;
+            region.save_description(description)?;
         }
         Ok(())
     }
 
-    fn new_hsm(&self, place: &HsmPlacement, joins: bool) -> Result<HsmDescription> {
-        let host = self.hosts.of(place.address).map_err(retryable)?;
-        if host.is_none() && self.here_max == 0 {
+    fn new_hsm(&self, place: &HsmPlacement, joins: bool) -> TaskResult<HsmDescription> {
+        let host = self.hosts.of(place.address)?;
+        if host.is_none() && self.settings.here_max == 0 {
             return Err(ProvisionError::Later(format!(
                 "no enrolled host has the address {}",
                 place.address
@@ -171,15 +156,14 @@ impl ProcessProvisioner {
     }
 
     /// Makes a cluster match its description.
-    fn reconcile(&self, region: &Region, description: &mut ClusterDescription) -> Result<()> {
-        let mut reconciler = Reconciler::new(false);
-        let mut progress = Progress::new(|_| {});
-        let started = reconciler.start(region, description, &mut progress);
-        let settled =
-            started.and_then(|()| reconciler.reconcile_members(region, description, &mut progress));
+    fn reconcile(&self, region: &Region, description: &mut ClusterDescription) -> TaskResult<()> {
+        let silent = Progress::new(|_| {});
+        let mut reconciler = Reconciler::new(region, &silent, false);
+        let started = reconciler.start(description);
+        let settled = started.and_then(|()| reconciler.reconcile_members(description));
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         children.extend(reconciler.children.into_iter().map(|(_, child)| child));
-        settled.map_err(retryable)
+        settled.map_err(Into::into)
     }
 
     /// Forgets processes that have ended.
@@ -188,16 +172,16 @@ impl ProcessProvisioner {
         children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
     }
 
-    fn restart_all(&self, region: &Region, cluster_id: &str) -> Result<()> {
-        for hsm in region.description().map_err(retryable)?.serving() {
+    fn restart_all(&self, region: &Region, cluster_id: &str) -> TaskResult<()> {
+        for hsm in region.description()?.serving() {
             self.restart_hsm(cluster_id, &hsm.hsm_id)?;
         }
         Ok(())
     }
 
     /// An HSM of the cluster that answers.
-    fn connect_to_serving_hsm(&self, region: &Region) -> Result<(AdminClient, StatusReply)> {
-        let hsms = region.description().map_err(retryable)?.serving();
+    fn connect_to_serving_hsm(&self, region: &Region) -> TaskResult<(AdminClient, StatusReply)> {
+        let hsms = region.description()?.serving();
         let mut why = ProvisionError::Later("the cluster has no HSM".to_owned());
         for hsm in &hsms {
             let answers = driver::connect(region, hsm).and_then(|mut admin| {
@@ -215,7 +199,7 @@ impl ProcessProvisioner {
                         state_text(status.state())
                     ));
                 }
-                Err(e) => why = retryable(e),
+                Err(e) => why = e.into(),
             }
         }
         Err(why)
@@ -223,28 +207,28 @@ impl ProcessProvisioner {
 }
 
 impl Provisioner for ProcessProvisioner {
-    fn create_cluster(&self, cluster_id: &str, fips: bool) -> Result<()> {
+    fn create_cluster(&self, cluster_id: &str, fips: bool) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let make = || {
-            create_private_dir(region.dir())?;
-            certificates::create_provisioner_identity(&region.provisioner())?;
-            if region.find()?.is_none() {
-                let (cluster_id, seal) = (cluster_id.to_owned(), self.seal.clone());
-                region.save_description(&ClusterDescription {
-                    cluster_id,
-                    fips,
-                    seal,
-                    ..ClusterDescription::default()
-                })?;
-            }
-            Ok(())
-        };
-        make().map_err(retryable)
+        create_private_dir(region.dir())?;
+        certificates::create_provisioner_identity(&region.provisioner())?;
+        if region.find()?.is_none() {
+            let seal = self.seal.clone();
+            region.save_description(&ClusterDescription {
+                seal,
+                ..ClusterDescription::new(cluster_id, fips)
+            })?;
+        }
+        Ok(())
     }
 
-    fn add_hsm(&self, cluster_id: &str, place: &HsmPlacement, policy: JoinPolicy) -> Result<()> {
+    fn add_hsm(
+        &self,
+        cluster_id: &str,
+        place: &HsmPlacement,
+        policy: JoinPolicy,
+    ) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description().map_err(retryable)?;
+        let mut description = region.description()?;
         let joins = !description.hsms.is_empty();
         self.save_placement(&region, &mut description, place, policy, joins)?;
         stop_point("add-hsm:described");
@@ -254,20 +238,20 @@ impl Provisioner for ProcessProvisioner {
         match status {
             Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
             Some(Ok(status)) => Err(ProvisionError::Later(state_text(status.state()).to_owned())),
-            Some(Err(e)) => Err(retryable(e)),
+            Some(Err(e)) => Err(e.into()),
             None => Err(ProvisionError::Later("the HSM was removed in the meantime".to_owned())),
         }
     }
 
-    fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<()> {
+    fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let description = region.description().map_err(retryable)?;
+        let description = region.description()?;
         description.hsm(hsm_id).map_or(Ok(()), |hsm| self.start(&region, &description, hsm))
     }
 
-    fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> Result<()> {
+    fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description().map_err(retryable)?;
+        let mut description = region.description()?;
         let is_new = description.hsms.iter().all(|hsm| hsm.hsm_id != new.hsm_id);
         if let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == old) {
             let stays = hsm.address == new.address;
@@ -277,21 +261,21 @@ impl Provisioner for ProcessProvisioner {
             if !stays && is_new {
                 description.hsms.push(self.new_hsm(new, true)?);
             }
-            region.save_description(&description).map_err(retryable)?;
+            region.save_description(&description)?;
         }
         stop_point("replace-hsm:described");
         self.reconcile(&region, &mut description)
     }
 
-    fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<RemovalOutcome> {
+    fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<RemovalOutcome> {
         let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description().map_err(retryable)?;
+        let mut description = region.description()?;
         let staying = description.staying();
         let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) else {
             return Ok(RemovalOutcome::Gone);
         };
         if staying.iter().all(|other| other.hsm_id == hsm_id) {
-            driver::of(&region, hsm).stop().map_err(retryable)?;
+            driver::of(&region, hsm).stop()?;
             self.reap();
             self.mark_parked(cluster_id)?;
             return Ok(RemovalOutcome::Parked);
@@ -321,42 +305,37 @@ impl Provisioner for ProcessProvisioner {
             },
         };
         hsm.leaving = Some(PendingRemoval { force, successor: None });
-        region.save_description(&description).map_err(retryable)?;
+        region.save_description(&description)?;
         stop_point("remove-hsm:described");
         self.reconcile(&region, &mut description)?;
         self.reap();
         Ok(RemovalOutcome::Gone)
     }
 
-    fn mark_parked(&self, cluster_id: &str) -> Result<()> {
+    fn mark_parked(&self, cluster_id: &str) -> TaskResult<()> {
         let mark = clusters::parked_marker(&self.region.api_cluster(cluster_id));
-        write_atomically(&mark, b"").map_err(|e| retryable(e.into()))
+        write_atomically(&mark, b"").map_err(|e| Error::from(e).into())
     }
 
-    fn cluster_request(&self, cluster_id: &str) -> Result<String> {
+    fn cluster_request(&self, cluster_id: &str) -> TaskResult<String> {
         let (mut hsm, _) = self.connect_to_serving_hsm(&self.region.api_cluster(cluster_id))?;
-        hsm.cluster_request().map_err(retryable)
+        hsm.cluster_request().map_err(Into::into)
     }
 
-    fn check_owner(
-        &self,
-        cluster_id: &str,
-        owner: &OwnerCertificates<'_>,
-    ) -> std::result::Result<(), String> {
+    fn check_owner(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> Result<(), String> {
         let key = ClusterRequest::from_pem(owner.request)?.key.subject_public_key_info();
         check_owner_certificates(&key, cluster_id, owner.signed_certificate, owner.trust_anchor)
             .map_err(|e| e.to_string())
     }
 
-    fn initialise(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> Result<()> {
+    fn initialise(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
         // Before initialisation, nothing else restarts a dead HSM.
         self.restart_all(&region, cluster_id)?;
         let (mut hsm, status) = self.connect_to_serving_hsm(&region)?;
         // HSMs that join check the cluster by it.
         let anchor = region.customer_ca().certificate;
-        write_atomically(&anchor, owner.trust_anchor.as_bytes())
-            .map_err(|e| retryable(e.into()))?;
+        write_atomically(&anchor, owner.trust_anchor.as_bytes()).map_err(Error::from)?;
         if status.phase() != ClusterPhase::Uninitialized {
             // An earlier attempt succeeded, but its reply was lost.
             return Ok(());
@@ -365,23 +344,23 @@ impl Provisioner for ProcessProvisioner {
         hsm.initialize(given.0, given.1).map_err(final_if_refused)
     }
 
-    fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> Result<()> {
+    fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
         // A change needs a majority, and no other task starts HSMs while this one waits for it.
         self.restart_all(&region, cluster_id)?;
         let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
-        hsm.set_quota(quota).map_err(retryable)
+        hsm.set_quota(quota).map_err(Into::into)
     }
 
-    fn delete_cluster(&self, cluster_id: &str) -> Result<()> {
+    fn delete_cluster(&self, cluster_id: &str) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let Some(description) = region.find().map_err(retryable)? else {
+        let Some(description) = region.find()? else {
             // Its description goes last.
             return remove(&region);
         };
         for hsm in &description.hsms {
-            driver::of(&region, hsm).force_stop().map_err(retryable)?;
-            driver::of(&region, hsm).erase().map_err(retryable)?;
+            driver::of(&region, hsm).force_stop()?;
+            driver::of(&region, hsm).erase()?;
         }
         self.reap();
         stop_point("delete-cluster:ended");
@@ -455,10 +434,7 @@ impl Provisioner for ProcessProvisioner {
         self.impaired.lock().unwrap_or_else(PoisonError::into_inner).get(hsm_id).cloned()
     }
 
-    fn find_place(
-        &self,
-        search: &PlacementConstraints<'_>,
-    ) -> std::result::Result<IpAddr, PlacementError> {
+    fn find_place(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
         let kept = search.kept.and_then(|kept| {
             let description = self.region.api_cluster(search.cluster_id).find().ok().flatten()?;
             description.hsms.into_iter().find(|hsm| hsm.hsm_id == kept)
@@ -473,13 +449,13 @@ impl Provisioner for ProcessProvisioner {
         }
         let is_elsewhere = |address: &IpAddr| hosts.iter().any(|host| host.has(*address));
         let here = search.taken.iter().filter(|address| !is_elsewhere(address)).count();
-        if here >= self.here_max {
+        if here >= self.settings.here_max {
             return Err(PlacementError::Full);
         }
         let is_free = |address: &&IpAddr| {
             !search.taken.contains(address)
                 && !is_elsewhere(address)
-                && addresses::is_free(**address, self.port_offset)
+                && addresses::is_free(**address, self.settings.port_offset)
         };
         search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
     }
@@ -499,15 +475,15 @@ impl Provisioner for ProcessProvisioner {
 }
 
 /// The HSMs that their cluster's leader has just heard.
-fn in_contact(statuses: &[std::result::Result<StatusReply, Error>]) -> BTreeSet<String> {
+fn in_contact(statuses: &[Result<StatusReply>]) -> BTreeSet<String> {
     let members = statuses.iter().flatten().flat_map(|status| &status.members);
     let in_contact =
         members.filter(|member| member.last_contact_ms.is_some_and(|ms| ms < RECENT_CONTACT_MS));
     in_contact.map(|member| member.hsm_id.clone()).collect()
 }
 
-/// Removes a cluster's folder: the keys of its HSMs' seals go with it.
-fn remove(region: &Region) -> Result<()> {
+/// Removes a cluster's directory: the keys of its HSMs' seals go with it.
+fn remove(region: &Region) -> TaskResult<()> {
     match fs::remove_dir_all(region.dir()) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
             Err(ProvisionError::Later(format!("{}: {e}", region.dir().display())))

@@ -10,10 +10,10 @@ use strongroom_wire::admin::{LoadReply, ManagementLogReply, StatusReply};
 use super::ProcessProvisioner;
 use crate::certificates::expiry;
 use crate::directory::Region;
-use crate::{Error, driver};
+use crate::{Error, Result, driver};
 
 impl ProcessProvisioner {
-    fn fetch_report(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, Error> {
+    fn fetch_report(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport> {
         let region = self.region.cluster(cluster_id);
         let hsms = region.description()?.serving();
         let hsm = hsms.iter().find(|hsm| hsm.hsm_id == hsm_id);
@@ -34,7 +34,7 @@ impl HsmObserver for ProcessProvisioner {
     }
 }
 
-fn page(log: ManagementLogReply) -> Result<LogPage, Error> {
+fn page(log: ManagementLogReply) -> Result<LogPage> {
     let changes = log.changes.iter().map(|body| ChangeRecord::decode(body.as_slice()));
     let changes = changes.collect::<Result<_, _>>();
     let changes = changes.map_err(|e| strongroom_client::Error::Protocol(e.to_string()))?;

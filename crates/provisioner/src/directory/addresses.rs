@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener};
 
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
-use crate::Error;
+use crate::{Result, usage};
 
 /// The zones of `up`'s region. They follow AWS's pattern, but AWS does not use them.
 pub const ZONES: [&str; 3] = ["sr-central-1a", "sr-central-1b", "sr-central-1c"];
@@ -26,13 +26,13 @@ pub struct HsmLocation {
 ///
 /// # Errors
 /// If there is no such address.
-pub fn hsm_location(first: IpAddr, number: usize) -> Result<HsmLocation, Error> {
+pub fn hsm_location(first: IpAddr, number: usize) -> Result<HsmLocation> {
     let zone = ZONES[number % ZONES.len()];
     let none = || {
-        Error::Usage(format!(
+        usage!(
             "cannot assign addresses to {} HSMs starting at {first}: choose another --address in 127.0.0.0/8",
             number + 1,
-        ))
+        )
     };
     match first {
         first if number == 0 => Ok(HsmLocation { address: first, zone }),

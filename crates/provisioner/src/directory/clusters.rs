@@ -1,16 +1,16 @@
-//! The clusters in a folder: the one of `up`, and those that the API made. Commands find theirs here, so that they
+//! The clusters in a directory: the one of `up`, and those that the API made. Commands find theirs here, so that they
 //! work the same on both.
 
 use std::path::{Path, PathBuf};
 
 use super::{ClusterDescription, Region};
-use crate::Error;
+use crate::{Error, Result, usage};
 
-/// Every cluster with its folder; the one of `up` comes first.
+/// Every cluster with its directory; the one of `up` comes first.
 ///
 /// # Errors
-/// The folder has neither a cluster nor a control plane.
-pub fn all(region: &Region) -> Result<Vec<(Region, ClusterDescription)>, Error> {
+/// The directory has neither a cluster nor a control plane.
+pub fn all(region: &Region) -> Result<Vec<(Region, ClusterDescription)>> {
     let own = region.find()?.map(|description| (region.clone(), description));
     if own.is_none() && !region.control().is_dir() {
         return Err(Error::NoRegion(region.dir().to_owned()));
@@ -19,33 +19,30 @@ pub fn all(region: &Region) -> Result<Vec<(Region, ClusterDescription)>, Error> 
 }
 
 /// The cluster of a command that names none: the one of `up`, or the only one.
-pub fn default(region: &Region) -> Result<Region, Error> {
+pub fn default(region: &Region) -> Result<Region> {
     match all(region)?.as_slice() {
-        [] => Err(Error::Usage(
-            "the region has no cluster yet; `aws cloudhsmv2 create-cluster` creates one".to_owned(),
+        [] => Err(usage!(
+            "the region has no cluster yet; `aws cloudhsmv2 create-cluster` creates one"
         )),
         [(first, _), rest @ ..] if rest.is_empty() || first.dir() == region.dir() => {
             Ok(first.clone())
         }
         several => {
             let options: Vec<_> = several.iter().map(|(folder, _)| folder.dir_option()).collect();
-            Err(Error::Usage(format!(
-                "the region has several clusters; choose one:\n{}",
-                options.join("\n")
-            )))
+            Err(usage!("the region has several clusters; choose one:\n{}", options.join("\n")))
         }
     }
 }
 
 /// The cluster that has this HSM.
-pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region, Error> {
+pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region> {
     let found =
         all(region)?.into_iter().find(|(_, it)| it.hsms.iter().any(|hsm| hsm.hsm_id == hsm_id));
     found.map(|(folder, _)| folder).ok_or_else(|| Error::unknown_hsm(hsm_id))
 }
 
 /// The cluster's id in the API. A restored cluster's description has the id of the cluster that was backed up.
-pub fn id(folder: &Region) -> Result<String, Error> {
+pub fn id(folder: &Region) -> Result<String> {
     match folder.dir().file_name().filter(|_| is_api_managed(folder)) {
         Some(name) => Ok(name.to_string_lossy().into_owned()),
         None => Ok(folder.description()?.cluster_id),
@@ -66,7 +63,7 @@ pub(crate) fn how_to_replace(folder: &Region, hsm_id: &str) -> String {
     }
 }
 
-/// The region whose API made this cluster, or else the folder itself.
+/// The region whose API made this cluster, or else the directory itself.
 pub fn region_of(folder: &Region) -> Region {
     above(folder).map_or_else(|| folder.clone(), Region::at)
 }

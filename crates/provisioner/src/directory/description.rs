@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-use crate::Error;
 use crate::seal::SealSetting;
+use crate::{Error, Result};
 
 /// `region.json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct ClusterDescription {
     /// How those of its HSMs that run here keep their root secrets.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seal: SealSetting,
-    /// The folder of the region's backup key, with which its HSMs restore one another's backups.
+    /// The directory of the region's backup key, with which its HSMs restore one another's backups.
     #[serde(rename = "fleet", default, skip_serializing_if = "Option::is_none")]
     pub backup_key_dir: Option<PathBuf>,
 }
@@ -55,7 +55,7 @@ pub struct HsmDescription {
     /// It only votes, beside two HSMs: it has no keys and serves no client.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness: bool,
-    /// The enrolled host that it runs on; else this machine. Its folder here has only what the provisioner
+    /// The enrolled host that it runs on; else this machine. Its directory here has only what the provisioner
     /// needs of it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
@@ -75,8 +75,13 @@ pub struct PendingRemoval {
 }
 
 impl ClusterDescription {
+    /// A cluster without HSMs.
+    pub fn new(cluster_id: &str, fips: bool) -> Self {
+        Self { cluster_id: cluster_id.to_owned(), fips, ..Self::default() }
+    }
+
     /// The HSM with this id.
-    pub fn hsm(&self, hsm_id: &str) -> Result<&HsmDescription, Error> {
+    pub fn hsm(&self, hsm_id: &str) -> Result<&HsmDescription> {
         self.hsms.iter().find(|hsm| hsm.hsm_id == hsm_id).ok_or_else(|| Error::unknown_hsm(hsm_id))
     }
 

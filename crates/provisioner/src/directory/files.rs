@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
+use strongroom_files::ParseError;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroize;
 
-use crate::Error;
+use crate::{Error, Result};
 
-/// Makes a folder of mode 0700, or checks that the one that is there is closed to others.
+/// Makes a directory of mode 0700, or checks that the one that is there is closed to others.
 ///
 /// # Errors
 /// If it is another user's, or open.
-pub fn create_private_dir(path: &Path) -> Result<(), Error> {
+pub fn create_private_dir(path: &Path) -> Result {
     let what = path.display().to_string();
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(what.clone()))?;
     let metadata = path.metadata().map_err(Error::io(what))?;
@@ -35,7 +36,7 @@ pub fn create_private_dir(path: &Path) -> Result<(), Error> {
 }
 
 /// A JSON file; `None` if there is none.
-pub fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, Error> {
+pub fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>> {
     match strongroom_files::read(path, strongroom_files::json::parse) {
         Ok((parsed, ignored)) => {
             for member in ignored {
@@ -49,7 +50,7 @@ pub fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, E
 }
 
 /// Writes a JSON file, for this user alone.
-pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
+pub fn write_json(path: &Path, value: &impl Serialize) -> Result {
     let mut bytes = serde_json::to_vec_pretty(value).map_err(Error::file(path))?;
     bytes.push(b'\n');
     let written = write_atomically(path, &bytes);
@@ -88,6 +89,11 @@ pub fn shell_quote(word: &str) -> String {
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
     }
+}
+
+/// Reads and parses a file. The error names it.
+pub fn read_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, ParseError>) -> Result<T> {
+    strongroom_files::read(path, parse).map_err(Error::file(path))
 }
 
 #[cfg(test)]

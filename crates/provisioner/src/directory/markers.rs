@@ -11,19 +11,19 @@ use strongroom_wire::admin::StatusReply;
 use strongroom_wire::position::DiskPosition;
 
 use super::{HsmDescription, Region, clusters, create_private_dir, read_json};
-use crate::Error;
+use crate::{Error, Result, usage};
 
 const HAS_BACKUP_KEY: &str = "has-backup-key";
 
-/// The notes of the HSM with this data folder, if it is a region's: also when a person starts it by hand.
+/// The rollback marker of the HSM with this data directory, if it is a region's: also when a person starts it by hand.
 pub fn for_hsm_dir(hsm_dir: &Path) -> Option<RollbackMarker> {
-    let folder = std::path::absolute(hsm_dir).ok()?;
-    let region = Region::at(folder.parent().filter(|hsms| hsms.ends_with("hsms"))?.parent()?);
-    let notes = region.markers_dir().join(folder.file_name()?);
-    notes.is_dir().then(|| RollbackMarker::at(&notes))
+    let dir = std::path::absolute(hsm_dir).ok()?;
+    let region = Region::at(dir.parent().filter(|hsms| hsms.ends_with("hsms"))?.parent()?);
+    let marker = region.markers_dir().join(dir.file_name()?);
+    marker.is_dir().then(|| RollbackMarker::at(&marker))
 }
 
-/// Notes how far the disk of an HSM on another host has come.
+/// Records the disk position of an HSM on another host.
 pub(crate) fn record_position(region: &Region, hsm: &HsmDescription, status: &StatusReply) {
     if let (Some(_), Some(disk), None) = (&hsm.host, status.disk, status.older_by)
         && let Err(e) = save(region, hsm, &disk)
@@ -32,30 +32,30 @@ pub(crate) fn record_position(region: &Region, hsm: &HsmDescription, status: &St
     }
 }
 
-/// As a host's agent: takes the provisioner's note if it knows more than the host's own.
-pub fn merge(region: &Region, hsm: &HsmDescription, received: &DiskPosition) -> Result<(), Error> {
+/// As a host's agent: takes the provisioner's position if it is newer than the host's own.
+pub fn merge(region: &Region, hsm: &HsmDescription, received: &DiskPosition) -> Result {
     let own = region.rollback_marker(hsm).position().unwrap_or_default();
     let newer =
         std::cmp::max_by_key(own, *received, |position| (position.progress(), position.boot));
     save(region, hsm, &DiskPosition { loss_accepted: received.loss_accepted, ..newer })
 }
 
-/// Remembers that the region has a backup key in `folder`. An HSM that finds none there would make a new one.
+/// Remembers that the region has a backup key in `directory`. An HSM that finds none there would make a new one.
 ///
 /// # Errors
 /// If the region had one, and it is gone.
-pub(crate) fn check_backup_key(region: &Region, folder: &Path) -> Result<(), Error> {
-    let remembered = clusters::region_of(region).markers_dir();
-    let mark = remembered.join(HAS_BACKUP_KEY);
-    match (folder.join(BACKUP_KEY_FILE).exists(), mark.exists()) {
-        (false, true) => Err(Error::Usage(format!(
+pub(crate) fn check_backup_key(region: &Region, dir: &Path) -> Result {
+    let markers = clusters::region_of(region).markers_dir();
+    let mark = markers.join(HAS_BACKUP_KEY);
+    match (dir.join(BACKUP_KEY_FILE).exists(), mark.exists()) {
+        (false, true) => Err(usage!(
             "the region's backup key is missing from {}: restore that directory. To create a new key, which cannot \
              open the older backups, remove {}",
-            folder.display(),
+            dir.display(),
             mark.display()
-        ))),
+        )),
         (true, false) => {
-            create_private_dir(&remembered)?;
+            create_private_dir(&markers)?;
             std::fs::write(&mark, "").map_err(Error::file(&mark))
         }
         _ => Ok(()),
@@ -63,20 +63,16 @@ pub(crate) fn check_backup_key(region: &Region, folder: &Path) -> Result<(), Err
 }
 
 /// Whether the owner of a region of `up` has removed the backup key, its mark, and its member in the region file.
-pub fn is_backup_key_given_up(region: &Region, folder: &Path) -> bool {
+pub fn is_backup_key_given_up(region: &Region, dir: &Path) -> bool {
     let names_none = |file: serde_json::Value| file["backups"]["fleet"].is_null();
     region.is_set_up()
-        && !folder.exists()
+        && !dir.exists()
         && !region.markers_dir().join(HAS_BACKUP_KEY).exists()
         && read_json(&region.region_file()).ok().flatten().is_some_and(names_none)
 }
 
-pub(crate) fn save(
-    region: &Region,
-    hsm: &HsmDescription,
-    position: &DiskPosition,
-) -> Result<(), Error> {
-    let notes = region.rollback_marker(hsm);
-    create_private_dir(notes.folder())?;
-    Ok(notes.keep(position)?)
+pub(crate) fn save(region: &Region, hsm: &HsmDescription, position: &DiskPosition) -> Result {
+    let marker = region.rollback_marker(hsm);
+    create_private_dir(marker.folder())?;
+    Ok(marker.keep(position)?)
 }

@@ -1,4 +1,4 @@
-//! The region folder: its files, and the content of `region.json`.
+//! The region directory: its files, and the content of `region.json`.
 //!
 //! ```text
 //! DIR/region.json           which HSMs there are and where
@@ -35,9 +35,11 @@ use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, RollbackMarker, ZEROISED
 pub use self::description::{
     ClusterDescription, DevCredentials, HsmDescription, Login, PendingRemoval,
 };
-pub use self::files::{KeyFiles, create_private_dir, read_json, shell_quote, write_json};
+pub use self::files::{
+    KeyFiles, create_private_dir, read_file, read_json, shell_quote, write_json,
+};
 pub use self::stored_secret::{StoredSecret, log_in_admin};
-use crate::Error;
+use crate::{Error, Result};
 
 /// The file of the signature that `up` makes, in [`Region::first_signature`].
 pub const FIRST_SIGNATURE_FILE: &str = "signature.der";
@@ -50,8 +52,8 @@ pub struct Region {
 }
 
 impl Default for Region {
-    /// `$STRONGROOM_DIR`; else, for a program within cargo's target folder, `region` there; else the
-    /// user's data folder.
+    /// `$STRONGROOM_DIR`; else, for a program within cargo's target directory, `region` there; else the
+    /// user's data directory.
     fn default() -> Self {
         let dir = non_empty("STRONGROOM_DIR").or_else(target_dir).unwrap_or_else(|| {
             let data = non_empty("XDG_DATA_HOME")
@@ -63,7 +65,7 @@ impl Default for Region {
 }
 
 impl Region {
-    /// The region in a folder.
+    /// The region in a directory.
     pub fn at(dir: &Path) -> Self {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
         Self { dir, is_default: false }
@@ -129,7 +131,7 @@ impl Region {
         self.hsm_dir(hsm).join(ZEROISED_FILE)
     }
 
-    /// The control plane's folder.
+    /// The control plane's directory.
     pub fn control(&self) -> PathBuf {
         self.dir.join("control")
     }
@@ -177,7 +179,7 @@ impl Region {
         self.first_signature().join(FIRST_SIGNATURE_FILE).exists()
     }
 
-    /// The folder of notes that a copy of an HSM's folder must not roll back.
+    /// The directory of notes that a copy of an HSM's directory must not roll back.
     pub(crate) fn markers_dir(&self) -> PathBuf {
         self.dir.join("remembered")
     }
@@ -192,7 +194,7 @@ impl Region {
     }
 
     /// `region.json`, `None` if there is no region yet.
-    pub fn find(&self) -> Result<Option<ClusterDescription>, Error> {
+    pub fn find(&self) -> Result<Option<ClusterDescription>> {
         read_json(&self.description_file())
     }
 
@@ -200,7 +202,7 @@ impl Region {
     ///
     /// # Errors
     /// [`Error::NoRegion`], or if it does not read.
-    pub fn description(&self) -> Result<ClusterDescription, Error> {
+    pub fn description(&self) -> Result<ClusterDescription> {
         self.find()?.ok_or_else(|| Error::NoRegion(self.dir.clone()))
     }
 
@@ -218,7 +220,7 @@ impl Region {
     }
 
     /// The clusters that its control plane has made, in the order of their ids.
-    pub fn api_clusters(&self) -> Result<Vec<(Self, ClusterDescription)>, Error> {
+    pub fn api_clusters(&self) -> Result<Vec<(Self, ClusterDescription)>> {
         let folders = std::fs::read_dir(self.control().join("clusters")).into_iter().flatten();
         let mut folders: Vec<_> = folders.flatten().map(|folder| folder.path()).collect();
         folders.sort();
@@ -228,16 +230,16 @@ impl Region {
     }
 
     /// Writes `region.json`.
-    pub fn save_description(&self, description: &ClusterDescription) -> Result<(), Error> {
+    pub fn save_description(&self, description: &ClusterDescription) -> Result {
         write_json(&self.description_file(), description)
     }
 
     /// `dev-credentials`, `None` if there are none yet.
-    pub fn credentials(&self) -> Result<Option<DevCredentials>, Error> {
+    pub fn credentials(&self) -> Result<Option<DevCredentials>> {
         read_json(&self.credentials_file())
     }
 
-    pub(crate) fn save_credentials(&self, credentials: &DevCredentials) -> Result<(), Error> {
+    pub(crate) fn save_credentials(&self, credentials: &DevCredentials) -> Result {
         write_json(&self.credentials_file(), credentials)
     }
 }
@@ -246,7 +248,7 @@ impl Region {
 fn target_dir() -> Option<PathBuf> {
     let program = std::env::current_exe().ok()?;
     let target = program.parent()?.parent()?;
-    // Cargo marks its target folder so.
+    // Cargo marks its target directory so.
     target.join("CACHEDIR.TAG").exists().then(|| target.join("region"))
 }
 

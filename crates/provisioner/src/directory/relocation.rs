@@ -1,19 +1,19 @@
-//! A region's folder that was moved or copied: the paths in its files move along.
+//! A region's directory that was moved or copied: the paths in its files move along.
 //!
-//! The paths stay absolute, because clients and the previous release read these files from any working folder.
+//! The paths stay absolute, because clients and the previous release read these files from any working directory.
 
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
 use super::{Region, create_private_dir, read_json, write_json};
-use crate::Error;
+use crate::Result;
 
-/// Rewrites the paths that lead into the region's former folder. Returns that folder if the region has moved.
+/// Rewrites the paths that lead into the region's former directory. Returns that directory if the region has moved.
 ///
 /// # Errors
 /// If a file can't be written. The next call goes on.
-pub fn update_paths(region: &Region) -> Result<Option<PathBuf>, Error> {
+pub fn update_paths(region: &Region) -> Result<Option<PathBuf>> {
     let (here, marker) = (region.dir(), region.markers_dir().join("place.json"));
     let before = match read_json::<PathBuf>(&marker)? {
         Some(before) => before,
@@ -43,7 +43,7 @@ pub fn update_paths(region: &Region) -> Result<Option<PathBuf>, Error> {
 }
 
 /// 0.1.0 noted no place, but kept the backup key and customerCA side by side in it.
-fn dir_of_0_1_0_region(region: &Region) -> Result<Option<PathBuf>, Error> {
+fn dir_of_0_1_0_region(region: &Region) -> Result<Option<PathBuf>> {
     let fleet = region.find()?.and_then(|description| description.backup_key_dir);
     let client = std::fs::read_to_string(region.client_config()).unwrap_or_default();
     let has_owner = |place: &&Path| {

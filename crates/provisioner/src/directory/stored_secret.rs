@@ -15,7 +15,7 @@ use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_wire::message::Role;
 
 use super::{Login, Region, clusters, create_private_dir};
-use crate::Error;
+use crate::{Error, Result};
 
 /// A secret in a file.
 pub struct StoredSecret {
@@ -47,7 +47,7 @@ impl StoredSecret {
     ///
     /// # Errors
     /// [`Error::SecretRefused`] if it is refused now or was before; else the error of `attempt`.
-    pub fn try_once<T>(&self, attempt: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    pub fn try_once<T>(&self, attempt: impl FnOnce() -> Result<T>) -> Result<T> {
         // On a full or read-only disk the cluster must still start.
         let marker = self.lock_marker();
         self.check()?;
@@ -82,7 +82,7 @@ impl StoredSecret {
     ///
     /// # Errors
     /// [`Error::SecretRefused`].
-    pub fn check(&self) -> Result<(), Error> {
+    pub fn check(&self) -> Result {
         match (std::fs::read_to_string(&self.marker), self.file_version()) {
             (Ok(refused), Some(present)) if refused == present => Err(self.refusal(String::new())),
             _ => Ok(()),
@@ -110,7 +110,7 @@ impl StoredSecret {
 }
 
 /// Logs in as the admin of `dev-credentials`.
-pub fn log_in_admin(region: &Region, client: &Client, admin: &Login) -> Result<(), Error> {
+pub fn log_in_admin(region: &Region, client: &Client, admin: &Login) -> Result {
     StoredSecret::password(region, &region.credentials_file(), &admin.user).try_once(|| {
         client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
         Ok(())

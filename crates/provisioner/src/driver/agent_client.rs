@@ -11,10 +11,12 @@ use strongroom_console::HostReport;
 use strongroom_seal::write_atomically;
 
 use super::{Driver, HostRegistry, StartOutcome, Supervisor};
-use crate::Error;
 use crate::admin::AdminClient;
-use crate::directory::{ClusterDescription, HsmDescription, Region, create_private_dir, markers};
+use crate::directory::{
+    ClusterDescription, HsmDescription, Region, create_private_dir, markers, read_file,
+};
 use crate::driver::agent_protocol::{AgentReply, AgentRequest, unexpected_reply};
+use crate::{Error, Result};
 
 /// TCP repeats a lost first packet after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,15 +32,11 @@ pub(crate) struct AgentClient<'a> {
 }
 
 impl Driver for AgentClient<'_> {
-    fn connect(&self) -> Result<AdminClient, Error> {
+    fn connect(&self) -> Result<AdminClient> {
         AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)
     }
 
-    fn start(
-        &self,
-        cluster: &ClusterDescription,
-        _foreground: bool,
-    ) -> Result<StartOutcome, Error> {
+    fn start(&self, cluster: &ClusterDescription, _foreground: bool) -> Result<StartOutcome> {
         match self.connect() {
             Ok(_) => return Ok(StartOutcome::AlreadyRunning),
             Err(Error::NotRunning(_) | Error::Unreachable { .. }) => {}
@@ -49,8 +47,7 @@ impl Driver for AgentClient<'_> {
         let request = AgentRequest::Start {
             cluster: ClusterDescription { hsms: Vec::new(), ..cluster.clone() },
             hsm: self.hsm.clone(),
-            provisioner: strongroom_files::read(&file, strongroom_files::pem::strict_certificates)
-                .map_err(Error::file(&file))?,
+            provisioner: read_file(&file, strongroom_files::pem::strict_certificates)?,
             position: position.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default(),
         };
         if self.call(&request)? {
@@ -65,14 +62,14 @@ impl Driver for AgentClient<'_> {
         Ok(StartOutcome::Remote)
     }
 
-    fn stop(&self) -> Result<bool, Error> {
+    fn stop(&self) -> Result<bool> {
         if let Ok(status) = self.connect().and_then(|mut hsm| hsm.status()) {
             markers::record_position(self.region, self.hsm, &status);
         }
         self.call(&AgentRequest::Stop(self.hsm.clone()))
     }
 
-    fn force_stop(&self) -> Result<(), Error> {
+    fn force_stop(&self) -> Result {
         match self.stop() {
             // Its host kills it when it is told to erase it.
             Err(Error::HostUnreachable { .. } | Error::Host { .. }) => Ok(()),
@@ -81,7 +78,7 @@ impl Driver for AgentClient<'_> {
     }
 
     /// A host that does not respond erases it when it is back.
-    fn erase(&self) -> Result<(), Error> {
+    fn erase(&self) -> Result {
         let hosts = HostRegistry::of(self.region);
         match hosts.call(self.host, &AgentRequest::Erase(self.hsm.clone())) {
             Err(Error::HostUnreachable { .. }) => hosts.queue_erase(self.host, self.hsm)?,
@@ -94,7 +91,7 @@ impl Driver for AgentClient<'_> {
         false
     }
 
-    fn report(&self) -> Result<HostReport, Error> {
+    fn report(&self) -> Result<HostReport> {
         match HostRegistry::of(self.region)
             .call(self.host, &AgentRequest::Report(self.hsm.clone()))?
         {
@@ -106,12 +103,12 @@ impl Driver for AgentClient<'_> {
 
 impl AgentClient<'_> {
     /// Fetches the HSM's files again.
-    pub(crate) fn refresh(&self) -> Result<(), Error> {
+    pub(crate) fn refresh(&self) -> Result {
         self.call(&AgentRequest::Status(self.hsm.clone())).map(drop)
     }
 
     /// Returns whether the HSM was running.
-    fn call(&self, request: &AgentRequest) -> Result<bool, Error> {
+    fn call(&self, request: &AgentRequest) -> Result<bool> {
         let Self { region, hsm, host } = self;
         let AgentReply::Hsm(files) = HostRegistry::of(region).call(host, request)? else {
             return Err(unexpected_reply(host));
@@ -127,7 +124,7 @@ impl AgentClient<'_> {
 }
 
 /// Makes a local file match the host's.
-fn mirror(file: &Path, contents: Option<&[u8]>) -> Result<(), Error> {
+fn mirror(file: &Path, contents: Option<&[u8]>) -> Result {
     let known = std::fs::read(file).ok();
     match contents {
         _ if known.as_deref() == contents => Ok(()),

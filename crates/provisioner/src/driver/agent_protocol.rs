@@ -69,7 +69,7 @@ pub struct HostCapacity {
     pub hsms_max: usize,
 }
 
-/// The files of an HSM's folder that the provisioner needs.
+/// The files of an HSM's directory that the provisioner needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct HsmFiles {
     /// Whether it ran when this was asked.

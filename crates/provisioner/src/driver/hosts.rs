@@ -21,7 +21,7 @@ use crate::directory::{
     HsmDescription, KeyFiles, Region, clusters, create_private_dir, read_json, write_json,
 };
 use crate::driver::agent_protocol::{AgentReply, AgentRequest, HostCapacity, LINE_BYTES_MAX};
-use crate::{Error, certificates};
+use crate::{Error, Result, certificates};
 
 /// A first packet that is lost is sent again after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -53,7 +53,7 @@ impl EnrolledHost {
     }
 }
 
-/// The folder of enrolled hosts.
+/// The directory of enrolled hosts.
 #[derive(Clone, Debug)]
 pub struct HostRegistry {
     dir: PathBuf,
@@ -66,29 +66,29 @@ impl HostRegistry {
     }
 
     /// All of them, by name.
-    pub fn all(&self) -> Result<Vec<EnrolledHost>, Error> {
+    pub fn all(&self) -> Result<Vec<EnrolledHost>> {
         let mut names = names(&self.dir)?;
-        // The folder also holds the control plane's key and certificate.
+        // The directory also holds the control plane's key and certificate.
         names.retain(|name| self.dir.join(name).is_dir());
         names.sort_unstable();
         names.iter().filter_map(|name| self.find(name).transpose()).collect()
     }
 
     /// The host of this name.
-    pub fn find(&self, name: &str) -> Result<Option<EnrolledHost>, Error> {
+    pub fn find(&self, name: &str) -> Result<Option<EnrolledHost>> {
         let host: Option<EnrolledHost> = read_json(&self.dir.join(name).join(FILE))?;
         Ok(host.map(|host| EnrolledHost { name: name.to_owned(), ..host }))
     }
 
     /// Adds or replaces a host.
-    pub fn save(&self, host: &EnrolledHost) -> Result<(), Error> {
+    pub fn save(&self, host: &EnrolledHost) -> Result {
         let dir = self.dir.join(&host.name);
         create_private_dir(&dir)?;
         write_json(&dir.join(FILE), host)
     }
 
     /// Removes a host.
-    pub fn remove(&self, name: &str) -> Result<(), Error> {
+    pub fn remove(&self, name: &str) -> Result {
         let dir = self.dir.join(name);
         std::fs::remove_dir_all(&dir).map_err(Error::file(&dir))
     }
@@ -97,7 +97,7 @@ impl HostRegistry {
     ///
     /// # Errors
     /// [`Error::HostUnreachable`] if there is none of the name, or it does not answer; [`Error::Host`] if it refuses.
-    pub fn call(&self, name: &str, request: &AgentRequest) -> Result<AgentReply, Error> {
+    pub fn call(&self, name: &str, request: &AgentRequest) -> Result<AgentReply> {
         let host = self.find(name)?.ok_or_else(|| Error::HostUnreachable {
             host: name.to_owned(),
             problem: "it is no longer enrolled".to_owned(),
@@ -106,11 +106,7 @@ impl HostRegistry {
     }
 
     /// Sends a request to a host, enrolled or not.
-    pub fn call_host(
-        &self,
-        host: &EnrolledHost,
-        request: &AgentRequest,
-    ) -> Result<AgentReply, Error> {
+    pub fn call_host(&self, host: &EnrolledHost, request: &AgentRequest) -> Result<AgentReply> {
         let own = KeyFiles::new(&self.dir, "control");
         create_private_dir(&self.dir)?;
         certificates::create_identity(&own, "Strongroom control plane")?;
@@ -149,7 +145,7 @@ impl HostRegistry {
     }
 
     /// Notes that a host must erase an HSM when it is back.
-    pub(crate) fn queue_erase(&self, name: &str, hsm: &HsmDescription) -> Result<(), Error> {
+    pub(crate) fn queue_erase(&self, name: &str, hsm: &HsmDescription) -> Result {
         // A host that is no longer enrolled can't be told.
         if self.find(name)?.is_none() {
             return Ok(());
@@ -160,7 +156,7 @@ impl HostRegistry {
     }
 
     /// Sends a returning host the orders that it missed.
-    pub(crate) fn send_queued_erases(&self, name: &str) -> Result<(), Error> {
+    pub(crate) fn send_queued_erases(&self, name: &str) -> Result {
         let dir = self.dir.join(name).join(ERASE);
         for hsm_id in names(&dir)? {
             let note = dir.join(&hsm_id);
@@ -174,8 +170,8 @@ impl HostRegistry {
     }
 }
 
-/// A folder's entries; empty if it is missing.
-fn names(dir: &Path) -> Result<Vec<String>, Error> {
+/// A directory's entries; empty if it is missing.
+fn names(dir: &Path) -> Result<Vec<String>> {
     match std::fs::read_dir(dir) {
         Ok(entries) => {
             Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())

@@ -19,32 +19,32 @@ pub(crate) use self::agent_client::AgentClient;
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
 pub use self::supervisor::Supervisor;
-use crate::Error;
+use crate::Result;
 use crate::admin::AdminClient;
 use crate::directory::{ClusterDescription, HsmDescription, Region};
 
 /// Controls one HSM. Each method is safe to repeat.
 pub trait Driver {
     /// Connects to its port 2224.
-    fn connect(&self) -> Result<AdminClient, Error>;
+    fn connect(&self) -> Result<AdminClient>;
 
     /// Starts it, unless it runs. With `foreground`, it logs to this process's standard error.
-    fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome, Error>;
+    fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome>;
 
     /// Stops it cleanly, and returns whether it was running.
-    fn stop(&self) -> Result<bool, Error>;
+    fn stop(&self) -> Result<bool>;
 
     /// Stops an HSM that is no longer a member, by force if needed.
-    fn force_stop(&self) -> Result<(), Error>;
+    fn force_stop(&self) -> Result;
 
     /// Deletes the data of a stopped HSM that is no longer a member.
-    fn erase(&self) -> Result<(), Error>;
+    fn erase(&self) -> Result;
 
     /// Whether it is certain that it has no process.
     fn has_exited(&self) -> bool;
 
     /// Its free disk space, and the end of its log.
-    fn report(&self) -> Result<HostReport, Error>;
+    fn report(&self) -> Result<HostReport>;
 }
 
 /// The result of [`Driver::start`].
@@ -66,30 +66,30 @@ pub fn of<'a>(region: &'a Region, hsm: &'a HsmDescription) -> Box<dyn Driver + '
 }
 
 /// Connects to an HSM's port 2224.
-pub fn connect(region: &Region, hsm: &HsmDescription) -> Result<AdminClient, Error> {
+pub fn connect(region: &Region, hsm: &HsmDescription) -> Result<AdminClient> {
     of(region, hsm).connect()
 }
 
 /// An HSM's status.
-pub fn status(region: &Region, hsm: &HsmDescription) -> Result<StatusReply, Error> {
+pub fn status(region: &Region, hsm: &HsmDescription) -> Result<StatusReply> {
     connect(region, hsm)?.status()
 }
 
 /// Each HSM's status, in order.
-pub fn statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<StatusReply, Error>> {
+pub fn statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<StatusReply>> {
     in_parallel(hsms, |hsm| status(region, hsm))
 }
 
 /// Stops HSMs cleanly. Returns for each whether it was running.
-pub fn stop_all(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<bool, Error>> {
+pub fn stop_all(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<bool>> {
     in_parallel(hsms, |hsm| of(region, hsm).stop())
 }
 
 /// One result for each HSM, in their order, by a thread each.
 pub fn in_parallel<T: Send>(
     hsms: &[HsmDescription],
-    each: impl Fn(&HsmDescription) -> Result<T, Error> + Sync,
-) -> Vec<Result<T, Error>> {
+    each: impl Fn(&HsmDescription) -> Result<T> + Sync,
+) -> Vec<Result<T>> {
     let each = &each;
     thread::scope(|scope| {
         let threads: Vec<_> = hsms.iter().map(|hsm| scope.spawn(move || each(hsm))).collect();

@@ -11,7 +11,7 @@ use rustix::process::{
     Flock, FlockType, Pid, PidfdFlags, Signal, fcntl_getlk, pidfd_open, pidfd_send_signal,
 };
 
-use crate::Error;
+use crate::{Error, Result};
 
 /// A process that had not ended when it was looked for.
 pub struct Process {
@@ -43,17 +43,17 @@ impl Process {
     }
 
     /// Asks it to stop cleanly.
-    pub fn terminate(&self) -> Result<(), Error> {
+    pub fn terminate(&self) -> Result {
         self.signal(Signal::TERM)
     }
 
     /// Ends it now. Its acknowledged changes are on disk.
-    pub fn kill(&self) -> Result<(), Error> {
+    pub fn kill(&self) -> Result {
         self.signal(Signal::KILL)
     }
 
     /// Stops a server, and waits while it finishes its answers.
-    pub fn stop(&self, program: &'static str) -> Result<(), Error> {
+    pub fn stop(&self, program: &'static str) -> Result {
         const TIMEOUT: Duration = Duration::from_secs(15);
         self.terminate()?;
         if self.wait_for_exit(TIMEOUT)? {
@@ -65,15 +65,15 @@ impl Process {
         })
     }
 
-    fn signal(&self, signal: Signal) -> Result<(), Error> {
+    fn signal(&self, signal: Signal) -> Result {
         match pidfd_send_signal(&self.descriptor, signal) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
             Err(e) => Err(Error::io("cannot signal the process")(e)),
         }
     }
 
-    /// Waits for its end, which frees its ports and folder. Returns whether it ended.
-    pub fn wait_for_exit(&self, timeout: Duration) -> Result<bool, Error> {
+    /// Waits for its end, which frees its ports and directory. Returns whether it ended.
+    pub fn wait_for_exit(&self, timeout: Duration) -> Result<bool> {
         let timeout = Timespec::try_from(timeout).ok();
         let mut polled = [PollFd::new(&self.descriptor, PollFlags::IN)];
         loop {
@@ -86,7 +86,7 @@ impl Process {
     }
 }
 
-/// Whether any process holds the lock of a data folder.
+/// Whether any process holds the lock of a data directory.
 pub(super) fn is_locked(lock: &Path) -> bool {
     File::open(lock)
         .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))

@@ -15,13 +15,13 @@ use strongroom_seal::write_atomically;
 
 use super::process::is_locked;
 use super::{Driver, Process, StartOutcome};
-use crate::Error;
 use crate::admin::AdminClient;
 use crate::directory::{
     ClusterDescription, HsmDescription, Region, StoredSecret, create_private_dir, markers,
     shell_quote,
 };
 use crate::seal::SealSetting;
+use crate::{Error, Result, bail, usage};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a silent HSM that may be starting or exiting, and for a stopping HSM to finish.
@@ -39,19 +39,19 @@ pub struct Supervisor<'a> {
 }
 
 impl Driver for Supervisor<'_> {
-    fn connect(&self) -> Result<AdminClient, Error> {
+    fn connect(&self) -> Result<AdminClient> {
         AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)
     }
 
-    fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome, Error> {
+    fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome> {
         let Self { region, hsm } = self;
         if self.is_running()? {
             if foreground {
-                return Err(Error::Usage(format!(
+                bail!(
                     "{} is already running; `strongroom down{}` stops it",
                     hsm.hsm_id,
                     region.dir_option()
-                )));
+                );
             }
             return Ok(StartOutcome::AlreadyRunning);
         }
@@ -61,7 +61,7 @@ impl Driver for Supervisor<'_> {
         self.spawn(cluster, &region.provisioner().certificate, log).map(StartOutcome::Spawned)
     }
 
-    fn stop(&self) -> Result<bool, Error> {
+    fn stop(&self) -> Result<bool> {
         let process = match self.connect() {
             Ok(mut admin) => {
                 // Opened before it is asked to stop, so that its id cannot become another's.
@@ -82,7 +82,7 @@ impl Driver for Supervisor<'_> {
         self.await_exit(process.as_ref()).map(|()| true)
     }
 
-    fn force_stop(&self) -> Result<(), Error> {
+    fn force_stop(&self) -> Result {
         match self.stop() {
             Err(Error::Program { .. } | Error::Refused(_) | Error::Unreachable { .. }) => {
                 let Some(process) = self.process() else { return Ok(()) };
@@ -93,7 +93,7 @@ impl Driver for Supervisor<'_> {
         }
     }
 
-    fn erase(&self) -> Result<(), Error> {
+    fn erase(&self) -> Result {
         let data = self.region.hsm_dir(self.hsm);
         // The process would go on serving from memory.
         if is_locked(&data.join("lock")) {
@@ -114,7 +114,7 @@ impl Driver for Supervisor<'_> {
         self.process().is_none() && matches!(self.connect(), Err(Error::NotRunning(_)))
     }
 
-    fn report(&self) -> Result<HostReport, Error> {
+    fn report(&self) -> Result<HostReport> {
         let (dir, log) = (self.region.hsm_dir(self.hsm), self.region.hsm_log(self.hsm));
         let disk = rustix::fs::statvfs(&dir).map_err(Error::file(&dir))?;
         Ok(HostReport {
@@ -137,7 +137,7 @@ impl Supervisor<'_> {
         cluster: &ClusterDescription,
         provisioner: &Path,
         log: LogDestination<'_>,
-    ) -> Result<Child, Error> {
+    ) -> Result<Child> {
         let Self { region, hsm } = self;
         let check_backup_key = || {
             cluster.backup_key_dir.iter().try_for_each(|dir| markers::check_backup_key(region, dir))
@@ -166,7 +166,7 @@ impl Supervisor<'_> {
     }
 
     /// Waits for a process that was told to stop.
-    pub fn await_exit(&self, process: Option<&Process>) -> Result<(), Error> {
+    pub fn await_exit(&self, process: Option<&Process>) -> Result {
         if let Some(process) = process
             && !process.wait_for_exit(EXIT_TIMEOUT)?
         {
@@ -180,7 +180,7 @@ impl Supervisor<'_> {
 
     /// A just-killed HSM may still accept and reset a connection, and holds its lock a little longer. So this waits
     /// for a silent process to exit, then asks again.
-    fn is_running(&self) -> Result<bool, Error> {
+    fn is_running(&self) -> Result<bool> {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         loop {
             // Before connecting: a process that is already gone can't cause a reset.
@@ -214,13 +214,13 @@ pub fn check_seal_change(
     region: &Region,
     cluster: &ClusterDescription,
     new: &SealSetting,
-) -> Result<(), Error> {
+) -> Result {
     use SealSetting::{File, Passphrase, Token};
     match (&cluster.seal, new) {
-        (Passphrase | Token(_), File) | (Token(_), Passphrase) => Err(Error::Usage(format!(
+        (Passphrase | Token(_), File) | (Token(_), Passphrase) => Err(usage!(
             "cannot change to --seal {}: the HSMs already have a stronger seal",
             new.name()
-        ))),
+        )),
         (old, Token(uri)) if old != new => try_seal_once(region, new, || {
             Ok(uri.token().open(None, &cluster.cluster_id).map(drop)?)
         }),
@@ -232,8 +232,8 @@ pub fn check_seal_change(
 fn try_seal_once<T>(
     region: &Region,
     seal: &SealSetting,
-    open: impl FnOnce() -> Result<T, Error>,
-) -> Result<T, Error> {
+    open: impl FnOnce() -> Result<T>,
+) -> Result<T> {
     match seal {
         SealSetting::Token(uri) => StoredSecret::seal_pin(region, &uri.pin_file).try_once(open),
         SealSetting::File | SealSetting::Passphrase => open(),
@@ -244,15 +244,14 @@ fn try_seal_once<T>(
 ///
 /// # Errors
 /// If they need a passphrase, and there is none in this process's reach.
-pub fn check_seal(seal: &SealSetting) -> Result<(), Error> {
+pub fn check_seal(seal: &SealSetting) -> Result {
     let is_given = || passphrase_credential().is_some_and(|credential| credential.exists());
     if *seal != SealSetting::Passphrase || is_given() {
         return Ok(());
     }
-    Err(Error::Usage(
+    Err(usage!(
         "the HSMs are sealed with a passphrase, but $CREDENTIALS_DIRECTORY/strongroom-passphrase does not \
              exist. If they run as a service, use `systemctl restart`"
-            .to_owned(),
     ))
 }
 
@@ -303,7 +302,7 @@ fn arguments(
             arguments.push("--witness".into());
         }
     } else {
-        // The user of `up` has the owner's CA in the region's folder and could read keys anyway.
+        // The user of `up` has the owner's CA in the region's directory and could read keys anyway.
         let policy = if description.owner_admits { "owner" } else { "automatic" };
         arguments.extend(["--join-policy", policy, "--cluster-id"].map(OsString::from));
         arguments.push(description.cluster_id.clone().into());

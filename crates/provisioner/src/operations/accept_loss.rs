@@ -3,19 +3,18 @@
 use strongroom_wire::position::DiskPosition;
 
 use crate::directory::{Region, clusters, markers};
-use crate::{Error, Progress, driver};
+use crate::{Error, Progress, Result, driver, usage};
 
 /// From their next start on these HSMs take part with the disks that they have.
 ///
 /// # Errors
 /// If one is unknown, or runs on a current disk.
-pub fn run(region: &Region, hsm_ids: &[String], progress: &Progress) -> Result<(), Error> {
+pub fn run(region: &Region, hsm_ids: &[String], progress: &Progress) -> Result {
     for id in hsm_ids {
         let region = &clusters::of_hsm(region, id)?;
         let description = region.description()?;
         let hsm = description.hsm(id)?;
-        let current =
-            || Error::Usage(format!("{id} has a current disk: there is no loss to accept"));
+        let current = || usage!("{id} has a current disk: there is no loss to accept");
         let noted = region.rollback_marker(hsm).position().ok_or_else(current)?;
         let lost = match driver::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
             Ok(status) => format!("at least {} log entries", status.older_by.ok_or_else(current)?),

@@ -5,13 +5,13 @@ use strongroom_pki::calendar;
 use crate::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
 use crate::directory::{Region, clusters};
 use crate::reconcile::members;
-use crate::{Error, Progress, driver};
+use crate::{Progress, Result, bail, driver};
 
-/// Confirms the clock of each cluster in the folder, and of its control plane.
+/// Confirms the clock of each cluster in the directory, and of its control plane.
 ///
 /// # Errors
 /// If a cluster does not answer, or its clock differs from this machine's.
-pub fn run(region: &Region, progress: &Progress) -> Result<(), Error> {
+pub fn run(region: &Region, progress: &Progress) -> Result {
     let mut confirmable = Vec::new();
     for (cluster, description) in clusters::all(region)? {
         if description.hsms.is_empty() || clusters::parked_marker(&cluster).exists() {
@@ -23,7 +23,7 @@ pub fn run(region: &Region, progress: &Progress) -> Result<(), Error> {
             let is_off = |time: &u64| time.abs_diff(calendar::now()) > CLOCK_SKEW_SECONDS_MAX;
             if let Some(time) = status.time_seconds.filter(is_off) {
                 let offset = clock_offset(&status.hsm_id, time);
-                return Err(Error::Usage(format!("{offset}: correct the wrong clock first")));
+                bail!("{offset}: correct the wrong clock first");
             }
         }
         confirmable.push(members::connect_to_leader(&cluster, &hsms)?);

@@ -14,7 +14,7 @@ use crate::directory::{
     ClusterDescription, HsmDescription, Region, addresses, create_private_dir, write_json,
 };
 use crate::reconcile::members;
-use crate::{Error, Progress, certificates, driver};
+use crate::{Error, Progress, Result, certificates, driver, usage};
 
 /// The time for the restored HSM to lead its cluster.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// If it does not restore, or is not the same afterwards: then the region could not be restored either.
-pub fn run(region: &Region, file: &Path, progress: &mut Progress) -> Result<(), Error> {
+pub fn run(region: &Region, file: &Path, progress: &Progress) -> Result {
     let outcome = restore_and_compare(region, file, progress);
     let drill = DrillResult {
         time: calendar::now(),
@@ -33,7 +33,7 @@ pub fn run(region: &Region, file: &Path, progress: &mut Progress) -> Result<(), 
     outcome.and(write_json(&region.last_drill(), &drill))
 }
 
-fn restore_and_compare(region: &Region, file: &Path, progress: &mut Progress) -> Result<(), Error> {
+fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Result {
     let description = region.description()?;
     let backup = describe_backup(file).map_err(Error::other)?;
     let age = backup_age(&backup);
@@ -88,7 +88,7 @@ struct TemporaryCluster {
 }
 
 impl TemporaryCluster {
-    fn new(of: &Region, description: &ClusterDescription) -> Result<Self, Error> {
+    fn new(of: &Region, description: &ClusterDescription) -> Result<Self> {
         let region = Region::at(&of.dir().join(format!("drill-{}", std::process::id())));
         let port_offset = description.hsms.first().map_or(0, |hsm| hsm.port_offset);
         let hsm = HsmDescription::new(new_hsm_id()?, free_address(port_offset)?, port_offset, "");
@@ -111,7 +111,7 @@ impl TemporaryCluster {
         Ok(temporary)
     }
 
-    fn restore(&self, file: &Path) -> Result<BackupContents, Error> {
+    fn restore(&self, file: &Path) -> Result<BackupContents> {
         let mut hsm = driver::connect(&self.region, &self.hsm)?;
         let contents = hsm.send_backup(file, true)?;
         let deadline = Instant::now() + SERVING_TIMEOUT;
@@ -125,7 +125,7 @@ impl TemporaryCluster {
         Ok(contents)
     }
 
-    fn compare(&self, file: &Path) -> Result<BackupContents, Error> {
+    fn compare(&self, file: &Path) -> Result<BackupContents> {
         driver::connect(&self.region, &self.hsm)?.send_backup(file, false)
     }
 }
@@ -141,16 +141,16 @@ impl Drop for TemporaryCluster {
 }
 
 /// A loopback address where nobody listens on an HSM's ports.
-fn free_address(port_offset: u16) -> Result<IpAddr, Error> {
+fn free_address(port_offset: u16) -> Result<IpAddr> {
     let process = std::process::id();
     let number = |n: u32| (process / 200 % 200 + 1, process % 200 + 1, n);
     let mut addresses = (1..=250).map(number).map(|(b, c, d)| {
         // Other processes' drills have other ones.
         IpAddr::from([127, 50 + (b as u8), c as u8, d as u8])
     });
-    addresses.find(|address| addresses::is_free(*address, port_offset)).ok_or_else(|| {
-        Error::Usage("there is no free loopback address for the drill's temporary HSM".to_owned())
-    })
+    addresses
+        .find(|address| addresses::is_free(*address, port_offset))
+        .ok_or_else(|| usage!("there is no free loopback address for the drill's temporary HSM"))
 }
 
 /// A backup's age in words: `3 h 20 min`.

@@ -8,8 +8,8 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{RecoverySignature, RecoveryStatementReply};
 
 use crate::admin::AdminClient;
-use crate::directory::{HsmDescription, Region, clusters};
-use crate::{Error, Progress, certificates, driver};
+use crate::directory::{HsmDescription, Region, clusters, read_file};
+use crate::{Error, Progress, Result, certificates, driver, usage};
 
 /// What the operator asks for.
 pub struct RecoveryRequest<'a> {
@@ -25,11 +25,7 @@ pub struct RecoveryRequest<'a> {
 ///
 /// # Errors
 /// If no HSM is left, or the one with the newest state refuses.
-pub fn run(
-    region: &Region,
-    request: &RecoveryRequest<'_>,
-    progress: &Progress,
-) -> Result<(), Error> {
+pub fn run(region: &Region, request: &RecoveryRequest<'_>, progress: &Progress) -> Result {
     let region = clusters::default(region)?;
     let description = region.description()?;
     let survivors = survivors(&region, &description.hsms, request.survivors)?;
@@ -73,7 +69,7 @@ pub fn run(
 fn prepare(
     region: &Region,
     survivors: &[HsmDescription],
-) -> Result<(AdminClient, RecoveryStatementReply), Error> {
+) -> Result<(AdminClient, RecoveryStatementReply)> {
     let ids: Vec<String> = survivors.iter().map(|hsm| hsm.hsm_id.clone()).collect();
     let nothing = "cannot recover: no HSM of the region responds. Start one, or restore a backup";
     let mut refused = Error::NoLeader(nothing.to_owned());
@@ -93,7 +89,7 @@ fn survivors(
     region: &Region,
     hsms: &[HsmDescription],
     named: &[String],
-) -> Result<Vec<HsmDescription>, Error> {
+) -> Result<Vec<HsmDescription>> {
     for id in named {
         if !hsms.iter().any(|hsm| hsm.hsm_id == *id) {
             return Err(Error::unknown_hsm(id));
@@ -116,14 +112,12 @@ fn survivors(
 }
 
 /// `PUBLIC-KEY.pem:SIGNATURE`, two files.
-fn signature_from(pair: &str) -> Result<RecoverySignature, Error> {
-    let (key, signature) = pair.split_once(':').ok_or_else(|| {
-        Error::Usage("--signature takes PUBLIC-KEY.pem:SIGNATURE, two files".to_owned())
-    })?;
+fn signature_from(pair: &str) -> Result<RecoverySignature> {
+    let (key, signature) = pair
+        .split_once(':')
+        .ok_or_else(|| usage!("--signature takes PUBLIC-KEY.pem:SIGNATURE, two files"))?;
     let (key, signature) = (PathBuf::from(key), PathBuf::from(signature));
-    let signature = strongroom_files::read(&signature, strongroom_files::pem::binary)
-        .map_err(Error::file(&signature))?
-        .to_vec();
+    let signature = read_file(&signature, strongroom_files::pem::binary)?.to_vec();
     Ok(RecoverySignature { key: certificates::read_public_key(&key)?, signature })
 }
 

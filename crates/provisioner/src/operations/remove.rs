@@ -5,10 +5,10 @@ use strongroom_wire::admin::HsmState;
 
 use crate::directory::{ClusterDescription, Region, clusters};
 use crate::reconcile::{Reconciler, members};
-use crate::{Error, Progress, driver};
+use crate::{Error, Progress, Result, bail, driver};
 
 /// Has an HSM destroy its secrets, and removes it. If it refuses, it stays.
-pub fn leave(region: &Region, hsm_id: &str, progress: &mut Progress) -> Result<(), Error> {
+pub fn leave(region: &Region, hsm_id: &str, progress: &Progress) -> Result {
     let before = region.description()?;
     let mut admin = driver::connect(region, before.hsm(hsm_id)?)?;
     let mut description = before.clone();
@@ -24,16 +24,16 @@ pub fn leave(region: &Region, hsm_id: &str, progress: &mut Progress) -> Result<(
 }
 
 /// Replaces an HSM with a new one at the same address. The keys come from the others, who need a majority.
-pub fn replace(region: &Region, hsm_id: &str, progress: &mut Progress) -> Result<(), Error> {
+pub fn replace(region: &Region, hsm_id: &str, progress: &Progress) -> Result {
     let mut description = region.description()?;
     let hsm = description.hsm(hsm_id)?;
     let others: Vec<_> =
         description.hsms.iter().filter(|hsm| hsm.hsm_id != hsm_id).cloned().collect();
     if others.iter().all(|other| other.witness) && !hsm.witness {
-        return Err(Error::Usage(format!(
+        bail!(
             "{hsm_id} is the only HSM, so replacing it would lose the keys. Run `strongroom up --hsms 2{}` first",
             region.dir_option()
-        )));
+        );
     }
     let (_, status) = members::connect_to_leader(region, &others)?;
     let serves =
@@ -48,19 +48,12 @@ pub fn replace(region: &Region, hsm_id: &str, progress: &mut Progress) -> Result
 }
 
 /// Has an HSM destroy its secrets at once. The last one with the keys needs `force`.
-pub fn zeroise(
-    region: &Region,
-    hsm_id: &str,
-    force: bool,
-    progress: &Progress,
-) -> Result<(), Error> {
+pub fn zeroise(region: &Region, hsm_id: &str, force: bool, progress: &Progress) -> Result {
     let description = region.description()?;
     let hsm = description.hsm(hsm_id)?;
     let is_last = description.serving().iter().all(|other| other.hsm_id == hsm_id);
     if is_last && !hsm.witness && !force {
-        return Err(Error::Usage(format!(
-            "{hsm_id} is the only HSM with the keys: add --force to destroy them for ever"
-        )));
+        bail!("{hsm_id} is the only HSM with the keys: add --force to destroy them for ever");
     }
     let record = region.zeroised_record(hsm);
     driver::connect(region, hsm)?.zeroise(&record)?;
@@ -72,12 +65,8 @@ pub fn zeroise(
     Ok(())
 }
 
-fn reconcile(
-    region: &Region,
-    mut description: ClusterDescription,
-    progress: &mut Progress,
-) -> Result<(), Error> {
-    let mut reconciler = Reconciler::new(false);
-    reconciler.reconcile(region, &mut description, progress)?;
+fn reconcile(region: &Region, mut description: ClusterDescription, progress: &Progress) -> Result {
+    let mut reconciler = Reconciler::new(region, progress, false);
+    reconciler.reconcile(&mut description)?;
     reconciler.check()
 }

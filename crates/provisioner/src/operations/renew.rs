@@ -19,7 +19,7 @@ use strongroom_pki::{Certificate, calendar};
 use crate::certificates::{expiry, resign};
 use crate::directory::{ClusterDescription, Region, clusters};
 use crate::reconcile::members;
-use crate::{Error, Progress, certificates, driver};
+use crate::{Error, Progress, Result, bail, certificates, driver};
 
 /// Where renewed certificates come from.
 pub enum RenewalSource {
@@ -43,7 +43,7 @@ pub fn run(
     source: &RenewalSource,
     ca_files: &[PathBuf],
     progress: &Progress,
-) -> Result<(), Error> {
+) -> Result {
     let mut clusters = match clusters::all(region) {
         // A client's machine has only the file.
         Err(Error::NoRegion(_)) if region.is_default() => Vec::new(),
@@ -61,11 +61,11 @@ pub fn run(
         results.iter().filter_map(|one| Some(one.as_ref().err()?.to_string())).collect();
     Error::if_any(failures)?;
     if !results.into_iter().flatten().any(|fits| fits) {
-        return Err(Error::Usage(format!(
+        bail!(
             "nothing was renewed: no certificate of the region in {} or of client.json has this key and name. \
              Check the file that you gave, or add --dir or --ca",
             region.dir().display()
-        )));
+        );
     }
     Ok(())
 }
@@ -89,7 +89,7 @@ fn copies(
 }
 
 /// Returns whether the source fits this copy of a customerCA certificate.
-fn renew_file(file: &Path, source: &RenewalSource, progress: &Progress) -> Result<bool, Error> {
+fn renew_file(file: &Path, source: &RenewalSource, progress: &Progress) -> Result<bool> {
     let old = certificates::parse_certificate(file)?;
     let Some(new) = source.renewed(&old, &old)? else {
         progress.line(format_args!("{}: skipped, it has a different key or name", file.display()));
@@ -108,7 +108,7 @@ fn renew_cluster(
     cluster: &ClusterDescription,
     source: &RenewalSource,
     progress: &Progress,
-) -> Result<bool, Error> {
+) -> Result<bool> {
     let ca = certificates::parse_certificate(&folder.customer_ca().certificate)?;
     let (id, hsms) = (&cluster.cluster_id, cluster.serving());
     let statuses = driver::statuses(folder, &hsms);
@@ -134,7 +134,7 @@ fn renew_cluster(
 
 impl RenewalSource {
     /// The successor of `old`, signed by `ca`, if this source has one.
-    fn renewed(&self, old: &Certificate, ca: &Certificate) -> Result<Option<Certificate>, Error> {
+    fn renewed(&self, old: &Certificate, ca: &Certificate) -> Result<Option<Certificate>> {
         let new = match self {
             Self::Key { key, days } if key.subject_public_key_info() == ca.public_key => {
                 // Never sign what this key has not signed before.
@@ -151,7 +151,7 @@ impl RenewalSource {
     }
 }
 
-fn check_issued(certificate: &Certificate, ca: &Certificate) -> Result<(), Error> {
+fn check_issued(certificate: &Certificate, ca: &Certificate) -> Result {
     let name = certificate.common_name().unwrap_or("customerCA");
     chain::verify(ChainProfile::Renewal, ca, &[certificate], None).map_err(|ChainError { depth, fault }| {
         Error::Usage(match fault {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::directory::{ClusterDescription, HsmDescription, Region};
 use crate::driver::supervisor;
 use crate::reconcile::members;
-use crate::{Error, Progress, driver};
+use crate::{Error, Progress, Result, driver};
 
 /// The time for HSMs to report their new software's level.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -17,9 +17,9 @@ pub fn rolling_restart(
     region: &Region,
     description: &ClusterDescription,
     hsms: &[HsmDescription],
-    progress: &mut Progress,
-) -> Result<(), Error> {
-    let wait_until_ready = |progress: &mut Progress| {
+    progress: &Progress,
+) -> Result {
+    let wait_until_ready = |progress: &Progress| {
         members::wait_until_ready(region, &description.cluster_id, hsms, progress)
     };
     wait_until_ready(progress)?;
@@ -54,8 +54,8 @@ pub fn raise_level(
     region: &Region,
     hsms: &[HsmDescription],
     raise: bool,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     let with_keys: Vec<_> = hsms.iter().filter(|hsm| !hsm.witness).cloned().collect();
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -14,7 +14,7 @@ use strongroom_wire::message::{ClusterPhase, Personality};
 
 use super::{members, users};
 use crate::directory::{ClusterDescription, HsmDescription, Region};
-use crate::{Error, Progress, certificates, driver};
+use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a rotation after a removal.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,8 +36,8 @@ pub fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
 pub(crate) fn complete(
     region: &Region,
     description: &ClusterDescription,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     let path = region.client_config();
     let (mut document, problem) = open_own(region, description);
     let found = document.clone();
@@ -67,7 +67,7 @@ pub(crate) fn complete(
 }
 
 /// The file, ready to edit the region's own cluster.
-fn open(region: &Region, description: &ClusterDescription) -> Result<ConfigDocument, Error> {
+fn open(region: &Region, description: &ClusterDescription) -> Result<ConfigDocument> {
     let mut document = ConfigDocument::open(region.client_config())?;
     if document.clusters().len() > 1 {
         document.add_cluster(&description.cluster_id)?;
@@ -97,11 +97,7 @@ fn open_own(region: &Region, description: &ClusterDescription) -> (ConfigDocumen
 ///
 /// # Errors
 /// If the cluster refuses, or a file does not read.
-pub fn renew(
-    region: &Region,
-    description: &ClusterDescription,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
     let hsms = description.serving();
     let is_newer =
         |status: StatusReply| status.generation > 1 && status.phase() == ClusterPhase::Active;
@@ -174,7 +170,7 @@ pub fn server(hsm: &HsmDescription) -> ServerAddress {
 }
 
 /// Records the cluster's key if none is pinned yet, as `configure-… -a` does.
-fn pin(document: &mut ConfigDocument, progress: &mut Progress) -> Result<(), Error> {
+fn pin(document: &mut ConfigDocument, progress: &Progress) -> Result {
     let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let (true, Some(server)) = (cluster.cluster_keys.is_empty(), cluster.servers.first()) else {
         return Ok(());

@@ -12,7 +12,7 @@ use strongroom_wire::message::{JoinPolicy, MemberRole};
 
 use crate::admin::{AdminClient, impairment, state_text};
 use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region};
-use crate::{Error, Progress, certificates, driver};
+use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a cluster to find a leader, or an HSM to be let in.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 pub fn connect_to_leader(
     region: &Region,
     hsms: &[HsmDescription],
-) -> Result<(AdminClient, StatusReply), Error> {
+) -> Result<(AdminClient, StatusReply)> {
     let started = Instant::now();
     loop {
         let statuses = driver::statuses(region, hsms);
@@ -76,11 +76,7 @@ fn is_member(status: &StatusReply) -> bool {
 ///
 /// # Errors
 /// If the cluster refuses one, or it waits for its admins.
-pub fn join(
-    region: &Region,
-    description: &ClusterDescription,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+pub fn join(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
     let hsms = description.staying();
     let waiting: Vec<HsmDescription> = hsms
         .iter()
@@ -147,8 +143,8 @@ pub(crate) fn wait_until_ready(
     region: &Region,
     cluster_id: &str,
     hsms: &[HsmDescription],
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     let started = Instant::now();
     let mut reintroduced = BTreeSet::new();
     // The commit index when a leader was first seen. Under load the log never stands still.
@@ -211,7 +207,7 @@ pub(crate) fn wait_until_ready(
 /// caller.
 fn with_outdated_membership<'a>(
     hsms: &'a [HsmDescription],
-    statuses: &[Result<StatusReply, Error>],
+    statuses: &[Result<StatusReply>],
 ) -> Vec<&'a HsmDescription> {
     let known = || statuses.iter().filter_map(|status| status.as_ref().ok());
     let is_current = |status: &&StatusReply| {
@@ -242,7 +238,7 @@ fn reintroduce(
     cluster_id: &str,
     hsm: &HsmDescription,
     hsms: &[HsmDescription],
-) -> Result<bool, Error> {
+) -> Result<bool> {
     let (mut leader, status) = connect_to_leader(region, hsms)?;
     let mut lost = driver::connect(region, hsm)?;
     let welcomers = status.members.iter().map(|member| member.fingerprint.clone()).collect();
@@ -252,7 +248,7 @@ fn reintroduce(
 }
 
 /// customerCA's certificate, PEM; empty if the cluster has no owner yet.
-fn trust_anchor(region: &Region) -> Result<String, Error> {
+fn trust_anchor(region: &Region) -> Result<String> {
     let path = region.customer_ca().certificate;
     match strongroom_files::read(&path, strongroom_files::pem::strict_certificates) {
         Ok(pem) => Ok(pem),
@@ -263,7 +259,7 @@ fn trust_anchor(region: &Region) -> Result<String, Error> {
 
 /// Tells members where the others listen now. Each finds its own address by itself, but if all have moved at once, none
 /// can tell another.
-pub(crate) fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result<(), Error> {
+pub(crate) fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result {
     for (to, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
         let Ok(status) = status else { continue };
         let moved = |hsm: &&HsmDescription| {
@@ -291,11 +287,7 @@ pub(crate) fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Resu
 ///
 /// # Errors
 /// If one does not leave. Those before it have left.
-pub fn leave(
-    region: &Region,
-    description: &mut ClusterDescription,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+pub fn leave(region: &Region, description: &mut ClusterDescription, progress: &Progress) -> Result {
     while let Some((at, hsm, leaving)) = next_to_leave(description) {
         let others: Vec<_> =
             description.hsms.iter().filter(|other| other.hsm_id != hsm.hsm_id).cloned().collect();
@@ -326,11 +318,7 @@ pub fn leave(
 }
 
 /// Removes an HSM, and describes the result.
-fn remove(
-    leader: &mut AdminClient,
-    hsm: &HsmDescription,
-    force: bool,
-) -> Result<&'static str, Error> {
+fn remove(leader: &mut AdminClient, hsm: &HsmDescription, force: bool) -> Result<&'static str> {
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     loop {
         match leader.remove(&hsm.hsm_id, force) {
@@ -358,7 +346,7 @@ fn wait_until_removed(
     leader: &mut AdminClient,
     hsm: &HsmDescription,
     timeout: Duration,
-) -> Result<bool, Error> {
+) -> Result<bool> {
     let deadline = Instant::now() + timeout;
     while lists(&leader.status()?, hsm) {
         if Instant::now() > deadline {

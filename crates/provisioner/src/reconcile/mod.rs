@@ -14,12 +14,14 @@ use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
 use crate::admin::impairment;
-use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
 use crate::driver::{StartOutcome, supervisor};
-use crate::{Error, Progress, certificates, driver};
+use crate::{Error, Progress, Result, certificates, driver};
 
 /// Reconciles one cluster, and keeps the processes that it starts.
-pub struct Reconciler {
+pub struct Reconciler<'a> {
+    region: &'a Region,
+    progress: &'a Progress,
     /// The HSMs that this process has started.
     pub children: Vec<(HsmDescription, Child)>,
     /// The problem of each HSM that takes no part, by id.
@@ -28,22 +30,18 @@ pub struct Reconciler {
     foreground: bool,
 }
 
-impl Reconciler {
+impl<'a> Reconciler<'a> {
     /// With `foreground`, the HSMs log to this process's standard error, and none may be running yet.
-    pub fn new(foreground: bool) -> Self {
-        Self { children: Vec::new(), failures: BTreeMap::new(), foreground }
+    pub fn new(region: &'a Region, progress: &'a Progress, foreground: bool) -> Self {
+        Self { region, progress, children: Vec::new(), failures: BTreeMap::new(), foreground }
     }
 
     /// Starts the HSMs that do not run.
     ///
     /// # Errors
     /// If none runs then. If some do, the region goes on without the others.
-    pub fn start(
-        &mut self,
-        region: &Region,
-        description: &ClusterDescription,
-        progress: &mut Progress,
-    ) -> Result<(), Error> {
+    pub fn start(&mut self, description: &ClusterDescription) -> Result {
+        let Self { region, progress, foreground, .. } = *self;
         self.children.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
         let is_child = |hsm: &HsmDescription| {
             self.children.iter().any(|(child, _)| child.hsm_id == hsm.hsm_id)
@@ -53,8 +51,7 @@ impl Reconciler {
         let mut first_error = None;
         let mut any = !self.children.is_empty();
         self.failures.clear();
-        let start =
-            |hsm: &HsmDescription| driver::of(region, hsm).start(description, self.foreground);
+        let start = |hsm: &HsmDescription| driver::of(region, hsm).start(description, foreground);
         for (hsm, started) in hsms.iter().zip(driver::in_parallel(hsms, start)) {
             let address = hsm.client_address();
             match started {
@@ -87,20 +84,21 @@ impl Reconciler {
     }
 
     /// Whether an HSM that ran at the last [`Reconciler::start`] has ended since.
-    pub fn has_exited_hsm(&self, region: &Region, description: &ClusterDescription) -> bool {
-        self.started(description).iter().any(|hsm| driver::of(region, hsm).has_exited())
+    pub fn has_exited_hsm(&self, description: &ClusterDescription) -> bool {
+        self.started(description).iter().any(|hsm| driver::of(self.region, hsm).has_exited())
     }
 
     /// Whether all HSMs have started.
     ///
     /// # Errors
     /// Some HSMs did not start.
-    pub fn check(&self) -> Result<(), Error> {
+    pub fn check(&self) -> Result {
         Error::if_any(self.failures.values().cloned().collect())
     }
 
     /// HSMs that a recovery has given up may still run, but never serve again: nothing waits for them.
-    fn exclude_retired(&mut self, region: &Region, description: &ClusterDescription) {
+    fn exclude_retired(&mut self, description: &ClusterDescription) {
+        let region = self.region;
         let statuses: Vec<_> =
             driver::statuses(region, &self.started(description)).into_iter().flatten().collect();
         let Some(leader) = statuses.iter().find(|status| status.leader == status.hsm_id) else {
@@ -126,14 +124,10 @@ impl Reconciler {
     }
 
     /// Makes the region match its description: the cluster has its owner, its members and users, and clients know them.
-    pub fn reconcile(
-        &mut self,
-        region: &Region,
-        description: &mut ClusterDescription,
-        progress: &mut Progress,
-    ) -> Result<(), Error> {
+    pub fn reconcile(&mut self, description: &mut ClusterDescription) -> Result {
+        let Self { region, progress, .. } = *self;
         initialise(region, description, progress)?;
-        self.reconcile_members(region, description, progress)?;
+        self.reconcile_members(description)?;
         client_config::complete(region, description, progress)?;
         // Before the users: this program's own client is pinned too.
         client_config::renew(region, description, progress)?;
@@ -143,14 +137,10 @@ impl Reconciler {
 
     /// Makes the members match the description, and waits until all have the cluster's state. This is the control
     /// plane's way too.
-    pub(crate) fn reconcile_members(
-        &mut self,
-        region: &Region,
-        description: &mut ClusterDescription,
-        progress: &mut Progress,
-    ) -> Result<(), Error> {
+    pub(crate) fn reconcile_members(&mut self, description: &mut ClusterDescription) -> Result {
+        let Self { region, progress, .. } = *self;
         if description.hsms.iter().any(|hsm| !hsm.joins) {
-            // From here on there is a cluster: an HSM that loses its folder must not make another.
+            // From here on there is a cluster: an HSM that loses its directory must not make another.
             description.hsms.iter_mut().for_each(|hsm| hsm.joins = true);
             region.save_description(description)?;
         }
@@ -160,10 +150,10 @@ impl Reconciler {
         let before = ids(description);
         members::leave(region, description, progress)?;
         if ids(description).iter().any(|id| !before.contains(id)) {
-            self.start(region, description, progress)?;
+            self.start(description)?;
         }
         members::join(region, description, progress)?;
-        self.exclude_retired(region, description);
+        self.exclude_retired(description);
         let running = self.started(description);
         members::update_addresses(region, &running)?;
         if running.len() > 1 {
@@ -197,11 +187,7 @@ fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String
 }
 
 /// Creates customerCA and certifies the cluster.
-fn initialise(
-    region: &Region,
-    description: &ClusterDescription,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+fn initialise(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
     for (hsm, status) in description.hsms.iter().zip(driver::statuses(region, &description.hsms)) {
         let Ok(status) = status else { continue };
         // A witness knows of no owner, nor does an HSM that has nothing of the state yet.
@@ -220,9 +206,7 @@ fn initialise(
         let request = admin.cluster_request()?;
         let certificate = certificates::sign_cluster(&files, &request)?;
         progress.step("the cluster's certificate request signed with customerCA");
-        let anchor =
-            strongroom_files::read(&files.certificate, strongroom_files::pem::strict_certificates)
-                .map_err(Error::file(&files.certificate))?;
+        let anchor = read_file(&files.certificate, strongroom_files::pem::strict_certificates)?;
         admin.initialize(certificate, anchor)?;
         progress.step("cluster initialised: it belongs to customerCA");
         return Ok(());

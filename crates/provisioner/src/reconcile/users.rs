@@ -8,7 +8,7 @@ use strongroom_wire::message::{
 
 use super::client_config;
 use crate::directory::{DevCredentials, Login, Region, log_in_admin};
-use crate::{Error, Progress};
+use crate::{Error, Progress, Result, usage};
 
 /// The first admin of a CloudHSM cluster has this name.
 const ADMIN: &str = "admin";
@@ -24,15 +24,15 @@ const PASSWORD_CHARS: usize = 19;
 ///
 /// # Errors
 /// If the region has users with other passwords.
-pub fn expect_test_password(region: &Region) -> Result<(), Error> {
+pub fn expect_test_password(region: &Region) -> Result {
     match region.credentials()? {
         None if region.is_set_up() => Err(missing(region)),
         None => region.save_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
         Some(found) if found.crypto_user.password == TEST_PASSWORD => Ok(()),
-        Some(_) => Err(Error::Usage(format!(
+        Some(_) => Err(usage!(
             "the region in {} already has other passwords: --test-credentials needs a new region, so choose another --dir",
             region.dir().display()
-        ))),
+        )),
     }
 }
 
@@ -41,7 +41,7 @@ pub fn expect_test_password(region: &Region) -> Result<(), Error> {
 ///
 /// # Errors
 /// If a file does not read, or the cluster refuses.
-pub(crate) fn create_first(region: &Region, progress: &mut Progress) -> Result<(), Error> {
+pub(crate) fn create_first(region: &Region, progress: &Progress) -> Result {
     let client = Client::open(client_config::read(region)?, PROGRAM)?;
     let credentials = match region.credentials()? {
         Some(credentials) => credentials,
@@ -76,7 +76,7 @@ pub(crate) fn create_first(region: &Region, progress: &mut Progress) -> Result<(
 ///
 /// # Errors
 /// If there is no admin, or the cluster refuses.
-pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result<(), Error> {
+pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result {
     let client = as_admin(region)?;
     let install = InstallClusterCertificate { signed_certificate: certificate };
     client.session(0).install_cluster_certificate(install)?;
@@ -85,7 +85,7 @@ pub(crate) fn install_certificate(region: &Region, certificate: String) -> Resul
 }
 
 /// Makes one more crypto user, unless it exists.
-pub fn add_crypto_user(region: &Region, login: &Login) -> Result<(), Error> {
+pub fn add_crypto_user(region: &Region, login: &Login) -> Result {
     let client = as_admin(region)?;
     let created = create(&client, login);
     client.logout()?;
@@ -93,11 +93,11 @@ pub fn add_crypto_user(region: &Region, login: &Login) -> Result<(), Error> {
 }
 
 /// Whether the cluster has a user of this name.
-pub fn user_exists(region: &Region, name: &str) -> Result<bool, Error> {
+pub fn user_exists(region: &Region, name: &str) -> Result<bool> {
     has_user(&Client::open(client_config::read(region)?, PROGRAM)?, name)
 }
 
-fn as_admin(region: &Region) -> Result<Client, Error> {
+fn as_admin(region: &Region) -> Result<Client> {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
     let client = Client::open(client_config::read(region)?, PROGRAM)?;
     log_in_admin(region, &client, &credentials.admin)?;
@@ -110,7 +110,7 @@ fn is_login_refusal(error: &Error) -> bool {
 }
 
 /// Returns whether the crypto user is new.
-fn create(client: &Client, login: &Login) -> Result<bool, Error> {
+fn create(client: &Client, login: &Login) -> Result<bool> {
     if has_user(client, &login.user)? {
         return Ok(false);
     }
@@ -127,11 +127,11 @@ fn missing(region: &Region) -> Error {
     )
 }
 
-fn has_user(client: &Client, name: &str) -> Result<bool, Error> {
+fn has_user(client: &Client, name: &str) -> Result<bool> {
     Ok(client.session(0).list_users()?.users.iter().any(|user| user.user == name))
 }
 
-fn credentials(password: impl Fn() -> Result<String, Error>) -> Result<DevCredentials, Error> {
+fn credentials(password: impl Fn() -> Result<String>) -> Result<DevCredentials> {
     let login = |user: &str| Ok::<_, Error>(Login { user: user.to_owned(), password: password()? });
     let crypto_user = login(CRYPTO_USER)?;
     let pin = format!("{}:{}", crypto_user.user, crypto_user.password);
@@ -139,7 +139,7 @@ fn credentials(password: impl Fn() -> Result<String, Error>) -> Result<DevCreden
 }
 
 /// A random password.
-pub fn new_password() -> Result<String, Error> {
+pub fn new_password() -> Result<String> {
     const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     let mut password = String::with_capacity(PASSWORD_CHARS);
     while password.len() < PASSWORD_CHARS {

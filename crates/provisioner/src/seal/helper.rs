@@ -21,7 +21,7 @@ use strongroom_hsm::SealToken;
 use strongroom_seal::{TokenSeal, WrappedKey};
 
 use super::KeyUri;
-use crate::Error;
+use crate::{Error, Result};
 
 /// OAEP's hashes, best first: SoftHSM2 has only SHA-1. A wrapped key's first byte is the index.
 const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
@@ -32,7 +32,7 @@ const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
 type UnsealResult = Result<(SecretBytes, WrappedKey), String>;
 
 /// Serves the one request on standard input.
-pub fn run(uri: &KeyUri, cluster_id: &str) -> Result<(), Error> {
+pub fn run(uri: &KeyUri, cluster_id: &str) -> Result {
     let serve = || -> io::Result<()> {
         memory::harden_process()?;
         let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);

@@ -19,7 +19,7 @@ use strongroom_provisioner::directory::{
     FIRST_SIGNATURE_FILE, Region, StoredSecret, create_private_dir,
 };
 use strongroom_provisioner::reconcile::users;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_seal::write_atomically;
 
 use crate::libraries;
@@ -35,7 +35,7 @@ const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.\n";
 ///
 /// # Errors
 /// If that process failed; it has said why.
-pub fn start(region: &Region, module: &Path) -> Result<(), Error> {
+pub fn start(region: &Region, module: &Path) -> Result {
     let program = std::env::current_exe().map_err(Error::io("cannot find this program's file"))?;
     let status = Command::new(program)
         .args(["first-use", "--dir"])
@@ -57,11 +57,7 @@ pub fn start(region: &Region, module: &Path) -> Result<(), Error> {
 }
 
 /// Makes the example keys of a new region, signs a file, and has `openssl` verify it.
-pub fn run(
-    region: &Region,
-    embedded: EmbeddedLibraries,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+pub fn run(region: &Region, embedded: EmbeddedLibraries, progress: &Progress) -> Result {
     let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
     if !users::user_exists(region, &credentials.crypto_user.user)? {
         progress.step("no first signature: the region's crypto user was deleted");
@@ -109,7 +105,7 @@ pub fn run(
     pkcs11.finalize().map_err(failed("C_Finalize"))
 }
 
-fn make_aes(session: &Session, progress: &mut Progress) -> Result<(), Error> {
+fn make_aes(session: &Session, progress: &Progress) -> Result {
     if find(session, AES, ObjectClass::SECRET_KEY)?.is_some() {
         return Ok(());
     }
@@ -126,7 +122,7 @@ fn make_aes(session: &Session, progress: &mut Progress) -> Result<(), Error> {
     Ok(())
 }
 
-fn make_rsa(session: &Session, progress: &mut Progress) -> Result<(), Error> {
+fn make_rsa(session: &Session, progress: &Progress) -> Result {
     if find(session, RSA, ObjectClass::PRIVATE_KEY)?.is_some() {
         return Ok(());
     }
@@ -151,8 +147,8 @@ fn make_rsa(session: &Session, progress: &mut Progress) -> Result<(), Error> {
 fn make_ec(
     session: &Session,
     keep: bool,
-    progress: &mut Progress,
-) -> Result<(ObjectHandle, ObjectHandle), Error> {
+    progress: &Progress,
+) -> Result<(ObjectHandle, ObjectHandle)> {
     let public = find(session, EC, ObjectClass::PUBLIC_KEY)?;
     let private = find(session, EC, ObjectClass::PRIVATE_KEY)?;
     if let (Some(public), Some(private)) = (public, private) {
@@ -182,8 +178,8 @@ fn sign(
     session: &Session,
     public: ObjectHandle,
     private: ObjectHandle,
-    progress: &mut Progress,
-) -> Result<(), Error> {
+    progress: &Progress,
+) -> Result {
     let folder = region.first_signature();
     create_private_dir(&folder)?;
     let signature =
@@ -206,7 +202,7 @@ fn sign(
     verify(&folder, progress)
 }
 
-fn verify(folder: &Path, progress: &mut Progress) -> Result<(), Error> {
+fn verify(folder: &Path, progress: &Progress) -> Result {
     const COMMAND: &str =
         "openssl dgst -sha256 -verify public.pem -signature signature.der message.txt";
     let output = Command::new("openssl")
@@ -235,7 +231,7 @@ fn verify(folder: &Path, progress: &mut Progress) -> Result<(), Error> {
     }
 }
 
-fn public_point(session: &Session, public: ObjectHandle) -> Result<Vec<u8>, Error> {
+fn public_point(session: &Session, public: ObjectHandle) -> Result<Vec<u8>> {
     let attributes = session
         .get_attributes(public, &[AttributeType::EcPoint])
         .map_err(failed("C_GetAttributeValue"))?;
@@ -249,7 +245,7 @@ fn public_point(session: &Session, public: ObjectHandle) -> Result<Vec<u8>, Erro
     })
 }
 
-fn find(session: &Session, name: &str, class: ObjectClass) -> Result<Option<ObjectHandle>, Error> {
+fn find(session: &Session, name: &str, class: ObjectClass) -> Result<Option<ObjectHandle>> {
     let found = session
         .find_objects(&[label(name), Attribute::Class(class)])
         .map_err(failed("C_FindObjects"))?;

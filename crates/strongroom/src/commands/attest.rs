@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use strongroom_attestation::{PEM_LABEL, verify};
-use strongroom_files::{hex, key, pem, read};
-use strongroom_provisioner::{Error, certificates};
+use strongroom_files::{hex, key, pem};
+use strongroom_provisioner::directory::read_file;
+use strongroom_provisioner::{Error, Result, certificates};
 
 use super::print;
 use crate::commands::arguments::hex_bytes;
@@ -33,8 +34,8 @@ pub(crate) enum AttestCommand {
 
 pub(crate) fn run(
     AttestCommand::Verify { file, ca, nonce, public_key, made_inside }: &AttestCommand,
-) -> Result<(), Error> {
-    let evidence = read(file, |bytes| pem::one(bytes, &[PEM_LABEL])).map_err(Error::file(file))?;
+) -> Result {
+    let evidence = read_file(file, |bytes| pem::one(bytes, &[PEM_LABEL]))?;
     let claims =
         verify(&evidence, &certificates::read_certificate(ca)?).map_err(Error::file(file))?;
     let require = |holds: bool, otherwise: &str| {
@@ -48,7 +49,7 @@ pub(crate) fn run(
         None => eprintln!("warning: without --nonce, the evidence may be old"),
     }
     if let Some(path) = public_key {
-        let expected = read(path, key::public).map_err(Error::file(path))?;
+        let expected = read_file(path, key::public)?;
         require(
             claims["key"]["spki"] == pem::encode("PUBLIC KEY", &expected),
             "the evidence is about a different key",

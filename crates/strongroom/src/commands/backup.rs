@@ -1,6 +1,6 @@
 //! `strongroom backup …`: creates, inspects, unlocks and tests backups.
 //!
-//! Each works on the folder of `up` or of `strongroom control`, or on one cluster's
+//! Each works on the directory of `up` or of `strongroom control`, or on one cluster's
 //! (`DIR/control/clusters/cluster-…`).
 
 use std::path::{Path, PathBuf};
@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use strongroom_files::pem;
 use strongroom_hsm::{BackupDescription, describe_backup};
-use strongroom_provisioner::Error;
-use strongroom_provisioner::directory::{Region, create_private_dir};
+use strongroom_provisioner::directory::{Region, create_private_dir, read_file};
 use strongroom_provisioner::operations::drill;
 use strongroom_provisioner::operations::drill::backup_age;
 use strongroom_provisioner::reconcile::members;
+use strongroom_provisioner::{Error, Result, usage};
 use strongroom_region::backups;
 use strongroom_seal::write_atomically;
 
@@ -60,7 +60,7 @@ pub(crate) struct BackupOptions {
     region: RegionOptions,
 }
 
-pub(crate) fn run(command: &BackupCommand) -> Result<(), Error> {
+pub(crate) fn run(command: &BackupCommand) -> Result {
     match command {
         BackupCommand::Create { cluster_id, region } => {
             backups::create(&region.region(), cluster_id.as_deref(), |warning| {
@@ -71,23 +71,23 @@ pub(crate) fn run(command: &BackupCommand) -> Result<(), Error> {
         BackupCommand::Show { backup, shares } => show(&backup.file()?, shares.as_deref()),
         BackupCommand::Compare(backup) => compare(&backup.cluster()?, &backup.file()?),
         BackupCommand::Drill(backup) => {
-            drill::run(&backup.cluster()?, &backup.file()?, &mut progress())
+            drill::run(&backup.cluster()?, &backup.file()?, &progress())
         }
         BackupCommand::Share { shares, region } => share(&region.region(), shares),
     }
 }
 
 impl BackupOptions {
-    fn file(&self) -> Result<PathBuf, Error> {
+    fn file(&self) -> Result<PathBuf> {
         backups::find(&self.region.region(), self.backup.as_deref())
     }
 
-    fn cluster(&self) -> Result<Region, Error> {
+    fn cluster(&self) -> Result<Region> {
         backups::cluster_of(&self.region.region(), &self.file()?)
     }
 }
 
-fn show(file: &Path, shares: Option<&Path>) -> Result<(), Error> {
+fn show(file: &Path, shares: Option<&Path>) -> Result {
     let description = describe_backup(file).map_err(Error::other)?;
     let BackupDescription { cluster_id, users, objects, version, .. } = &description;
     print(file.display());
@@ -101,9 +101,7 @@ fn show(file: &Path, shares: Option<&Path>) -> Result<(), Error> {
     }
     let Some(domain) = &description.domain else {
         return match shares {
-            Some(_) => Err(Error::Usage(
-                "the backup has no shares: its cluster has no security domain".to_owned(),
-            )),
+            Some(_) => Err(usage!("the backup has no shares: its cluster has no security domain")),
             None => Ok(()),
         };
     };
@@ -121,7 +119,7 @@ fn show(file: &Path, shares: Option<&Path>) -> Result<(), Error> {
     Ok(())
 }
 
-fn compare(region: &Region, file: &Path) -> Result<(), Error> {
+fn compare(region: &Region, file: &Path) -> Result {
     let hsms = region.description()?.hsms;
     let (mut hsm, _) = members::connect_to_leader(region, &hsms)?;
     let contents = hsm.send_backup(file, false)?;
@@ -134,7 +132,7 @@ fn compare(region: &Region, file: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-fn share(region: &Region, shares: &[PathBuf]) -> Result<(), Error> {
+fn share(region: &Region, shares: &[PathBuf]) -> Result {
     let mut hsm = backups::restoring_hsm(region)?;
     let mut shares_status = hsm.domain_key()?;
     if shares.is_empty() {
@@ -142,9 +140,7 @@ fn share(region: &Region, shares: &[PathBuf]) -> Result<(), Error> {
         return Ok(());
     }
     for path in shares {
-        shares_status = hsm.give_share(
-            strongroom_files::read(path, pem::binary).map_err(Error::file(path))?.to_vec(),
-        )?;
+        shares_status = hsm.give_share(read_file(path, pem::binary)?.to_vec())?;
     }
     print(format_args!("{} of {} shares received", shares_status.given, shares_status.needed));
     Ok(())

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use strongroom_cli::ControlPlane;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result, bail};
 use strongroom_region::control;
 
 use super::print;
@@ -18,7 +18,7 @@ pub(crate) struct ConsoleOptions {
 }
 
 /// Prints only the link on standard output, so that you can hand it to a browser.
-pub(crate) fn run(options: &ConsoleOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &ConsoleOptions) -> Result {
     let api = control::running_api(&options.region.region())?;
     let access = api.access()?;
     let keys: Vec<_> = match &options.user {
@@ -27,9 +27,7 @@ pub(crate) fn run(options: &ConsoleOptions) -> Result<(), Error> {
     };
     let [(access_key_id, secret_access_key)] = keys[..] else {
         let (file, count) = (api.region_file.display(), keys.len());
-        return Err(Error::Usage(format!(
-            "{file} has {count} access keys for this user; pass the id of one key as --user"
-        )));
+        bail!("{file} has {count} access keys for this user; pass the id of one key as --user");
     };
     let control = ControlPlane {
         endpoint: &api.endpoint(),

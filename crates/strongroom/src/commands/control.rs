@@ -8,11 +8,11 @@ use clap::Args;
 use strongroom_control::{Config, ControlPlane};
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_hsm::ParentLink;
-use strongroom_provisioner::Error;
 use strongroom_provisioner::control_plane::ProcessProvisioner;
 use strongroom_provisioner::directory::{create_private_dir, relocation};
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Error, Result};
 use strongroom_region::api::RegionApi;
 use strongroom_region::signals::catch_stop_signals;
 
@@ -40,7 +40,7 @@ pub(crate) struct ControlOptions {
 }
 
 /// Runs a control plane until it is told to stop.
-pub(crate) fn run(options: &ControlOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &ControlOptions) -> Result {
     let parent = options.detached.then(ParentLink::leave_session);
     let started = start(options);
     if let Some(parent) = parent {
@@ -58,7 +58,7 @@ pub(crate) fn run(options: &ControlOptions) -> Result<(), Error> {
     Ok(())
 }
 
-fn start(options: &ControlOptions) -> Result<(ControlPlane, impl FnOnce() + Send + use<>), Error> {
+fn start(options: &ControlOptions) -> Result<(ControlPlane, impl FnOnce() + Send + use<>)> {
     let region = options.region.region();
     create_private_dir(region.dir())?;
     create_private_dir(&region.control())?;

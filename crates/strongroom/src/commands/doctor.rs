@@ -1,7 +1,7 @@
 //! `strongroom doctor`: finds out why this machine's programs can't use a key.
 
 use clap::Args;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::Result;
 
 use super::progress;
 use crate::commands::arguments::RegionOptions;
@@ -18,7 +18,7 @@ pub(crate) struct DoctorOptions {
     json: bool,
 }
 
-pub(crate) fn run(options: &DoctorOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &DoctorOptions) -> Result {
     let report =
         strongroom_diagnosis::doctor::run(&options.region.region(), options.key.as_deref());
     report.print(options.json, &progress());

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result};
 
 use super::Arguments;
 
@@ -38,14 +38,14 @@ pub(crate) fn command_line() -> clap::Command {
     ))
 }
 
-pub(crate) fn print_completions(shell: Shell) -> Result<(), Error> {
+pub(crate) fn print_completions(shell: Shell) -> Result {
     // clap_complete panics if its output fails.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut visible_commands(), "strongroom", &mut script);
     std::io::stdout().write_all(&script).map_err(Error::io("cannot print the completions"))
 }
 
-pub(crate) fn write_man_pages(dir: &Path) -> Result<(), Error> {
+pub(crate) fn write_man_pages(dir: &Path) -> Result {
     std::fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(visible_commands(), dir))
         .map_err(Error::file(dir))

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use strongroom_host_agent::server::AgentSettings;
 use strongroom_host_agent::{enrolment, server, token};
-use strongroom_provisioner::Error;
+use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::agent_protocol::HostCapacity;
 use strongroom_provisioner::seal::SealSetting;
@@ -74,7 +74,7 @@ pub(crate) struct HostOptions {
     pub(crate) backup_key_dir: Option<PathBuf>,
 }
 
-pub(crate) fn run(command: HostCommand) -> Result<(), Error> {
+pub(crate) fn run(command: HostCommand) -> Result {
     match command {
         HostCommand::Run(HostOptions {
             dir,

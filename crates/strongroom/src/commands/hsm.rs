@@ -8,9 +8,9 @@ use clap::{Args, ValueEnum};
 use strongroom_hsm::{
     Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealKind,
 };
-use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::markers;
 use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Result, bail, usage};
 use strongroom_vault::Personality;
 
 use crate::commands::arguments::ModeArgument;
@@ -117,7 +117,7 @@ pub(crate) enum JoinPolicyArgument {
 ///
 /// # Errors
 /// Why it did not start, or could not go on.
-pub(crate) fn run(options: &HsmOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &HsmOptions) -> Result {
     let config = config(options)?;
     if options.local && !options.foreground && !options.detached {
         strongroom_hsm::start_local(&config, std::env::args_os().skip(1))?;
@@ -127,7 +127,7 @@ pub(crate) fn run(options: &HsmOptions) -> Result<(), Error> {
     Ok(())
 }
 
-fn config(options: &HsmOptions) -> Result<Config, Error> {
+fn config(options: &HsmOptions) -> Result<Config> {
     let personality = match (options.personality, options.local) {
         (Some(PersonalityArgument::Token), _) | (None, true) => Personality::Token,
         (Some(PersonalityArgument::Cloudhsm), _) | (None, false) => Personality::CloudHsm,
@@ -137,7 +137,7 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
         .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
     let seal = match &options.seal {
         SealSetting::File if options.passphrase_fd.is_some() => {
-            return Err(Error::Usage("--passphrase-fd requires --seal passphrase".to_owned()));
+            bail!("--passphrase-fd requires --seal passphrase");
         }
         SealSetting::File => SealKind::File,
         SealSetting::Passphrase => SealKind::Passphrase(passphrase),
@@ -170,11 +170,11 @@ fn config(options: &HsmOptions) -> Result<Config, Error> {
     })
 }
 
-fn endpoint(options: &HsmOptions) -> Result<Endpoint, Error> {
+fn endpoint(options: &HsmOptions) -> Result<Endpoint> {
     if options.local {
         return Ok(Endpoint::Local { idle: Duration::from_secs(options.idle_seconds) });
     }
-    let missing = || Error::Usage("an HSM needs --listen and --provisioner, or --local".to_owned());
+    let missing = || usage!("an HSM needs --listen and --provisioner, or --local");
     let address: IpAddr = options.listen.ok_or_else(missing)?;
     let provisioner: PathBuf = options.provisioner.clone().ok_or_else(missing)?;
     let (address_v6, port_offset) = (options.listen_v6, options.port_offset);

@@ -9,7 +9,7 @@ use strongroom_crypto::memory;
 use strongroom_import::{
     ImportPlan, ImportStatus, Inventory, Passwords, ReportLine, cloudhsm, key_files, softhsm2,
 };
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result, usage};
 use zeroize::Zeroizing;
 
 use super::print;
@@ -82,11 +82,11 @@ struct PasswordOptions {
 ///
 /// # Errors
 /// The source or the cluster can't be opened, or an object is refused.
-pub(crate) fn run(options: &ImportOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &ImportOptions) -> Result {
     memory::harden_process().map_err(Error::io("cannot disable core dumps"))?;
     memory::wipe_freed_blocks();
     let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).map_err(|_| {
-        Error::Usage("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN".into())
+        usage!("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN")
     })?;
     // Afterwards all keys are wrapped, and the secrets that last the whole run have locked pages of their own.
     let (inventory, was_locked) = memory::with_locked_heap(|| options.source.read());
@@ -125,7 +125,7 @@ impl ImportSource {
     }
 }
 
-fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Result<(), Error> {
+fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Result {
     let mut plan = ImportPlan::new(client, inventory).map_err(Error::other)?;
     let applied = if options.apply { plan.apply() } else { Ok(()) };
     let (lines, cluster) = (plan.report(), client.info().cluster_id);
@@ -149,11 +149,11 @@ fn import(client: &Client, inventory: Inventory, options: &ImportOptions) -> Res
     }
     applied.map_err(Error::other)?;
     match (refused, new + imported + present) {
-        (0, 0) => Err(Error::Usage("the source has nothing to import".into())),
+        (0, 0) => Err(usage!("the source has nothing to import")),
         (0, _) => Ok(()),
-        _ => Err(Error::Usage(format!(
-            "{refused} refused: the report gives the reasons. Do not delete the source"
-        ))),
+        _ => {
+            Err(usage!("{refused} refused: the report gives the reasons. Do not delete the source"))
+        }
     }
 }
 

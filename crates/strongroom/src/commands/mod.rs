@@ -33,7 +33,7 @@ use clap::{FromArgMatches as _, Parser, Subcommand};
 use strongroom_provisioner::directory::{Region, clusters};
 use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove};
 use strongroom_provisioner::seal::KeyUri;
-use strongroom_provisioner::{Error, Progress};
+use strongroom_provisioner::{Progress, Result};
 use strongroom_region::removal::RemovalKind;
 use strongroom_region::{down, first_use, removal, upgrade};
 
@@ -185,11 +185,11 @@ pub(crate) enum Command {
 }
 
 /// Parses the arguments and runs the command.
-pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode, Error> {
+pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
     let matches = help::command_line().get_matches_from(argv);
     let command = Arguments::from_arg_matches(&matches).unwrap_or_else(|e| e.exit()).command;
     log::start(&command);
-    let progress = &mut progress();
+    let progress = &progress();
     match command {
         Command::Up(options) => up::run(options),
         Command::Down(options) => down::run(&options.region(), progress),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::Result;
 use strongroom_provisioner::operations::recover::{self, RecoveryRequest};
 
 use super::progress;
@@ -24,7 +24,7 @@ pub(crate) struct RecoverOptions {
     pub(crate) signature: Vec<String>,
 }
 
-pub(crate) fn run(options: &RecoverOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &RecoverOptions) -> Result {
     let request = RecoveryRequest {
         survivors: &options.survivors,
         signing_keys: &options.sign_with,

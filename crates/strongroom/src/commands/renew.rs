@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_provisioner::operations::renew::{self, RenewalSource};
-use strongroom_provisioner::{Error, certificates};
+use strongroom_provisioner::{Result, certificates};
 
 use super::progress;
 use crate::commands::arguments::RegionOptions;
@@ -27,7 +27,7 @@ pub(crate) struct RenewOptions {
     ca: Vec<PathBuf>,
 }
 
-pub(crate) fn run(options: &RenewOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &RenewOptions) -> Result {
     let source = match &options.key {
         Some(key) => {
             RenewalSource::Key { key: certificates::read_key(key)?.into(), days: options.days }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use strongroom_audit_tools::report::ComplianceReport;
 use strongroom_pki::calendar::DAY_SECONDS;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result, bail};
 
 use crate::commands::audit::TrustOptions;
 
@@ -32,11 +32,9 @@ fn period_end(text: &str) -> Result<u64, String> {
     Ok(strongroom_cli::parse_time(text)? + if text.contains('T') { 0 } else { DAY_SECONDS * 1000 })
 }
 
-pub(crate) fn run(
-    ReportOptions { trust, paths, from, to, json }: ReportOptions,
-) -> Result<(), Error> {
+pub(crate) fn run(ReportOptions { trust, paths, from, to, json }: ReportOptions) -> Result {
     if from.unwrap_or(0) >= to.unwrap_or(u64::MAX) {
-        return Err(Error::Usage("--from must be before --to".into()));
+        bail!("--from must be before --to");
     }
     let report = ComplianceReport::from_logs(&trust.anchors()?, &paths, from, to)?;
     if report.has_gaps() {

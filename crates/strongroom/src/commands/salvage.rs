@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_hsm::PassphraseSource;
-use strongroom_provisioner::Error;
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::seal::KeyUri;
+use strongroom_provisioner::{Result, usage};
 
 use super::print;
 
@@ -30,7 +30,7 @@ pub(crate) struct SalvageOptions {
 ///
 /// # Errors
 /// If the directory is not that of a stopped, lone HSM, or nothing is safe to keep.
-pub(crate) fn run(options: &SalvageOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &SalvageOptions) -> Result {
     let folder = data_folder(&options.dir.as_deref().map_or_else(Region::default, Region::at))?;
     let passphrase = options
         .passphrase_fd
@@ -64,21 +64,21 @@ pub(crate) fn run(options: &SalvageOptions) -> Result<(), Error> {
     Ok(())
 }
 
-fn data_folder(region: &Region) -> Result<PathBuf, Error> {
+fn data_folder(region: &Region) -> Result<PathBuf> {
     let Some(description) = region.find()? else { return Ok(region.dir().to_owned()) };
     match description.hsms.as_slice() {
         [hsm] => match &hsm.host {
             None => Ok(region.hsm_dir(hsm)),
-            Some(host) => Err(Error::Usage(format!(
+            Some(host) => Err(usage!(
                 "{} runs on {host}: run this command there, with the HSM's directory as --dir",
                 hsm.hsm_id
-            ))),
+            )),
         },
-        hsms => Err(Error::Usage(format!(
+        hsms => Err(usage!(
             "salvage is for a lone HSM, and this region has {}. A damaged HSM fetches all data from its \
              peers: run `strongroom up{}`",
             hsms.len(),
             region.dir_option()
-        ))),
+        )),
     }
 }

@@ -1,9 +1,9 @@
-//! `strongroom status` for a whole folder: each of its clusters, and its API.
+//! `strongroom status` for a whole directory: each of its clusters, and its API.
 
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use strongroom_provisioner::Error;
+use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{Region, clusters};
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway};
@@ -12,12 +12,7 @@ use super::{print, progress};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a directory without a cluster of `up`, the API runs. With
 /// `ready`, the clusters that the API made don't count, and `up` must have finished.
-pub(crate) fn run(
-    region: &Region,
-    as_json: bool,
-    digest: bool,
-    ready: bool,
-) -> Result<ExitCode, Error> {
+pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> Result<ExitCode> {
     let api_runs = control::is_running(&clusters::region_of(region));
     let mut is_well = api_runs;
     let (mut whole, mut made) = (json!({ "region": region.dir() }), Vec::new());

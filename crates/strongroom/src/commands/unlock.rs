@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_provisioner::directory::clusters;
+use strongroom_provisioner::directory::{clusters, read_file};
 use strongroom_provisioner::reconcile::members;
-use strongroom_provisioner::{Error, certificates};
+use strongroom_provisioner::{Result, bail, certificates};
 use strongroom_wire::admin::UnlockAdmin;
 
 use super::print;
@@ -26,31 +26,29 @@ pub(crate) struct UnlockOptions {
 }
 
 /// Unlocks the admin. Without a key or a signature, it writes the statement to sign and fails.
-pub(crate) fn run(options: &UnlockOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &UnlockOptions) -> Result {
     let region = clusters::default(&options.region.region())?;
     let (mut hsm, status) = members::connect_to_leader(&region, &region.description()?.serving())?;
     let name = options.name.to_ascii_lowercase();
     let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
-        return Err(Error::Usage(format!(
+        bail!(
             "{name} is not a locked admin. `strongroom status{}` lists the locked users, if the HSMs have version \
              0.3.0 or later",
             region.dir_option()
-        )));
+        );
     };
     let statement = admin.unlock_statement(&status.cluster_id);
     let signature = match (&options.sign_with, &options.signature) {
         (Some(key), _) => certificates::sign(key, statement.as_bytes())?.1,
-        (None, Some(file)) => strongroom_files::read(file, strongroom_files::pem::binary)
-            .map_err(Error::file(file))?
-            .to_vec(),
+        (None, Some(file)) => read_file(file, strongroom_files::pem::binary)?.to_vec(),
         (None, None) => {
             let file = region.dir().join("unlock-statement");
             strongroom_seal::write_atomically(&file, statement.as_bytes())?;
-            return Err(Error::Usage(format!(
+            bail!(
                 "{name} is still locked: add --sign-with customerCA.key. If that key is elsewhere, run `openssl dgst \
                  -sha256 -sign customerCA.key -out unlock.sig {}` there, and add --signature unlock.sig",
                 file.display()
-            )));
+            );
         }
     };
     hsm.unlock_admin(UnlockAdmin { admin: Some(admin), signature })?;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{Region, shell_quote};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_region::layout::HsmLayout;
@@ -62,7 +62,7 @@ pub(crate) struct UpOptions {
     pub(crate) test_credentials: bool,
 }
 
-pub(crate) fn run(options: UpOptions) -> Result<(), Error> {
+pub(crate) fn run(options: UpOptions) -> Result {
     let UpOptions { witness, address, port_offset, foreground, seal, test_credentials, .. } =
         options;
     let settings = UpSettings {
@@ -74,14 +74,14 @@ pub(crate) fn run(options: UpOptions) -> Result<(), Error> {
         test_credentials,
         libraries: LIBRARIES,
     };
-    strongroom_region::up::run(&options.region.region(), &settings, &mut progress())
+    strongroom_region::up::run(&options.region.region(), &settings, &progress())
 }
 
 /// Prints `export` lines, or a JSON object.
 ///
 /// # Errors
 /// If there is no region, or it has no credentials yet.
-pub(crate) fn print_env(region: &Region, json: bool) -> Result<(), Error> {
+pub(crate) fn print_env(region: &Region, json: bool) -> Result {
     let variables = strongroom_region::env::variables(region, LIBRARIES, |warning| {
         eprintln!("strongroom: {warning}")
     })?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use strongroom_audit::TrustAnchors;
 use strongroom_audit_tools::query::RecordFilter;
-use strongroom_provisioner::{Error, certificates};
+use strongroom_provisioner::{Error, Result, bail, certificates, usage};
 
 use crate::commands::arguments::RegionOptions;
 
@@ -176,7 +176,7 @@ pub(crate) struct FilterOptions {
 }
 
 impl TrustOptions {
-    pub(crate) fn anchors(&self) -> Result<TrustAnchors, Error> {
+    pub(crate) fn anchors(&self) -> Result<TrustAnchors> {
         let mut trust = TrustAnchors::default();
         let region = self.region.region();
         let ca = self.ca.clone().or_else(|| {
@@ -187,13 +187,11 @@ impl TrustOptions {
             let der = certificates::read_certificate(ca)?;
             trust = TrustAnchors::under(&der).map_err(Error::file(ca))?;
         } else if self.key.is_empty() {
-            return Err(Error::Usage(
-                "no trust anchor: give --ca customerCA.crt, or --key".to_owned(),
-            ));
+            bail!("no trust anchor: give --ca customerCA.crt, or --key");
         }
         for key in &self.key {
             let sha256 = strongroom_files::from_hex(key)
-                .ok_or_else(|| Error::Usage("--key takes 64 hexadecimal digits".to_owned()))?;
+                .ok_or_else(|| usage!("--key takes 64 hexadecimal digits"))?;
             trust = trust.and_key(sha256);
         }
         Ok(trust)
@@ -201,15 +199,13 @@ impl TrustOptions {
 }
 
 impl FilterOptions {
-    pub(crate) fn parse(self) -> Result<RecordFilter, Error> {
+    pub(crate) fn parse(self) -> Result<RecordFilter> {
         let Self { record, key, user, command, kind, since, until, refused } = self;
         let key = key.map(|key| match key.strip_prefix("0x") {
             Some(digits) => u64::from_str_radix(digits, 16),
             None => key.parse(),
         });
-        let key = key
-            .transpose()
-            .map_err(|_| Error::Usage("--key takes a handle, 0x… or decimal".to_owned()))?;
+        let key = key.transpose().map_err(|_| usage!("--key takes a handle, 0x… or decimal"))?;
         Ok(RecordFilter { record, key, user, command, kind, since, until, refused })
     }
 }

@@ -12,7 +12,7 @@ use strongroom_audit_tools::query::RecordFilter;
 use strongroom_audit_tools::{archive, export, query, verify};
 use strongroom_client::Call as _;
 use strongroom_files::escape;
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result};
 use strongroom_wire::message::{AuditUses, SetAuditPolicy};
 
 pub(crate) use self::arguments::{AuditCommand, TrustOptions};
@@ -21,7 +21,7 @@ use self::arguments::{
 };
 use super::{print, progress};
 
-pub(crate) fn run(command: AuditCommand) -> Result<(), Error> {
+pub(crate) fn run(command: AuditCommand) -> Result {
     match command {
         AuditCommand::Status(options) => status(&options),
         AuditCommand::Export(options) => run_export(options),
@@ -51,7 +51,7 @@ pub(crate) fn run(command: AuditCommand) -> Result<(), Error> {
     }
 }
 
-fn run_export(options: ExportOptions) -> Result<(), Error> {
+fn run_export(options: ExportOptions) -> Result {
     let region = options.trust.region.region();
     let Some(destination) = &options.archive else {
         let out = options.out.unwrap_or_else(|| region.dir().join("audit"));
@@ -67,7 +67,7 @@ fn run_export(options: ExportOptions) -> Result<(), Error> {
 }
 
 /// Prints each HSM's log status as a JSON object.
-fn status(options: &StatusOptions) -> Result<(), Error> {
+fn status(options: &StatusOptions) -> Result {
     let client = connect(&options.region.region())?;
     for hsm_id in export::hsms(&client, &options.hsms)? {
         let status = client.audit_status(&hsm_id, false)?;
@@ -94,7 +94,7 @@ fn status(options: &StatusOptions) -> Result<(), Error> {
 }
 
 /// Sets how key uses are recorded.
-fn policy(options: &PolicyOptions) -> Result<(), Error> {
+fn policy(options: &PolicyOptions) -> Result {
     let client = connect(&options.region.region())?;
     let uses = match options.uses {
         UsesArgument::Each => AuditUses::Each,
@@ -103,7 +103,7 @@ fn policy(options: &PolicyOptions) -> Result<(), Error> {
     Ok(client.session(0).set_audit_policy(SetAuditPolicy { uses: uses.into() })?)
 }
 
-fn print_record(record: &Record, filter: &RecordFilter, as_text: bool) -> Result<(), Error> {
+fn print_record(record: &Record, filter: &RecordFilter, as_text: bool) -> Result {
     let mut out = std::io::stdout().lock();
     let fitting = filter.matching(record);
     let written = if as_text {

@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 use strongroom_kms::{AccessKey, AccountOwner, ListenerKind, PolicyFinding, UserRights, XKS_PATH};
-use strongroom_provisioner::Error;
+use strongroom_provisioner::{Error, Result, usage};
 
 use super::arguments::{
     AccessKeyCommand, KmsCommand, ListOrDeleteCommand, RightsArgument, XksCommand, XksPermissions,
 };
 use crate::commands::print;
 
-pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result<(), Error> {
+pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result {
     match command {
         KmsCommand::Init { account, region } => {
             owner.init(account, region).map_err(Error::other)?;
@@ -53,23 +53,19 @@ pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result<(), Erro
     Ok(())
 }
 
-fn check_policies(owner: &AccountOwner) -> Result<(), Error> {
+fn check_policies(owner: &AccountOwner) -> Result {
     let findings = owner.check_policies().map_err(Error::other)?;
     let show = |it: &PolicyFinding| json!({ "KeyArn": it.key_arn, "WouldBeRefused": it.faults, "MeaningChanged": it.changes });
     print_json(&findings.iter().map(show).collect());
     if findings.is_empty() {
         return Ok(());
     }
-    Err(Error::Usage(
-        "these policies stay in force: correct each one, or confirm it, with `aws kms put-key-policy`".to_owned(),
+    Err(usage!(
+        "these policies stay in force: correct each one, or confirm it, with `aws kms put-key-policy`"
     ))
 }
 
-fn shared(
-    owner: &AccountOwner,
-    listener: ListenerKind,
-    command: &ListOrDeleteCommand,
-) -> Result<(), Error> {
+fn shared(owner: &AccountOwner, listener: ListenerKind, command: &ListOrDeleteCommand) -> Result {
     let show = |(id, key): (String, AccessKey)| match listener {
         ListenerKind::Kms => {
             json!({ "AccessKeyId": id, "UserName": key.user, "Rights": format!("{:?}", key.rights()) })

@@ -7,11 +7,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
-use strongroom_files::{read, text};
+use strongroom_files::text;
 use strongroom_hsm::ParentLink;
 use strongroom_kms::{AccountOwner, BoundGateway, Config, EventFiles, server_tls};
-use strongroom_provisioner::Error;
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::{Region, read_file};
+use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_region::gateway;
 use strongroom_region::gateway::PIN_VARIABLE;
 use strongroom_region::signals::catch_stop_signals;
@@ -24,7 +24,7 @@ const PORT: u16 = 8551;
 const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
 
 /// Runs the command, or a gateway until it is told to stop.
-pub(crate) fn run(options: &KmsOptions) -> Result<(), Error> {
+pub(crate) fn run(options: &KmsOptions) -> Result {
     let is_locked = strongroom_crypto::memory::protect_plaintext()
         .map_err(Error::io("cannot protect this process's memory"))?;
     let region = options.dir.as_deref().map(Region::at);
@@ -46,7 +46,7 @@ fn start(
     options: &GatewayOptions,
     region: Option<&Region>,
     is_memory_locked: bool,
-) -> Result<(BoundGateway, impl FnOnce() + Send + use<>), Error> {
+) -> Result<(BoundGateway, impl FnOnce() + Send + use<>)> {
     let wait_for_stop = catch_stop_signals()?;
     let mut config = config(options)?;
     config.problems.extend(strongroom_hsm::unlocked_memory("the KMS gateway", is_memory_locked));
@@ -72,16 +72,14 @@ fn start(
     Ok((gateway, wait_for_stop))
 }
 
-fn config(options: &GatewayOptions) -> Result<Config, Error> {
+fn config(options: &GatewayOptions) -> Result<Config> {
     let files = options.certificate.as_ref().zip(options.private_key.as_ref());
     let tls = files
         .map(|(certificate, key)| server_tls(certificate, key).map_err(Error::Usage))
         .transpose()?;
     let has_tls_port = options.listen_tls.or(options.xks).is_some();
     if tls.is_some() && !has_tls_port {
-        return Err(Error::Usage(
-            "--certificate needs --listen-tls or --xks: --listen is plain HTTP".to_owned(),
-        ));
+        bail!("--certificate needs --listen-tls or --xks: --listen is plain HTTP");
     }
     let default = (!has_tls_port && options.kubernetes.is_none())
         .then_some(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)));
@@ -93,9 +91,9 @@ fn config(options: &GatewayOptions) -> Result<Config, Error> {
         kms.iter().chain(&xks).find(|(address, tls)| tls.is_none() && !address.ip().is_loopback())
         && !options.allow_plain_http
     {
-        return Err(Error::Usage(format!(
+        bail!(
             "plain HTTP on {address} would show plaintexts to the network: use TLS (--certificate), or --allow-plain-http"
-        )));
+        );
     }
     let bytes_max = options.events_max_mib.map(|mib| u64::from(mib) << 20);
     let events = options
@@ -115,7 +113,7 @@ fn config(options: &GatewayOptions) -> Result<Config, Error> {
     })
 }
 
-fn log_in(region: Option<&Region>) -> Result<AccountOwner, Error> {
+fn log_in(region: Option<&Region>) -> Result<AccountOwner> {
     match region {
         Some(region) => gateway::log_in(region),
         None => {
@@ -128,17 +126,17 @@ fn log_in(region: Option<&Region>) -> Result<AccountOwner, Error> {
     }
 }
 
-fn pin() -> Result<Zeroizing<String>, Error> {
+fn pin() -> Result<Zeroizing<String>> {
     let credential = std::env::var_os("CREDENTIALS_DIRECTORY")
         .map(|folder| Path::new(&folder).join(PIN_CREDENTIAL));
     if let Some(file) = credential.filter(|file| file.exists()) {
-        let text = read(&file, text::decode).map_err(Error::file(&file))?;
+        let text = read_file(&file, text::decode)?;
         return Ok(Zeroizing::new(text.trim_end_matches('\n').to_owned()));
     }
     std::env::var(PIN_VARIABLE).map(Zeroizing::new).map_err(|_| {
-        Error::Usage(format!(
+        usage!(
             "set {PIN_VARIABLE}=user:password for the crypto user who owns the KMS keys. For a region of `up`, \
              `eval \"$(strongroom env)\"` does that"
-        ))
+        )
     })
 }
