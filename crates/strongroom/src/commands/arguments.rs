@@ -7,7 +7,7 @@ use strongroom_provisioner::directory::Region;
 
 #[derive(Args)]
 pub(crate) struct RegionOptions {
-    /// The region's directory [default: $STRONGROOM_DIR, else region beside the build, else
+    /// The region's directory [default: $STRONGROOM_DIR, else target/region for a build from source, else
     /// ~/.local/share/strongroom/region]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,

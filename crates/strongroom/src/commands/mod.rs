@@ -39,9 +39,9 @@ use strongroom_region::{down, first_use, removal, upgrade};
 
 use crate::commands::arguments::RegionOptions;
 
-/// Strongroom, an open CloudHSM.
+/// Strongroom, an open CloudHSM
 #[derive(Parser)]
-#[command(name = "strongroom", version, about, after_help = AFTER_HELP)]
+#[command(name = "strongroom", version, after_help = AFTER_HELP)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Command,
