@@ -95,7 +95,7 @@ try:
     api.create_hsm(ClusterId=cluster, AvailabilityZone=ZONES[2])
     until("the reason", lambda: "strongroom renew" in str(region.describe(api, cluster)["Hsms"]))
     backup = subprocess.Popen([region.STRONGROOM, "backup", "create", "--dir", "region"], stderr=subprocess.PIPE)
-    has(backup.stderr.readline().decode(), "the backup waits for hsm-", "has expired")
+    has(backup.stderr.readline().decode(), "the backup is waiting for hsm-", "has expired")
 
     openssl("req -x509 -newkey rsa:2048 -noenc -keyout other.key -subj /CN=customerCA -out other.crt")
     openssl("x509 -req -in cluster.csr -CA other.crt -CAkey other.key -out foreign.crt")

@@ -74,7 +74,7 @@ def service():
     until("their loss", lambda: list(states(api, cluster).values()).count("ACTIVE") < 2)
     until("a statement", lambda: attempt(SERVICE, "recover").returncode == 0)
     said = strongroom("recover", "--sign-with", os.path.join(DIR, "customerCA.key"), "--dir", SERVICE)
-    assert "goes on with 1 of" in said and "The control plane" in said, said
+    assert "continues with 1 of" in said and "The control plane" in said, said
     until_replaced(*lost)
     make_key("two")
     assert keys() == ["one", "two"]

@@ -75,7 +75,7 @@ def newer_hsm():
         out.write(read("new-hsm.crt") + read("new-cluster.crt"))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(os.path.join(DIR, "new-chain.crt"), os.path.join(DIR, "new-hsm.key"))
-    words = b"this HSM speaks levels 7 to 9"
+    words = b"client and HSM versions are incompatible: this HSM supports API levels 7 to 9"
     # A reply of status 7 (CKR_ARGUMENTS_BAD) with these words.
     reply = b"\x18\x07\x22" + bytes([len(words)]) + words
 
@@ -128,7 +128,7 @@ try:
     nft("flush chain inet test input")
     security_group("127.0.0.1")
     call_from("127.0.0.9")
-    fails("security group", "turned away from 127.0.0.9")
+    fails("security group", "connection rejected from 127.0.0.9")
     call_from("127.0.0.1")
     security_group("any")
 
@@ -140,7 +140,7 @@ try:
 
     fails("version", "levels 7 to 9", cluster=newer_hsm())
     fails("login", "alice", CLOUDHSM_PIN="alice:not-the-password")
-    fails("key availability", "no key of the label two", "--key", "two")
+    fails("key availability", "no key with the label two", "--key", "two")
 
     # One of two HSMs is gone, and with it the majority; nobody starts it again.
     control.kill()

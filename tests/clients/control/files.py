@@ -214,11 +214,11 @@ def joining_and_recovery():
         assert f"all {count} HSMs" in (said := run(f"up --hsms {count}")), (form, said)
     for hsm in json.loads(run("status --json"))["hsms"][1:]:
         os.kill(hsm["process-id"], signal.SIGKILL)
-    region.until("a statement", lambda: "Nothing is changed yet" in run("recover"))
+    region.until("a statement", lambda: "Nothing has changed yet" in run("recover"))
     for at, form in signers:
         Path(f"{at}.sig").write_bytes(forms.binary(openssl(f"dgst -sha256 -sign {at}.key up/recovery.statement"))[form])
     said = run("recover" + "".join(f" --signature {at}.pub:{at}.sig" for at, _ in signers))
-    assert "The cluster goes on" in said, said
+    assert "The cluster continues" in said, said
 
 
 def control_plane():

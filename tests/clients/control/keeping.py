@@ -86,7 +86,7 @@ def confirm_clock():
     clock_file = os.path.join(DIR, "region/control/clock.json")
     until("a held backup", lambda: json.load(open(clock_file))["held_backups"])
     ran = run_tool("confirm-clock", "--dir", os.path.join(DIR, "region"))
-    assert ran.returncode == 1 and "set the wrong clock first" in ran.stderr, ran
+    assert ran.returncode == 1 and "correct the wrong clock first" in ran.stderr, ran
     # What the command writes if the HSMs' clocks agree.
     with open(os.path.join(DIR, "region/control/clock-confirmed"), "w") as confirmed:
         confirmed.write(str(int(time.time() * 1000)))

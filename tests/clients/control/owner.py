@@ -26,7 +26,7 @@ try:
     def says():
         hsm = next(hsm for hsm in describe(api, made)["Hsms"] if hsm["HsmId"] == second)
         assert hsm["State"] == "CREATE_IN_PROGRESS", hsm
-        return "enrols this host" in hsm.get("StateMessage", "")
+        return "enrol this host" in hsm.get("StateMessage", "")
     until("a word on what it waits for", says)
 
     # The owner enrols the host, as the manual says; its CA's key is not on the host.

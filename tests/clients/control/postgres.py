@@ -157,7 +157,7 @@ try:
     server.wait()
     service = subprocess.Popen([STRONGROOM, "up", "--foreground", *up], stdout=subprocess.PIPE, text=True)
     try:
-        assert any("API does not start" in line for line in service.stdout)
+        assert any("API failed to start" in line for line in service.stdout)
         server = start_server()
         until("the API", lambda: not os.path.exists(os.path.join(up[1], "control/control.db"))
               and json.loads(strongroom("status", "--json", *up))["api"]["running"])

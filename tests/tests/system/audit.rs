@@ -215,7 +215,7 @@ fn an_hsm_whose_log_is_full_serves_nobody_until_what_was_exported_is_taken_away(
     fs::write(&tampered, text.replacen("\n2 ", "\n3 ", 1)).expect("written");
     audit(&region, "prune").arg(&tampered).fails();
     let output = audit(&region, "prune").arg(&file).text();
-    assert!(output.contains("has forgotten its records"), "{output}");
+    assert!(output.contains("has deleted its records"), "{output}");
     let now = status(&region).into_iter().find(|one| one["hsm_id"] == id.as_str()).expect("it");
     assert!(now["first"].as_u64() > Some(1), "{now}");
     let output = verify(&region, &export(&region)).text();

@@ -17,7 +17,7 @@ fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() 
     fs::rename(region.dir().join("customerCA.key"), &owner.key).expect("moved");
 
     let refused = grown(&region);
-    assert!(refused.contains("enrols this host"), "{refused}");
+    assert!(refused.contains("enrol this host"), "{refused}");
 
     let stranger = Ca::new(&away, "stranger");
     enrol(&region, &away, &stranger, "Strongroom join key");

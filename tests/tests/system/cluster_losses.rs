@@ -231,7 +231,7 @@ fn an_hsm_that_was_away_while_all_others_were_replaced_is_told_who_they_are() {
     fs::write(&file, description.to_string()).expect("written");
 
     let output = region.start();
-    assert!(output.contains("told who the members are now"), "{output}");
+    assert!(output.contains("received the current member list"), "{output}");
     region.wait_until_equal();
     assert_eq!(objects(&region), keys);
 }

@@ -253,7 +253,7 @@ fn a_foreground_region_stays_while_its_hsms_are_upgraded() {
     assert!(child.try_wait().expect("a child").is_none());
     program("kill").arg(child.id().to_string()).ok();
     assert!(child.wait().expect("its end").success());
-    assert!(region.strongroom("status").fails().contains("does not run"));
+    assert!(region.strongroom("status").fails().contains("not running"));
 }
 
 #[test]

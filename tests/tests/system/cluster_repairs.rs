@@ -43,11 +43,11 @@ fn up_starts_an_hsm_again_that_dies_while_it_waits() {
     let second = region.process_of(1);
     let mut up = region.strongroom("up").into_command().stdout(Stdio::piped()).spawn().expect("up");
     let mut lines = BufReader::new(up.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
-    lines.find(|line| line.contains("runs already")).expect("it has found the second running");
+    lines.find(|line| line.contains("is already running")).expect("it has found the second running");
     kill_hard(second);
     let output: String = lines.collect();
     assert!(
-        up.wait().expect("its end").success() && output.contains("has ended meanwhile"),
+        up.wait().expect("its end").success() && output.contains("exited during start-up"),
         "{output}"
     );
     region.wait_until_equal();

@@ -45,7 +45,7 @@ fn a_region_moves_to_another_address_while_it_is_down() {
     let other = format!("127.5.{rest}");
     let up = || region.strongroom("up").args(["--address", &other]);
     let refused = up().fails();
-    assert!(refused.contains("runs on"), "{refused}");
+    assert!(refused.contains("while it is running on"), "{refused}");
     region.strongroom("down").ok();
     let moved = up().text();
     assert!(moved.contains(&other) && moved.contains("Verified OK"), "{moved}");
@@ -69,7 +69,7 @@ fn a_region_in_fips_mode_keeps_its_rules_and_its_mode() {
     region.pkcs11_tool().args(["--keygen", "--key-type", "AES:32"]).ok();
 
     let refused = region.strongroom("up").args(["--mode", "NON_FIPS"]).fails();
-    assert!(refused.contains("never changes"), "{refused}");
+    assert!(refused.contains("cannot be changed"), "{refused}");
     region.strongroom("down").ok();
     region.start();
     assert!(!mechanisms().contains("CHACHA20"));
@@ -109,7 +109,7 @@ fn status_says_what_the_seal_protects_against() {
     region.strongroom("down").ok();
     let status = region.strongroom("status").output();
     let text = String::from_utf8_lossy(&status.stdout).into_owned();
-    assert!(text.contains("does not run"), "{text}");
+    assert!(text.contains("not running"), "{text}");
 }
 
 fn labels(region: &Region) -> Vec<String> {

@@ -62,7 +62,7 @@ strongroom audit status | jq -se 'all(.first > 1)'
 run
 grep -q '&lt;script>' report.html
 test $(grep -c '<script' report.html) = 0
-grep -q 'before the period does' report.html
+grep -q 'before the end of the period' report.html
 strongroom report archive --to 2020-01-01 --json > report.json
 for section in changes uses failed_logins; do holds $section '. == []'; done
 @ report.json

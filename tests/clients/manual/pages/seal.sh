@@ -74,7 +74,7 @@ key list | grep payroll
 new_token
 pkcs11-tool --module $MODULE --login --pin 1234 --keypairgen --key-type rsa:2048 --label seal
 run
-fails 'does not open this HSM' strongroom up
+fails 'cannot unseal this HSM' strongroom up
 run
 @ strongroom control
 run

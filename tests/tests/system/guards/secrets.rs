@@ -96,9 +96,9 @@ fn up_fails_and_names_the_gateway_if_that_does_not_start() {
     let address = region.variable("AWS_ENDPOINT_URL_KMS").trim_start_matches("http://");
     let squatter = TcpListener::bind(address).expect("the gateway's port");
     let output = region.strongroom("up").without("STRONGROOM_NO_KMS").fails();
-    has(&output, "the KMS API does not start");
+    has(&output, "the KMS API failed to start");
     has(&output, address);
-    assert!(!output.contains("the HSM does not start"), "{output}");
+    assert!(!output.contains("the HSM failed to start"), "{output}");
     region.make_key("meanwhile").ok();
     drop(squatter);
     has(&region.start(), "the KMS API listens");
