@@ -104,7 +104,7 @@ try:
         ran = add("again", token)
         assert ran.returncode == 1 and "wrong, used or expired" in ran.stderr, ran
     one, two, three = hosts
-    assert strongroom("host", "list", "--dir", os.path.join(DIR, "region")).count("answers") == 3
+    assert strongroom("host", "list", "--dir", os.path.join(DIR, "region")).count("responds") == 3
 
     api = client()
     made = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS)["Cluster"]["ClusterId"]

@@ -32,7 +32,7 @@ fn under_policy_owner_only_an_hsm_of_a_host_that_the_owner_has_enrolled_joins() 
 
     enrol(&region, &away, &owner, "Strongroom join key");
     let output = region.resize(2);
-    assert!(output.contains("let into the cluster"), "{output}");
+    assert!(output.contains("joined the cluster"), "{output}");
     region.wait_until_equal();
 }
 
@@ -69,7 +69,7 @@ fn under_policy_quorum_an_hsm_waits_for_enough_admins_who_mean_its_own_key() {
     assert_eq!(region.hsms()[1]["condition"], "waiting", "it serves nobody");
     approve("bob", fingerprint).ok();
     let output = region.resize(2);
-    assert!(output.contains("let into the cluster"), "{output}");
+    assert!(output.contains("joined the cluster"), "{output}");
     region.wait_until_equal();
 }
 

@@ -247,7 +247,7 @@ fn a_foreground_region_stays_while_its_hsms_are_upgraded() {
     region.strongroom("down").ok();
     let (mut child, output) = up_in_foreground(&region);
     region.strongroom("upgrade").ok();
-    let told = output.map_while(Result::ok).filter(|line| line.contains("has ended"));
+    let told = output.map_while(Result::ok).filter(|line| line.contains("exited"));
     assert_eq!(told.take(3).count(), 3, "each of the old processes");
     region.wait_until_equal();
     assert!(child.try_wait().expect("a child").is_none());
@@ -262,9 +262,9 @@ fn a_foreground_region_ends_when_it_is_told_to_and_tells_of_each_end() {
     region.strongroom("down").ok();
     let (mut child, mut output) = up_in_foreground(&region);
     kill_hard(region.process_of(1));
-    let told = output.by_ref().map_while(Result::ok).any(|line| line.contains("has ended"));
+    let told = output.by_ref().map_while(Result::ok).any(|line| line.contains("exited"));
     assert!(told, "the end of an HSM is told");
     program("kill").arg(child.id().to_string()).ok();
-    assert!(output.map_while(Result::ok).filter(|line| line.contains("has ended")).count() == 2);
+    assert!(output.map_while(Result::ok).filter(|line| line.contains("exited")).count() == 2);
     assert!(!child.wait().expect("its end").success(), "one was killed");
 }

@@ -20,7 +20,7 @@ key_pairs outside
 openssl req -x509 -key outside.pem -subj /CN=other -out other.crt
 fails 'not issued by this CA' strongroom attest verify evidence.pem --ca other.crt
 fails 'a different nonce' verify evidence.der --nonce 0011223344556677
-fails 'another key' verify evidence.pem --public-key outside.pub
+fails 'about a different key' verify evidence.pem --public-key outside.pub
 fails 'was changed' verify <(LC_ALL=C sed s/release/relaxed/ evidence.der)
 fails 'not certified' verify <(LC_ALL=C sed 's,/attestation,/attestatiom,' evidence.der)
 fails 'no evidence' verify customerCA.crt
