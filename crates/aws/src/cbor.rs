@@ -105,28 +105,22 @@ impl<'a> CborReader<'a> {
     }
 
     fn text(&mut self, length: Option<u64>) -> Result<String, String> {
+        if let Some(length) = length {
+            return self.chunk(length).map(str::to_owned);
+        }
         let mut text = String::new();
-        let mut add = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-            Ok(part) => {
-                text.push_str(part);
-                Ok(())
-            }
-            Err(_) => Err("a CBOR string is not valid UTF-8".to_owned()),
-        };
-        match length {
-            Some(length) => add(self.take(size(length)?)?)?,
-            None => {
-                while !self.at_break() {
-                    match self.head()? {
-                        ItemHeader { major: TEXT, argument: Some(length), .. } => {
-                            add(self.take(size(length)?)?)?;
-                        }
-                        _ => return Err("a chunk of a CBOR string is not a string".to_owned()),
-                    }
-                }
-            }
+        while !self.at_break() {
+            let ItemHeader { major: TEXT, argument: Some(length), .. } = self.head()? else {
+                return Err("a chunk of a CBOR string is not a string".to_owned());
+            };
+            text.push_str(self.chunk(length)?);
         }
         Ok(text)
+    }
+
+    fn chunk(&mut self, length: u64) -> Result<&'a str, String> {
+        let bytes = self.take(size(length)?)?;
+        std::str::from_utf8(bytes).map_err(|_| "a CBOR string is not valid UTF-8".to_owned())
     }
 
     fn list(&mut self, length: Option<u64>, depth: usize) -> Result<Document, String> {

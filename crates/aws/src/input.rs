@@ -3,6 +3,7 @@
 //! Each method fails with AWS's message for an invalid request. An absent member is `None`.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use base64::Engine as _;
@@ -64,15 +65,11 @@ impl<'a> Input<'a> {
 
     /// One of an enum's names.
     pub fn one_of(self, name: &str, names: &[&str]) -> Result<Option<&'a str>> {
-        let text = self.text(name)?;
-        match text {
-            Some(text) if !names.contains(&text) => Err(ApiError::invalid(format!(
-                "1 validation error detected: Value '{}' at '{}' failed to satisfy constraint: Member \
-                 must satisfy enum value set: [{}]",
-                shown(text),
-                camel(name),
-                names.join(", "),
-            ))),
+        match self.text(name)? {
+            Some(text) if !names.contains(&text) => {
+                let rule = format!("satisfy enum value set: [{}]", names.join(", "));
+                Err(violation(&format!("Value '{}'", shown(text)), name, &rule))
+            }
             text => Ok(text),
         }
     }
@@ -88,33 +85,22 @@ impl<'a> Input<'a> {
 
     /// A number between 1 and `max`.
     pub fn count(self, name: &str, max: i64) -> Result<Option<usize>> {
-        let number = match self.0.member(name) {
-            None => return Ok(None),
-            Some(Document::Integer(number)) => *number,
-            Some(_) => return Err(wrong_type(name, "a number")),
-        };
-        if (1..=max).contains(&number) {
-            return Ok(Some(number as usize));
-        }
-        let (bound, limit) = if number < 1 { ("greater", 1) } else { ("less", max) };
-        Err(ApiError::invalid(format!(
-            "1 validation error detected: Value '{number}' at '{}' failed to satisfy constraint: Member \
-             must have value {bound} than or equal to {limit}",
-            camel(name)
-        )))
+        Ok(self.number(name, 1..=max)?.map(|number| number as usize))
     }
 
     /// A whole number that is not negative.
     pub fn natural(self, name: &str) -> Result<Option<u64>> {
+        Ok(self.number(name, 0..=i64::MAX)?.map(i64::unsigned_abs))
+    }
+
+    fn number(self, name: &str, range: RangeInclusive<i64>) -> Result<Option<i64>> {
         match self.0.member(name) {
             None => Ok(None),
-            Some(Document::Integer(number)) => u64::try_from(*number).map(Some).map_err(|_| {
-                ApiError::invalid(format!(
-                    "1 validation error detected: Value '{number}' at '{}' failed to satisfy \
-                     constraint: Member must have value greater than or equal to 0",
-                    camel(name)
-                ))
-            }),
+            Some(Document::Integer(number)) if range.contains(number) => Ok(Some(*number)),
+            Some(Document::Integer(number)) => {
+                let rule = format!("have value {}", broken_bound(*number, range));
+                Err(violation(&format!("Value '{number}'"), name, &rule))
+            }
             Some(_) => Err(wrong_type(name, "a number")),
         }
     }
@@ -277,13 +263,14 @@ fn check_length(name: &str, length: usize, sizes: RangeInclusive<usize>) -> Resu
     if sizes.contains(&length) {
         return Ok(());
     }
-    let (bound, limit) =
-        if length < *sizes.start() { ("greater", sizes.start()) } else { ("less", sizes.end()) };
-    Err(ApiError::invalid(format!(
-        "1 validation error detected: Value at '{}' failed to satisfy constraint: Member must have \
-         length {bound} than or equal to {limit}",
-        camel(name)
-    )))
+    Err(violation("Value", name, &format!("have length {}", broken_bound(length, sizes))))
+}
+
+/// The bound that a value outside the range breaks, in AWS's words.
+fn broken_bound<T: PartialOrd + Display>(value: T, range: RangeInclusive<T>) -> String {
+    let (min, max) = range.into_inner();
+    let (bound, limit) = if value < min { ("greater", min) } else { ("less", max) };
+    format!("{bound} than or equal to {limit}")
 }
 
 fn check_tag_key(key: &str) -> Result<&str> {
@@ -306,18 +293,19 @@ fn text_of<'a>(item: &'a Document, name: &str) -> Result<&'a str> {
 
 /// The error for a required member that is absent.
 pub fn missing(name: &str) -> ApiError {
-    ApiError::invalid(format!(
-        "1 validation error detected: Value null at '{}' failed to satisfy constraint: Member must not \
-         be null",
-        camel(name)
-    ))
+    violation("Value null", name, "not be null")
 }
 
-fn no_match(value: &str, name: &str, pattern: &str) -> ApiError {
+/// The error for a member that does not match the model's pattern.
+pub fn no_match(value: &str, name: &str, pattern: &str) -> ApiError {
+    let rule = format!("satisfy regular expression pattern: {pattern}");
+    violation(&format!("Value '{}'", shown(value)), name, &rule)
+}
+
+/// AWS's error for a member that breaks a rule of the model.
+fn violation(value: &str, name: &str, rule: &str) -> ApiError {
     ApiError::invalid(format!(
-        "1 validation error detected: Value '{}' at '{}' failed to satisfy constraint: Member must \
-         satisfy regular expression pattern: {pattern}",
-        shown(value),
+        "1 validation error detected: {value} at '{}' failed to satisfy constraint: Member must {rule}",
         camel(name)
     ))
 }

@@ -35,6 +35,18 @@ impl PageTokenCodec<'_> {
         bool::from(self.mac(place).ct_eq(mac)).then(|| place.to_owned())
     }
 
+    /// Cuts a list down to `size` items. If it had more, returns a token with the place of the page's last item.
+    pub fn cut<T>(
+        &self,
+        items: &mut Vec<T>,
+        size: usize,
+        place: impl Fn(&T) -> String,
+    ) -> Option<String> {
+        let more = items.len() > size;
+        items.truncate(size);
+        items.last().filter(|_| more).map(|last| self.seal(&place(last)))
+    }
+
     fn mac(&self, place: &str) -> Vec<u8> {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.key);
         let mut context = hmac::Context::with_key(&key);
