@@ -18,57 +18,46 @@ pub(crate) struct AcceptedChange {
 pub(crate) fn run(context: &RequestContext<'_>, form: &Form) -> Result<AcceptedChange> {
     let operation = form.text("operation");
     let (cluster, hsm, backup) = (form.text("cluster"), form.text("hsm"), form.text("backup"));
-    let call = |input| context.call::<Value>(Service::CloudHsm, operation, &input);
-    let (notice, next) = match operation {
+    let (input, notice) = match operation {
         "CreateCluster" => {
-            let made = call(new_cluster(form)?)?;
-            let id = made["Cluster"]["ClusterId"].as_str().unwrap_or_default();
-            match backup {
-                "" => (None, Some(format!("/clusters/{id}/setup"))),
-                _ => (
-                    Some("Cluster created. Its first HSM restores the backup."),
-                    Some(format!("/clusters/{id}")),
-                ),
-            }
+            let restoring = "Cluster created. Its first HSM restores the backup.";
+            (new_cluster(form)?, (!backup.is_empty()).then_some(restoring))
         }
         "CreateHsm" => {
-            call(json!({ "ClusterId": cluster, "AvailabilityZone": form.text("zone") }))?;
-            (None, None)
+            (json!({ "ClusterId": cluster, "AvailabilityZone": form.text("zone") }), None)
         }
         "InitializeCluster" => {
-            call(
-                json!({ "ClusterId": cluster, "SignedCert": form.text("signed"), "TrustAnchor": form.text("anchor") }),
-            )?;
-            (None, None)
+            let (signed, anchor) = (form.text("signed"), form.text("anchor"));
+            (json!({ "ClusterId": cluster, "SignedCert": signed, "TrustAnchor": anchor }), None)
         }
-        "CreateBackup" => {
-            call(json!({ "ClusterId": cluster }))?;
-            (Some("Backup started."), None)
-        }
-        "CopyBackupToRegion" => {
-            call(json!({ "BackupId": backup, "DestinationRegion": form.text("region") }))?;
-            (Some("Copy started. The other region lists it under a new id."), None)
-        }
-        "RestoreBackup" => {
-            call(json!({ "BackupId": backup }))?;
-            (Some("Deletion cancelled."), None)
-        }
+        "CreateBackup" => (json!({ "ClusterId": cluster }), Some("Backup started.")),
+        "CopyBackupToRegion" => (
+            json!({ "BackupId": backup, "DestinationRegion": form.text("region") }),
+            Some("Copy started. The other region lists it under a new id."),
+        ),
+        "RestoreBackup" => (json!({ "BackupId": backup }), Some("Deletion cancelled.")),
         "DeleteBackup" => {
             confirm(form, backup)?;
-            call(json!({ "BackupId": backup }))?;
-            (None, None)
+            (json!({ "BackupId": backup }), None)
         }
         "DeleteHsm" => {
             confirm(form, hsm)?;
-            call(json!({ "ClusterId": cluster, "HsmId": hsm }))?;
-            (Some("Deletion started."), Some(format!("/clusters/{cluster}")))
+            (json!({ "ClusterId": cluster, "HsmId": hsm }), Some("Deletion started."))
         }
         "DeleteCluster" => {
             confirm(form, context.cluster(cluster)?.name())?;
-            call(json!({ "ClusterId": cluster }))?;
-            (Some("Deletion started."), Some("/clusters".to_owned()))
+            (json!({ "ClusterId": cluster }), Some("Deletion started."))
         }
         _ => return Err(PageError::invalid("Unknown form. Reload the page.")),
+    };
+    let output: Value = context.call(Service::CloudHsm, operation, &input)?;
+    let created = output["Cluster"]["ClusterId"].as_str().unwrap_or_default();
+    let next = match operation {
+        "CreateCluster" if backup.is_empty() => Some(format!("/clusters/{created}/setup")),
+        "CreateCluster" => Some(format!("/clusters/{created}")),
+        "DeleteHsm" => Some(format!("/clusters/{cluster}")),
+        "DeleteCluster" => Some("/clusters".to_owned()),
+        _ => None,
     };
     Ok(AcceptedChange { notice, next })
 }

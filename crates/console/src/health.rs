@@ -119,19 +119,15 @@ impl ClusterView {
             headline: headline.to_owned(),
             detail: detail.to_owned(),
         };
+        let warning =
+            |headline: &str, detail: &str| summary(StatusLevel::Warning, headline, detail);
         if self.nodes.iter().all(|node| node.is_joining() && node.member.is_none()) {
-            return summary(
-                StatusLevel::Neutral,
-                "No HSM runs yet",
-                "Programs can use this cluster once it has an HSM.",
-            );
+            let detail = "Programs can use this cluster once it has an HSM.";
+            return summary(StatusLevel::Neutral, "No HSM runs yet", detail);
         }
         if serving == 0 {
-            return summary(
-                StatusLevel::Bad,
-                "No HSM is available",
-                "The control plane cannot reach any HSM that can use keys.",
-            );
+            let detail = "The control plane cannot reach any HSM that can use keys.";
+            return summary(StatusLevel::Bad, "No HSM is available", detail);
         }
         if votes < needed {
             let detail = format!(
@@ -140,20 +136,17 @@ impl ClusterView {
             return summary(StatusLevel::Bad, "Changes have stopped", &detail);
         }
         if !self.nodes.iter().any(NodeView::leads) {
-            return summary(
-                StatusLevel::Warning,
+            return warning(
                 "Changes are waiting for a leader",
                 "The HSMs are electing a leader. Existing keys still work.",
             );
         }
         match (votes - needed).min(serving - 1) {
-            0 if serving == 1 => summary(
-                StatusLevel::Warning,
+            0 if serving == 1 => warning(
                 "Everything stops if one HSM fails",
                 "Only one HSM serves the keys. Run three to survive a failure.",
             ),
-            0 => summary(
-                StatusLevel::Warning,
+            0 => warning(
                 "Changes stop if one more HSM fails",
                 &format!("{vote_count} Existing keys would still work."),
             ),
@@ -168,15 +161,10 @@ impl ClusterView {
                     matches!(node.condition().0, StatusLevel::Bad | StatusLevel::Warning)
                 }) {
                     0 if self.problems().any(|problem| problem.severity() > Severity::Notice) => {
-                        summary(
-                            StatusLevel::Warning,
-                            "Check the warnings",
-                            &format!("{margin}. {vote_count}"),
-                        )
+                        warning("Check the warnings", &format!("{margin}. {vote_count}"))
                     }
                     0 => summary(StatusLevel::Good, &format!("Healthy: {margin}"), &vote_count),
-                    unhealthy => summary(
-                        StatusLevel::Warning,
+                    unhealthy => warning(
                         &format!("Check {}", counted(unhealthy as u64, "HSM")),
                         &format!("Another {margin}. {vote_count}"),
                     ),

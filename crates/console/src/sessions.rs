@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use strongroom_aws::error::{ApiError, ErrorCode};
+use strongroom_aws::error::ApiError;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
@@ -111,12 +111,8 @@ pub(crate) struct SessionToken(Zeroizing<String>);
 impl SessionToken {
     fn new() -> Result<Self, ApiError> {
         let mut bytes = Zeroizing::new([0; 16]);
-        aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| {
-            ApiError::new(
-                ErrorCode::InternalFailure,
-                "The system's random number generator failed.",
-            )
-        })?;
+        aws_lc_rs::rand::fill(&mut *bytes)
+            .map_err(|_| ApiError::internal("The system's random number generator failed."))?;
         Ok(Self(strongroom_files::hex(&*bytes).into()))
     }
 
