@@ -33,18 +33,12 @@ pub(crate) fn document(error: &ApiError, protocol: Protocol) -> Document {
 impl From<DatabaseError> for ApiError {
     fn from(error: DatabaseError) -> Self {
         tracing::error!("state database error: {error}");
-        Self::new(
-            ErrorCode::InternalFailure,
-            "The region's state database is unavailable. See the control plane's log.",
-        )
+        Self::internal("The region's state database is unavailable. See the control plane's log.")
     }
 }
 
 /// Logs why the history failed, and tells the caller only that it did.
 pub(crate) fn of_history(error: rusqlite::Error) -> ApiError {
     tracing::error!("history database error: {error}");
-    ApiError::new(
-        ErrorCode::InternalFailure,
-        "The region's history database is unavailable. See the control plane's log.",
-    )
+    ApiError::internal("The region's history database is unavailable. See the control plane's log.")
 }

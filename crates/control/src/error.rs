@@ -56,9 +56,6 @@ impl Error {
 impl From<Error> for crate::api_error::ApiError {
     fn from(error: Error) -> Self {
         tracing::error!("{error}");
-        Self::new(
-            crate::api_error::ErrorCode::InternalFailure,
-            "Internal error in the control plane. See its log.",
-        )
+        Self::internal("Internal error in the control plane. See its log.")
     }
 }

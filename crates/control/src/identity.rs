@@ -42,14 +42,12 @@ impl HardwareIdentity {
         let region_root = root(folder, "region-root", ROOT_NAME)?;
         let manufacturer_root = root(folder, "manufacturer-root", MANUFACTURER_NAME)?;
         let key = key(&folder.join("hardware.key"), &folder.join("hardware-region.crt"))?;
-        let region_hardware = kept(&folder.join("hardware-region.crt"), || {
-            let signed = ca(HARDWARE_NAME, Some(0)).signed_by(&key, &region_root);
-            Ok(signed.map_err(making)?.pem())
-        })?;
-        let manufacturer_hardware = kept(&folder.join("hardware-manufacturer.crt"), || {
-            let signed = ca(HARDWARE_NAME, Some(0)).signed_by(&key, &manufacturer_root);
-            Ok(signed.map_err(making)?.pem())
-        })?;
+        let certificate = |file: &str, root: &Issuer<'static, KeyPair>| {
+            let sign = || ca(HARDWARE_NAME, Some(0)).signed_by(&key, root).map_err(making);
+            kept(&folder.join(file), || Ok(sign()?.pem()))
+        };
+        let region_hardware = certificate("hardware-region.crt", &region_root)?;
+        let manufacturer_hardware = certificate("hardware-manufacturer.crt", &manufacturer_root)?;
         let hardware = Issuer::new(ca(HARDWARE_NAME, Some(0)), key);
         Ok(Self { hardware, region_hardware, manufacturer_hardware })
     }

@@ -24,6 +24,11 @@ pub(crate) fn is_hex_id(id: &str, prefix: &str) -> bool {
     })
 }
 
+/// Twelve digits.
+pub(crate) fn is_account(id: &str) -> bool {
+    id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// `[a-z]{2}(-gov)?-(east|west|north|south|central){1,2}-\d`
 pub(crate) fn is_region(name: &str) -> bool {
     let Some((country, rest)) = name.split_at_checked(2) else { return false };
@@ -75,8 +80,7 @@ pub(crate) fn backup_id(text: &str) -> Option<&str> {
             else {
                 return None;
             };
-            let digits = account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit());
-            if !digits || !is_region(region) {
+            if !is_account(account) || !is_region(region) {
                 return None;
             }
             id

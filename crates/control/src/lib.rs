@@ -18,9 +18,12 @@
 //! - `metrics`: the HSMs' metrics and their export.
 //! - `trail`: an event for each call, and the files that events are delivered in.
 //! - `identity`, [`csr`]: the region's hardware certificates, and a cluster's signing request.
-//! - `ids`, `error`, `api_error`, `stop_points`: used by all.
+//! - `ids`, `error`, `api_error`, `named_enum`, `stop_points`: used by all.
 
 #![forbid(unsafe_code)]
+
+#[macro_use]
+mod named_enum;
 
 mod access;
 mod api;

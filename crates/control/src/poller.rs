@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::history::{HistoryDatabase, LogCursor, LogRecord, TrailEvent};
 use crate::lock;
 use crate::metrics::{LatestReadings, MinuteStatistics, OtlpExporter};
-use crate::observer::{HsmReadings, LogPage};
+use crate::observer::HsmReadings;
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
@@ -197,17 +197,21 @@ impl HsmPoller {
         let known =
             self.history.read(|db| LogCursor::find(db, cluster_id, hsm_id)).map_err(failed)?;
         let mut cursor = known.clone().unwrap_or_default();
-        let report = self.provisioner.hear(cluster_id, hsm_id, cursor.next);
+        let report_from = |next: u64| {
+            let report = self.provisioner.hear(cluster_id, hsm_id, next);
+            report.map_err(|failure| failure.words().to_owned())
+        };
+        let report = report_from(cursor.next);
         let readings = report.as_ref().ok().map(|report| &report.readings);
         self.measure(account, (cluster_id, hsm_id), readings).map_err(failed)?;
-        let mut page = report.map_err(|failure| failure.words().to_owned())?.log;
+        let mut page = report?.log;
         loop {
             if page.chain_id != cursor.chain {
                 // A new chain is read from its beginning.
                 let is_from_beginning = cursor.next == 0;
                 cursor = LogCursor { chain: page.chain_id.clone(), next: 0 };
                 if !is_from_beginning {
-                    page = self.next_page(cluster_id, hsm_id, &cursor)?;
+                    page = report_from(cursor.next)?.log;
                     continue;
                 }
             }
@@ -234,18 +238,8 @@ impl HsmPoller {
             if is_last {
                 return Ok(());
             }
-            page = self.next_page(cluster_id, hsm_id, &cursor)?;
+            page = report_from(cursor.next)?.log;
         }
-    }
-
-    fn next_page(
-        &self,
-        cluster_id: &str,
-        hsm_id: &str,
-        cursor: &LogCursor,
-    ) -> Result<LogPage, String> {
-        let report = self.provisioner.hear(cluster_id, hsm_id, cursor.next);
-        report.map(|report| report.log).map_err(|failure| failure.words().to_owned())
     }
 }
 

@@ -63,13 +63,11 @@ fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(
         }
         let item = number.checked_sub(1).and_then(|at| items.get_mut(at));
         let item = item.ok_or("list indexes must count up from 1")?;
-        return match rest {
-            Some(rest) => put(item, rest, value, depth + 1),
-            None => {
-                *item = Document::Text(value);
-                Ok(())
-            }
-        };
+        match rest {
+            Some(rest) => put(item, rest, value, depth + 1)?,
+            None => *item = Document::Text(value),
+        }
+        return Ok(());
     }
     let Document::Map(members) = into else {
         return Err("a parameter is used both as a structure and as another type".to_owned());
@@ -79,12 +77,10 @@ fn put(into: &mut Document, name: &str, value: String, depth: usize) -> Result<(
         members.len() - 1
     });
     match rest {
-        Some(rest) => put(&mut members[at].1, rest, value, depth + 1),
-        None => {
-            members[at].1 = typed(first, value)?;
-            Ok(())
-        }
+        Some(rest) => put(&mut members[at].1, rest, value, depth + 1)?,
+        None => members[at].1 = typed(first, value)?,
     }
+    Ok(())
 }
 
 fn typed(name: &str, value: String) -> Result<Document, String> {
@@ -142,19 +138,14 @@ fn namespace(action: &str) -> &'static str {
 }
 
 fn write(name: &str, document: &Document, out: &mut String) {
-    let _ = match document {
-        Document::Null => Ok(()),
-        Document::Bool(is) => write!(out, "{is}"),
-        Document::Integer(number) => write!(out, "{number}"),
-        Document::Float(number) => write!(out, "{number}"),
-        Document::Text(text) => write!(out, "{}", xml::escaped(text)),
-        Document::Time(ms) => write!(out, "{}", strongroom_audit::show::time(*ms)),
-        Document::List(items) => {
-            for item in items {
-                element("member", item, out);
-            }
-            Ok(())
-        }
+    match document {
+        Document::Null => {}
+        Document::Bool(is) => *out += &is.to_string(),
+        Document::Integer(number) => *out += &number.to_string(),
+        Document::Float(number) => *out += &number.to_string(),
+        Document::Text(text) => *out += &xml::escaped(text),
+        Document::Time(ms) => *out += &strongroom_audit::show::time(*ms),
+        Document::List(items) => items.iter().for_each(|item| element("member", item, out)),
         Document::Map(members) if name == MAP => {
             for (key, value) in members {
                 out.push_str("<entry>");
@@ -162,13 +153,9 @@ fn write(name: &str, document: &Document, out: &mut String) {
                 element("value", value, out);
                 out.push_str("</entry>");
             }
-            Ok(())
         }
-        Document::Map(members) => {
-            members.iter().for_each(|(name, member)| element(name, member, out));
-            Ok(())
-        }
-    };
+        Document::Map(members) => members.iter().for_each(|(name, item)| element(name, item, out)),
+    }
 }
 
 fn element(name: &str, document: &Document, out: &mut String) {

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::str::FromStr;
 
 use serde::Deserialize;
 use strongroom_aws::s3::BucketSettings;
@@ -179,10 +178,10 @@ impl Ipv4Range {
     }
 }
 
-impl FromStr for Ipv4Range {
-    type Err = String;
+impl TryFrom<String> for Ipv4Range {
+    type Error = String;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, String> {
         let bad =
             || format!("invalid IPv4 range `{text}`: expected a /16 to /28 such as 10.0.1.0/24");
         let (address, prefix) = text.split_once('/').ok_or_else(bad)?;
@@ -193,14 +192,6 @@ impl FromStr for Ipv4Range {
         }
         let (first, bits) = (u32::from(address), 32 - prefix);
         if first & ((1 << bits) - 1) == 0 { Ok(Self { first, bits }) } else { Err(bad()) }
-    }
-}
-
-impl TryFrom<String> for Ipv4Range {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
     }
 }
 
@@ -284,6 +275,11 @@ pub fn check_region_file(path: &Path) -> Result<Vec<String>, Error> {
     RegionFile::read(path).map(|file| file.ignored)
 }
 
+/// Returns the formatted problem unless the condition holds.
+macro_rules! ensure {
+    ($holds:expr, $($problem:tt)+) => { if !$holds { return Err(format!($($problem)+)); } };
+}
+
 impl RegionFile {
     /// Reads and checks the file.
     ///
@@ -314,11 +310,11 @@ impl RegionFile {
     }
 
     fn check(&self) -> Result<(), String> {
-        let must = |holds: bool, problem: String| if holds { Ok(()) } else { Err(problem) };
-        must(
+        ensure!(
             ids::is_region(&self.region),
-            format!("`{}` is not a region name such as sr-central-1", self.region),
-        )?;
+            "`{}` is not a region name such as sr-central-1",
+            self.region
+        );
         self.console.check().map_err(|problem| format!("console: {problem}"))?;
         let mut seen = BTreeSet::new();
         let mut once = |id: &str| match seen.insert(id.to_owned()) {
@@ -326,72 +322,61 @@ impl RegionFile {
             false => Err(format!("{id} appears twice")),
         };
         for account in &self.accounts {
-            let is_account =
-                account.id.len() == 12 && account.id.bytes().all(|b| b.is_ascii_digit());
-            must(is_account, format!("account `{}` must have 12 digits", account.id))?;
+            ensure!(ids::is_account(&account.id), "account `{}` must have 12 digits", account.id);
             once(&account.id)?;
             for key in &account.access_keys {
                 let sound = (16..=128).contains(&key.id.len())
                     && key.id.bytes().all(|byte| byte.is_ascii_alphanumeric());
-                must(
+                ensure!(
                     sound,
-                    format!(
-                        "`{}` is not an access key id: expected 16 to 128 letters and digits",
-                        key.id
-                    ),
-                )?;
+                    "`{}` is not an access key id: expected 16 to 128 letters and digits",
+                    key.id
+                );
                 let long = key.secret.bytes().len() >= SECRET_CHARS_MIN;
-                must(
+                ensure!(
                     long,
-                    format!(
-                        "the secret of {} is too short: expected at least {SECRET_CHARS_MIN} characters",
-                        key.id
-                    ),
-                )?;
+                    "the secret of {} is too short: expected at least {SECRET_CHARS_MIN} characters",
+                    key.id
+                );
                 once(&key.id)?;
             }
             for vpc in &account.vpcs {
-                let hex = |id: &str, kind| ids::is_hex_id(id, kind);
-                must(
-                    hex(&vpc.id, "vpc-"),
-                    format!("`{}` is not a VPC id such as vpc-0123abcd", vpc.id),
-                )?;
+                let is_vpc = ids::is_hex_id(&vpc.id, "vpc-");
+                ensure!(is_vpc, "`{}` is not a VPC id such as vpc-0123abcd", vpc.id);
                 once(&vpc.id)?;
                 for subnet in &vpc.subnets {
-                    must(
-                        hex(&subnet.id, "subnet-"),
-                        format!("`{}` is not a subnet id such as subnet-0123abcd", subnet.id),
-                    )?;
+                    let is_subnet = ids::is_hex_id(&subnet.id, "subnet-");
+                    ensure!(
+                        is_subnet,
+                        "`{}` is not a subnet id such as subnet-0123abcd",
+                        subnet.id
+                    );
                     once(&subnet.id)?;
                     let is_ours = ids::is_zone(&subnet.zone)
                         && subnet.zone[..subnet.zone.len() - 1] == self.region;
-                    must(is_ours, format!("`{}` is not a zone of {}", subnet.zone, self.region))?;
+                    ensure!(is_ours, "`{}` is not a zone of {}", subnet.zone, self.region);
                 }
             }
         }
-        for hsm_type in &self.hsm_types {
-            must(
-                ids::is_hsm_type(&hsm_type.name),
-                format!("`{}` is not an HSM type such as hsm2m.medium", hsm_type.name),
-            )?;
-            must(
-                !hsm_type.modes.is_empty(),
-                format!("the HSM type {} has no mode: list at least one in `modes`", hsm_type.name),
-            )?;
-            once(&hsm_type.name)?;
+        for HsmType { name, modes, .. } in &self.hsm_types {
+            ensure!(ids::is_hsm_type(name), "`{name}` is not an HSM type such as hsm2m.medium");
+            ensure!(
+                !modes.is_empty(),
+                "the HSM type {name} has no mode: list at least one in `modes`"
+            );
+            once(name)?;
         }
-        must(
+        ensure!(
             self.hosts.len() < 2 && self.hosts.iter().all(|host| host.name == THIS_HOST),
-            format!(
-                "`hosts` may list only this machine, `{THIS_HOST}`; `strongroom host add` enrols others"
-            ),
-        )?;
-        must(self.host_lost_seconds > 0, "`host_lost_seconds` must be at least 1".to_owned())?;
+            "`hosts` may list only this machine, `{THIS_HOST}`; `strongroom host add` enrols others"
+        );
+        ensure!(self.host_lost_seconds > 0, "`host_lost_seconds` must be at least 1");
         self.backups.as_ref().map_or(Ok(()), |backups| backups.check(&self.region))?;
-        must(
+        ensure!(
             self.rate.per_second > 0 && self.rate.burst > 0,
-            "`per_second` and `burst` in `rate` must be at least 1".to_owned(),
-        )
+            "`per_second` and `burst` in `rate` must be at least 1"
+        );
+        Ok(())
     }
 
     /// An access key and its account.
@@ -472,7 +457,7 @@ mod tests {
 
     #[test]
     fn an_hsm_gets_neither_a_subnets_first_four_addresses_nor_its_last() {
-        let range: Ipv4Range = "10.0.1.0/28".parse().unwrap();
+        let range = Ipv4Range::try_from("10.0.1.0/28".to_owned()).unwrap();
         let usable: Vec<_> = range.usable().collect();
         assert_eq!(usable.first(), Some(&Ipv4Addr::new(10, 0, 1, 4)));
         assert_eq!(usable.last(), Some(&Ipv4Addr::new(10, 0, 1, 14)));

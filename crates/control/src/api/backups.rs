@@ -1,15 +1,15 @@
 //! The backup operations: describe, create, modify, delete, undelete, copy and share.
 
 use strongroom_aws::document::{Document, DocumentBuilder};
-use strongroom_aws::input::{Input, TAGS_MAX, missing};
+use strongroom_aws::input::{TAGS_MAX, missing};
 
 use super::page::PageRequest;
-use super::{Api, ApiCall, Result, clusters, output, resource_policy, shown};
+use super::{Api, CallContext, Result, clusters, output, resource_policy, shown};
 use crate::api_error::ApiError;
 use crate::ids;
 use crate::state::{
     self, Backup, BackupRange, BackupState, Cluster, ClusterState, Hsm, PendingCopy,
-    PendingRestore, Transaction, tags,
+    PendingRestore, Task, TaskKind, Transaction, tags,
 };
 
 const ID_PATTERN: &str = "backup-[2-7a-zA-Z]{11,16}";
@@ -26,25 +26,19 @@ pub(super) fn not_found(id: &str) -> ApiError {
 }
 
 /// A backup of the caller's account. Another account's looks like a missing one.
-pub(super) fn of_account(state: &Transaction<'_>, call: &ApiCall<'_>, id: &str) -> Result<Backup> {
-    let found = Backup::find(state, id)?;
-    found.filter(|backup| backup.account == call.caller.account).ok_or_else(|| not_found(id))
+pub(super) fn of_account(context: CallContext<'_>, id: &str) -> Result<Backup> {
+    let found = Backup::find(context.state, id)?;
+    found.filter(|backup| backup.account == context.account()).ok_or_else(|| not_found(id))
 }
 
 /// The backup to restore: the caller's own, or a shared one named by its ARN.
-pub(super) fn to_restore(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    named: &str,
-) -> Result<Backup> {
+pub(super) fn to_restore(context: CallContext<'_>, named: &str) -> Result<Backup> {
     let id = ids::backup_id(named).unwrap_or_default();
-    let found = Backup::find(state, id)?.filter(|backup| {
-        let is_own = backup.account == call.caller.account;
-        let is_named = named == id || named == arn(api, backup);
-        is_named
-            && (is_own
-                || named != id && resource_policy::allows(backup, call.caller, "CreateCluster"))
+    let found = Backup::find(context.state, id)?.filter(|backup| {
+        let is_own = backup.account == context.account();
+        let is_named = named == id || named == arn(context.api, backup);
+        let is_shared = || resource_policy::allows(backup, context.call.caller, "CreateCluster");
+        is_named && (is_own || named != id && is_shared())
     });
     let backup = found.ok_or_else(|| not_found(named))?;
     ready(&backup)?;
@@ -52,13 +46,11 @@ pub(super) fn to_restore(
 }
 
 fn ready(backup: &Backup) -> Result<()> {
-    if backup.state == BackupState::Ready {
-        return Ok(());
+    if backup.state != BackupState::Ready {
+        let (id, state) = (&backup.id, backup.state.name());
+        bail!("The backup {id} is {state}; this operation needs a READY backup.");
     }
-    let (id, state) = (&backup.id, backup.state.name());
-    Err(ApiError::invalid(format!(
-        "The backup {id} is {state}; this operation needs a READY backup."
-    )))
+    Ok(())
 }
 
 fn arn(api: &Api, backup: &Backup) -> String {
@@ -66,10 +58,10 @@ fn arn(api: &Api, backup: &Backup) -> String {
 }
 
 /// `Backup`.
-fn shape(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document> {
+fn shape(context: CallContext<'_>, backup: &Backup) -> Result<Document> {
     let mut members = DocumentBuilder::default()
         .text("BackupId", backup.id.as_str())
-        .text("BackupArn", arn(api, backup))
+        .text("BackupArn", arn(context.api, backup))
         .text("BackupState", backup.state.name())
         .text("ClusterId", backup.cluster_id.as_str())
         .with("CreateTimestamp", Document::Time(backup.created_ms));
@@ -80,29 +72,23 @@ fn shape(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document
             .text("SourceBackup", source.backup_id.as_str())
             .text("SourceCluster", backup.cluster_id.as_str());
     }
-    members = members.with("NeverExpires", Document::Bool(backup.never_expires));
-    if let Some(delete_ms) = backup.delete_ms {
-        members = members.with("DeleteTimestamp", Document::Time(delete_ms));
-    }
     Ok(members
-        .with("TagList", output::tag_list(&tags::of(state, &backup.id)?))
+        .with("NeverExpires", Document::Bool(backup.never_expires))
+        .with_if("DeleteTimestamp", backup.delete_ms.map(Document::Time))
+        .with("TagList", output::tag_list(&tags::of(context.state, &backup.id)?))
         .text("HsmType", backup.hsm_type.as_str())
         .text("Mode", backup.mode.as_str())
         .done())
 }
 
-fn reply(api: &Api, state: &Transaction<'_>, backup: &Backup) -> Result<Document> {
-    Ok(DocumentBuilder::default().with("Backup", shape(api, state, backup)?).done())
+fn reply(context: CallContext<'_>, backup: &Backup) -> Result<Document> {
+    Ok(DocumentBuilder::default().with("Backup", shape(context, backup)?).done())
 }
 
 /// DescribeBackups.
-pub(super) fn describe(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let page = PageRequest::of(&api.state, call, input, PAGE_MAX)?;
+pub(super) fn describe(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { state, call, input, .. } = context;
+    let page = PageRequest::of(context, PAGE_MAX)?;
     let known = ["backupIds", "sourceBackupIds", "clusterIds", "states", "neverExpires"];
     let filters = input.filters(&known)?;
     for (field, values) in &filters {
@@ -112,10 +98,7 @@ pub(super) fn describe(
             _ => true,
         };
         if let Some(value) = values.iter().find(|value| !sound(value)) {
-            let value = shown(value);
-            return Err(ApiError::invalid(format!(
-                "Invalid value '{value}' for the filter {field}."
-            )));
+            bail!("Invalid value '{}' for the filter {field}.", shown(value));
         }
     }
     let others = input.truth("Shared")?.unwrap_or(false);
@@ -123,7 +106,7 @@ pub(super) fn describe(
     let ascending = input.truth("SortAscending")?.unwrap_or(false);
     let fits = |backup: &Backup| {
         let is_shared = || {
-            backup.account != call.caller.account
+            backup.account != context.account()
                 && resource_policy::allows(backup, call.caller, "DescribeBackups")
         };
         (!others || is_shared())
@@ -139,7 +122,7 @@ pub(super) fn describe(
     let turn = |ms: u64| if ascending { ms } else { u64::MAX - ms };
     let after = page.after.as_ref().and_then(|name| name.split_at_checked(20));
     let range = BackupRange {
-        account: (!others).then_some(&call.caller.account),
+        account: (!others).then_some(context.account()),
         id: only("backupIds", "backup-"),
         cluster_id: only("clusterIds", "cluster-"),
         ascending,
@@ -147,8 +130,9 @@ pub(super) fn describe(
         count: page.size + 1,
     };
     let name = |backup: &Backup| format!("{:020}{}", turn(backup.created_ms), backup.id);
-    let (backups, out) = page.end(fitting(state, range, fits)?, name, DocumentBuilder::default());
-    let backups = backups.iter().map(|backup| shape(api, state, backup));
+    let mut backups = fitting(state, range, fits)?;
+    let out = page.end(&mut backups, name);
+    let backups = backups.iter().map(|backup| shape(context, backup));
     Ok(out.with("Backups", Document::List(backups.collect::<Result<_>>()?)).done())
 }
 
@@ -184,33 +168,29 @@ fn passes(backup: &Backup, field: &str, values: &[&str]) -> bool {
     values.contains(&value)
 }
 
-fn named(state: &Transaction<'_>, call: &ApiCall<'_>, input: Input<'_>) -> Result<Backup> {
-    let id = input.must_match("BackupId", ID_PATTERN, |id| ids::is_base32_id(id, "backup-"))?;
-    of_account(state, call, id)
+fn named(context: CallContext<'_>) -> Result<Backup> {
+    let is_id = |id: &str| ids::is_base32_id(id, "backup-");
+    of_account(context, context.input.must_match("BackupId", ID_PATTERN, is_id)?)
 }
 
 /// CreateBackup: AWS has no such operation.
-pub(super) fn create(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let cluster = clusters::named(state, call, input)?;
+pub(super) fn create(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, state, call, .. } = context;
+    let cluster = clusters::named(context)?;
     if api.store.is_none() {
-        return Err(ApiError::invalid(
-            "Backups are disabled in this region. To enable them, add `backups` to the region file.",
-        ));
+        bail!(
+            "Backups are disabled in this region. To enable them, add `backups` to the region file."
+        );
     }
     if cluster.state != ClusterState::Active || Hsm::of_cluster(state, &cluster.id)?.is_empty() {
-        return Err(ApiError::invalid(format!(
+        bail!(
             "The cluster {} is {} or has no HSM; only an ACTIVE cluster with an HSM can be backed up.",
             cluster.id,
             cluster.state.name()
-        )));
+        );
     }
     let backup = schedule(state, &cluster, call.now_ms)?;
-    reply(api, state, &backup)
+    reply(context, &backup)
 }
 
 /// Schedules a backup ahead of the cluster's later tasks, or returns the one already under way.
@@ -219,10 +199,8 @@ pub(crate) fn schedule(
     cluster: &Cluster,
     now_ms: u64,
 ) -> std::result::Result<Backup, crate::error::Error> {
-    use crate::state::{Task, TaskKind};
-    let under_way = Backup::of_cluster(state, &cluster.id)?;
-    let mut under_way = under_way.into_iter();
-    if let Some(backup) = under_way.find(|backup| backup.state == BackupState::CreateInProgress) {
+    let mut backups = Backup::of_cluster(state, &cluster.id)?.into_iter();
+    if let Some(backup) = backups.find(|backup| backup.state == BackupState::CreateInProgress) {
         return Ok(backup);
     }
     let backup = Backup {
@@ -231,15 +209,10 @@ pub(crate) fn schedule(
         cluster_id: cluster.id.clone(),
         state: BackupState::CreateInProgress,
         created_ms: now_ms,
-        never_expires: false,
         retention_days: cluster.retention_days,
         hsm_type: cluster.hsm_type.clone(),
         mode: cluster.mode.clone(),
-        cluster_certificate: String::new(),
-        trust_anchor: String::new(),
-        delete_ms: None,
-        source: None,
-        policy: None,
+        ..Backup::default()
     };
     backup.put(state)?;
     Task::add(state, &cluster.id, TaskKind::BackUp, None, None)?;
@@ -247,21 +220,17 @@ pub(crate) fn schedule(
 }
 
 /// CopyBackupToRegion.
-pub(super) fn copy(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn copy(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, state, call, input } = context;
     let pattern = r"[a-z]{2}(-(gov))?-(east|west|north|south|central){1,2}-\d";
     let region = input.must_match("DestinationRegion", pattern, ids::is_region)?;
     let given = input.tags("TagList")?;
-    let backup = named(state, call, input)?;
+    let backup = named(context)?;
     ready(&backup)?;
     let settings = api.file.backups.as_ref();
     let known = settings.is_some_and(|known| known.regions.iter().any(|it| it.name == region));
     if !known {
-        return Err(ApiError::invalid(format!("This region cannot copy backups to {region}.")));
+        bail!("This region cannot copy backups to {region}.");
     }
     // "If you don't specify tags, the service copies tags from the source backup to the destination."
     let tags = match given {
@@ -279,41 +248,29 @@ pub(super) fn copy(
 }
 
 /// DeleteBackup.
-pub(super) fn delete(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut backup = named(state, call, input)?;
+pub(super) fn delete(context: CallContext<'_>) -> Result<Document> {
+    let mut backup = named(context)?;
     ready(&backup)?;
-    if PendingRestore::needs(state, &backup.id)? {
-        return Err(ApiError::invalid(format!(
+    if PendingRestore::needs(context.state, &backup.id)? {
+        bail!(
             "A cluster is waiting to restore the backup {}. Create its first HSM before you delete the \
              backup, or delete the cluster.",
             backup.id
-        )));
+        );
     }
     backup.state = BackupState::PendingDeletion;
-    backup.delete_ms = Some(call.now_ms + DELETION_MS);
-    backup.put(state)?;
-    reply(api, state, &backup)
+    backup.delete_ms = Some(context.call.now_ms + DELETION_MS);
+    backup.put(context.state)?;
+    reply(context, &backup)
 }
 
 /// RestoreBackup: takes a deletion back.
-pub(super) fn undelete(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut backup = named(state, call, input)?;
+pub(super) fn undelete(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { state, call, .. } = context;
+    let mut backup = named(context)?;
     if backup.state != BackupState::PendingDeletion {
-        let (id, state) = (&backup.id, backup.state.name());
-        let message = format!(
-            "The backup {id} is {state}; only a backup in PENDING_DELETION can be restored."
-        );
-        return Err(ApiError::invalid(message));
+        let (id, now) = (&backup.id, backup.state.name());
+        bail!("The backup {id} is {now}; only a backup in PENDING_DELETION can be restored.");
     }
     // Its file may be gone already.
     if backup.delete_ms.is_some_and(|delete_ms| delete_ms <= call.now_ms) {
@@ -324,33 +281,23 @@ pub(super) fn undelete(
     // Otherwise it would be deleted again at once.
     backup.never_expires |= backup.source.is_none() && backup.is_old(state, call.now_ms)?;
     backup.put(state)?;
-    reply(api, state, &backup)
+    reply(context, &backup)
 }
 
 /// ModifyBackupAttributes.
-pub(super) fn modify(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let never = input.truth("NeverExpires")?.ok_or_else(|| missing("NeverExpires"))?;
-    let mut backup = named(state, call, input)?;
+pub(super) fn modify(context: CallContext<'_>) -> Result<Document> {
+    let never = context.input.truth("NeverExpires")?.ok_or_else(|| missing("NeverExpires"))?;
+    let mut backup = named(context)?;
     backup.never_expires = never;
-    backup.put(state)?;
-    reply(api, state, &backup)
+    backup.put(context.state)?;
+    reply(context, &backup)
 }
 
-fn named_by_arn(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Backup> {
-    let named =
-        input.must_match("ResourceArn", ARN_PATTERN, |arn| ids::backup_id(arn).is_some())?;
-    let backup = of_account(state, call, ids::backup_id(named).unwrap_or_default())?;
-    let is_it = named == backup.id || named == arn(api, &backup);
+fn named_by_arn(context: CallContext<'_>) -> Result<Backup> {
+    let is_arn = |arn: &str| ids::backup_id(arn).is_some();
+    let named = context.input.must_match("ResourceArn", ARN_PATTERN, is_arn)?;
+    let backup = of_account(context, ids::backup_id(named).unwrap_or_default())?;
+    let is_it = named == backup.id || named == arn(context.api, &backup);
     if is_it { Ok(backup) } else { Err(not_found(named)) }
 }
 
@@ -361,50 +308,35 @@ fn policy_of(api: &Api, backup: &Backup) -> DocumentBuilder {
 }
 
 /// GetResourcePolicy.
-pub(super) fn policy(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let backup = named_by_arn(api, state, call, input)?;
+pub(super) fn policy(context: CallContext<'_>) -> Result<Document> {
+    let backup = named_by_arn(context)?;
     Ok(DocumentBuilder::default().text_if("Policy", backup.policy).done())
 }
 
 /// PutResourcePolicy.
-pub(super) fn put_policy(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let policy = input.must_text("Policy")?;
+pub(super) fn put_policy(context: CallContext<'_>) -> Result<Document> {
+    let policy = context.input.must_text("Policy")?;
     let is_object = (1..=POLICY_CHARS_MAX).contains(&policy.chars().count())
         && strongroom_aws::json::decode(policy.as_bytes())
             .is_ok_and(|read| matches!(read, Document::Map(_)));
     if !is_object {
-        return Err(ApiError::invalid("The policy is not a JSON object of 1 to 20000 characters."));
+        bail!("The policy is not a JSON object of 1 to 20000 characters.");
     }
-    let mut backup = named_by_arn(api, state, call, input)?;
+    let mut backup = named_by_arn(context)?;
     ready(&backup)?;
     let refused = |why| ApiError::invalid(format!("The policy is not valid: {why}."));
     resource_policy::check(policy).map_err(refused)?;
     backup.policy = Some(policy.to_owned());
-    backup.put(state)?;
-    Ok(policy_of(api, &backup).done())
+    backup.put(context.state)?;
+    Ok(policy_of(context.api, &backup).done())
 }
 
 /// DeleteResourcePolicy.
-pub(super) fn delete_policy(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut backup = named_by_arn(api, state, call, input)?;
-    let gone = policy_of(api, &backup).done();
+pub(super) fn delete_policy(context: CallContext<'_>) -> Result<Document> {
+    let mut backup = named_by_arn(context)?;
+    let gone = policy_of(context.api, &backup).done();
     backup.policy = None;
-    backup.put(state)?;
+    backup.put(context.state)?;
     Ok(gone)
 }
 

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use strongroom_aws::document::{Document, DocumentBuilder};
-use strongroom_aws::input::{Input, missing, tag_error};
+use strongroom_aws::input::{Input, missing, no_match};
 use strongroom_pki::{Certificate, calendar};
 
 use super::page::PageRequest;
-use super::{Api, ApiCall, Result, output, shown};
-use crate::api_error::{ApiError, ErrorCode};
+use super::{Api, CallContext, Result, output, shown};
+use crate::api_error::ApiError;
 use crate::ids;
 use crate::provisioner::OwnerCertificates;
 use crate::state::clusters::STATES_OF_THE_MODEL;
-use crate::state::{Cluster, ClusterState, Hsm, PendingRestore, Task, TaskKind, Transaction, tags};
+use crate::state::{Cluster, ClusterState, Hsm, PendingRestore, Task, TaskKind, tags};
 
 const CLUSTER_PATTERN: &str = "cluster-[2-7a-zA-Z]{11,16}";
 const SUBNET_PATTERN: &str = "subnet-[0-9a-fA-F]{8,17}";
@@ -23,32 +23,23 @@ const RETENTION_DAYS: std::ops::RangeInclusive<u32> = 7..=379;
 const RETENTION_DAYS_DEFAULT: u32 = 90;
 
 /// A cluster of the caller's account that an input names.
-pub(super) fn named(
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Cluster> {
-    let id =
-        input.must_match("ClusterId", CLUSTER_PATTERN, |id| ids::is_base32_id(id, "cluster-"))?;
-    of_account(state, call, id)
+pub(super) fn named(context: CallContext<'_>) -> Result<Cluster> {
+    let is_id = |id: &str| ids::is_base32_id(id, "cluster-");
+    of_account(context, context.input.must_match("ClusterId", CLUSTER_PATTERN, is_id)?)
 }
 
 /// A cluster of the caller's account. Another account's looks like a missing one.
-pub(super) fn of_account(state: &Transaction<'_>, call: &ApiCall<'_>, id: &str) -> Result<Cluster> {
-    let found = Cluster::find(state, id)?;
+pub(super) fn of_account(context: CallContext<'_>, id: &str) -> Result<Cluster> {
+    let found = Cluster::find(context.state, id)?;
     found
-        .filter(|cluster| cluster.account == call.caller.account)
+        .filter(|cluster| cluster.account == context.account())
         .ok_or_else(|| ApiError::not_found(format!("The requested cluster {id} does not exist.")))
 }
 
 /// CreateCluster.
-pub(super) fn create(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let account = &call.caller.account;
+pub(super) fn create(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, state, call, input } = context;
+    let account = context.account();
     let hsm_type = input.must_match("HsmType", TYPE_PATTERN, ids::is_hsm_type)?;
     let subnet_ids = input.texts("SubnetIds", 1..=10)?.ok_or_else(|| missing("SubnetIds"))?;
     let retention_days = retention(input)?.unwrap_or(RETENTION_DAYS_DEFAULT);
@@ -58,19 +49,18 @@ pub(super) fn create(
     let arn = r"^(arn:aws(-us-gov)?:cloudhsm:…:backup/)?backup-[2-7a-zA-Z]{11,16}";
     let backup = input.matching("SourceBackupId", arn, |id| ids::backup_id(id).is_some())?;
 
-    let backup = backup.map(|named| super::backups::to_restore(api, state, call, named));
+    let backup = backup.map(|named| super::backups::to_restore(context, named));
     let backup = backup.transpose()?;
     let known = api.file.hsm_type(hsm_type).filter(|known| known.creatable).ok_or_else(|| {
         ApiError::invalid(format!("Clusters of type {hsm_type} cannot be created in this region."))
     })?;
     let mode = match (&backup, mode) {
         // "The mode must match" that of the cluster that was backed up.
-        (Some(backup), Some(asked)) if asked != backup.mode => {
-            return Err(ApiError::invalid(format!(
-                "The backup {} has mode {}, so it cannot be restored in mode {asked}.",
-                backup.id, backup.mode
-            )));
-        }
+        (Some(backup), Some(asked)) if asked != backup.mode => bail!(
+            "The backup {} has mode {}, so it cannot be restored in mode {asked}.",
+            backup.id,
+            backup.mode
+        ),
         (Some(backup), _) => Some(backup.mode.as_str()),
         (None, mode) => mode,
     };
@@ -78,28 +68,21 @@ pub(super) fn create(
         None => known.modes[0].name(),
         Some(asked) if known.modes.iter().any(|mode| mode.name() == asked) => asked,
         Some(asked) => {
-            return Err(ApiError::invalid(format!(
-                "Clusters of type {hsm_type} cannot have mode {asked} in this region."
-            )));
+            bail!("Clusters of type {hsm_type} cannot have mode {asked} in this region.")
         }
     };
     let dual_stack = network == Some("DUALSTACK");
     let (vpc_id, subnets) = placed(api, account, &subnet_ids, dual_stack)?;
     let clusters = Cluster::all(state, Some(account))?.len();
     if clusters >= api.file.quotas.clusters {
-        return Err(ApiError::invalid(format!(
-            "The account has reached its quota of clusters in this region: it has {clusters}."
-        )));
+        bail!("The account has reached its quota of clusters in this region: it has {clusters}.");
     }
 
     let cluster = Cluster {
         id: ids::new_base32("cluster-")?,
-        account: account.clone(),
+        account: account.to_owned(),
         state: ClusterState::CreateInProgress,
-        message: None,
         hsm_type: hsm_type.to_owned(),
-        next_type: None,
-        rollback: None,
         dual_stack,
         mode: mode.to_owned(),
         retention_days,
@@ -107,12 +90,10 @@ pub(super) fn create(
         security_group: ids::new_hex("sg-")?,
         created_ms: call.now_ms,
         is_managed: true,
-        csr: None,
-        hsm_certificate: None,
         cluster_certificate: backup.as_ref().map(|backup| backup.cluster_certificate.clone()),
         trust_anchor: backup.as_ref().map(|backup| backup.trust_anchor.clone()),
-        parked_hsm: None,
         subnets,
+        ..Cluster::default()
     };
     cluster.insert(state)?;
     if let Some(backup) = &backup {
@@ -122,7 +103,7 @@ pub(super) fn create(
         tags::set(state, &cluster.id, key, value)?;
     }
     Task::add(state, &cluster.id, TaskKind::CreateCluster, None, None)?;
-    reply(api, state, &cluster)
+    reply(context, &cluster)
 }
 
 /// The VPC of subnets, and the subnet of each zone.
@@ -136,29 +117,23 @@ fn placed(
     let mut zones = BTreeMap::new();
     for id in subnet_ids {
         if !ids::is_hex_id(id, "subnet-") {
-            return Err(ApiError::invalid(format!(
-                "1 validation error detected: Value '{}' at 'subnetIds' failed to satisfy constraint: \
-                 Member must satisfy regular expression pattern: {SUBNET_PATTERN}",
-                shown(id)
-            )));
+            return Err(no_match(id, "SubnetIds", SUBNET_PATTERN));
         }
         let (vpc, subnet) = api
             .file
             .subnet(account, id)
             .ok_or_else(|| ApiError::invalid(format!("The subnet {id} does not exist.")))?;
         if dual_stack && subnet.addresses_v6.is_none() {
-            return Err(ApiError::invalid(format!(
-                "A DUALSTACK cluster needs subnets with IPv6 addresses; {id} has none."
-            )));
+            bail!("A DUALSTACK cluster needs subnets with IPv6 addresses; {id} has none.");
         }
         if vpc_id.get_or_insert(&vpc.id) != &&vpc.id {
-            return Err(ApiError::invalid("All subnets of a cluster must be in one VPC."));
+            bail!("All subnets of a cluster must be in one VPC.");
         }
         if zones.insert(subnet.zone.clone(), subnet.id.clone()).is_some() {
-            return Err(ApiError::invalid(format!(
+            bail!(
                 "There can be only one subnet in each Availability Zone; {} has two.",
                 subnet.zone
-            )));
+            );
         }
     }
     Ok((vpc_id.cloned().unwrap_or_default(), zones.into_iter().collect()))
@@ -176,18 +151,13 @@ fn retention(input: Input<'_>) -> Result<Option<u32>> {
 }
 
 /// DescribeClusters.
-pub(super) fn describe(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let page = PageRequest::of(&api.state, call, input, PAGE_MAX)?;
-    let filters = input.filters(&["clusterIds", "vpcIds", "states"])?;
+pub(super) fn describe(context: CallContext<'_>) -> Result<Document> {
+    let page = PageRequest::of(context, PAGE_MAX)?;
+    let filters = context.input.filters(&["clusterIds", "vpcIds", "states"])?;
     for (field, values) in &filters {
         let unknown = values.iter().find(|value| !STATES_OF_THE_MODEL.contains(value));
         if let (&"states", Some(unknown)) = (field, unknown) {
-            return Err(ApiError::invalid(format!("Invalid cluster state '{}'.", shown(unknown))));
+            bail!("Invalid cluster state '{}'.", shown(unknown));
         }
     }
     let passes = |cluster: &Cluster| {
@@ -200,66 +170,57 @@ pub(super) fn describe(
             values.contains(&value)
         })
     };
-    let mut clusters = Cluster::all(state, Some(&call.caller.account))?;
+    let mut clusters = Cluster::all(context.state, Some(context.account()))?;
     clusters.retain(passes);
     let name = |cluster: &Cluster| format!("{:020}{}", cluster.created_ms, cluster.id);
-    let (clusters, out) = page.cut(clusters, name, DocumentBuilder::default());
-    let clusters = clusters.iter().map(|cluster| output::cluster(api, state, cluster));
+    let out = page.cut(&mut clusters, name);
+    let clusters = clusters.iter().map(|cluster| output::cluster(context, cluster));
     Ok(out.with("Clusters", Document::List(clusters.collect::<Result<_>>()?)).done())
 }
 
 /// ModifyCluster.
-pub(super) fn modify(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut cluster = named(state, call, input)?;
-    let hsm_type = input.matching("HsmType", TYPE_PATTERN, ids::is_hsm_type)?;
-    let retention_days = retention(input)?;
+pub(super) fn modify(context: CallContext<'_>) -> Result<Document> {
+    let mut cluster = named(context)?;
+    let hsm_type = context.input.matching("HsmType", TYPE_PATTERN, ids::is_hsm_type)?;
+    let retention_days = retention(context.input)?;
     if hsm_type.is_none() && retention_days.is_none() {
-        return Err(ApiError::invalid("Specify HsmType or BackupRetentionPolicy."));
+        bail!("Specify HsmType or BackupRetentionPolicy.");
     }
     check_not_being_deleted(&cluster)?;
     if let Some(next) = hsm_type.filter(|next| *next != cluster.hsm_type) {
-        change_type(api, state, &mut cluster, next, call.now_ms)?;
+        change_type(context, &mut cluster, next)?;
     }
     if let Some(days) = retention_days {
         cluster.retention_days = days;
-        cluster.update(state)?;
+        cluster.update(context.state)?;
     }
-    reply(api, state, &cluster)
+    reply(context, &cluster)
 }
 
 /// Changes the HSM type, and so the cluster's capacity, while its HSMs keep serving.
-fn change_type(
-    api: &Api,
-    state: &Transaction<'_>,
-    cluster: &mut Cluster,
-    next: &str,
-    now_ms: u64,
-) -> Result<()> {
+fn change_type(context: CallContext<'_>, cluster: &mut Cluster, next: &str) -> Result<()> {
+    let CallContext { api, state, call, .. } = context;
     if !cluster.is_managed || cluster.state != ClusterState::Active {
-        return Err(ApiError::invalid(format!(
+        bail!(
             "Cannot change the HSM type of {}, which is {}: the cluster must be ACTIVE and not managed by \
              `strongroom up`.",
             cluster.id,
             cluster.state.name()
-        )));
+        );
     }
-    let before = |(before, until_ms): &(String, u64)| before == next && now_ms < *until_ms;
+    let before = |(before, until_ms): &(String, u64)| before == next && call.now_ms < *until_ms;
     let rolls_back = cluster.rollback.as_ref().is_some_and(before);
     let known = api.file.hsm_type(next).filter(|known| known.creatable || rolls_back);
     let fits = known.is_some_and(|known| known.modes.iter().any(|it| it.name() == cluster.mode));
     if !fits {
-        return Err(ApiError::invalid(format!(
+        bail!(
             "A cluster of type {} in mode {} cannot be changed to {next} in this region.",
-            cluster.hsm_type, cluster.mode
-        )));
+            cluster.hsm_type,
+            cluster.mode
+        );
     }
     if api.store.is_some() {
-        super::backups::schedule(state, cluster, now_ms)?;
+        super::backups::schedule(state, cluster, call.now_ms)?;
     }
     cluster.next_type = Some(next.to_owned());
     cluster.state = match rolls_back {
@@ -271,53 +232,39 @@ fn change_type(
 }
 
 /// DeleteCluster.
-pub(super) fn delete(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut cluster = named(state, call, input)?;
+pub(super) fn delete(context: CallContext<'_>) -> Result<Document> {
+    let mut cluster = named(context)?;
     check_not_being_deleted(&cluster)?;
     if !cluster.is_managed {
-        return Err(ApiError::invalid(
-            "`strongroom up` manages this cluster. To delete it, run `strongroom down` and remove its directory.",
-        ));
+        bail!(
+            "`strongroom up` manages this cluster. To delete it, run `strongroom down` and remove its directory."
+        );
     }
-    if !Hsm::of_cluster(state, &cluster.id)?.is_empty() {
-        return Err(ApiError::invalid(format!(
-            "The cluster {} has HSMs. Delete them before you delete the cluster.",
-            cluster.id
-        )));
+    if !Hsm::of_cluster(context.state, &cluster.id)?.is_empty() {
+        bail!("The cluster {} has HSMs. Delete them before you delete the cluster.", cluster.id);
     }
     cluster.state = ClusterState::DeleteInProgress;
     cluster.message = Some("The cluster is being deleted.".to_owned());
-    cluster.update(state)?;
-    Task::add(state, &cluster.id, TaskKind::DeleteCluster, None, None)?;
-    reply(api, state, &cluster)
+    cluster.update(context.state)?;
+    Task::add(context.state, &cluster.id, TaskKind::DeleteCluster, None, None)?;
+    reply(context, &cluster)
 }
 
 /// InitializeCluster.
-pub(super) fn initialise(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut cluster = named(state, call, input)?;
+pub(super) fn initialise(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, state, input, .. } = context;
+    let mut cluster = named(context)?;
     let signed = &certificate(input, "SignedCert")?;
     let anchor = &certificate(input, "TrustAnchor")?;
     if cluster.state != ClusterState::Uninitialized {
-        return Err(ApiError::invalid(format!(
+        bail!(
             "The cluster {} is {}; only an UNINITIALIZED cluster can be initialized.",
             cluster.id,
             cluster.state.name()
-        )));
+        );
     }
     let Some(request) = &cluster.csr else {
-        return Err(ApiError::invalid(
-            "The cluster has no certificate signing request yet. Create an HSM in it first.",
-        ));
+        bail!("The cluster has no certificate signing request yet. Create an HSM in it first.");
     };
     let owner = OwnerCertificates { request, signed_certificate: signed, trust_anchor: anchor };
     api.provisioner.check_owner(&cluster.id, &owner).map_err(ApiError::invalid)?;
@@ -369,32 +316,14 @@ fn is_certificate_text(text: &str) -> bool {
 }
 
 /// Refuses a cluster that is being deleted.
-pub(super) fn check_not_being_deleted(cluster: &Cluster) -> Result<()> {
+fn check_not_being_deleted(cluster: &Cluster) -> Result<()> {
     if cluster.state == ClusterState::DeleteInProgress {
-        let message = format!("The cluster {} is being deleted.", cluster.id);
-        return Err(ApiError::invalid(message));
+        bail!("The cluster {} is being deleted.", cluster.id);
     }
     Ok(())
 }
 
-fn reply(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> Result<Document> {
-    let cluster = output::cluster(api, state, cluster)?;
+fn reply(context: CallContext<'_>, cluster: &Cluster) -> Result<Document> {
+    let cluster = output::cluster(context, cluster)?;
     Ok(DocumentBuilder::default().with("Cluster", cluster).done())
-}
-
-/// Tags of a request on top of those that a resource has.
-pub(super) fn add_tags(
-    state: &Transaction<'_>,
-    id: &str,
-    tags: &[(&str, &str)],
-    max: usize,
-) -> Result<()> {
-    for (key, value) in tags {
-        tags::set(state, id, key, value)?;
-    }
-    if tags::of(state, id)?.len() > max {
-        let message = format!("A resource can have at most {max} tags.");
-        return Err(ApiError::new(ErrorCode::ResourceLimitExceeded, message));
-    }
-    if tags.is_empty() { Err(tag_error("Specify at least one tag.")) } else { Ok(()) }
 }

@@ -1,22 +1,16 @@
 //! CreateConsoleLink, which AWS does not have.
 
 use strongroom_aws::document::{Document, DocumentBuilder};
-use strongroom_aws::input::Input;
 use strongroom_console::SignedInUser;
 
-use super::{Api, ApiCall, Result};
+use super::{CallContext, Result};
 use crate::api_error::ApiError;
 use crate::region_file::AccessPolicy;
-use crate::state::Transaction;
 
 /// A link that signs the caller in. It must count as a read: every key may ask, and neither the state nor an event may keep
 /// the answer.
-pub(super) fn create_link(
-    api: &Api,
-    _: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    _: Input<'_>,
-) -> Result<Document> {
+pub(super) fn create_link(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, call, .. } = context;
     let sessions = api
         .console
         .as_ref()

@@ -5,37 +5,28 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
 
-use super::{Api, ApiCall, Result, backups, clusters, output};
+use super::{Api, CallContext, Result, backups, clusters, output};
 use crate::api_error::{ApiError, ErrorCode};
 use crate::ids;
 use crate::placement::{self, PlacementRequest};
 use crate::provisioner::PlacementError;
 use crate::region_file::JoinPolicy;
-use crate::state::{Cluster, ClusterState, Hsm, HsmState, Task, TaskKind, Transaction};
+use crate::state::{Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
 
 const ZONE_PATTERN: &str = r"[a-z]{2}(-(gov))?-(east|west|north|south|central){1,2}-\d[a-z]";
 
 /// CreateHsm.
-pub(super) fn create(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let mut cluster = clusters::named(state, call, input)?;
+pub(super) fn create(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, state, call, input } = context;
+    let mut cluster = clusters::named(context)?;
     let zone = input.must_match("AvailabilityZone", ZONE_PATTERN, ids::is_zone)?;
-    let asked = input.matching("IpAddress", r"\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3}", |address| {
-        address.parse::<Ipv4Addr>().is_ok()
-    })?;
+    let asked = ipv4_address(input, "IpAddress")?;
     let hsms = Hsm::of_cluster(state, &cluster.id)?;
     may_grow(api, &cluster, &hsms)?;
-    check_quotas(api, state, call, &hsms)?;
+    check_quotas(context, &hsms)?;
     let subnet = cluster.subnets.iter().find(|(known, _)| known == zone);
     let Some((_, subnet_id)) = subnet.cloned() else {
-        return Err(ApiError::invalid(format!(
-            "The cluster {} has no subnet in the Availability Zone {zone}.",
-            cluster.id
-        )));
+        bail!("The cluster {} has no subnet in the Availability Zone {zone}.", cluster.id);
     };
     let parked = cluster.parked_hsm.take();
     let request = PlacementRequest {
@@ -44,13 +35,10 @@ pub(super) fn create(
         zone,
         subnet_id: &subnet_id,
     };
-    let (address, address_v6) = address(api, state, &request, asked)?;
+    let (address, address_v6) = address(context, &request, asked)?;
     let hsm = Hsm {
         // A parked HSM has the keys, and keeps its id.
-        id: match &parked {
-            Some(id) => id.clone(),
-            None => ids::new_base32("hsm-")?,
-        },
+        id: parked.map_or_else(|| ids::new_base32("hsm-"), Ok)?,
         cluster_id: cluster.id.clone(),
         zone: zone.to_owned(),
         subnet_id,
@@ -64,15 +52,18 @@ pub(super) fn create(
     hsm.insert(state)?;
     cluster.update(state)?;
     Task::add(state, &cluster.id, TaskKind::CreateHsm, Some(&hsm.id), None)?;
-    Ok(DocumentBuilder::default().with("Hsm", output::hsm(&hsm, Some(&cluster.hsm_type))).done())
+    Ok(DocumentBuilder::default().with("Hsm", output::hsm(&hsm, &cluster.hsm_type)).done())
+}
+
+fn ipv4_address<'a>(input: Input<'a>, name: &str) -> Result<Option<&'a str>> {
+    let pattern = r"\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3}";
+    input.matching(name, pattern, |address| address.parse::<Ipv4Addr>().is_ok())
 }
 
 /// Whether a cluster can have another HSM now.
 fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
     if !cluster.is_managed {
-        return Err(ApiError::invalid(
-            "`strongroom up` manages this cluster's HSMs; `strongroom up --hsms N` adds one.",
-        ));
+        bail!("`strongroom up` manages this cluster's HSMs; `strongroom up --hsms N` adds one.");
     }
     match cluster.state {
         ClusterState::Initialized | ClusterState::Active => Ok(()),
@@ -81,61 +72,49 @@ fn may_grow(api: &Api, cluster: &Cluster, hsms: &[Hsm]) -> Result<()> {
         {
             Ok(())
         }
-        ClusterState::Uninitialized => Err(ApiError::invalid(
-            "An uninitialized cluster can have only one HSM. Initialize the cluster first.",
-        )),
-        state => Err(ApiError::invalid(format!(
+        ClusterState::Uninitialized => {
+            bail!("An uninitialized cluster can have only one HSM. Initialize the cluster first.")
+        }
+        state => bail!(
             "The cluster {} is {}; to create an HSM, it must be UNINITIALIZED, INITIALIZED or \
              ACTIVE.",
             cluster.id,
             state.name()
-        ))),
+        ),
     }
 }
 
-fn check_quotas(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    hsms: &[Hsm],
-) -> Result<()> {
-    let quotas = api.file.quotas;
+fn check_quotas(context: CallContext<'_>, hsms: &[Hsm]) -> Result<()> {
+    let quotas = context.api.file.quotas;
     if hsms.len() >= quotas.hsms_per_cluster {
-        let message = format!("The cluster has reached its quota of HSMs: it has {}.", hsms.len());
-        return Err(ApiError::invalid(message));
+        bail!("The cluster has reached its quota of HSMs: it has {}.", hsms.len());
     }
-    let of_account = Hsm::count_of(state, &call.caller.account)?;
+    let of_account = Hsm::count_of(context.state, context.account())?;
     if of_account >= quotas.hsms {
-        return Err(ApiError::invalid(format!(
-            "The account has reached its quota of HSMs in this region: it has {of_account}."
-        )));
+        bail!("The account has reached its quota of HSMs in this region: it has {of_account}.");
     }
     Ok(())
 }
 
 /// The address that is asked for, or one that is free in the subnet.
 fn address(
-    api: &Api,
-    state: &Transaction<'_>,
+    context: CallContext<'_>,
     request: &PlacementRequest<'_>,
     asked: Option<&str>,
 ) -> Result<(IpAddr, Option<Ipv6Addr>)> {
     let subnet_id = request.subnet_id;
-    let found = api.file.subnet(&request.cluster.account, subnet_id);
-    let (_, subnet) = found.ok_or_else(|| {
-        ApiError::invalid(format!("The subnet {subnet_id} does not exist any more."))
-    })?;
+    let Some((_, subnet)) = context.api.file.subnet(&request.cluster.account, subnet_id) else {
+        bail!("The subnet {subnet_id} does not exist any more.");
+    };
     let asked = asked.and_then(|asked| asked.parse::<Ipv4Addr>().ok());
     if let Some(address) = asked.filter(|address| !subnet.addresses.contains(*address)) {
-        return Err(ApiError::invalid(format!(
-            "The IP address {address} is not in the subnet {subnet_id}."
-        )));
+        bail!("The IP address {address} is not in the subnet {subnet_id}.");
     }
     let addresses = match asked {
         Some(address) => vec![address.into()],
         None => subnet.addresses.usable().map(IpAddr::V4).collect(),
     };
-    let found = placement::find(state, &*api.provisioner, request, &addresses)?;
+    let found = placement::find(context.state, &*context.api.provisioner, request, &addresses)?;
     let address = found.map_err(|why| match why {
         PlacementError::Full => {
             ApiError::new(ErrorCode::Service, "The region's hosts have no room for another HSM.")
@@ -152,23 +131,17 @@ fn address(
 }
 
 /// DeleteHsm.
-pub(super) fn delete(
-    api: &Api,
-    state: &Transaction<'_>,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let cluster = clusters::named(state, call, input)?;
+pub(super) fn delete(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { api, state, call, input } = context;
+    let cluster = clusters::named(context)?;
     let hsm_id =
         input.matching("HsmId", "hsm-[2-7a-zA-Z]{11,16}", |id| ids::is_base32_id(id, "hsm-"))?;
     let eni_id =
         input.matching("EniId", "eni-[0-9a-fA-F]{8,17}", |id| ids::is_hex_id(id, "eni-"))?;
-    let eni_ip = input.matching("EniIp", r"\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3}", |address| {
-        address.parse::<Ipv4Addr>().is_ok()
-    })?;
+    let eni_ip = ipv4_address(input, "EniIp")?;
     let named = [hsm_id, eni_id, eni_ip];
     if named.iter().flatten().count() != 1 {
-        return Err(ApiError::invalid("Specify exactly one of HsmId, EniId and EniIp."));
+        bail!("Specify exactly one of HsmId, EniId and EniIp.");
     }
     let hsms = Hsm::of_cluster(state, &cluster.id)?;
     let is_named = |hsm: &&Hsm| {
@@ -181,10 +154,10 @@ pub(super) fn delete(
         return Err(ApiError::not_found(format!("The requested HSM {name} does not exist.")));
     };
     if !cluster.is_managed {
-        return Err(ApiError::invalid(format!(
+        bail!(
             "`strongroom up` manages this cluster's HSMs; `strongroom leave {}` removes this one.",
             hsm.id
-        )));
+        );
     }
     if hsm.state != HsmState::DeleteInProgress {
         // Back up while its keys still exist, if a backup is possible.

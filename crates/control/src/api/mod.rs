@@ -6,6 +6,11 @@
 //! - `clusters`, `hsms`, `backups`, `tags`, `console`: the operations. `monitoring`: those of other services.
 //! - `resource_policy`: who may use a shared backup. `output`, `page`: structures and paging of the responses.
 
+/// Returns the error for an invalid request, with a formatted message.
+macro_rules! bail {
+    ($($message:tt)+) => { return Err(crate::api_error::ApiError::invalid(format!($($message)+))) };
+}
+
 pub(crate) mod backups;
 mod clusters;
 mod console;
@@ -83,14 +88,29 @@ pub(crate) struct ApiCall<'a> {
 
 type Result<T> = std::result::Result<T, ApiError>;
 
-/// Reads, and answers.
-type ReadHandler = fn(&Api, &Transaction<'_>, &ApiCall<'_>, Input<'_>) -> Result<Document>;
-/// Changes, and answers.
-type WriteHandler = fn(&Api, &Transaction<'_>, &ApiCall<'_>, Input<'_>) -> Result<Document>;
+/// A call inside its transaction: everything that an operation works with.
+#[derive(Clone, Copy)]
+struct CallContext<'a> {
+    api: &'a Api,
+    state: &'a Transaction<'a>,
+    call: &'a ApiCall<'a>,
+    input: Input<'a>,
+}
+
+impl<'a> CallContext<'a> {
+    /// The caller's account.
+    fn account(self) -> &'a str {
+        &self.call.caller.account
+    }
+}
+
+type Handler = fn(CallContext<'_>) -> Result<Document>;
 
 enum Operation {
-    Reads(ReadHandler),
-    Changes(WriteHandler),
+    /// Reads, and answers.
+    Reads(Handler),
+    /// Changes, and answers.
+    Changes(Handler),
 }
 
 /// The operations of the model, CreateBackup and CreateConsoleLink.
@@ -122,28 +142,24 @@ impl Api {
     pub(crate) fn call(&self, call: &ApiCall<'_>) -> Result<Document> {
         let known = OPERATIONS.iter().find(|(name, _)| *name == call.operation);
         let Some((name, operation)) = known else {
-            return Err(ApiError::new(
-                ErrorCode::UnknownOperation,
-                format!("Unknown operation {}.", shown(call.operation)),
-            ));
+            let message = format!("Unknown operation {}.", shown(call.operation));
+            return Err(ApiError::new(ErrorCode::UnknownOperation, message));
         };
         let input = Input::of(call.input);
-        match operation {
-            Operation::Reads(answer) => self.state.read(|state| answer(self, state, call, input)),
-            Operation::Changes(_) if call.caller.policy == AccessPolicy::ReadOnly => {
-                Err(self.denied(call.caller, name))
-            }
-            Operation::Changes(change) => {
-                let reply = self.change(call, name, |state| change(self, state, call, input));
-                match &reply {
-                    Ok(_) => tracing::info!(account = call.caller.account, "{name}"),
-                    Err(e) => {
-                        tracing::info!(account = call.caller.account, "{name}: {}", e.message)
-                    }
-                }
-                reply
-            }
+        let (Operation::Reads(handler) | Operation::Changes(handler)) = operation;
+        let run = |state: &Transaction<'_>| handler(CallContext { api: self, state, call, input });
+        if let Operation::Reads(_) = operation {
+            return self.state.read(run);
         }
+        if call.caller.policy == AccessPolicy::ReadOnly {
+            return Err(denied(call.caller, name));
+        }
+        let reply = self.change(call, name, run);
+        match &reply {
+            Ok(_) => tracing::info!(account = call.caller.account, "{name}"),
+            Err(e) => tracing::info!(account = call.caller.account, "{name}: {}", e.message),
+        }
+        reply
     }
 
     /// Changes something once, however often the call is sent.
@@ -172,17 +188,15 @@ impl Api {
         self.wake.wake();
         Ok(reply)
     }
+}
 
-    fn denied(&self, caller: &Caller, operation: &str) -> ApiError {
-        ApiError::new(
-            ErrorCode::AccessDenied,
-            format!(
-                "User: {} is not authorized to perform: cloudhsm:{operation} \
-                 because no identity-based policy allows the cloudhsm:{operation} action",
-                caller.arn()
-            ),
-        )
-    }
+fn denied(caller: &Caller, operation: &str) -> ApiError {
+    let message = format!(
+        "User: {} is not authorized to perform: cloudhsm:{operation} \
+         because no identity-based policy allows the cloudhsm:{operation} action",
+        caller.arn()
+    );
+    ApiError::new(ErrorCode::AccessDenied, message)
 }
 
 #[cfg(test)]

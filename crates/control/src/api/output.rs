@@ -2,11 +2,12 @@
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 
-use super::{Api, Result};
-use crate::state::{Cluster, ClusterState, Hsm, HsmState, PendingRestore, Transaction, tags};
+use super::{Api, CallContext, Result};
+use crate::state::{Cluster, ClusterState, Hsm, HsmState, PendingRestore, tags};
 
 /// `Cluster`.
-pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> Result<Document> {
+pub(super) fn cluster(context: CallContext<'_>, cluster: &Cluster) -> Result<Document> {
+    let CallContext { api, state, .. } = context;
     let restore = PendingRestore::find(state, &cluster.id)?;
     let mut hsms = Hsm::of_cluster(state, &cluster.id)?;
     for hsm in hsms.iter_mut().filter(|hsm| hsm.state == HsmState::Active) {
@@ -14,7 +15,7 @@ pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> 
             (hsm.state, hsm.message) = (HsmState::Degraded, Some(message));
         }
     }
-    let hsms = hsms.iter().map(|found| hsm(found, Some(&cluster.hsm_type))).collect();
+    let hsms = hsms.iter().map(|found| hsm(found, &cluster.hsm_type));
     let subnets =
         cluster.subnets.iter().map(|(zone, id)| (zone.clone(), Document::text(id.as_str())));
     let retention = DocumentBuilder::default()
@@ -27,7 +28,7 @@ pub(super) fn cluster(api: &Api, state: &Transaction<'_>, cluster: &Cluster) -> 
         .with("BackupRetentionPolicy", retention)
         .text("ClusterId", cluster.id.as_str())
         .with("CreateTimestamp", Document::Time(cluster.created_ms))
-        .with("Hsms", Document::List(hsms))
+        .list("Hsms", hsms)
         .text("HsmType", cluster.hsm_type.as_str())
         .with_if("HsmTypeRollbackExpiration", until)
         .text("SecurityGroup", cluster.security_group.as_str())
@@ -62,7 +63,7 @@ fn certificates(api: &Api, cluster: &Cluster) -> Document {
 }
 
 /// `Hsm`.
-pub(super) fn hsm(hsm: &Hsm, hsm_type: Option<&str>) -> Document {
+pub(super) fn hsm(hsm: &Hsm, hsm_type: &str) -> Document {
     DocumentBuilder::default()
         .text("AvailabilityZone", hsm.zone.as_str())
         .text("ClusterId", hsm.cluster_id.as_str())
@@ -71,7 +72,7 @@ pub(super) fn hsm(hsm: &Hsm, hsm_type: Option<&str>) -> Document {
         .text("EniIp", hsm.address.to_string())
         .text_if("EniIpV6", hsm.address_v6.map(|address| address.to_string()))
         .text("HsmId", hsm.id.as_str())
-        .text_if("HsmType", hsm_type)
+        .text("HsmType", hsm_type)
         .text("State", hsm.state.name())
         .text_if("StateMessage", hsm.message.as_deref())
         .done()

@@ -1,12 +1,10 @@
 //! Paging. Only this region can make a page token, and it is valid only for the same request and account.
 
 use strongroom_aws::document::DocumentBuilder;
-use strongroom_aws::input::Input;
 use strongroom_aws::page::PageTokenCodec;
 
-use super::{ApiCall, Result};
+use super::{CallContext, Result};
 use crate::api_error::ApiError;
-use crate::state::StateDatabase;
 
 /// The requested part of a list.
 pub(super) struct PageRequest<'a> {
@@ -21,12 +19,8 @@ impl<'a> PageRequest<'a> {
     ///
     /// # Errors
     /// The token belongs to another request.
-    pub(super) fn of(
-        state: &'a StateDatabase,
-        call: &ApiCall<'_>,
-        input: Input<'_>,
-        size_max: i64,
-    ) -> Result<Self> {
+    pub(super) fn of(context: CallContext<'a>, size_max: i64) -> Result<Self> {
+        let CallContext { api, call, input, .. } = context;
         let size = input.count("MaxResults", size_max)?.unwrap_or(size_max as usize);
         let mut filters = input.filters(&[
             "clusterIds",
@@ -40,7 +34,7 @@ impl<'a> PageRequest<'a> {
         let resource = input.text("ResourceId")?;
         let asked = (&call.caller.account, call.operation, resource, &filters);
         let question = format!("{asked:?}").into_bytes();
-        let tokens = PageTokenCodec { key: state.token_key(), question };
+        let tokens = PageTokenCodec { key: api.state.token_key(), question };
         let mut page = Self { tokens, size, after: None };
         if let Some(token) = input.text("NextToken")? {
             let bad = || ApiError::invalid("The NextToken is not valid for this request.");
@@ -49,33 +43,23 @@ impl<'a> PageRequest<'a> {
         Ok(page)
     }
 
-    /// Cuts a page from a list, and adds the next token to the output. Items are sorted by name, so paging survives a
+    /// Cuts a list down to a page, and begins the output with the next token. Items are sorted by name, so paging survives a
     /// deleted item.
     pub(super) fn cut<T>(
         &self,
-        items: Vec<T>,
+        items: &mut Vec<T>,
         name: impl Fn(&T) -> String,
-        out: DocumentBuilder,
-    ) -> (Vec<T>, DocumentBuilder) {
-        let is_later = |item: &T| self.after.as_ref().is_none_or(|after| name(item) > *after);
-        self.end(items.into_iter().filter(is_later).collect(), name, out)
+    ) -> DocumentBuilder {
+        items.retain(|item| self.after.as_ref().is_none_or(|after| name(item) > *after));
+        self.end(items, name)
     }
 
     /// The same for a list that already begins after the previous page.
     pub(super) fn end<T>(
         &self,
-        mut items: Vec<T>,
+        items: &mut Vec<T>,
         name: impl Fn(&T) -> String,
-        out: DocumentBuilder,
-    ) -> (Vec<T>, DocumentBuilder) {
-        let more = items.len() > self.size;
-        items.truncate(self.size);
-        match items.last() {
-            Some(last) if more => {
-                let token = self.tokens.seal(&name(last));
-                (items, out.text("NextToken", token))
-            }
-            _ => (items, out),
-        }
+    ) -> DocumentBuilder {
+        DocumentBuilder::default().text_if("NextToken", self.tokens.cut(items, self.size, name))
     }
 }

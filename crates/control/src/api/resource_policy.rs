@@ -6,6 +6,7 @@
 use serde_json::Value;
 
 use super::Caller;
+use crate::ids::is_account;
 use crate::state::Backup;
 
 /// The actions that can be shared.
@@ -56,10 +57,6 @@ fn action_of(action: &str) -> Option<&'static str> {
     ACTIONS.into_iter().find(|known| *known == name)
 }
 
-fn is_account(text: &str) -> bool {
-    text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
 /// `111122223333`, `arn:aws:iam::111122223333:root` or `…:user/NAME`.
 fn is_principal(text: &str) -> bool {
     let arn = text.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(':'));
@@ -80,9 +77,7 @@ fn principals(value: &Value) -> Vec<&str> {
     let named = value.as_object().filter(|principal| principal.len() == 1);
     let named = named.and_then(|principal| principal.get("AWS"));
     let named = named.map(one_or_more).unwrap_or_default();
-    let all = named.len();
-    let texts: Vec<&str> = named.into_iter().filter_map(Value::as_str).collect();
-    if texts.len() == all { texts } else { Vec::new() }
+    named.into_iter().map(Value::as_str).collect::<Option<_>>().unwrap_or_default()
 }
 
 /// Whether a backup's policy lets somebody of another account do something with it.

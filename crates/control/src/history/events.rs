@@ -1,8 +1,9 @@
 //! Rows of events, as CloudTrail has them.
 
-use rusqlite::types::Value as Cell;
-use rusqlite::{Connection, Row, params_from_iter};
+use rusqlite::{Connection, Row};
 use serde_json::Value;
+
+use super::clamped;
 
 pub(super) const SCHEMA: &str = "
 CREATE TABLE events (
@@ -61,31 +62,22 @@ pub(crate) struct StoredEvent {
     pub(crate) event: TrailEvent,
 }
 
-/// The attributes for looking up events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LookupAttribute {
-    EventId,
-    EventName,
-    ReadOnly,
-    Username,
-    ResourceType,
-    ResourceName,
-    EventSource,
-    AccessKeyId,
+named_enum! {
+    /// The attributes for looking up events.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum LookupAttribute {
+        EventId = "EventId",
+        EventName = "EventName",
+        ReadOnly = "ReadOnly",
+        Username = "Username",
+        ResourceType = "ResourceType",
+        ResourceName = "ResourceName",
+        EventSource = "EventSource",
+        AccessKeyId = "AccessKeyId",
+    }
 }
 
 impl LookupAttribute {
-    pub(crate) const ALL: [(&'static str, Self); 8] = [
-        ("EventId", Self::EventId),
-        ("EventName", Self::EventName),
-        ("ReadOnly", Self::ReadOnly),
-        ("Username", Self::Username),
-        ("ResourceType", Self::ResourceType),
-        ("ResourceName", Self::ResourceName),
-        ("EventSource", Self::EventSource),
-        ("AccessKeyId", Self::AccessKeyId),
-    ];
-
     fn condition(self) -> &'static str {
         match self {
             Self::EventId => "event_id = ?6",
@@ -121,27 +113,16 @@ impl EventQuery<'_> {
              ORDER BY time_ms DESC, number DESC LIMIT ?7"
         ))?;
         let (time, number) = self.after.unwrap_or((i64::MAX, i64::MAX));
-        let values = [
-            Cell::Text(self.account.to_owned()),
-            Cell::Integer(clamped(self.from_ms)),
-            Cell::Integer(clamped(self.to_ms)),
-            Cell::Integer(time),
-            Cell::Integer(number),
-            self.attribute.map_or(Cell::Null, |(_, value)| Cell::Text(value.to_owned())),
-            Cell::Integer(self.count as i64),
-        ];
-        let found = query.query_map(params_from_iter(values), found)?;
+        let (from, to) = (clamped(self.from_ms), clamped(self.to_ms));
+        let value = self.attribute.map(|(_, value)| value);
+        let values = (self.account, from, to, time, number, value, self.count as i64);
+        let found = query.query_map(values, found)?;
         let mut found = found.collect::<rusqlite::Result<Vec<_>>>()?;
         for one in &mut found {
             one.event.resources = resources(db, one.number)?;
         }
         Ok(found)
     }
-}
-
-/// A time of ours as SQLite has numbers.
-fn clamped(ms: u64) -> i64 {
-    i64::try_from(ms).unwrap_or(i64::MAX)
 }
 
 const COLUMNS: &str =

@@ -1,7 +1,8 @@
 //! Rows of the HSMs' audit logs: a group for each cluster, in it a stream for each HSM.
 
-use rusqlite::types::Value as Cell;
-use rusqlite::{Connection, OptionalExtension, Row, params_from_iter};
+use rusqlite::{Connection, OptionalExtension, Row, ToSql};
+
+use super::clamped;
 
 pub(super) const SCHEMA: &str = "
 CREATE TABLE streams (
@@ -139,8 +140,7 @@ impl LogQuery<'_> {
             "SELECT {COLUMNS} FROM log_records WHERE cluster_id = ?1 AND time_ms >= ?2 \
              AND time_ms < ?3 AND hsm_id = ?5 AND number {than} ?6 ORDER BY number {order} LIMIT ?4"
         );
-        let mut found =
-            self.run(db, &text, [Cell::Text(hsm_id.to_owned()), Cell::Integer(number)])?;
+        let mut found = self.run(db, &text, (hsm_id, number))?;
         if back {
             found.reverse();
         }
@@ -157,24 +157,19 @@ impl LogQuery<'_> {
             "SELECT {COLUMNS} FROM log_records WHERE cluster_id = ?1 AND time_ms >= ?2 \
              AND time_ms < ?3 AND (time_ms, number) > (?5, ?6) ORDER BY time_ms, number LIMIT ?4"
         );
-        self.run(db, &text, [Cell::Integer(after.0), Cell::Integer(after.1)])
+        self.run(db, &text, after)
     }
 
     fn run(
         &self,
         db: &Connection,
         text: &str,
-        more: [Cell; 2],
+        more: (impl ToSql, i64),
     ) -> rusqlite::Result<Vec<LogRecord>> {
-        let time = |ms: u64| Cell::Integer(i64::try_from(ms).unwrap_or(i64::MAX));
-        let values = [
-            Cell::Text(self.cluster_id.to_owned()),
-            time(self.from_ms),
-            time(self.to_ms),
-            Cell::Integer(self.count as i64),
-        ];
+        let (from, to) = (clamped(self.from_ms), clamped(self.to_ms));
+        let values = (self.cluster_id, from, to, self.count as i64, more.0, more.1);
         let mut query = db.prepare_cached(text)?;
-        let rows = query.query_map(params_from_iter(values.into_iter().chain(more)), |row| {
+        let rows = query.query_map(values, |row| {
             Ok(LogRecord {
                 number: row.get(0)?,
                 hsm_id: row.get(1)?,

@@ -2,6 +2,7 @@
 
 use rusqlite::{Connection, OptionalExtension};
 
+use super::clamped;
 use crate::metrics::{METRICS, MinuteStatistics, StatisticSet};
 use crate::observer::LatencyBucket;
 
@@ -91,8 +92,7 @@ impl MinuteStatistics {
             "SELECT minute, statistics FROM minutes WHERE cluster_id = ?1 AND minute >= ?2 \
              AND minute < ?3 AND (?4 IS NULL OR hsm_id = ?4) ORDER BY minute",
         )?;
-        let bound = |minute: u64| i64::try_from(minute).unwrap_or(i64::MAX);
-        let mut rows = query.query((cluster_id, bound(from), bound(to), hsm_id))?;
+        let mut rows = query.query((cluster_id, clamped(from), clamped(to), hsm_id))?;
         while let Some(row) = rows.next()? {
             let minute = row.get::<_, i64>(0)?.unsigned_abs();
             if let Some(found) = decode(row.get_ref(1)?.as_blob()?) {

@@ -60,11 +60,7 @@ impl HistoryDatabase {
         &self,
         change: impl FnOnce(&Transaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        let mut connection = lock(&self.writer);
-        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        let result = change(&transaction)?;
-        transaction.commit()?;
-        Ok(result)
+        transact(&mut lock(&self.writer), change)
     }
 
     /// As [`HistoryDatabase::change`], but without waiting for the disk, for frequent data of little value. A kill of the
@@ -78,13 +74,7 @@ impl HistoryDatabase {
     ) -> rusqlite::Result<T> {
         let mut connection = lock(&self.writer);
         connection.pragma_update(None, "synchronous", "NORMAL")?;
-        let changed = (|| {
-            let transaction =
-                connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-            let result = change(&transaction)?;
-            transaction.commit()?;
-            Ok(result)
-        })();
+        let changed = transact(&mut connection, change);
         connection.pragma_update(None, "synchronous", "FULL")?;
         changed
     }
@@ -102,6 +92,16 @@ impl HistoryDatabase {
         let transaction = connection.transaction()?;
         read(&transaction)
     }
+}
+
+fn transact<T, E: From<rusqlite::Error>>(
+    connection: &mut Connection,
+    change: impl FnOnce(&Transaction<'_>) -> Result<T, E>,
+) -> Result<T, E> {
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let result = change(&transaction)?;
+    transaction.commit()?;
+    Ok(result)
 }
 
 fn prepare(mut connection: Connection) -> Result<Connection, Error> {
@@ -137,4 +137,9 @@ fn known<T>(parsed: Option<T>, text: &str) -> rusqlite::Result<T> {
         let problem = format!("unexpected value `{text}` in the history database");
         rusqlite::Error::FromSqlConversionFailure(0, rusqlite::types::Type::Text, problem.into())
     })
+}
+
+/// A time of ours as SQLite has numbers.
+fn clamped(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
 }

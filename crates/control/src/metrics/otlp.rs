@@ -142,16 +142,13 @@ fn resource((cluster_id, hsm_id): &HsmKey, poll: &PollResult) -> Value {
             let points = number(value(readings));
             let name = format!("strongroom.hsm.{}", name.trim_end_matches("_total"));
             let mut metric = json!({ "name": name, "description": help });
-            let (kind, data) = match kind {
-                "counter" => (
-                    "sum",
-                    json!({
-                        "aggregationTemporality": CUMULATIVE, "isMonotonic": true, "dataPoints": points,
-                    }),
-                ),
-                _ => ("gauge", json!({ "dataPoints": points })),
-            };
-            metric[kind] = data;
+            if kind == "counter" {
+                metric["sum"] = json!({
+                    "aggregationTemporality": CUMULATIVE, "isMonotonic": true, "dataPoints": points,
+                });
+            } else {
+                metric["gauge"] = json!({ "dataPoints": points });
+            }
             metrics.push(metric);
         }
         metrics.push(json!({

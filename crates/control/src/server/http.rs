@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::{ApiServer, BODY_BYTES_MAX, HttpRequest, HttpResponse};
-use crate::api_error::{ApiError, ErrorCode};
+use crate::api_error::ApiError;
 
 const CONNECTIONS_MAX: u32 = 256;
 
@@ -61,10 +61,7 @@ async fn handle(
     let protocol = request.head().protocol();
     let answered = tokio::task::spawn_blocking(move || api_server.answer(&request)).await;
     let bug = |_| {
-        let failure = ApiError::new(
-            ErrorCode::InternalFailure,
-            "Internal error in the control plane. See its log.",
-        );
+        let failure = ApiError::internal("Internal error in the control plane. See its log.");
         HttpResponse::refusal(protocol, failure)
     };
     response(answered.unwrap_or_else(bug))

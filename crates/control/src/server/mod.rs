@@ -85,14 +85,9 @@ impl HttpResponse {
             Ok(output) => (200, protocol.encode(operation, &output, &request_id)),
             Err(error) => {
                 let (name, status) = api_error::name_and_status(error.code);
+                let (code, message) = (query_name(name), &error.message);
                 let body = if protocol == Protocol::Query {
-                    query::encode_error(
-                        operation,
-                        query_name(name),
-                        status,
-                        &error.message,
-                        &request_id,
-                    )
+                    query::encode_error(operation, code, status, message, &request_id)
                 } else {
                     protocol.encode(operation, &api_error::document(&error, protocol), &request_id)
                 };
@@ -221,10 +216,7 @@ impl ApiServer {
     fn dispatch(&self, service: AwsService, call: &ApiCall<'_>) -> Result<Document, ApiError> {
         match service {
             AwsService::CloudHsm => self.api.call(call),
-            AwsService::CloudTrail
-            | AwsService::Logs
-            | AwsService::CloudWatch
-            | AwsService::Sts => self.monitoring.call(service, call),
+            _ => self.monitoring.call(service, call),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Rows of backups, restores, and pending copies to other regions.
 
-use super::database::{Result, Row, Transaction, values};
+use super::database::{Result, Row, Transaction, Value, values};
 
 /// Whether a row's retention has ended at the time `?1`.
 const IS_OLD: &str = "created_ms + 86400000 * coalesce((SELECT clusters.retention_days FROM clusters \
@@ -50,7 +50,7 @@ CREATE TABLE copies (
 ";
 
 /// A backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Backup {
     /// `backup-…`
     pub(crate) id: String,
@@ -81,27 +81,14 @@ pub(crate) struct CopySource {
     pub(crate) arrival: String,
 }
 
-/// A backup's state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BackupState {
-    CreateInProgress,
-    Ready,
-    PendingDeletion,
-}
-
-impl BackupState {
-    const ALL: [Self; 3] = [Self::CreateInProgress, Self::Ready, Self::PendingDeletion];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::CreateInProgress => "CREATE_IN_PROGRESS",
-            Self::Ready => "READY",
-            Self::PendingDeletion => "PENDING_DELETION",
-        }
-    }
-
-    fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.name() == name)
+named_enum! {
+    /// A backup's state.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub(crate) enum BackupState {
+        #[default]
+        CreateInProgress = "CREATE_IN_PROGRESS",
+        Ready = "READY",
+        PendingDeletion = "PENDING_DELETION",
     }
 }
 
@@ -150,10 +137,13 @@ impl Backup {
         })
     }
 
+    fn select(db: &Transaction<'_>, condition: &str, values: &[Value]) -> Result<Vec<Self>> {
+        db.rows(&format!("SELECT {COLUMNS} FROM backups WHERE {condition}"), values, Self::of)
+    }
+
     /// One backup, of any account.
     pub(crate) fn find(db: &Transaction<'_>, id: &str) -> Result<Option<Self>> {
-        let query = format!("SELECT {COLUMNS} FROM backups WHERE backup_id = ?1");
-        db.first(&query, values![id], Self::of)
+        Ok(Self::select(db, "backup_id = ?1", values![id])?.pop())
     }
 
     /// The backups of a range. The database sorts only their ids, since a row has two certificates.
@@ -161,39 +151,35 @@ impl Backup {
         let (beyond, order, start) =
             if range.ascending { (">", "ASC", 0) } else { ("<", "DESC", i64::MAX as u64) };
         let (time, id) = range.after.clone().unwrap_or((start, String::new()));
-        let query = format!(
-            "SELECT {COLUMNS} FROM backups WHERE backup_id IN (SELECT backup_id FROM backups \
+        let condition = format!(
+            "backup_id IN (SELECT backup_id FROM backups \
              WHERE coalesce(account = ?1, policy IS NOT NULL) AND coalesce(backup_id = ?2, TRUE) \
              AND coalesce(cluster_id = ?3, TRUE) \
              AND (created_ms {beyond} ?4 OR created_ms = ?4 AND backup_id > ?5) \
              ORDER BY created_ms {order}, backup_id LIMIT ?6) ORDER BY created_ms {order}, backup_id"
         );
         let count = range.count as u64;
-        db.rows(
-            &query,
+        Self::select(
+            db,
+            &condition,
             values![range.account, range.id, range.cluster_id, time, id, count],
-            Self::of,
         )
     }
 
     /// Those whose deletion can no longer be undone.
     pub(crate) fn to_delete(db: &Transaction<'_>, now_ms: u64) -> Result<Vec<Self>> {
-        let query = format!(
-            "SELECT {COLUMNS} FROM backups WHERE state = 'PENDING_DELETION' AND delete_ms <= ?1"
-        );
-        db.rows(&query, values![now_ms], Self::of)
+        Self::select(db, "state = 'PENDING_DELETION' AND delete_ms <= ?1", values![now_ms])
     }
 
     /// The backups whose retention has ended. A cluster's last one stays, and so do copies and those that a restore needs.
     pub(crate) fn to_expire(db: &Transaction<'_>, now_ms: u64) -> Result<Vec<Self>> {
-        let query = format!(
-            "SELECT {COLUMNS} FROM backups \
-             WHERE state = 'READY' AND never_expires = 0 AND copy_ms IS NULL AND {IS_OLD} \
+        let condition = format!(
+            "state = 'READY' AND never_expires = 0 AND copy_ms IS NULL AND {IS_OLD} \
              AND backup_id NOT IN (SELECT backup_id FROM restores WHERE done = 0) \
              AND EXISTS (SELECT 1 FROM backups AS newer WHERE newer.cluster_id = backups.cluster_id \
              AND newer.state = 'READY' AND newer.created_ms > backups.created_ms)"
         );
-        db.rows(&query, values![now_ms], Self::of)
+        Self::select(db, &condition, values![now_ms])
     }
 
     /// When a cluster's newest backup up to `until_ms` was asked for. Copies don't count.
@@ -215,16 +201,12 @@ impl Backup {
 
     /// A cluster's backups, the oldest first.
     pub(crate) fn of_cluster(db: &Transaction<'_>, cluster_id: &str) -> Result<Vec<Self>> {
-        let query = format!(
-            "SELECT {COLUMNS} FROM backups WHERE cluster_id = ?1 ORDER BY created_ms, backup_id"
-        );
-        db.rows(&query, values![cluster_id], Self::of)
+        Self::select(db, "cluster_id = ?1 ORDER BY created_ms, backup_id", values![cluster_id])
     }
 
     /// The one that came by this name.
     pub(crate) fn arrived(db: &Transaction<'_>, name: &str) -> Result<Option<Self>> {
-        let query = format!("SELECT {COLUMNS} FROM backups WHERE arrival = ?1");
-        db.first(&query, values![name], Self::of)
+        Ok(Self::select(db, "arrival = ?1", values![name])?.pop())
     }
 
     /// Inserts or updates the row.

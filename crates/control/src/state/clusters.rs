@@ -6,7 +6,7 @@ use super::database::{Result, Row, Transaction, values};
 use crate::region_file::Subnet;
 
 /// A cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cluster {
     /// `cluster-…`
     pub(crate) id: String,
@@ -42,17 +42,20 @@ pub(crate) struct Cluster {
     pub(crate) subnets: Vec<(String, String)>,
 }
 
-/// A cluster's state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ClusterState {
-    CreateInProgress,
-    Uninitialized,
-    InitializeInProgress,
-    Initialized,
-    Active,
-    ModifyInProgress,
-    RollbackInProgress,
-    DeleteInProgress,
+named_enum! {
+    /// A cluster's state.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub(crate) enum ClusterState {
+        #[default]
+        CreateInProgress = "CREATE_IN_PROGRESS",
+        Uninitialized = "UNINITIALIZED",
+        InitializeInProgress = "INITIALIZE_IN_PROGRESS",
+        Initialized = "INITIALIZED",
+        Active = "ACTIVE",
+        ModifyInProgress = "MODIFY_IN_PROGRESS",
+        RollbackInProgress = "ROLLBACK_IN_PROGRESS",
+        DeleteInProgress = "DELETE_IN_PROGRESS",
+    }
 }
 
 /// All states of the model: those that a filter may name.
@@ -69,36 +72,6 @@ pub(crate) const STATES_OF_THE_MODEL: [&str; 11] = [
     "DELETED",
     "DEGRADED",
 ];
-
-impl ClusterState {
-    const ALL: [Self; 8] = [
-        Self::CreateInProgress,
-        Self::Uninitialized,
-        Self::InitializeInProgress,
-        Self::Initialized,
-        Self::Active,
-        Self::ModifyInProgress,
-        Self::RollbackInProgress,
-        Self::DeleteInProgress,
-    ];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::CreateInProgress => "CREATE_IN_PROGRESS",
-            Self::Uninitialized => "UNINITIALIZED",
-            Self::InitializeInProgress => "INITIALIZE_IN_PROGRESS",
-            Self::Initialized => "INITIALIZED",
-            Self::Active => "ACTIVE",
-            Self::ModifyInProgress => "MODIFY_IN_PROGRESS",
-            Self::RollbackInProgress => "ROLLBACK_IN_PROGRESS",
-            Self::DeleteInProgress => "DELETE_IN_PROGRESS",
-        }
-    }
-
-    fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.name() == name)
-    }
-}
 
 const COLUMNS: &str = "cluster_id, account, state, message, hsm_type, mode, retention_days, vpc_id, \
     security_group, created_ms, keeps, csr, hsm_certificate, cluster_certificate, trust_anchor, \

@@ -23,30 +23,14 @@ pub(crate) struct Hsm {
     pub(crate) created_ms: u64,
 }
 
-/// An HSM's state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HsmState {
-    CreateInProgress,
-    Active,
-    Degraded,
-    DeleteInProgress,
-}
-
-impl HsmState {
-    const ALL: [Self; 4] =
-        [Self::CreateInProgress, Self::Active, Self::Degraded, Self::DeleteInProgress];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::CreateInProgress => "CREATE_IN_PROGRESS",
-            Self::Active => "ACTIVE",
-            Self::Degraded => "DEGRADED",
-            Self::DeleteInProgress => "DELETE_IN_PROGRESS",
-        }
-    }
-
-    fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.name() == name)
+named_enum! {
+    /// An HSM's state.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum HsmState {
+        CreateInProgress = "CREATE_IN_PROGRESS",
+        Active = "ACTIVE",
+        Degraded = "DEGRADED",
+        DeleteInProgress = "DELETE_IN_PROGRESS",
     }
 }
 

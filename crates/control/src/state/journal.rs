@@ -16,52 +16,22 @@ pub(crate) struct Task {
     pub(crate) attempts: u32,
 }
 
-/// The kinds of task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TaskKind {
-    CreateCluster,
-    CreateHsm,
-    Initialise,
-    DeleteHsm,
-    /// Restart a stopped HSM.
-    RestartHsm,
-    ReplaceHsm,
-    DeleteCluster,
-    /// Apply the capacity of the cluster's next HSM type.
-    ChangeType,
-    /// Make the backup of the cluster that is under way.
-    BackUp,
-}
-
-impl TaskKind {
-    const ALL: [Self; 9] = [
-        Self::CreateCluster,
-        Self::CreateHsm,
-        Self::Initialise,
-        Self::DeleteHsm,
-        Self::RestartHsm,
-        Self::ReplaceHsm,
-        Self::DeleteCluster,
-        Self::ChangeType,
-        Self::BackUp,
-    ];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::CreateCluster => "create-cluster",
-            Self::CreateHsm => "create-hsm",
-            Self::Initialise => "initialise",
-            Self::DeleteHsm => "delete-hsm",
-            Self::RestartHsm => "restart-hsm",
-            Self::ReplaceHsm => "replace-hsm",
-            Self::DeleteCluster => "delete-cluster",
-            Self::ChangeType => "change-type",
-            Self::BackUp => "back-up",
-        }
-    }
-
-    fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
+named_enum! {
+    /// The kinds of task.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum TaskKind {
+        CreateCluster = "create-cluster",
+        CreateHsm = "create-hsm",
+        Initialise = "initialise",
+        DeleteHsm = "delete-hsm",
+        /// Restart a stopped HSM.
+        RestartHsm = "restart-hsm",
+        ReplaceHsm = "replace-hsm",
+        DeleteCluster = "delete-cluster",
+        /// Apply the capacity of the cluster's next HSM type.
+        ChangeType = "change-type",
+        /// Make the backup of the cluster that is under way.
+        BackUp = "back-up",
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) use hsm_users::{RecordOrigin, of_change};
 use strongroom_aws::document::Document;
 
 use crate::api::Caller;
-use crate::api_error::{ApiError, ErrorCode};
+use crate::api_error::ApiError;
 use crate::history::{HistoryDatabase, TrailEvent};
 use crate::ids;
 use crate::lock;
@@ -141,10 +141,9 @@ fn not_recorded(error: rusqlite::Error) -> ApiError {
     if error.sqlite_error_code() == Some(rusqlite::ErrorCode::DiskFull) {
         let message =
             "The call cannot be recorded: disk full. Free some space on the control plane's disk.";
-        return ApiError::new(ErrorCode::InternalFailure, message);
+        return ApiError::internal(message);
     }
-    ApiError::new(
-        ErrorCode::InternalFailure,
+    ApiError::internal(
         "The call failed because it cannot be recorded in the event history. See the control plane's log.",
     )
 }

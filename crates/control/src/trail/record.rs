@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use strongroom_aws::document::Document;
+use strongroom_aws::input::camel;
 use strongroom_pki::calendar::extended_time;
 
 use super::CallRecord;
@@ -119,7 +120,7 @@ fn value(name: &str, document: &Document) -> Value {
         Document::Time(ms) => time(*ms).into(),
         Document::List(items) => items.iter().map(|item| value(name, item)).collect(),
         Document::Map(members) => {
-            let member = |(name, member): &(String, Document)| (small(name), value(name, member));
+            let member = |(name, member): &(String, Document)| (camel(name), value(name, member));
             Value::Object(members.iter().map(member).collect::<Map<_, _>>())
         }
     }
@@ -129,11 +130,6 @@ fn value(name: &str, document: &Document) -> Value {
 fn is_secret(name: &str, text: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name.contains("password") || name.contains("secret") || text.contains("PRIVATE KEY")
-}
-
-fn small(name: &str) -> String {
-    let mut chars = name.chars();
-    chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
 }
 
 /// The clusters, HSMs and backups that a document names at its top, or one below.

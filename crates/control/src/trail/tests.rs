@@ -4,6 +4,7 @@ use serde_json::Value;
 use strongroom_aws::document::DocumentBuilder;
 
 use super::*;
+use crate::api_error::ErrorCode;
 use crate::history::EventQuery;
 use crate::region_file::AccessPolicy;
 

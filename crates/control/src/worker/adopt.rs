@@ -59,23 +59,15 @@ fn cluster(
         account: account.to_owned(),
         // It stays so until an HSM says that it is active.
         state: ClusterState::Initialized,
-        message: None,
         hsm_type: hsm_type.name.clone(),
-        next_type: None,
-        rollback: None,
-        dual_stack: false,
         mode: if found.fips { ClusterMode::Fips } else { ClusterMode::NonFips }.name().to_owned(),
         retention_days: RETENTION_DAYS,
         vpc_id: vpc.id.clone(),
         security_group: ids::new_hex("sg-")?,
         created_ms: now_ms,
         is_managed: false,
-        csr: None,
-        hsm_certificate: None,
-        cluster_certificate: None,
-        trust_anchor: None,
-        parked_hsm: None,
         subnets: subnets.collect(),
+        ..Cluster::default()
     })
 }
 

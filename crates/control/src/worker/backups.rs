@@ -80,13 +80,10 @@ impl WorkerState {
 
     /// The backup that a cluster's first HSM must restore.
     pub(super) fn to_restore(&self, cluster: &Cluster) -> Result<Option<Backup>, ProvisionError> {
-        Ok(self.state.read(|state| {
-            let restore = PendingRestore::find(state, &cluster.id)?.filter(|restore| !restore.done);
-            match restore {
-                Some(restore) => Backup::find(state, &restore.backup_id),
-                None => Ok::<_, DatabaseError>(None),
-            }
-        })?)
+        self.state.read(|state| match PendingRestore::find(state, &cluster.id)? {
+            Some(restore) if !restore.done => Ok(Backup::find(state, &restore.backup_id)?),
+            _ => Ok(None),
+        })
     }
 
     /// Runs all backup work that is due.
@@ -203,12 +200,10 @@ impl WorkerState {
         {
             let known = self.state.read(|state| Backup::arrived(state, &name))?;
             let backup = match known {
-                Some(backup) => backup,
-                None => match self.arrived(store, &name, &arrival)? {
-                    Some(backup) => backup,
-                    None => continue,
-                },
+                None => self.arrived(store, &name, &arrival)?,
+                known => known,
             };
+            let Some(backup) = backup else { continue };
             stop_point("arrival:noted");
             if backup.state == BackupState::CreateInProgress {
                 let taken = store.take(&name, &backup.id);
@@ -251,20 +246,17 @@ impl WorkerState {
             cluster_id: arrival.source_cluster.clone(),
             state: BackupState::CreateInProgress,
             created_ms: arrival.created_ms,
-            never_expires: false,
-            retention_days: 0,
             hsm_type: arrival.hsm_type.clone(),
             mode: metadata.mode,
             cluster_certificate: metadata.cluster_certificate,
             trust_anchor: metadata.trust_anchor,
-            delete_ms: None,
             source: Some(CopySource {
                 copy_ms: (self.clock)(),
                 region: arrival.source_region.clone(),
                 backup_id: arrival.source_backup.clone(),
                 arrival: name.to_owned(),
             }),
-            policy: None,
+            ..Backup::default()
         };
         self.state.change(|state| {
             backup.put(state)?;

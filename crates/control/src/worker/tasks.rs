@@ -247,14 +247,13 @@ impl WorkerState {
         task: &Task,
         change: impl FnOnce(&Transaction<'_>) -> state::Result<()>,
     ) -> Result<()> {
-        let ended = self.state.change(|state| {
+        self.state.change(|state| {
             if task.stands(state)? {
                 change(state)?;
                 task.remove(state)?;
             }
-            Ok::<(), DatabaseError>(())
-        });
-        Ok(ended?)
+            Ok(())
+        })
     }
 
     /// Tries again later, and says on the HSM or the cluster why.
@@ -262,18 +261,14 @@ impl WorkerState {
         let pause = BACKOFF_MS.saturating_mul(u64::from(task.attempts) + 1).min(BACKOFF_MS_MAX);
         let due_ms = (self.clock)() + pause;
         let message = Some(state_message(failure.words()));
-        let noted = self.state.change(|state| {
+        Ok(self.state.change(|state| {
             task.postpone(state, due_ms)?;
             let hsms = Hsm::of_cluster(state, &task.cluster_id)?;
             match hsms.into_iter().find(|hsm| Some(&hsm.id) == task.hsm_id.as_ref()) {
                 Some(hsm) => Hsm { message, ..hsm }.update(state),
-                None => match Cluster::find(state, &task.cluster_id)? {
-                    Some(cluster) => Cluster { message, ..cluster }.update(state),
-                    None => Ok(()),
-                },
+                None => change(state, &task.cluster_id, |now| now.message = message),
             }
-        });
-        noted.map_err(|e: DatabaseError| ProvisionError::from(e))
+        })?)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::ids;
 use crate::lock;
 use crate::placement;
 use crate::provisioner::{HsmHealth, ProvisionError};
-use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind};
+use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind, Transaction};
 
 /// Failed restarts before an HSM is replaced.
 const RESTARTS_MAX: u32 = 3;
@@ -27,10 +27,7 @@ impl WorkerState {
         }
         let clusters = match self.state.read(|state| Cluster::all(state, None)) {
             Ok(clusters) => clusters,
-            Err(e) => {
-                tracing::error!("cannot list the clusters: {e}");
-                return;
-            }
+            Err(e) => return tracing::error!("cannot list the clusters: {e}"),
         };
         for cluster in clusters {
             if let Err(e) = self.forget_type_before(&cluster) {
@@ -151,7 +148,6 @@ impl WorkerState {
         message: &str,
         health: &HsmHealth,
     ) -> state::Result<()> {
-        let successor = ids::new_base32("hsm-").ok();
         self.state.change(|state| {
             let hsms = Hsm::of_cluster(state, &cluster.id)?;
             let is_alone = hsms.len() < 2;
@@ -173,10 +169,6 @@ impl WorkerState {
                 // `strongroom up` restarts and replaces its own HSMs.
                 return Ok(());
             }
-            let replaced = || {
-                let kind = TaskKind::ReplaceHsm;
-                Task::add(state, &cluster.id, kind, Some(hsm_id), successor.as_deref())
-            };
             match health {
                 HsmHealth::Well | HsmHealth::Impaired(_) | HsmHealth::Away(_) => Ok(()),
                 HsmHealth::Down(_) => {
@@ -184,14 +176,15 @@ impl WorkerState {
                 }
                 // Nobody else has the keys.
                 HsmHealth::Lost(_) | HsmHealth::Stranded(_) if is_alone => Ok(()),
-                HsmHealth::Lost(_) => replaced(),
+                HsmHealth::Lost(_) => replace(state, &cluster.id, hsm_id),
                 HsmHealth::Stranded(_) => {
                     let provisioner = &*self.provisioner;
-                    match placement::elsewhere(state, provisioner, &self.file, cluster, &failed)? {
-                        Some(moved) => moved.update(state).and_then(|()| replaced()),
-                        // Wait until there is room, or the host is back.
-                        None => Ok(()),
-                    }
+                    let moved =
+                        placement::elsewhere(state, provisioner, &self.file, cluster, &failed)?;
+                    // Without a place, wait until there is room, or the host is back.
+                    let Some(moved) = moved else { return Ok(()) };
+                    moved.update(state)?;
+                    replace(state, &cluster.id, hsm_id)
                 }
             }
         })
@@ -206,17 +199,16 @@ impl WorkerState {
                     && task.kind == TaskKind::RestartHsm
                     && task.attempts >= RESTARTS_MAX;
                 let (true, false, Some(hsm_id)) = (tired, is_alone, &task.hsm_id) else { continue };
-                let successor = ids::new_base32("hsm-").ok();
                 task.remove(state)?;
-                Task::add(
-                    state,
-                    &cluster.id,
-                    TaskKind::ReplaceHsm,
-                    Some(hsm_id),
-                    successor.as_deref(),
-                )?;
+                replace(state, &cluster.id, hsm_id)?;
             }
             Ok(())
         })
     }
+}
+
+/// Adds the task that replaces an HSM by a new one.
+fn replace(state: &Transaction<'_>, cluster_id: &str, hsm_id: &str) -> state::Result<()> {
+    let successor = ids::new_base32("hsm-").ok();
+    Task::add(state, cluster_id, TaskKind::ReplaceHsm, Some(hsm_id), successor.as_deref())
 }

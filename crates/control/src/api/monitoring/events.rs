@@ -1,14 +1,11 @@
 //! CloudTrail: event look-up, and the keys that verify its files.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
-use strongroom_aws::page::PageTokenCodec;
 
-use super::MonitoringApi;
-use crate::api::{ApiCall, Result};
-use crate::api_error::{ApiError, ErrorCode, of_history};
+use super::{CallContext, other, place};
+use crate::api::Result;
+use crate::api_error::ErrorCode;
 use crate::history::{EventQuery, LookupAttribute, TrailEvent};
 use crate::trail::TRAIL;
 
@@ -17,19 +14,14 @@ const PAGE_MAX: i64 = 50;
 const YEARS_MS: u64 = 10 * 365 * 86_400_000;
 
 /// LookupEvents.
-pub(super) fn look_up(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn look_up(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { call, input, .. } = context;
     let attribute = attribute(input)?;
     let from_ms = input.time("StartTime")?;
     let to_ms = input.time("EndTime")?;
     if from_ms.zip(to_ms).is_some_and(|(from, to)| from > to) {
-        return Err(other(
-            "InvalidTimeRangeException",
-            "The start time is after the end time. Specify an earlier start time.",
-        ));
+        let message = "The start time is after the end time. Specify an earlier start time.";
+        return Err(other("InvalidTimeRangeException", message));
     }
     let count = input.count("MaxResults", PAGE_MAX).map_err(|error| match error.code {
         ErrorCode::InvalidRequest => other("InvalidMaxResultsException", &error.message),
@@ -38,47 +30,34 @@ pub(super) fn look_up(
     let count = count.unwrap_or(PAGE_MAX as usize);
     if let Some(category) = input.text("EventCategory")? {
         if category != "insight" {
-            return Err(other(
-                "InvalidEventCategoryException",
-                "Invalid EventCategory: the only valid value is insight.",
-            ));
+            let message = "Invalid EventCategory: the only valid value is insight.";
+            return Err(other("InvalidEventCategoryException", message));
         }
         // Nobody looks for unusual activity here, so there are no such events.
-        return Ok(DocumentBuilder::default().with("Events", Document::List(Vec::new())).done());
+        return Ok(DocumentBuilder::default().list("Events", []).done());
     }
-    let account = call.caller.account.as_str();
+    let account = context.account();
     let asked = (account, call.operation, attribute, from_ms, to_ms);
-    let question = format!("{asked:?}").into_bytes();
-    let tokens = PageTokenCodec { key: records.state.token_key(), question };
-    let after = match input.text("NextToken")? {
-        None => None,
-        Some(token) => Some(tokens.open(token).as_deref().and_then(place).ok_or_else(|| {
-            other(
-                "InvalidNextTokenException",
-                "The token is not valid for this request: all other parameters must stay the same.",
-            )
-        })?),
-    };
+    let tokens = context.tokens(format!("{asked:?}"));
+    let invalid =
+        "The token is not valid for this request: all other parameters must stay the same.";
+    let after = input.text("NextToken")?.map(|token| tokens.open(token).and_then(place));
+    let after = after.map(|place| place.ok_or_else(|| other("InvalidNextTokenException", invalid)));
     let lookup = EventQuery {
         account,
         // An event's time is a whole second, and both bounds are inclusive.
         from_ms: from_ms.map_or(0, whole_second),
         to_ms: to_ms.map_or(u64::MAX, |ms| whole_second(ms).saturating_add(999)),
         attribute,
-        after,
+        after: after.transpose()?,
         // One more, to know whether there is more.
         count: count + 1,
     };
-    let mut found = records.history.read(|db| lookup.run(db)).map_err(of_history)?;
-    let more = found.len() > count;
-    found.truncate(count);
-    let next = found.last().filter(|_| more);
-    let next = next.map(|last| tokens.seal(&format!("{}.{}", last.event.time_ms, last.number)));
-    let events = found.iter().map(|found| shape(&found.event)).collect();
-    Ok(DocumentBuilder::default()
-        .with("Events", Document::List(events))
-        .text_if("NextToken", next)
-        .done())
+    let mut found = context.history(|db| lookup.run(db))?;
+    let next =
+        tokens.cut(&mut found, count, |last| format!("{}.{}", last.event.time_ms, last.number));
+    let events = found.iter().map(|found| shape(&found.event));
+    Ok(DocumentBuilder::default().list("Events", events).text_if("NextToken", next).done())
 }
 
 fn whole_second(ms: u64) -> u64 {
@@ -97,17 +76,11 @@ fn attribute(input: Input<'_>) -> Result<Option<(LookupAttribute, &str)>> {
     let Some(attribute) = attributes.and_then(|list| list.first()) else { return Ok(None) };
     let attribute = Input::of(attribute);
     let (key, value) = (attribute.text("AttributeKey")?, attribute.text("AttributeValue")?);
-    let key = LookupAttribute::ALL.into_iter().find(|(name, _)| Some(*name) == key);
-    let (_, key) = key.ok_or_else(|| wrong("The lookup attribute's key is not valid."))?;
+    let key = key.and_then(LookupAttribute::named);
+    let key = key.ok_or_else(|| wrong("The lookup attribute's key is not valid."))?;
     let value = value.filter(|value| (1..=2000).contains(&value.chars().count()));
     let value = value.ok_or_else(|| wrong("The lookup attribute needs a value."))?;
     Ok(Some((key, value)))
-}
-
-/// Time and number of an event, as a token has them.
-fn place(text: &str) -> Option<(i64, i64)> {
-    let (time, number) = text.split_once('.')?;
-    Some((time.parse().ok()?, number.parse().ok()?))
 }
 
 fn shape(event: &TrailEvent) -> Document {
@@ -126,17 +99,14 @@ fn shape(event: &TrailEvent) -> Document {
         .with("EventTime", Document::Time(whole_second(event.time_ms)))
         .text("EventSource", event.source.as_str())
         .text_if("Username", event.user.as_deref())
-        .with("Resources", Document::List(event.resources.iter().map(resource).collect()))
+        .list("Resources", event.resources.iter().map(resource))
         .text("CloudTrailEvent", event.record.to_string())
         .done()
 }
 
 /// DescribeTrails: there is exactly one.
-pub(super) fn describe_trails(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn describe_trails(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { records, call, input } = context;
     let region = &records.file.region;
     let arn = format!("arn:aws:cloudtrail:{region}:{}:trail/{TRAIL}", call.caller.account);
     let named = input.texts("trailNameList", 0..=100)?.unwrap_or_default();
@@ -155,28 +125,20 @@ pub(super) fn describe_trails(
         .with("HasInsightSelectors", Document::Bool(false))
         .with("IsOrganizationTrail", Document::Bool(false))
         .done();
-    let trails = is_meant.then_some(trail).into_iter().collect();
-    Ok(DocumentBuilder::default().with("trailList", Document::List(trails)).done())
+    Ok(DocumentBuilder::default().list("trailList", is_meant.then_some(trail)).done())
 }
 
 /// ListPublicKeys: the key that verifies the digest files.
-pub(super) fn list_public_keys(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn list_public_keys(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { records, call, input } = context;
     input.time("StartTime")?;
     input.time("EndTime")?;
     let key = records.delivery.key()?;
     let key = DocumentBuilder::default()
-        .text("Value", STANDARD.encode(key.public()))
+        .blob("Value", key.public())
         .with("ValidityStartTime", Document::Time(0))
         .with("ValidityEndTime", Document::Time(call.now_ms + YEARS_MS))
         .text("Fingerprint", key.fingerprint())
         .done();
-    Ok(DocumentBuilder::default().with("PublicKeyList", Document::List(vec![key])).done())
-}
-
-fn other(name: &'static str, message: &str) -> ApiError {
-    ApiError::new(ErrorCode::Other(name, 400), message)
+    Ok(DocumentBuilder::default().list("PublicKeyList", [key]).done())
 }

@@ -6,10 +6,10 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing};
 use strongroom_aws::page::PageTokenCodec;
 
-use super::MonitoringApi;
 use super::pattern::FilterPattern;
-use crate::api::{ApiCall, Result, shown};
-use crate::api_error::{ApiError, of_history};
+use super::{CallContext, place};
+use crate::api::{Result, shown};
+use crate::api_error::ApiError;
 use crate::history::{LogQuery, LogRecord, LogStream};
 use crate::poller::DAYS;
 
@@ -25,25 +25,17 @@ const LOOKED_AT_MAX: usize = 20_000;
 const TOKEN_DIGITS: usize = 56;
 
 /// DescribeLogGroups.
-pub(super) fn describe_groups(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn describe_groups(context: CallContext<'_>) -> Result<Document> {
+    let input = context.input;
     let prefix = input.text("logGroupNamePrefix")?;
     let pattern = input.text("logGroupNamePattern")?;
     if prefix.is_some() && pattern.is_some() {
-        return Err(ApiError::invalid(
-            "LogGroup name prefix and LogGroup name pattern are mutually exclusive parameters.",
-        ));
+        bail!("LogGroup name prefix and LogGroup name pattern are mutually exclusive parameters.");
     }
     let named = input.texts("logGroupIdentifiers", 1..=50)?;
     let named: Option<Vec<&str>> = named.map(|names| names.into_iter().map(name_of).collect());
     let class = input.text("logGroupClass")?;
-    let streams = records
-        .history
-        .read(|db| LogStream::of_account(db, &call.caller.account))
-        .map_err(of_history)?;
+    let streams = context.history(|db| LogStream::of_account(db, context.account()))?;
     let mut groups: BTreeMap<String, Vec<&LogStream>> = BTreeMap::new();
     for stream in &streams {
         groups.entry(format!("{PREFIX}{}", stream.cluster_id)).or_default().push(stream);
@@ -55,10 +47,10 @@ pub(super) fn describe_groups(
             && class.is_none_or(|class| class == "STANDARD")
     });
     let asked = (prefix, pattern, &named, class);
-    let groups = groups.into_iter().collect();
-    let page = page(records, call, input, &format!("{asked:?}"), groups, false)?;
-    let groups = page.items.iter().map(|(name, streams)| {
-        let arn = arn(records, call, name);
+    let mut groups = groups.into_iter().collect();
+    let next = page(context, &format!("{asked:?}"), &mut groups, false)?;
+    let groups = groups.iter().map(|(name, streams)| {
+        let arn = arn(context, name);
         let created = streams.iter().map(|stream| stream.created_ms).min().unwrap_or(0);
         DocumentBuilder::default()
             .text("logGroupName", name.as_str())
@@ -71,23 +63,18 @@ pub(super) fn describe_groups(
             .text("logGroupArn", arn)
             .done()
     });
-    let groups = Document::List(groups.collect());
-    Ok(DocumentBuilder::default().with("logGroups", groups).text_if("nextToken", page.next).done())
+    Ok(DocumentBuilder::default().list("logGroups", groups).text_if("nextToken", next).done())
 }
 
 /// DescribeLogStreams.
-pub(super) fn describe_streams(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let group = group(records, call, input)?;
-    let prefix = input.text("logStreamNamePrefix")?;
-    let order = input.one_of("orderBy", &["LogStreamName", "LastEventTime"])?;
+pub(super) fn describe_streams(context: CallContext<'_>) -> Result<Document> {
+    let group = group(context)?;
+    let prefix = context.input.text("logStreamNamePrefix")?;
+    let order = context.input.one_of("orderBy", &["LogStreamName", "LastEventTime"])?;
     let by_time = order == Some("LastEventTime");
-    let descending = input.truth("descending")?.unwrap_or(false);
+    let descending = context.input.truth("descending")?.unwrap_or(false);
     if by_time && prefix.is_some() {
-        return Err(ApiError::invalid("Cannot order by LastEventTime with a logStreamNamePrefix."));
+        bail!("Cannot order by LastEventTime with a logStreamNamePrefix.");
     }
     let mut streams = group.streams;
     streams.retain(|stream| prefix.is_none_or(|prefix| stream.hsm_id.starts_with(prefix)));
@@ -101,9 +88,9 @@ pub(super) fn describe_streams(
         .collect();
     named.sort_by(|(a, _), (b, _)| if descending { b.cmp(a) } else { a.cmp(b) });
     let asked = format!("{:?}", (&group.cluster_id, prefix, by_time, descending));
-    let page = page(records, call, input, &asked, named, descending)?;
-    let group_arn = arn(records, call, &group.name);
-    let streams = page.items.iter().map(|(_, stream)| {
+    let next = page(context, &asked, &mut named, descending)?;
+    let group_arn = arn(context, &group.name);
+    let streams = named.iter().map(|(_, stream)| {
         let name = stream.hsm_id.as_str();
         let mut members = DocumentBuilder::default()
             .text("logStreamName", name)
@@ -119,35 +106,24 @@ pub(super) fn describe_streams(
             .with("storedBytes", number(stream.bytes))
             .done()
     });
-    let streams = Document::List(streams.collect());
-    Ok(DocumentBuilder::default()
-        .with("logStreams", streams)
-        .text_if("nextToken", page.next)
-        .done())
+    Ok(DocumentBuilder::default().list("logStreams", streams).text_if("nextToken", next).done())
 }
 
 /// GetLogEvents: a stream from either end. A page's token leads to later records, even if there are none yet.
-pub(super) fn get_events(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let group = group(records, call, input)?;
+pub(super) fn get_events(context: CallContext<'_>) -> Result<Document> {
+    let input = context.input;
+    let group = group(context)?;
     let hsm_id = input.must_text("logStreamName")?;
-    if !group.streams.iter().any(|stream| stream.hsm_id == hsm_id) {
-        return Err(ApiError::not_found("The specified log stream does not exist."));
-    }
+    group.check_stream(hsm_id)?;
     let seek = seek(&group, input)?;
     let from_head = input.truth("startFromHead")?.unwrap_or(false);
     let token = input.text("nextToken")?;
-    let invalid = || ApiError::invalid("The specified nextToken is invalid.");
     let (back, number) = match token {
         None if from_head => (false, 0),
         None => (true, i64::MAX),
-        Some(token) => position(token).ok_or_else(invalid)?,
+        Some(token) => position(token).ok_or_else(invalid_token)?,
     };
-    let mut found =
-        records.history.read(|db| seek.of_stream(db, hsm_id, number, back)).map_err(of_history)?;
+    let mut found = context.history(|db| seek.of_stream(db, hsm_id, number, back))?;
     fit(&mut found, back);
     let (first, last) = match (found.first(), found.last()) {
         (Some(first), Some(last)) => (first.number, last.number),
@@ -157,9 +133,9 @@ pub(super) fn get_events(
         _ if back => (number, number.saturating_sub(1)),
         _ => (number.saturating_add(1), number),
     };
-    let events = found.iter().map(|record| event(record).done()).collect();
+    let events = found.iter().map(|record| event(record).done());
     Ok(DocumentBuilder::default()
-        .with("events", Document::List(events))
+        .list("events", events)
         .text("nextForwardToken", format!("f/{last:0TOKEN_DIGITS$}"))
         .text("nextBackwardToken", format!("b/{first:0TOKEN_DIGITS$}"))
         .done())
@@ -177,26 +153,15 @@ fn position(token: &str) -> Option<(bool, i64)> {
 }
 
 /// FilterLogEvents: a group's streams together, by time.
-pub(super) fn filter_events(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
-    let group = group(records, call, input)?;
+pub(super) fn filter_events(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { call, input, .. } = context;
+    let group = group(context)?;
     let names = input.texts("logStreamNames", 1..=100)?;
     let prefix = input.text("logStreamNamePrefix")?;
     if names.is_some() && prefix.is_some() {
-        return Err(ApiError::invalid(
-            "Both log stream name prefix and log stream names cannot be specified.",
-        ));
+        bail!("Both log stream name prefix and log stream names cannot be specified.");
     }
-    let unknown = names
-        .iter()
-        .flatten()
-        .find(|name| !group.streams.iter().any(|stream| stream.hsm_id == **name));
-    if unknown.is_some() {
-        return Err(ApiError::not_found("The specified log stream does not exist."));
-    }
+    names.iter().flatten().try_for_each(|name| group.check_stream(name))?;
     let text = input.text("filterPattern")?.unwrap_or_default();
     let pattern = FilterPattern::parse(text)
         .map_err(|problem| ApiError::invalid(format!("Invalid filter pattern: {problem}.")))?;
@@ -204,25 +169,18 @@ pub(super) fn filter_events(
     // `endTime` is inclusive here, and exclusive in GetLogEvents.
     let seek = LogQuery { to_ms: seek.to_ms.saturating_add(1), ..seek };
     let asked = (call.operation, &group.cluster_id, &names, prefix, text, seek.from_ms, seek.to_ms);
-    let tokens = tokens(records, call, &format!("{asked:?}"));
-    let invalid = || ApiError::invalid("The specified nextToken is invalid.");
+    let tokens = tokens(context, &format!("{asked:?}"));
     let mut after = match input.text("nextToken")? {
         None => (-1, 0),
-        Some(token) => {
-            let place = tokens.open(token).ok_or_else(invalid)?;
-            let (time, number) = place.split_once('.').ok_or_else(invalid)?;
-            time.parse().ok().zip(number.parse().ok()).ok_or_else(invalid)?
-        }
+        Some(token) => tokens.open(token).and_then(place).ok_or_else(invalid_token)?,
     };
     let fits = |record: &LogRecord| {
         names.as_ref().is_none_or(|names| names.contains(&record.hsm_id.as_str()))
             && prefix.is_none_or(|prefix| record.hsm_id.starts_with(prefix))
             && pattern.fits(&record.message)
     };
-    let looked_at = records
-        .history
-        .read(|db| LogQuery { count: LOOKED_AT_MAX, ..seek }.of_group(db, after))
-        .map_err(of_history)?;
+    let looked_at =
+        context.history(|db| LogQuery { count: LOOKED_AT_MAX, ..seek }.of_group(db, after))?;
     let mut more = looked_at.len() == LOOKED_AT_MAX;
     let (mut events, mut bytes) = (Vec::new(), 0);
     for record in &looked_at {
@@ -241,9 +199,9 @@ pub(super) fn filter_events(
     }
     let next = more.then(|| tokens.seal(&format!("{}.{}", after.0, after.1)));
     Ok(DocumentBuilder::default()
-        .with("events", Document::List(events))
+        .list("events", events)
         // "Returns an empty list": AWS names none any more.
-        .with("searchedLogStreams", Document::List(Vec::new()))
+        .list("searchedLogStreams", [])
         .text_if("nextToken", next)
         .done())
 }
@@ -282,23 +240,28 @@ struct LogGroup {
     streams: Vec<LogStream>,
 }
 
-/// The group that an input names. Another account's looks like a missing one.
-fn group(records: &MonitoringApi, call: &ApiCall<'_>, input: Input<'_>) -> Result<LogGroup> {
-    let name = match (input.text("logGroupName")?, input.text("logGroupIdentifier")?) {
-        (Some(name), None) => name,
-        (None, Some(identifier)) => name_of(identifier),
-        (None, None) => return Err(missing("logGroupName")),
-        (Some(_), Some(_)) => {
-            return Err(ApiError::invalid(
-                "LogGroup name and LogGroup identifier are mutually exclusive parameters.",
-            ));
+impl LogGroup {
+    fn check_stream(&self, hsm_id: &str) -> Result<()> {
+        if !self.streams.iter().any(|stream| stream.hsm_id == hsm_id) {
+            return Err(ApiError::not_found("The specified log stream does not exist."));
         }
-    };
+        Ok(())
+    }
+}
+
+/// The group that an input names. Another account's looks like a missing one.
+fn group(context: CallContext<'_>) -> Result<LogGroup> {
+    let name =
+        match (context.input.text("logGroupName")?, context.input.text("logGroupIdentifier")?) {
+            (Some(name), None) => name,
+            (None, Some(identifier)) => name_of(identifier),
+            (None, None) => return Err(missing("logGroupName")),
+            (Some(_), Some(_)) => {
+                bail!("LogGroup name and LogGroup identifier are mutually exclusive parameters.")
+            }
+        };
     let cluster_id = name.strip_prefix(PREFIX).unwrap_or_default().to_owned();
-    let mut streams = records
-        .history
-        .read(|db| LogStream::of_account(db, &call.caller.account))
-        .map_err(of_history)?;
+    let mut streams = context.history(|db| LogStream::of_account(db, context.account()))?;
     streams.retain(|stream| stream.cluster_id == cluster_id);
     if streams.is_empty() {
         return Err(ApiError::not_found("The specified log group does not exist."));
@@ -312,8 +275,8 @@ fn name_of(identifier: &str) -> &str {
     name.strip_suffix(":*").unwrap_or(name)
 }
 
-fn arn(records: &MonitoringApi, call: &ApiCall<'_>, name: &str) -> String {
-    format!("arn:aws:logs:{}:{}:log-group:{name}", records.file.region, call.caller.account)
+fn arn(context: CallContext<'_>, name: &str) -> String {
+    format!("arn:aws:logs:{}:{}:log-group:{name}", context.records.file.region, context.account())
 }
 
 fn seek<'a>(group: &'a LogGroup, input: Input<'_>) -> Result<LogQuery<'a>> {
@@ -326,36 +289,28 @@ fn seek<'a>(group: &'a LogGroup, input: Input<'_>) -> Result<LogQuery<'a>> {
     })
 }
 
-/// A page of a list of which each item has a name in the order of the list.
-struct NamedPage<T> {
-    items: Vec<(String, T)>,
-    next: Option<String>,
-}
-
+/// Cuts a page from a list whose items have names in the order of the list. Returns the next token.
 fn page<T>(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
+    context: CallContext<'_>,
     asked: &str,
-    mut items: Vec<(String, T)>,
+    items: &mut Vec<(String, T)>,
     descending: bool,
-) -> Result<NamedPage<T>> {
-    let count = input.count("limit", DESCRIBED_MAX)?.unwrap_or(DESCRIBED_MAX as usize);
-    let tokens = tokens(records, call, asked);
-    if let Some(token) = input.text("nextToken")? {
-        let invalid = || ApiError::invalid("The specified nextToken is invalid.");
-        let last = tokens.open(token).ok_or_else(invalid)?;
+) -> Result<Option<String>> {
+    let count = context.input.count("limit", DESCRIBED_MAX)?.unwrap_or(DESCRIBED_MAX as usize);
+    let tokens = tokens(context, asked);
+    if let Some(token) = context.input.text("nextToken")? {
+        let last = tokens.open(token).ok_or_else(invalid_token)?;
         items.retain(|(name, _)| if descending { *name < last } else { *name > last });
     }
-    let more = items.len() > count;
-    items.truncate(count);
-    let next = items.last().filter(|_| more).map(|(name, _)| tokens.seal(name));
-    Ok(NamedPage { items, next })
+    Ok(tokens.cut(items, count, |(name, _)| name.clone()))
 }
 
-fn tokens<'a>(records: &'a MonitoringApi, call: &ApiCall<'_>, asked: &str) -> PageTokenCodec<'a> {
-    let question = format!("{} {} {asked}", call.caller.account, call.operation).into_bytes();
-    PageTokenCodec { key: records.state.token_key(), question }
+fn tokens<'a>(context: CallContext<'a>, asked: &str) -> PageTokenCodec<'a> {
+    context.tokens(format!("{} {} {asked}", context.account(), context.call.operation))
+}
+
+fn invalid_token() -> ApiError {
+    ApiError::invalid("The specified nextToken is invalid.")
 }
 
 fn number(number: u64) -> Document {

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::{Input, missing};
-use strongroom_aws::page::PageTokenCodec;
 
-use super::MonitoringApi;
-use crate::api::{ApiCall, Result, shown};
-use crate::api_error::{ApiError, ErrorCode, of_history};
+use super::{CallContext, other};
+use crate::api::{Result, shown};
+use crate::api_error::ApiError;
 use crate::history::MeteredHsm;
 use crate::metrics::{METRICS, MinuteStatistics};
 
@@ -58,26 +57,17 @@ const UNITS: [&str; 27] = [
 type MetricDescriptor<'a> = (&'a str, Vec<(&'a str, &'a str)>);
 
 /// ListMetrics: each metric by cluster, and by cluster and HSM.
-pub(super) fn list(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn list(context: CallContext<'_>) -> Result<Document> {
+    let CallContext { call, input, .. } = context;
     let namespace = input.text("Namespace")?;
     let name = input.text("MetricName")?;
     let wanted = dimensions(input, 10)?;
     let recent = input.one_of("RecentlyActive", &["PT3H"])?;
-    let asked = (call.caller.account.as_str(), namespace, name, &wanted, recent);
-    let question = format!("{asked:?}").into_bytes();
-    let tokens = PageTokenCodec { key: records.state.token_key(), question };
-    let after = match input.text("NextToken")? {
-        None => None,
-        Some(token) => Some(tokens.open(token).ok_or_else(invalid_token)?),
-    };
-    let metered = records
-        .history
-        .read(|db| MeteredHsm::of_account(db, &call.caller.account))
-        .map_err(of_history)?;
+    let asked = (context.account(), namespace, name, &wanted, recent);
+    let tokens = context.tokens(format!("{asked:?}"));
+    let token = input.text("NextToken")?;
+    let after = token.map(|token| tokens.open(token).ok_or_else(invalid_token)).transpose()?;
+    let metered = context.history(|db| MeteredHsm::of_account(db, context.account()))?;
     let since_ms = call.now_ms.saturating_sub(RECENT_MS);
     // Keyed by the name that a page token uses.
     let mut found: BTreeMap<String, MetricDescriptor<'_>> = BTreeMap::new();
@@ -104,9 +94,7 @@ pub(super) fn list(
     let later =
         found.into_iter().filter(|(place, _)| after.as_ref().is_none_or(|after| place > after));
     let mut listed: Vec<_> = later.take(LISTED_MAX + 1).collect();
-    let more = listed.len() > LISTED_MAX;
-    listed.truncate(LISTED_MAX);
-    let next = listed.last().filter(|_| more).map(|(place, _)| tokens.seal(place));
+    let next = tokens.cut(&mut listed, LISTED_MAX, |(place, _)| place.clone());
     let metrics = listed.iter().map(|(_, (name, dimensions))| {
         let dimension = |(name, value): &(&str, &str)| {
             DocumentBuilder::default().text("Name", *name).text("Value", *value).done()
@@ -114,19 +102,15 @@ pub(super) fn list(
         DocumentBuilder::default()
             .text("Namespace", NAMESPACE)
             .text("MetricName", *name)
-            .with("Dimensions", Document::List(dimensions.iter().map(dimension).collect()))
+            .list("Dimensions", dimensions.iter().map(dimension))
             .done()
     });
-    let metrics = Document::List(metrics.collect());
-    Ok(DocumentBuilder::default().with("Metrics", metrics).text_if("NextToken", next).done())
+    Ok(DocumentBuilder::default().list("Metrics", metrics).text_if("NextToken", next).done())
 }
 
 /// GetMetricStatistics.
-pub(super) fn statistics(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn statistics(context: CallContext<'_>) -> Result<Document> {
+    let input = context.input;
     let source = MetricSource::of(input)?;
     let named = input.texts("Statistics", 1..=5)?.unwrap_or_default();
     let extended = input.texts("ExtendedStatistics", 1..=10)?.unwrap_or_default();
@@ -144,7 +128,7 @@ pub(super) fn statistics(
              reduce the datapoints requested by increasing Period, or decreasing the time range."
         )));
     }
-    let found = source.read(records, call, span)?;
+    let found = source.read(context, span)?;
     let unit = source.metric.map_or("None", |metric| METRICS[metric].unit);
     let mut datapoints = Vec::new();
     for (start_ms, minute) in &found {
@@ -167,16 +151,13 @@ pub(super) fn statistics(
     }
     Ok(DocumentBuilder::default()
         .text("Label", shown(source.name))
-        .with("Datapoints", Document::List(datapoints))
+        .list("Datapoints", datapoints)
         .done())
 }
 
 /// GetMetricData.
-pub(super) fn data(
-    records: &MonitoringApi,
-    call: &ApiCall<'_>,
-    input: Input<'_>,
-) -> Result<Document> {
+pub(super) fn data(context: CallContext<'_>) -> Result<Document> {
+    let input = context.input;
     let queries = input.list("MetricDataQueries", 0..=QUERIES_MAX)?;
     let queries = queries.ok_or_else(|| missing("MetricDataQueries"))?;
     let order = input.one_of("ScanBy", &["TimestampDescending", "TimestampAscending"])?;
@@ -194,9 +175,7 @@ pub(super) fn data(
                 && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         })?;
         let Some(stat) = query.structure("MetricStat")? else {
-            return Err(ApiError::invalid(format!(
-                "The query {id} has no MetricStat; metric math expressions are not supported."
-            )));
+            bail!("The query {id} has no MetricStat; metric math expressions are not supported.");
         };
         let metric = stat.structure("Metric")?.ok_or_else(|| missing("Metric"))?;
         let source =
@@ -205,14 +184,12 @@ pub(super) fn data(
         let span = TimeRange::of(input, stat)?;
         points += span.points();
         if points > DATA_POINTS_MAX {
-            return Err(ApiError::invalid(format!(
-                "The queries ask for more than {DATA_POINTS_MAX} data points."
-            )));
+            bail!("The queries ask for more than {DATA_POINTS_MAX} data points.");
         }
         if query.truth("ReturnData")? == Some(false) {
             continue;
         }
-        let found = source.read(records, call, span)?;
+        let found = source.read(context, span)?;
         let value = |(start_ms, minute): (&u64, &MinuteStatistics)| {
             Some((Document::Time(*start_ms), Document::Float(source.value(minute, statistic)?)))
         };
@@ -220,20 +197,17 @@ pub(super) fn data(
         if !ascending {
             found.reverse();
         }
-        let (timestamps, values) = found.into_iter().unzip();
+        let (timestamps, values): (Vec<_>, Vec<_>) = found.into_iter().unzip();
         let label = query.text("Label")?.unwrap_or(source.name);
         let result = DocumentBuilder::default()
             .text("Id", id)
             .text("Label", shown(label))
-            .with("Timestamps", Document::List(timestamps))
-            .with("Values", Document::List(values))
+            .list("Timestamps", timestamps)
+            .list("Values", values)
             .text("StatusCode", "Complete");
         results.push(result.done());
     }
-    Ok(DocumentBuilder::default()
-        .with("MetricDataResults", Document::List(results))
-        .with("Messages", Document::List(Vec::new()))
-        .done())
+    Ok(DocumentBuilder::default().list("MetricDataResults", results).list("Messages", []).done())
 }
 
 /// The requested metric and its HSM or cluster. An unknown one has no values, as at AWS.
@@ -270,8 +244,7 @@ impl<'a> MetricSource<'a> {
     /// The values of each period, by its start.
     fn read(
         &self,
-        records: &MonitoringApi,
-        call: &ApiCall<'_>,
+        context: CallContext<'_>,
         span: TimeRange,
     ) -> Result<BTreeMap<u64, MinuteStatistics>> {
         let mut found: BTreeMap<u64, MinuteStatistics> = BTreeMap::new();
@@ -281,21 +254,18 @@ impl<'a> MetricSource<'a> {
         if self.unit.is_some_and(|unit| unit != METRICS[metric].unit) {
             return Ok(found);
         }
-        records
-            .history
-            .read(|db| {
-                let metered = MeteredHsm::of_account(db, &call.caller.account)?;
-                if !metered.iter().any(|hsm| hsm.cluster_id == cluster_id) {
-                    return Ok(());
-                }
-                let minutes = (span.from_ms / MINUTE_MS, span.to_ms.div_ceil(MINUTE_MS));
-                MinuteStatistics::each(db, (cluster_id, self.hsm_id), minutes, |minute, now| {
-                    let passed = minute * MINUTE_MS - span.from_ms;
-                    let start = span.from_ms + passed / span.period_ms * span.period_ms;
-                    found.entry(start).or_default().add(now);
-                })
+        context.history(|db| {
+            let metered = MeteredHsm::of_account(db, context.account())?;
+            if !metered.iter().any(|hsm| hsm.cluster_id == cluster_id) {
+                return Ok(());
+            }
+            let minutes = (span.from_ms / MINUTE_MS, span.to_ms.div_ceil(MINUTE_MS));
+            MinuteStatistics::each(db, (cluster_id, self.hsm_id), minutes, |minute, now| {
+                let passed = minute * MINUTE_MS - span.from_ms;
+                let start = span.from_ms + passed / span.period_ms * span.period_ms;
+                found.entry(start).or_default().add(now);
             })
-            .map_err(of_history)?;
+        })?;
         found.retain(|_, minute| minute.statistics[metric].count > 0.0);
         Ok(found)
     }
@@ -339,15 +309,12 @@ impl Statistic {
             "Sum" => Self::Sum,
             "Minimum" => Self::Minimum,
             "Maximum" => Self::Maximum,
-            _ => {
-                let percent = name.strip_prefix('p').and_then(percentile);
-                Self::Percentile(percent.ok_or_else(|| {
-                    ApiError::invalid(format!(
-                        "The value {} for parameter Statistics is not supported.",
-                        shown(name)
-                    ))
-                })?)
-            }
+            _ => match name.strip_prefix('p').and_then(percentile) {
+                Some(percent) => Self::Percentile(percent),
+                None => {
+                    bail!("The value {} for parameter Statistics is not supported.", shown(name))
+                }
+            },
         })
     }
 }
@@ -365,15 +332,13 @@ impl TimeRange {
         let from_ms = times.time("StartTime")?.ok_or_else(|| missing("StartTime"))?;
         let to_ms = times.time("EndTime")?.ok_or_else(|| missing("EndTime"))?;
         if from_ms >= to_ms {
-            return Err(ApiError::invalid(
-                "The parameter StartTime must be less than the parameter EndTime.",
-            ));
+            bail!("The parameter StartTime must be less than the parameter EndTime.");
         }
         let period = period.natural("Period")?.ok_or_else(|| missing("Period"))?;
         // A minute is the finest period, as for AWS's own metrics.
         let is_whole = period > 0 && period % 60 == 0 && period <= 86_400;
         if !is_whole && ![1, 5, 10, 20, 30].contains(&period) {
-            return Err(ApiError::invalid("The parameter Period must be a multiple of 60."));
+            bail!("The parameter Period must be a multiple of 60.");
         }
         let period_ms = period.max(60) * 1000;
         // "Round down to the nearest whole minute."
@@ -392,14 +357,11 @@ fn dimensions(input: Input<'_>, max: usize) -> Result<Vec<(&str, Option<&str>)>>
 }
 
 fn combination(message: &str) -> ApiError {
-    ApiError::new(ErrorCode::Other("InvalidParameterCombinationException", 400), message)
+    other("InvalidParameterCombinationException", message)
 }
 
 fn invalid_token() -> ApiError {
-    ApiError::new(
-        ErrorCode::Other("InvalidNextToken", 400),
-        "The token is not valid for this request.",
-    )
+    other("InvalidNextToken", "The token is not valid for this request.")
 }
 
 /// An error's name in the protocol that CloudWatch spoke first: SDKs ask for it, and programs compare it.

@@ -12,11 +12,13 @@ mod pattern;
 
 use std::sync::Arc;
 
+use rusqlite::Connection;
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
+use strongroom_aws::page::PageTokenCodec;
 
 use super::{ApiCall, OPERATIONS, Operation, Result, shown};
-use crate::api_error::{ApiError, ErrorCode};
+use crate::api_error::{ApiError, ErrorCode, of_history};
 use crate::history::HistoryDatabase;
 use crate::region_file::RegionFile;
 use crate::server::AwsService;
@@ -31,7 +33,32 @@ pub(crate) struct MonitoringApi {
     pub(crate) delivery: Arc<TrailDelivery>,
 }
 
-type Handler = fn(&MonitoringApi, &ApiCall<'_>, Input<'_>) -> Result<Document>;
+/// A call, with everything that an operation works with.
+#[derive(Clone, Copy)]
+struct CallContext<'a> {
+    records: &'a MonitoringApi,
+    call: &'a ApiCall<'a>,
+    input: Input<'a>,
+}
+
+impl<'a> CallContext<'a> {
+    /// The caller's account.
+    fn account(self) -> &'a str {
+        &self.call.caller.account
+    }
+
+    /// Reads the history.
+    fn history<T>(self, read: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> Result<T> {
+        self.records.history.read(read).map_err(of_history)
+    }
+
+    /// The page tokens that are bound to this question.
+    fn tokens(self, question: String) -> PageTokenCodec<'a> {
+        PageTokenCodec { key: self.records.state.token_key(), question: question.into_bytes() }
+    }
+}
+
+type Handler = fn(CallContext<'_>) -> Result<Document>;
 
 /// The operations, and whether each counts as a data read. Those get no event, because monitors make them constantly.
 const LOOKS: [(AwsService, &str, Handler, bool); 11] = [
@@ -86,14 +113,14 @@ impl MonitoringApi {
             let message = format!("Unknown or unsupported operation {}.", shown(call.operation));
             return Err(ApiError::new(ErrorCode::UnknownOperation, message));
         };
-        answer(self, call, Input::of(call.input))
+        answer(CallContext { records: self, call, input: Input::of(call.input) })
             .map_err(|error| with_service_error_code(service, error))
     }
 }
 
 /// STS's GetCallerIdentity. Terraform asks it before anything else.
-fn caller_identity(_: &MonitoringApi, call: &ApiCall<'_>, _: Input<'_>) -> Result<Document> {
-    let caller = call.caller;
+fn caller_identity(context: CallContext<'_>) -> Result<Document> {
+    let caller = context.call.caller;
     let identity =
         DocumentBuilder::default().text("UserId", caller.principal()).text("Arn", caller.arn());
     Ok(identity.text("Account", caller.account.as_str()).done())
@@ -101,31 +128,30 @@ fn caller_identity(_: &MonitoringApi, call: &ApiCall<'_>, _: Input<'_>) -> Resul
 
 /// Renames a common error for this service.
 fn with_service_error_code(service: AwsService, error: ApiError) -> ApiError {
-    let code = match (service, error.code) {
-        (AwsService::CloudTrail, ErrorCode::InvalidRequest) => {
-            ErrorCode::Other("InvalidParameterCombinationException", 400)
+    use AwsService::{CloudTrail, CloudWatch, Logs};
+    use ErrorCode::{InternalFailure, InvalidRequest, ResourceNotFound};
+    let (name, status) = match (service, error.code) {
+        (CloudTrail, InvalidRequest) => ("InvalidParameterCombinationException", 400),
+        (Logs, InvalidRequest) => ("InvalidParameterException", 400),
+        (Logs, ResourceNotFound) => ("ResourceNotFoundException", 400),
+        (Logs, InternalFailure) => ("ServiceUnavailableException", 500),
+        (CloudWatch, InvalidRequest) if error.message.contains("Value null") => {
+            ("MissingRequiredParameterException", 400)
         }
-        (AwsService::Logs, ErrorCode::InvalidRequest) => {
-            ErrorCode::Other("InvalidParameterException", 400)
-        }
-        (AwsService::Logs, ErrorCode::ResourceNotFound) => {
-            ErrorCode::Other("ResourceNotFoundException", 400)
-        }
-        (AwsService::Logs, ErrorCode::InternalFailure) => {
-            ErrorCode::Other("ServiceUnavailableException", 500)
-        }
-        (AwsService::CloudWatch, ErrorCode::InvalidRequest)
-            if error.message.contains("Value null") =>
-        {
-            ErrorCode::Other("MissingRequiredParameterException", 400)
-        }
-        (AwsService::CloudWatch, ErrorCode::InvalidRequest) => {
-            ErrorCode::Other("InvalidParameterValueException", 400)
-        }
-        (AwsService::CloudWatch, ErrorCode::InternalFailure) => {
-            ErrorCode::Other("InternalServiceFault", 500)
-        }
-        (_, code) => code,
+        (CloudWatch, InvalidRequest) => ("InvalidParameterValueException", 400),
+        (CloudWatch, InternalFailure) => ("InternalServiceFault", 500),
+        _ => return error,
     };
-    ApiError { code, ..error }
+    ApiError { code: ErrorCode::Other(name, status), ..error }
+}
+
+/// A refusal that only one service has.
+fn other(name: &'static str, message: &str) -> ApiError {
+    ApiError::new(ErrorCode::Other(name, 400), message)
+}
+
+/// Time and number of an event or a record, as a token has them.
+fn place(text: String) -> Option<(i64, i64)> {
+    let (time, number) = text.split_once('.')?;
+    Some((time.parse().ok()?, number.parse().ok()?))
 }
