@@ -43,7 +43,9 @@ fn up_starts_an_hsm_again_that_dies_while_it_waits() {
     let second = region.process_of(1);
     let mut up = region.strongroom("up").into_command().stdout(Stdio::piped()).spawn().expect("up");
     let mut lines = BufReader::new(up.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
-    lines.find(|line| line.contains("is already running")).expect("it has found the second running");
+    lines
+        .find(|line| line.contains("is already running"))
+        .expect("it has found the second running");
     kill_hard(second);
     let output: String = lines.collect();
     assert!(
