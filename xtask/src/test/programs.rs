@@ -10,15 +10,22 @@ use crate::run::{Result, cargo, member, messages, root};
 
 /// Libraries that unit tests get in a build of their own, with debug assertions and without optimisation. Only then does
 /// clap check a grammar. The others depend on clap, so cargo must compile them again anyway.
-const WITH_ASSERTIONS: [&str; 9] = [
+const WITH_ASSERTIONS: [&str; 16] = [
     "clap_builder",
     "clap",
+    "clap_complete",
+    "clap_mangen",
     "openraft",
+    "strongroom-audit-tools",
     "strongroom-bench",
     "strongroom-cli",
     "strongroom-cluster",
+    "strongroom-diagnosis",
     "strongroom-fuzz",
+    "strongroom-host-agent",
     "strongroom-hsm",
+    "strongroom-provisioner",
+    "strongroom-region",
     "strongroom-sim",
 ];
 
