@@ -6,9 +6,7 @@ use crate::backend::aead::{Aead, Ccm};
 use crate::backend::cipher::{BLOCK, CipherMode, Direction, chacha20, run};
 use crate::backend::pkey::Oaep;
 use crate::sign::filled_up;
-use crate::{
-    Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, pkcs1, random, self_test,
-};
+use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey, pkcs1, random};
 
 /// Length of the IV that CKM_CLOUDHSM_AES_GCM makes, in bytes.
 const MADE_IV: usize = 12;
@@ -27,10 +25,7 @@ pub fn encrypt(
     params: &Params<'_>,
     data: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    if !mechanism.offers(ck::CKF_ENCRYPT) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_ENCRYPT)?;
     encrypt_any(key, mechanism, params, data)
 }
 
@@ -48,10 +43,7 @@ pub fn decrypt(
     params: &Params<'_>,
     data: &[u8],
 ) -> Result<SecretBytes, Error> {
-    if !mechanism.offers(ck::CKF_DECRYPT) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_DECRYPT)?;
     decrypt_any(key, mechanism, params, data, CcmTagLengths::All)
 }
 
@@ -91,7 +83,7 @@ pub(crate) fn encrypt_any(
                 return Err(Error::DataLength);
             }
             let key = key.of_type(mechanism.key_type.ok_or(Error::MechanismInvalid)?)?;
-            mode.run(Direction::Encrypt, key, data)
+            run(mode.mode, Direction::Encrypt, key, mode.iv, data, mode.padding)
                 .map(SecretBytes::into_plain)
                 .map_err(Error::backend("encryption"))
         }
@@ -165,7 +157,8 @@ pub(crate) fn decrypt_any(
                 return Err(Error::EncryptedDataLength);
             }
             let key = key.of_type(mechanism.key_type.ok_or(Error::MechanismInvalid)?)?;
-            mode.run(Direction::Decrypt, key, data).map_err(|_| Error::EncryptedDataInvalid)
+            run(mode.mode, Direction::Decrypt, key, mode.iv, data, mode.padding)
+                .map_err(|_| Error::EncryptedDataInvalid)
         }
         (MechanismKind::RsaPkcs, Key::RsaPrivate(key)) => {
             params.expect_none()?;
@@ -261,15 +254,9 @@ fn chacha20_poly1305<'a>(
     mechanism: &Mechanism,
     params: &Params<'a>,
 ) -> Result<(Aead, &'a [u8], &'a [u8]), Error> {
-    match *params {
-        Params::Gcm { iv, aad, tag_bits }
-            if mechanism.takes_aead(iv.len(), tag_bits, CcmTagLengths::Strong) =>
-        {
-            let prepared = Aead::chacha20_poly1305(key.chacha20()?);
-            Ok((prepared.map_err(Error::backend("preparing ChaCha20-Poly1305"))?, iv, aad))
-        }
-        _ => Err(Error::ParameterInvalid),
-    }
+    let GcmParams { iv, aad, .. } = GcmParams::new(mechanism, params)?;
+    let prepared = Aead::chacha20_poly1305(key.chacha20()?);
+    Ok((prepared.map_err(Error::backend("preparing ChaCha20-Poly1305"))?, iv, aad))
 }
 
 /// ChaCha20, either way. The counter must not wrap: its key stream would come again.
@@ -303,14 +290,14 @@ fn oaep<'a>(params: &Params<'a>) -> Result<Oaep<'a>, Error> {
 }
 
 /// The parameter of GCM, checked.
-struct GcmParams<'a> {
-    iv: &'a [u8],
-    aad: &'a [u8],
-    tag_bytes: usize,
+pub(crate) struct GcmParams<'a> {
+    pub(crate) iv: &'a [u8],
+    pub(crate) aad: &'a [u8],
+    pub(crate) tag_bytes: usize,
 }
 
 impl<'a> GcmParams<'a> {
-    fn new(mechanism: &Mechanism, params: &Params<'a>) -> Result<Self, Error> {
+    pub(crate) fn new(mechanism: &Mechanism, params: &Params<'a>) -> Result<Self, Error> {
         match *params {
             Params::Gcm { iv, aad, tag_bits }
                 if mechanism.takes_aead(iv.len(), tag_bits, CcmTagLengths::Strong) =>
@@ -401,15 +388,6 @@ impl<'a> BlockMode<'a> {
             CipherMode::Xts => length >= BLOCK,
             CipherMode::Ctr | CipherMode::Cfb8 | CipherMode::Cfb128 | CipherMode::Ofb => true,
         }
-    }
-
-    fn run(
-        &self,
-        direction: Direction,
-        key: &[u8],
-        data: &[u8],
-    ) -> Result<SecretBytes, crate::backend::BackendError> {
-        run(self.mode, direction, key, self.iv, data, self.padding)
     }
 }
 

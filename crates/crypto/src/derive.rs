@@ -7,7 +7,7 @@ use cryptoki_sys as ck;
 use crate::backend::cipher::{BLOCK, CipherMode, Direction, run};
 use crate::mechanism::DERIVED_BYTES_MIN;
 use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey};
-use crate::{agreement, kdf, self_test};
+use crate::{agreement, kdf};
 
 /// Derives a secret of `length` bytes from a key; without a length, all that the mechanism gives.
 ///
@@ -19,28 +19,21 @@ pub fn derive(
     params: &Params<'_>,
     length: Option<usize>,
 ) -> Result<SecretBytes, Error> {
-    if !mechanism.offers(ck::CKF_DERIVE) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_DERIVE)?;
     let least = if mechanism.derives_data() { 1 } else { DERIVED_BYTES_MIN };
     if length.is_some_and(|length| length < least) {
         return Err(Error::KeySize);
     }
     match mechanism.kind {
         MechanismKind::Ecdh => agreement::derive(key, params, length),
-        MechanismKind::AesEcbData | MechanismKind::AesCbcData => match key {
-            Key::Secret(key) => encrypted(key, mechanism.kind, params, length),
-            _ => Err(Error::KeyType),
-        },
+        MechanismKind::AesEcbData | MechanismKind::AesCbcData => {
+            encrypted(key.secret()?, mechanism.kind, params, length)
+        }
         MechanismKind::CounterKdf
         | MechanismKind::Hkdf
         | MechanismKind::HashDerive
         | MechanismKind::Shake128Derive
-        | MechanismKind::Shake256Derive => match key {
-            Key::Secret(key) => kdf::derive(key, mechanism, params, length),
-            _ => Err(Error::KeyType),
-        },
+        | MechanismKind::Shake256Derive => kdf::derive(key.secret()?, mechanism, params, length),
         _ => Err(Error::MechanismInvalid),
     }
 }

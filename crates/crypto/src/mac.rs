@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 
 use crate::backend::aead::Aead;
 use crate::backend::{cipher, digest};
-use crate::cipher::CcmTagLengths;
+use crate::cipher::GcmParams;
 use crate::hash::LONGEST;
 use crate::symmetric::{self, AeadKey, NONCE_BYTES};
 use crate::{
@@ -51,7 +51,7 @@ pub fn mac_update(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    let Key::Secret(key) = key else { return Err(Error::KeyType) };
+    let key = key.secret()?;
     if data.is_empty() || !data.len().is_multiple_of(MAC_PART_BYTES) {
         return Err(Error::DataLength);
     }
@@ -189,22 +189,17 @@ fn gmac(
     state: Option<&SecretBytes>,
     data: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    match *params {
-        Params::Gcm { iv, aad: [], tag_bits }
-            if mechanism.takes_aead(iv.len(), tag_bits, CcmTagLengths::Strong) =>
-        {
-            let tag_bytes = tag_bits as usize / 8;
-            if let Some(state) = state {
-                let mut tag = multipart_mac::gmac_finish(key.aes()?, iv, state.as_bytes(), data)?;
-                tag.truncate(tag_bytes);
-                return Ok(tag.into_plain());
-            }
-            let prepared = Aead::new(key.aes()?, tag_bytes);
-            let prepared = prepared.map_err(Error::backend("preparing AES-GMAC"))?;
-            prepared.seal(&[], iv, data, &[]).map_err(Error::backend("AES-GMAC"))
-        }
-        _ => Err(Error::ParameterInvalid),
+    let GcmParams { iv, aad: [], tag_bytes } = GcmParams::new(mechanism, params)? else {
+        return Err(Error::ParameterInvalid);
+    };
+    if let Some(state) = state {
+        let mut tag = multipart_mac::gmac_finish(key.aes()?, iv, state.as_bytes(), data)?;
+        tag.truncate(tag_bytes);
+        return Ok(tag.into_plain());
     }
+    let prepared = Aead::new(key.aes()?, tag_bytes);
+    let prepared = prepared.map_err(Error::backend("preparing AES-GMAC"))?;
+    prepared.seal(&[], iv, data, &[]).map_err(Error::backend("AES-GMAC"))
 }
 
 /// As [`crate::verify`], of a MAC that [`mac_update`] began.
@@ -235,8 +230,5 @@ pub fn mac_finish(
         return Err(Error::MechanismInvalid);
     }
     self_test::before(mechanism)?;
-    match key {
-        Key::Secret(key) => mac(key, mechanism, params, state, data),
-        _ => Err(Error::KeyType),
-    }
+    mac(key.secret()?, mechanism, params, state, data)
 }

@@ -9,7 +9,7 @@ use crate::backend::raw_key::{EddsaVariant, RawKey};
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
 use crate::hash::Digest;
 use crate::module::FIPS_BUILD;
-use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, Scheme, SecretBytes, self_test};
+use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, Scheme, SecretBytes};
 
 /// The longest context of a signature, in bytes (RFC 8032, 5.1; FIPS 204, 5.2).
 pub(crate) const CONTEXT_BYTES_MAX: usize = 255;
@@ -193,11 +193,7 @@ fn eddsa<'a>(
             EddsaInput::Context(data, context)
         }
         Params::Eddsa { prehash: true, context } => {
-            let hash = if prehashed {
-                Digest::adopt(Hash::Sha512, data).ok_or(Error::DataLength)?
-            } else {
-                Hash::Sha512.digest_on_stack(data)
-            };
+            let hash = crate::sign::hashed(Hash::Sha512, data, prehashed)?;
             let hash = hash.as_bytes().try_into().map_err(|_| Error::DataLength)?;
             EddsaInput::Prehashed(hash, context)
         }
@@ -233,11 +229,7 @@ fn hashed<'a>(
         return Err(Error::ParameterInvalid);
     }
     let is_hash = prehashed || mechanism.hash.is_none();
-    let hashed = if is_hash {
-        Digest::adopt(hash, data).ok_or(Error::DataLength)?
-    } else {
-        hash.digest_on_stack(data)
-    };
+    let hashed = crate::sign::hashed(hash, data, is_hash)?;
     Ok(HashInput { hash, hashed, context })
 }
 
@@ -270,10 +262,7 @@ pub fn encapsulate(
     mechanism: &Mechanism,
     params: &Params<'_>,
 ) -> Result<(SecretBytes, Vec<u8>), Error> {
-    if !mechanism.offers(ck::CKF_ENCAPSULATE) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_ENCAPSULATE)?;
     params.expect_none()?;
     match key {
         Key::SchemePublic(key) if key.scheme().is_ml_kem() => {
@@ -291,10 +280,7 @@ pub fn decapsulate(
     params: &Params<'_>,
     ciphertext: &[u8],
 ) -> Result<SecretBytes, Error> {
-    if !mechanism.offers(ck::CKF_DECAPSULATE) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_DECAPSULATE)?;
     params.expect_none()?;
     match key {
         Key::SchemePrivate(key) if key.scheme().is_ml_kem() => {

@@ -447,6 +447,16 @@ const ANSWERS: &[KnownAnswer] = &[
     },
 ];
 
+impl Mechanism {
+    /// Checks that the mechanism offers `function` (a CKF_… flag), and then that its self-tests pass.
+    pub(crate) fn ready_for(&self, function: u64) -> Result<(), Error> {
+        if !self.offers(function) {
+            return Err(Error::MechanismInvalid);
+        }
+        before(self)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

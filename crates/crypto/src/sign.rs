@@ -5,7 +5,7 @@ use subtle::ConstantTimeEq;
 
 use crate::hash::{Digest, LONGEST};
 use crate::mac::mac;
-use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, schemes, self_test};
+use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, schemes};
 
 /// Signs `data` with a private or secret key.
 ///
@@ -22,10 +22,7 @@ pub fn sign(
     data: &[u8],
     prehashed: bool,
 ) -> Result<Vec<u8>, Error> {
-    if !mechanism.offers(ck::CKF_SIGN) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_SIGN)?;
     if schemes::signs(mechanism.kind) {
         return schemes::sign(key, mechanism, params, data, prehashed);
     }
@@ -74,10 +71,7 @@ pub fn recover(
     params: &Params<'_>,
     signature: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    if !mechanism.offers(ck::CKF_VERIFY_RECOVER) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_VERIFY_RECOVER)?;
     params.expect_none()?;
     let Key::RsaPublic(key) = key else { return Err(Error::KeyType) };
     let key = key.backend();
@@ -99,10 +93,7 @@ pub fn verify(
     prehashed: bool,
     signature: &[u8],
 ) -> Result<(), Error> {
-    if !mechanism.offers(ck::CKF_VERIFY) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_VERIFY)?;
     if schemes::signs(mechanism.kind) {
         return schemes::verify(key, mechanism, params, data, prehashed, signature);
     }
@@ -185,7 +176,7 @@ pub(crate) fn filled_up(data: &[u8], length: usize) -> Result<Vec<u8>, Error> {
 }
 
 /// The hash of `data`, or `data` itself if it is one already.
-fn hashed(hash: Hash, data: &[u8], prehashed: bool) -> Result<Digest, Error> {
+pub(crate) fn hashed(hash: Hash, data: &[u8], prehashed: bool) -> Result<Digest, Error> {
     if prehashed {
         Digest::adopt(hash, data).ok_or(Error::DataLength)
     } else {

@@ -6,7 +6,7 @@ use cryptoki_sys as ck;
 
 use crate::backend::{key_wrap, pkey::Oaep};
 use crate::cipher::{CcmTagLengths, decrypt_any, encrypt_any};
-use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, random, self_test};
+use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, random};
 
 /// RFC 3394's block, in bytes.
 const BLOCK: usize = 8;
@@ -24,10 +24,7 @@ pub fn wrap(
     params: &Params<'_>,
     material: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    if !mechanism.offers(ck::CKF_WRAP) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_WRAP)?;
     if mechanism.kind == MechanismKind::RsaAesKeyWrap {
         return rsa_aes_wrap(key, params, material);
     }
@@ -37,7 +34,7 @@ pub fn wrap(
             other => other,
         });
     };
-    let key = wrapping_key(key)?;
+    let key = key.secret()?.aes()?;
     padding.check(params)?;
     let wrapped = match padding {
         Padding::None if material.len() >= 2 * BLOCK && material.len().is_multiple_of(BLOCK) => {
@@ -68,10 +65,7 @@ pub fn unwrap(
     params: &Params<'_>,
     wrapped: &[u8],
 ) -> Result<SecretBytes, Error> {
-    if !mechanism.offers(ck::CKF_UNWRAP) {
-        return Err(Error::MechanismInvalid);
-    }
-    self_test::before(mechanism)?;
+    mechanism.ready_for(ck::CKF_UNWRAP)?;
     if mechanism.kind == MechanismKind::RsaAesKeyWrap {
         return rsa_aes_unwrap(key, params, wrapped);
     }
@@ -84,7 +78,7 @@ pub fn unwrap(
             },
         );
     };
-    let key = wrapping_key(key)?;
+    let key = key.secret()?.aes()?;
     padding.check(params)?;
     // One block more than what was wrapped, which RFC 3394 lets have two or more, and RFC 5649 one.
     let blocks_min = if padding == Padding::Zeros { 2 } else { 3 };
@@ -181,13 +175,6 @@ impl Padding {
             Params::Iv(iv) if self != Self::Zeros && *iv == DEFAULT_IV => Ok(()),
             _ => Err(Error::ParameterInvalid),
         }
-    }
-}
-
-fn wrapping_key(key: &Key) -> Result<&[u8], Error> {
-    match key {
-        Key::Secret(key) => key.aes(),
-        _ => Err(Error::KeyType),
     }
 }
 

@@ -18,6 +18,7 @@ pub use scheme::{SchemePrivate, SchemePublic};
 pub use secret::{SecretKey, fixed_length};
 
 use crate::backend::pkey::{self, AnyKey};
+use crate::backend::rsa::RsaKey;
 use crate::{Curve, Error, Hash, Scheme, SecretBytes};
 
 /// A parsed key. No Debug, Clone or comparison: share it in an `Arc`.
@@ -249,11 +250,8 @@ impl Key {
     pub fn public_key(&self) -> Option<Self> {
         match self {
             Self::Secret(_) => None,
-            Self::RsaPrivate(key) => {
-                RsaPublic::from_der(&key.backend().public_der().ok()?).ok().map(Self::RsaPublic)
-            }
-            Self::RsaPublic(key) => {
-                RsaPublic::from_der(&key.backend().public_der().ok()?).ok().map(Self::RsaPublic)
+            Self::RsaPrivate(_) | Self::RsaPublic(_) => {
+                RsaPublic::from_der(&self.rsa()?.public_der().ok()?).ok().map(Self::RsaPublic)
             }
             Self::EcPrivate(key) => {
                 Self::from_ec_public(key.curve(), &key.backend().point().ok()?).ok()
@@ -268,20 +266,12 @@ impl Key {
 
     /// The modulus of an RSA key, big-endian (CKA_MODULUS).
     pub fn rsa_modulus(&self) -> Option<Vec<u8>> {
-        match self {
-            Self::RsaPrivate(key) => key.backend().modulus().ok(),
-            Self::RsaPublic(key) => key.backend().modulus().ok(),
-            _ => None,
-        }
+        self.rsa()?.modulus().ok()
     }
 
     /// The public exponent of an RSA key, big-endian (CKA_PUBLIC_EXPONENT).
     pub fn rsa_public_exponent(&self) -> Option<Vec<u8>> {
-        match self {
-            Self::RsaPrivate(key) => key.backend().public_exponent().ok(),
-            Self::RsaPublic(key) => key.backend().public_exponent().ok(),
-            _ => None,
-        }
+        self.rsa()?.public_exponent().ok()
     }
 
     /// The secret numbers of an RSA private key, for reading a key that isn't sensitive.
@@ -316,6 +306,23 @@ impl Key {
         match self {
             Self::EcPrivate(key) => key.backend().point().ok(),
             Self::EcPublic(key) => key.backend().point().ok(),
+            _ => None,
+        }
+    }
+
+    /// The secret key, or [`Error::KeyType`].
+    pub(crate) fn secret(&self) -> Result<&SecretKey, Error> {
+        match self {
+            Self::Secret(key) => Ok(key),
+            _ => Err(Error::KeyType),
+        }
+    }
+
+    /// Either half of an RSA pair.
+    fn rsa(&self) -> Option<&RsaKey> {
+        match self {
+            Self::RsaPrivate(key) => Some(key.backend()),
+            Self::RsaPublic(key) => Some(key.backend()),
             _ => None,
         }
     }

@@ -59,7 +59,8 @@ impl SchemePrivate {
             }
             // Its public value is the private one times the base point; another function checks it.
             Scheme::X25519 => {
-                let one: [u8; 32] = random_array()?;
+                let mut one = [0; 32];
+                random(&mut one)?;
                 let theirs = crate::backend::kem::x25519_public(&one);
                 let here = agree(key.seed().as_bytes(), &theirs)?;
                 let there = agree(&one, &public.public)?;
@@ -163,10 +164,4 @@ pub(crate) fn agree(private: &[u8], peer: &[u8]) -> Result<SecretBytes, Error> {
     let private = private.try_into().map_err(|_| Error::KeyInvalid)?;
     let peer = peer.try_into().map_err(|_| Error::ParameterInvalid)?;
     crate::backend::kem::x25519(private, peer).map_err(|_| Error::ParameterInvalid)
-}
-
-fn random_array<const N: usize>() -> Result<[u8; N], Error> {
-    let mut bytes = [0; N];
-    random(&mut bytes)?;
-    Ok(bytes)
 }
