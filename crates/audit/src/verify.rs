@@ -7,9 +7,9 @@ use std::collections::HashMap;
 
 use prost::Message;
 
-use crate::file::{FileHeader, MalformedLine};
+use crate::file::{CertificatePair, FileHeader, MalformedLine};
 use crate::records::{AllowanceRecord, ChangeRecord, HeadRecord, PrunedRecord, StartRecord};
-use crate::{ChainHead, Checkpoint, Record, RecordKind, TrustAnchors, UntrustedCertificate, uses};
+use crate::{ChainHead, Checkpoint, Record, RecordKind, TrustAnchors, uses};
 
 /// Why a file is not the HSM's log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -235,19 +235,18 @@ impl LogVerifier {
     /// [`VerifyError::Header`] if the line is malformed, or a certificate in it is not under the trusted one.
     pub fn new(mut trust: TrustAnchors, line: &str) -> Result<Self, VerifyError> {
         let header = FileHeader::from_line(line).map_err(|e| VerifyError::Header(e.to_string()))?;
-        let untrusted = |e: UntrustedCertificate| VerifyError::Header(e.to_string());
+        let admit = |trust: &mut TrustAnchors, pair: &CertificatePair| {
+            let admitted = trust.admit(&pair.audit, &pair.cluster, &header.cluster_id);
+            admitted.map_err(|e| VerifyError::Header(e.to_string()))
+        };
         for certificates in &header.certificates {
-            trust
-                .admit(&certificates.audit, &certificates.cluster, &header.cluster_id)
-                .map_err(untrusted)?;
+            admit(&mut trust, certificates)?;
         }
         let mut heads = Vec::new();
         for head in &header.heads {
             let certificates = &head.certificates;
             if !certificates.audit.is_empty() {
-                trust
-                    .admit(&certificates.audit, &certificates.cluster, &header.cluster_id)
-                    .map_err(untrusted)?;
+                admit(&mut trust, certificates)?;
             }
             // Ignore the head of an uncertified HSM: it proves nothing.
             if let (true, Some(chain)) = (trust.believes(&head.checkpoint), head.checkpoint.chain())
@@ -379,11 +378,8 @@ impl LogVerifier {
         self.report.findings.extend(missing.map(|missing| Finding::Salvaged { missing }));
         let claimed = start.uses_lost_max;
         if !start.after_clean_stop {
-            match self.allowance {
-                Some(allowed) if claimed != allowed => {
-                    return Err(VerifyError::LostUses { position, claimed, allowed });
-                }
-                _ => {}
+            if let Some(allowed) = self.allowance.filter(|allowed| *allowed != claimed) {
+                return Err(VerifyError::LostUses { position, claimed, allowed });
             }
             if claimed > 0 {
                 let boot = start.boot;
