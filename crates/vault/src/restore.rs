@@ -2,10 +2,8 @@
 //!
 //! Users, keys, handles, quorum values and policies survive. Logins, members and remembered replies don't.
 
-use aws_lc_rs::digest::{Context, SHA256};
-
 use crate::codec::RecordKey;
-use crate::state::{AuditState, MemberTable, ReplyCache};
+use crate::state::{AuditState, MemberTable, ReplyCache, digest_of};
 use crate::{Handle, Member, NodeId, Object, Role, State};
 
 /// A restored cluster gives no handle that a later key of its source may have had: a program that remembers one finds
@@ -68,16 +66,7 @@ impl State {
     /// the security domain.
     #[must_use]
     pub fn lasting_digest(&self) -> [u8; 32] {
-        let mut context = Context::new(&SHA256);
-        for (key, value) in self.records().filter(|(key, _)| RecordKey::is_lasting(key)) {
-            for part in [&key, &value] {
-                context.update(&(part.len() as u64).to_be_bytes());
-                context.update(part);
-            }
-        }
-        let mut hash = [0; 32];
-        hash.copy_from_slice(context.finish().as_ref());
-        hash
+        digest_of(self.records().filter(|(key, _)| RecordKey::is_lasting(key)))
     }
 
     /// The differences that restoring `old` would make.

@@ -1,9 +1,9 @@
 //! Applies audit heads and the audit policy.
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::limits::AUDIT_HEADS_MAX;
-use crate::{Action, AuditHead, AuditPolicy, NodeId, Outcome, Principal, Refusal, State};
+use crate::{Action, AuditHead, AuditPolicy, NodeId, Outcome, Principal, State};
 
 impl State {
     pub(super) fn commit_audit_head(
@@ -11,8 +11,7 @@ impl State {
         who: &Principal,
         node: NodeId,
         mut head: AuditHead,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         head.cluster_certificate = self.cluster_certificate().unwrap_or_default().to_vec();
         if head.is_invalid() {
@@ -26,26 +25,21 @@ impl State {
         if before.is_some_and(|before| head.sequence < before.sequence) {
             return Err(bad("cannot commit an audit log head that is older than the last one"));
         }
-        changes.put(RecordKey::AuditHead(node), codec::encode_audit_head(&head));
+        self.changes.put(RecordKey::AuditHead(node), codec::encode_audit_head(&head));
         self.audit.heads.insert(node, head);
         while self.audit.heads.len() > AUDIT_HEADS_MAX {
             let gone = self.audit.heads.keys().find(|node| self.member(**node).is_none());
             let Some(gone) = gone.copied() else { break };
             self.audit.heads.remove(&gone);
-            changes.delete(RecordKey::AuditHead(gone));
+            self.changes.delete(RecordKey::AuditHead(gone));
         }
         Ok(Outcome::Done)
     }
 
-    pub(super) fn set_audit_policy(
-        &mut self,
-        who: &Principal,
-        policy: AuditPolicy,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn set_audit_policy(&mut self, who: &Principal, policy: AuditPolicy) -> Reply {
         self.authorise(who, &Action::Govern)?;
         self.audit.policy = Some(policy);
-        changes.put(RecordKey::AuditPolicy, codec::encode_audit_policy(policy));
+        self.changes.put(RecordKey::AuditPolicy, codec::encode_audit_policy(policy));
         Ok(Outcome::Done)
     }
 }

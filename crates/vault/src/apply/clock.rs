@@ -1,22 +1,22 @@
 //! Applies time: stamps, ticks, corrections of the clock, and new waiting periods. [`crate::clock`] has the model.
 
-use super::EntryChanges;
+use super::{EntryChanges, Reply};
 use crate::clock::{RESTORED_WAIT_MS, TICK_MS_MAX};
 use crate::codec::{self, RecordKey};
 use crate::level::HAS_RUNNING_TIME;
 use crate::user_records::UserRecord;
-use crate::{Action, Handle, Login, Outcome, Principal, Refusal, State};
+use crate::{Action, Handle, Login, Outcome, Principal, State};
 
 impl State {
     /// Takes an entry's stamp as the state's time.
-    pub(super) fn follow_stamp(&mut self, stamp_ms: u64, changes: &mut EntryChanges) {
+    pub(super) fn follow_stamp(&mut self, stamp_ms: u64) {
         if self.has_running_time() && self.is_clock_correction(stamp_ms) {
-            self.set_time_back(stamp_ms, changes);
+            self.set_time_back(stamp_ms);
         }
         self.progress.time_ms = self.progress.time_ms.max(stamp_ms);
     }
 
-    pub(super) fn tick(&mut self, who: &Principal, running_ms: u64) -> Result<Outcome, Refusal> {
+    pub(super) fn tick(&mut self, who: &Principal, running_ms: u64) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         self.require_level(HAS_RUNNING_TIME)?;
         let before_ms = self.progress.running_ms;
@@ -25,20 +25,16 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn confirm_clock(
-        &mut self,
-        who: &Principal,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn confirm_clock(&mut self, who: &Principal) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         self.require_level(HAS_RUNNING_TIME)?;
-        self.trust_wall_time(changes);
+        self.trust_wall_time();
         Ok(Outcome::Done)
     }
 
     /// Derives all deadlines in running time from the present wall time.
-    pub(super) fn trust_wall_time(&mut self, changes: &mut EntryChanges) {
-        self.update_schedules(changes, |state, record| {
+    pub(super) fn trust_wall_time(&mut self) {
+        self.update_schedules(|state, record| {
             record.ends_running_ms = state.running_deadline_ms(record.content.ends_ms);
             for key in &mut record.keys {
                 key.ends_running_ms = state.running_deadline_ms(key.ends_ms);
@@ -48,24 +44,25 @@ impl State {
 
     /// Moves a restored state to the wall time `now_ms`. The caller stores all records afterwards.
     pub(crate) fn resume_restored(&mut self, had_running_time: bool, now_ms: u64) {
-        let changes = &mut EntryChanges::default();
         if !had_running_time {
             // By the backup's own time: the clock of the restoring machine may be wrong.
-            self.trust_wall_time(changes);
+            self.trust_wall_time();
         }
-        self.follow_stamp(now_ms, changes);
-        self.restart_waiting_periods(changes);
+        self.follow_stamp(now_ms);
+        self.restart_waiting_periods();
+        // A restore is no entry: nobody takes these changes.
+        self.changes = EntryChanges::default();
     }
 
     /// After entries were lost: one of them may have cancelled a deletion or a rotation, so the owner gets the time to
     /// do that again. Imported material keeps its expiry, which a new period would revive.
-    pub(super) fn restart_waiting_periods(&mut self, changes: &mut EntryChanges) {
+    pub(super) fn restart_waiting_periods(&mut self) {
         let now_ms = self.progress.time_ms;
         let postponed = |at_ms: u64, every_ms: u64| match at_ms {
             1.. if at_ms <= now_ms => now_ms.saturating_add(every_ms.min(RESTORED_WAIT_MS)),
             _ => at_ms,
         };
-        self.update_schedules(changes, |state, record| {
+        self.update_schedules(|state, record| {
             let content = &mut record.content;
             content.rotate_at_ms = postponed(content.rotate_at_ms, content.rotate_every_ms);
             if content.ends_ms != 0 {
@@ -73,36 +70,34 @@ impl State {
                 record.ends_running_ms = state.running_deadline_ms(content.ends_ms);
             }
         });
-        self.update_rotations(changes, postponed);
+        self.update_rotations(postponed);
     }
 
     /// Nothing that was stamped by the wrong clock may wait for that time to come again.
-    fn set_time_back(&mut self, now_ms: u64, changes: &mut EntryChanges) {
+    fn set_time_back(&mut self, now_ms: u64) {
         self.progress.time_ms = now_ms;
         // Every token would be younger than it is, and an expired one valid again.
-        for id in self.quorum.tokens.keys().copied().collect::<Vec<_>>() {
-            self.remove_token(id, changes);
-        }
+        self.remove_tokens(|_| true);
         let ahead = self.logins().filter(|login| login.seen_ms > now_ms);
         for login in ahead.cloned().collect::<Vec<_>>() {
-            self.put_login(Login { seen_ms: now_ms, ..login }, changes);
+            self.put_login(Login { seen_ms: now_ms, ..login });
         }
         for (client, record) in self.replies.set_time_back(now_ms) {
-            changes.put(RecordKey::Client(client), codec::encode_client(&record));
+            self.changes.put(RecordKey::Client(client), codec::encode_client(&record));
         }
-        self.set_rate_periods_back(now_ms, changes);
+        self.set_rate_periods_back(now_ms);
         let limited = |at_ms: u64, every_ms: u64| match every_ms {
             0 => at_ms,
             _ => at_ms.min(now_ms.saturating_add(every_ms)),
         };
-        self.update_schedules(changes, |_, UserRecord { content, .. }| {
+        self.update_schedules(|_, UserRecord { content, .. }| {
             content.rotate_at_ms = limited(content.rotate_at_ms, content.rotate_every_ms);
         });
-        self.update_rotations(changes, limited);
+        self.update_rotations(limited);
     }
 
     /// A period that began in the future begins now, with the uses that it has had.
-    fn set_rate_periods_back(&mut self, now_ms: u64, changes: &mut EntryChanges) {
+    fn set_rate_periods_back(&mut self, now_ms: u64) {
         let ahead = self.rule_table.ledgers().filter(|(_, ledger)| ledger.period_ms > now_ms);
         let ahead: Vec<_> = ahead.map(|(handle, ledger)| (handle, ledger.clone())).collect();
         for (handle, mut ledger) in ahead {
@@ -110,17 +105,12 @@ impl State {
             for lease in ledger.leases.values_mut().filter(|lease| lease.period_ms == began_ms) {
                 lease.period_ms = now_ms;
             }
-            changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
-            self.rule_table.put_ledger(handle, ledger);
+            self.put_ledger(handle, ledger);
         }
     }
 
     /// Updates each record that has a schedule. Its version rises only if its owner can see the change.
-    fn update_schedules(
-        &mut self,
-        changes: &mut EntryChanges,
-        update: impl Fn(&Self, &mut UserRecord),
-    ) {
+    fn update_schedules(&mut self, update: impl Fn(&Self, &mut UserRecord)) {
         let changed = self.user_records.due_by(u64::MAX).filter_map(|old| {
             let mut new = old.clone();
             update(self, &mut new);
@@ -130,19 +120,19 @@ impl State {
             (new != *old).then_some(new)
         });
         for record in changed.collect::<Vec<_>>() {
-            self.put_user_record(record, changes);
+            self.put_user_record(record);
         }
     }
 
     /// Gives each key that rotates by itself the time `next(rotate_at_ms, period_ms)`.
-    fn update_rotations(&mut self, changes: &mut EntryChanges, next: impl Fn(u64, u64) -> u64) {
+    fn update_rotations(&mut self, next: impl Fn(u64, u64) -> u64) {
         let changed = self.rule_table.iter().filter_map(|(handle, rules)| {
             let rotate_at_ms = next(rules.rotate_at_ms, rules.rotate_every_s.saturating_mul(1000));
             (rotate_at_ms != rules.rotate_at_ms)
                 .then(|| (handle, crate::rules::Rules { rotate_at_ms, ..rules.clone() }))
         });
         for (handle, rules) in changed.collect::<Vec<(Handle, _)>>() {
-            self.put_rules(handle, rules, changes);
+            self.put_rules(handle, rules);
         }
     }
 }

@@ -4,7 +4,7 @@ use cryptoki_sys::{CKR_PIN_INCORRECT, CKR_PIN_INVALID};
 
 use super::policies::check_policy;
 use super::users::check_verifier;
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{ClusterRecord, TopologyRecord};
 use crate::limits::{CERTIFICATE_BYTES_MAX, CLUSTER_ID_CHARS_MAX, TOKEN_LABEL_BYTES};
 use crate::state::{ObjectTable, UserTable};
@@ -26,8 +26,7 @@ impl State {
         &mut self,
         who: &Principal,
         (masking_domain, cluster_id, personality, join_policy): NewCluster,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::SetUp)?;
         if self.cluster.is_some() {
             return Err(bad("the cluster exists already"));
@@ -38,7 +37,7 @@ impl State {
         }
         check_policy(join_policy)?;
         self.topology = Some(TopologyRecord { join_policy, ..TopologyRecord::default() });
-        self.put_topology(changes);
+        self.put_topology();
         self.cluster = Some(ClusterRecord {
             cluster_id,
             masking_domain,
@@ -48,10 +47,10 @@ impl State {
             trust_anchor: None,
             token_label: Vec::new(),
         });
-        self.put_cluster(changes);
+        self.put_cluster();
         if personality == Personality::CloudHsm {
-            self.put_user(fixed_user(ADMIN, "admin", Role::UnactivatedAdmin), changes);
-            self.put_user(fixed_user(APPLIANCE, "app_user", Role::ApplianceUser), changes);
+            self.put_user(fixed_user(ADMIN, "admin", Role::UnactivatedAdmin));
+            self.put_user(fixed_user(APPLIANCE, "app_user", Role::ApplianceUser));
         }
         Ok(Outcome::Done)
     }
@@ -61,32 +60,24 @@ impl State {
         who: &Principal,
         cluster_certificate: Vec<u8>,
         trust_anchor: Vec<u8>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::SetUp)?;
         self.in_personality(Personality::CloudHsm)?;
         self.in_phase(Phase::Uninitialized)?;
-        let wrong = |der: &[u8]| der.is_empty() || der.len() > CERTIFICATE_BYTES_MAX;
-        if wrong(&cluster_certificate) || wrong(&trust_anchor) {
-            return Err(bad("the certificate must be 1 to 20,000 bytes long"));
-        }
+        check_certificate(&cluster_certificate)?;
+        check_certificate(&trust_anchor)?;
         let Some(cluster) = &mut self.cluster else { return Err(no_cluster()) };
         cluster.cluster_certificate = Some(cluster_certificate);
         cluster.trust_anchor = Some(trust_anchor);
         cluster.phase = Phase::Initialized;
-        self.put_cluster(changes);
-        self.change_topology(changes, |topology| {
+        self.put_cluster();
+        self.change_topology(|topology| {
             topology.certified_generation = topology.generation;
         });
         Ok(Outcome::Done)
     }
 
-    pub(super) fn activate(
-        &mut self,
-        who: &Principal,
-        verifier: PasswordVerifier,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn activate(&mut self, who: &Principal, verifier: PasswordVerifier) -> Reply {
         self.authorise(who, &Action::Activate)?;
         check_verifier(&verifier)?;
         let admin = self.user(ADMIN).filter(|user| user.role == Role::UnactivatedAdmin).cloned();
@@ -94,10 +85,10 @@ impl State {
             return Err(no_cluster());
         };
         cluster.phase = Phase::Active;
-        self.put_cluster(changes);
+        self.put_cluster();
         let epoch = admin.epoch + 1;
         let verifier = Some(verifier);
-        self.put_user(User { role: Role::Admin, verifier, failures: 0, epoch, ..admin }, changes);
+        self.put_user(User { role: Role::Admin, verifier, failures: 0, epoch, ..admin });
         Ok(Outcome::Done)
     }
 
@@ -110,8 +101,7 @@ impl State {
         label: Vec<u8>,
         so_verifier: PasswordVerifier,
         so_epoch: u64,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::InitToken)?;
         check_verifier(&so_verifier)?;
         if label.len() != TOKEN_LABEL_BYTES {
@@ -139,37 +129,32 @@ impl State {
         self.mtls = None;
         self.replies.clear();
         self.members.waiting.clear();
-        changes.0.push(StateChange::Clear);
+        self.changes.0.push(StateChange::Clear);
         // Members and policies are the cluster's, not the token's.
-        for (key, value) in self.member_records().chain(self.audit_records()) {
-            changes.put(key, value);
+        for (key, value) in self.member_records().chain(self.audit_records()).collect::<Vec<_>>() {
+            self.changes.put(key, value);
         }
-        self.put_topology(changes);
-        self.put_cluster(changes);
+        self.put_topology();
+        self.put_cluster();
         let mut so = fixed_user(ADMIN, "so", Role::Admin);
         so.verifier = Some(so_verifier);
         so.epoch = present + 1;
-        self.put_user(so, changes);
+        self.put_user(so);
         Ok(Outcome::Done)
     }
 
     /// PKCS#11: C_InitPIN "initializes the normal user's PIN".
-    pub(super) fn init_pin(
-        &mut self,
-        who: &Principal,
-        verifier: PasswordVerifier,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn init_pin(&mut self, who: &Principal, verifier: PasswordVerifier) -> Reply {
         self.authorise(who, &Action::InitPin)?;
         check_verifier(&verifier)?;
         if self.user_by_name("user").is_none() {
             let id = self.next_user()?;
-            self.put_user(fixed_user(id, "user", Role::CryptoUser), changes);
+            self.put_user(fixed_user(id, "user", Role::CryptoUser));
         }
         let Some(user) = self.user_by_name("user").map(|user| user.id) else {
             return Err(Refusal::new(CKR_PIN_INVALID, "cannot set the PIN: the token has no user"));
         };
-        self.set_password(user, verifier, None, changes);
+        self.set_password(user, verifier, None);
         Ok(Outcome::Done)
     }
 }
@@ -181,6 +166,13 @@ fn fixed_user(id: UserId, name: &str, role: Role) -> User {
 
 fn no_cluster() -> Refusal {
     bad("the cluster is not created yet")
+}
+
+pub(super) fn check_certificate(der: &[u8]) -> Result<(), Refusal> {
+    if der.is_empty() || der.len() > CERTIFICATE_BYTES_MAX {
+        return Err(bad("the certificate must be 1 to 20,000 bytes long"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

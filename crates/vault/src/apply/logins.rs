@@ -1,13 +1,13 @@
 //! Logins: charged before the password is checked, opened or given back after.
 
 use cryptoki_sys::{
-    CKR_ACTION_PROHIBITED, CKR_FUNCTION_FAILED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED,
-    CKR_USER_PIN_NOT_INITIALIZED,
+    CKR_ACTION_PROHIBITED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED, CKR_USER_PIN_NOT_INITIALIZED,
 };
 
-use super::EntryChanges;
+use super::Reply;
 use crate::level::OWNER_UNLOCKS_ADMINS;
 use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
+use crate::refusal::failed;
 use crate::{
     Action, JoinPolicy, Login, LoginId, Outcome, Personality, Principal, Refusal, Role, State,
     User, UserId,
@@ -16,13 +16,7 @@ use crate::{
 impl State {
     /// Counts a failure before the hash is computed, so that many guesses at once, or a crash
     /// between a guess and its count, buy no more of them.
-    pub(super) fn charge_login(
-        &mut self,
-        who: &Principal,
-        name: &str,
-        role: Role,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn charge_login(&mut self, who: &Principal, name: &str, role: Role) -> Reply {
         self.authorise(who, &Action::LogIn)?;
         let user = self.users.of_role(name, role).filter(|user| user.verifier.is_some());
         let Some(user) = user.cloned() else {
@@ -43,7 +37,7 @@ impl State {
             ));
         }
         let user = User { failures: user.failures + 1, ..user };
-        self.put_user(user.clone(), changes);
+        self.put_user(user.clone());
         Ok(Outcome::LoginCharged { user: Some(user) })
     }
 
@@ -53,8 +47,7 @@ impl State {
         user: UserId,
         epoch: u64,
         client_key: [u8; 32],
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::LogIn)?;
         // Each login has its own client key. A retry, perhaps through another HSM, must not leave a second login that
         // nobody ends.
@@ -64,14 +57,14 @@ impl State {
             logins.find(|login| (login.user, login.epoch, login.client_key) == asked)
         {
             let id = login.id;
-            self.refund(user, epoch, changes)?;
+            self.refund(user, epoch)?;
             return Ok(Outcome::LoginOpened(id));
         }
         self.room_for_a_login()?;
-        self.refund(user, epoch, changes)?;
+        self.refund(user, epoch)?;
         let id = LoginId::from(self.progress.applied);
         let seen_ms = self.progress.time_ms;
-        self.put_login(Login { id, user, epoch, client_key, seen_ms }, changes);
+        self.put_login(Login { id, user, epoch, client_key, seen_ms });
         Ok(Outcome::LoginOpened(id))
     }
 
@@ -79,8 +72,7 @@ impl State {
         if self.logins.len() < LOGINS_MAX {
             return Ok(());
         }
-        Err(Refusal::new(
-            CKR_FUNCTION_FAILED,
+        Err(failed(
             "the cluster is at its limit of 65,536 open logins: log out of some, or wait a few minutes for idle ones \
              to expire",
         ))
@@ -94,8 +86,7 @@ impl State {
         user: UserId,
         epoch: u64,
         client_key: [u8; 32],
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         if !id.began_cut_off() {
             return Err(super::bad(
@@ -107,48 +98,32 @@ impl State {
             return Ok(Outcome::Done);
         }
         self.room_for_a_login()?;
-        self.refund(user, epoch, changes)?;
+        self.refund(user, epoch)?;
         let seen_ms = self.progress.time_ms;
-        self.put_login(Login { id, user, epoch, client_key, seen_ms }, changes);
+        self.put_login(Login { id, user, epoch, client_key, seen_ms });
         Ok(Outcome::Done)
     }
 
-    pub(super) fn see_logins(
-        &mut self,
-        who: &Principal,
-        logins: &[LoginId],
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn see_logins(&mut self, who: &Principal, logins: &[LoginId]) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         if logins.len() > SEEN_LOGINS_MAX {
             return Err(super::bad("cannot report more than 1,024 active logins at once"));
         }
         let seen_ms = self.progress.time_ms;
         for login in logins.iter().filter_map(|id| self.login(*id).cloned()).collect::<Vec<_>>() {
-            self.put_login(Login { seen_ms, ..login }, changes);
+            self.put_login(Login { seen_ms, ..login });
         }
         Ok(Outcome::Done)
     }
 
-    pub(super) fn refund_login(
-        &mut self,
-        who: &Principal,
-        user: UserId,
-        epoch: u64,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn refund_login(&mut self, who: &Principal, user: UserId, epoch: u64) -> Reply {
         self.authorise(who, &Action::LogIn)?;
-        self.refund(user, epoch, changes)?;
+        self.refund(user, epoch)?;
         Ok(Outcome::Done)
     }
 
     /// The password was right: earlier failures are forgotten.
-    fn refund(
-        &mut self,
-        id: UserId,
-        epoch: u64,
-        changes: &mut EntryChanges,
-    ) -> Result<(), Refusal> {
+    fn refund(&mut self, id: UserId, epoch: u64) -> Result<(), Refusal> {
         let user = self.user(id).filter(|user| user.epoch == epoch && user.verifier.is_some());
         let user = user.cloned().ok_or_else(|| {
             Refusal::new(
@@ -156,7 +131,7 @@ impl State {
                 "the user or password was changed during the login: try again",
             )
         })?;
-        self.put_user(User { failures: 0, ..user }, changes);
+        self.put_user(User { failures: 0, ..user });
         Ok(())
     }
 
@@ -184,31 +159,20 @@ impl State {
         }
     }
 
-    pub(super) fn unlock_admin(
-        &mut self,
-        who: &Principal,
-        id: UserId,
-        epoch: u64,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn unlock_admin(&mut self, who: &Principal, id: UserId, epoch: u64) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let user = self.unlockable_admin(id, epoch)?.clone();
-        self.put_user(User { failures: 0, ..user }, changes);
-        self.end_logins(id, None, changes);
+        self.put_user(User { failures: 0, ..user });
+        self.end_logins(id, None);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn close_logins(
-        &mut self,
-        who: &Principal,
-        logins: Vec<LoginId>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn close_logins(&mut self, who: &Principal, logins: Vec<LoginId>) -> Reply {
         for login in logins.iter().filter_map(|id| self.login(*id)) {
             self.authorise(who, &Action::CloseLogin(login.user))?;
         }
         for id in logins {
-            self.remove_login(id, changes);
+            self.remove_login(id);
         }
         Ok(Outcome::Done)
     }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::CKR_FUNCTION_FAILED;
-
-use super::{EntryChanges, bad};
+use super::cluster::check_certificate;
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::level::{ALLOWS_FOR_LOST_ENTRIES, check_knows};
-use crate::limits::{CERTIFICATE_BYTES_MAX, HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
-use crate::refusal::prohibited;
+use crate::limits::{HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
+use crate::refusal::{failed, prohibited};
 use crate::{
     Action, Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member, NodeId, Outcome, Principal,
     Refusal, State, UserId,
@@ -21,8 +20,7 @@ impl State {
         member: Member,
         endorsement: &Endorsement,
         replaces: Option<NodeId>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         check_member(&member)?;
         check_knows(&member, self.level())?;
@@ -46,28 +44,23 @@ impl State {
             next.ok_or_else(|| prohibited("cannot add an HSM: no node ids are left"))?;
         if let Some(old) = replaces {
             // It keeps the secrets that were sealed to it while it was away.
-            for (epoch, sealed) in self.forget_member(old, changes) {
-                self.put_sealed(epoch, node, sealed, changes);
+            for (epoch, sealed) in self.forget_member(old) {
+                self.put_sealed(epoch, node, sealed);
             }
         }
-        self.remove_waiting(&member.fingerprint(), changes);
+        self.remove_waiting(&member.fingerprint());
         let first = self.members.present.is_empty();
         let level = member.level;
-        self.put_member(Member { node, ..member }, changes);
+        self.put_member(Member { node, ..member });
         if first {
             // No older HSM has ever been in this cluster.
             self.set_level(level);
         }
-        self.changed_members(changes);
+        self.changed_members();
         Ok(Outcome::MemberAdded(node))
     }
 
-    pub(super) fn request_join(
-        &mut self,
-        who: &Principal,
-        member: Member,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn request_join(&mut self, who: &Principal, member: Member) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         check_member(&member)?;
         if !matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
@@ -82,18 +75,18 @@ impl State {
             Some(known) if known.member.is_device(&member) => JoinRequest { member, ..known },
             Some(_) => return Err(bad("a different join request already has this device key")),
             None => {
-                self.make_room_to_wait(changes)?;
+                self.make_room_to_wait()?;
                 let requested_ms = self.progress.time_ms;
                 JoinRequest { member, requested_ms, approvals: BTreeSet::new() }
             }
         };
-        self.put_waiting(fingerprint, request, changes);
+        self.put_waiting(fingerprint, request);
         Ok(Outcome::Done)
     }
 
     /// The oldest request without an approval goes when there are too many: an HSM that still waits asks again, and
     /// nobody keeps others out by asking often.
-    fn make_room_to_wait(&mut self, changes: &mut EntryChanges) -> Result<(), Refusal> {
+    fn make_room_to_wait(&mut self) -> Result<(), Refusal> {
         if self.members.waiting.len() < JOIN_REQUESTS_MAX {
             return Ok(());
         }
@@ -103,41 +96,30 @@ impl State {
         let Some(oldest) = oldest.map(|(fingerprint, _)| *fingerprint) else {
             return Err(prohibited("too many join requests: 16 HSMs already await approval"));
         };
-        self.remove_waiting(&oldest, changes);
+        self.remove_waiting(&oldest);
         Ok(())
     }
 
-    pub(super) fn approve_join(
-        &mut self,
-        who: &Principal,
-        fingerprint: &Fingerprint,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn approve_join(&mut self, who: &Principal, fingerprint: &Fingerprint) -> Reply {
         self.authorise(who, &Action::Govern)?;
         let Some(admin) = who.user() else { return Err(Refusal::not_logged_in()) };
         let request = self.members.waiting.get(fingerprint).cloned();
         let mut request =
             request.ok_or_else(|| bad("no pending join request has this fingerprint"))?;
         if request.approvals.insert(admin) {
-            self.put_waiting(*fingerprint, request, changes);
+            self.put_waiting(*fingerprint, request);
         }
         Ok(Outcome::Done)
     }
 
-    pub(super) fn remove_member(
-        &mut self,
-        who: &Principal,
-        node: NodeId,
-        receipt: bool,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn remove_member(&mut self, who: &Principal, node: NodeId, receipt: bool) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let member = self.present(node)?;
         if !member.witness && self.members.hsms().count() == 1 {
             return Err(prohibited("the last HSM cannot be removed: the keys would be lost"));
         }
-        self.expel(node, receipt, changes);
-        self.changed_members(changes);
+        self.expel(node, receipt);
+        self.changed_members();
         Ok(Outcome::Done)
     }
 
@@ -146,27 +128,20 @@ impl State {
         who: &Principal,
         node: NodeId,
         moved: impl FnOnce(Member) -> Member,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let member = moved(self.present(node)?.clone());
         check_member(&member)?;
         check_knows(&member, self.level())?;
         // Another member may still be listed there: if two swap places, one reports first.
         if self.member(node) != Some(&member) {
-            self.put_member(member, changes);
-            self.changed_members(changes);
+            self.put_member(member);
+            self.changed_members();
         }
         Ok(Outcome::Done)
     }
 
-    pub(super) fn recovered(
-        &mut self,
-        who: &Principal,
-        fence: u64,
-        members: &[NodeId],
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn recovered(&mut self, who: &Principal, fence: u64, members: &[NodeId]) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         if fence <= self.fence() {
             return Err(bad("cannot recover: the recovery statement is out of date"));
@@ -180,50 +155,46 @@ impl State {
         }
         let gone: Vec<_> = self.members.present.keys().copied().collect();
         for node in gone.into_iter().filter(|node| !left.contains(node)) {
-            self.expel(node, false, changes);
+            self.expel(node, false);
         }
         if let Some(topology) = &mut self.topology {
             topology.fence = fence;
         }
-        self.changed_members(changes);
+        self.changed_members();
         if self.level() >= ALLOWS_FOR_LOST_ENTRIES {
-            self.allow_for_lost_entries(changes);
+            self.allow_for_lost_entries();
         }
         Ok(Outcome::Done)
     }
 
-    pub(super) fn accept_loss(
-        &mut self,
-        who: &Principal,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn accept_loss(&mut self, who: &Principal) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         self.require_level(ALLOWS_FOR_LOST_ENTRIES)?;
-        self.allow_for_lost_entries(changes);
+        self.allow_for_lost_entries();
         Ok(Outcome::Done)
     }
 
     /// The lost entries may have made keys, and may have cancelled deletions.
-    fn allow_for_lost_entries(&mut self, changes: &mut EntryChanges) {
+    fn allow_for_lost_entries(&mut self) {
         self.skip_lost_handles();
-        self.restart_waiting_periods(changes);
+        self.restart_waiting_periods();
     }
 
     /// The approvals of an admin who is deleted.
-    pub(super) fn withdraw_approvals(&mut self, admin: UserId, changes: &mut EntryChanges) {
+    pub(super) fn withdraw_approvals(&mut self, admin: UserId) {
         let approved = self.members.waiting.iter();
         let approved = approved.filter(|(_, request)| request.approvals.contains(&admin));
         let approved: Vec<_> = approved.map(|(at, request)| (*at, request.clone())).collect();
         for (fingerprint, mut request) in approved {
             request.approvals.remove(&admin);
-            self.put_waiting(fingerprint, request, changes);
+            self.put_waiting(fingerprint, request);
         }
     }
 
     /// Drops all join requests.
-    pub(super) fn clear_waiting(&mut self, changes: &mut EntryChanges) {
+    pub(super) fn clear_waiting(&mut self) {
         for fingerprint in std::mem::take(&mut self.members.waiting).into_keys() {
-            changes.delete(RecordKey::Waiting(fingerprint));
+            self.changes.delete(RecordKey::Waiting(fingerprint));
         }
     }
 
@@ -254,14 +225,10 @@ impl State {
         match (self.join_policy(), endorsement) {
             (JoinPolicy::Automatic, _) => Ok(()),
             (JoinPolicy::Owner, Endorsement::Owner { certificate }) => {
-                let length = certificate.len();
                 if self.trust_anchor().is_none() {
-                    Err(prohibited("cannot add an HSM: initialize the cluster first"))
-                } else if length == 0 || length > CERTIFICATE_BYTES_MAX {
-                    Err(bad("the certificate must be 1 to 20,000 bytes long"))
-                } else {
-                    Ok(())
+                    return Err(prohibited("cannot add an HSM: initialize the cluster first"));
                 }
+                check_certificate(certificate)
             }
             (JoinPolicy::Owner, _) => Err(prohibited(
                 "cannot add the HSM: the join policy `owner` requires a host certificate from the cluster's owner",
@@ -291,12 +258,9 @@ impl State {
         let same_kind = others().filter(|other| other.witness == member.witness).count();
         let max = if member.witness { WITNESSES_MAX } else { HSMS_MAX };
         if same_kind >= max {
-            return Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
-                format!(
-                    "the cluster is full: the limit is {HSMS_MAX} HSMs and {WITNESSES_MAX} witness"
-                ),
-            ));
+            return Err(failed(format!(
+                "the cluster is full: the limit is {HSMS_MAX} HSMs and {WITNESSES_MAX} witness"
+            )));
         }
         for other in others() {
             if other.hsm_id == member.hsm_id {
@@ -314,12 +278,12 @@ impl State {
     }
 
     /// Takes a member away for ever.
-    fn expel(&mut self, node: NodeId, receipt: bool, changes: &mut EntryChanges) {
+    fn expel(&mut self, node: NodeId, receipt: bool) {
         let Some(member) = self.member(node).cloned() else { return };
         let fingerprint = member.fingerprint();
         self.members.revoked.insert(fingerprint);
-        changes.put(RecordKey::Revoked(fingerprint), codec::encode_revoked());
-        let _ = self.forget_member(node, changes);
+        self.changes.put(RecordKey::Revoked(fingerprint), codec::encode_revoked());
+        let _ = self.forget_member(node);
         if let Some(topology) = &mut self.topology
             && !member.witness
         {
@@ -331,56 +295,43 @@ impl State {
     }
 
     /// Removes a member's records, and returns its sealed secrets.
-    fn forget_member(&mut self, node: NodeId, changes: &mut EntryChanges) -> Vec<(u64, Vec<u8>)> {
+    fn forget_member(&mut self, node: NodeId) -> Vec<(u64, Vec<u8>)> {
         if self.members.present.remove(&node).is_some() {
-            changes.delete(RecordKey::Member(node));
+            self.changes.delete(RecordKey::Member(node));
         }
         let sealed = self.members.sealed.extract_if(.., |(_, to), _| *to == node);
         let sealed: Vec<_> = sealed.map(|((epoch, _), sealed)| (epoch, sealed)).collect();
         for (epoch, _) in &sealed {
-            changes.delete(RecordKey::Sealed(*epoch, node));
+            self.changes.delete(RecordKey::Sealed(*epoch, node));
         }
         sealed
     }
 
-    fn put_member(&mut self, member: Member, changes: &mut EntryChanges) {
-        changes.put(RecordKey::Member(member.node), codec::encode_member(&member));
+    fn put_member(&mut self, member: Member) {
+        self.changes.put(RecordKey::Member(member.node), codec::encode_member(&member));
         self.members.present.insert(member.node, member);
     }
 
-    pub(super) fn put_sealed(
-        &mut self,
-        epoch: u64,
-        node: NodeId,
-        sealed: Vec<u8>,
-        changes: &mut EntryChanges,
-    ) {
-        changes.put(RecordKey::Sealed(epoch, node), codec::encode_sealed(&sealed));
+    pub(super) fn put_sealed(&mut self, epoch: u64, node: NodeId, sealed: Vec<u8>) {
+        self.changes.put(RecordKey::Sealed(epoch, node), codec::encode_sealed(&sealed));
         self.members.sealed.insert((epoch, node), sealed);
     }
 
-    fn put_waiting(
-        &mut self,
-        fingerprint: Fingerprint,
-        request: JoinRequest,
-        changes: &mut EntryChanges,
-    ) {
-        changes.put(RecordKey::Waiting(fingerprint), codec::encode_join_request(&request));
+    fn put_waiting(&mut self, fingerprint: Fingerprint, request: JoinRequest) {
+        self.changes.put(RecordKey::Waiting(fingerprint), codec::encode_join_request(&request));
         self.members.waiting.insert(fingerprint, request);
     }
 
-    fn remove_waiting(&mut self, fingerprint: &Fingerprint, changes: &mut EntryChanges) {
+    fn remove_waiting(&mut self, fingerprint: &Fingerprint) {
         if self.members.waiting.remove(fingerprint).is_some() {
-            changes.delete(RecordKey::Waiting(*fingerprint));
+            self.changes.delete(RecordKey::Waiting(*fingerprint));
         }
     }
 
     /// Clients learn of it by the number of this entry.
-    fn changed_members(&mut self, changes: &mut EntryChanges) {
-        if let Some(topology) = &mut self.topology {
-            topology.version = self.progress.applied;
-        }
-        self.put_topology(changes);
+    fn changed_members(&mut self) {
+        let applied = self.applied();
+        self.change_topology(|topology| topology.version = applied);
     }
 }
 

@@ -25,10 +25,10 @@ use cryptoki_sys::CKR_GENERAL_ERROR;
 use crate::codec::{self, RecordKey};
 use crate::level::NEW_REFUSAL_TEXTS;
 use crate::refusal::bad;
-use crate::state::{ReplyCache, RequestStatus};
+use crate::state::{Reply, ReplyCache, RequestStatus};
 use crate::{
-    ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, Object, Outcome, Principal,
-    Refusal, State, StateChange, User, UserId,
+    ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, NewObject, Object, Outcome,
+    Principal, Refusal, State, StateChange, User, UserId,
 };
 
 impl State {
@@ -46,21 +46,21 @@ impl State {
             return (Err(refusal), Vec::new());
         }
         self.progress.applied = index;
-        let mut changes = EntryChanges::default();
+        self.changes = EntryChanges::default();
         let (stamp_ms, had_running_time) = (entry.time_ms, self.has_running_time());
-        self.follow_stamp(stamp_ms, &mut changes);
-        let result = self.apply_once(entry, &mut changes);
+        self.follow_stamp(stamp_ms);
+        let result = self.apply_once(entry);
         if self.has_running_time() && !had_running_time {
             // The level has risen. Until now the state has kept the highest time that a clock ever showed.
-            self.follow_stamp(stamp_ms, &mut changes);
-            self.trust_wall_time(&mut changes);
+            self.follow_stamp(stamp_ms);
+            self.trust_wall_time();
         }
-        changes.put(RecordKey::Progress, codec::encode_progress(&self.progress));
-        (result, changes.0)
+        self.changes.put(RecordKey::Progress, codec::encode_progress(&self.progress));
+        (result, std::mem::take(&mut self.changes.0))
     }
 
     /// Runs the command, unless its request has run before.
-    fn apply_once(&mut self, entry: Entry, changes: &mut EntryChanges) -> Result<Outcome, Refusal> {
+    fn apply_once(&mut self, entry: Entry) -> Reply {
         let Entry { client, sequence, lowest_unanswered, actor, command, .. } = entry;
         let remember = sequence != 0 && is_remembered(&command);
         if remember {
@@ -72,136 +72,120 @@ impl State {
         }
         // A login that has ended takes no place in the memory; its retry is refused again.
         let who = self.principal(actor)?;
-        let mut result = self.run(who, command, changes);
+        let mut result = self.run(who, command);
         // Nor does a stranger's refusal, or strangers could fill it.
         if remember && (result.is_ok() || who != Principal::Anonymous) {
             if self.level() < NEW_REFUSAL_TEXTS {
                 result = result.map_err(Refusal::with_legacy_text);
             }
-            self.remember(client, sequence, lowest_unanswered, &result, changes);
+            self.remember(client, sequence, lowest_unanswered, &result);
         }
         result
     }
 
     /// Runs a command under the approval that it came with. The token is used up if it succeeds.
-    fn run(
-        &mut self,
-        who: Principal,
-        command: Command,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    fn run(&mut self, who: Principal, command: Command) -> Reply {
         let (approval, command) = match command {
             Command::Approved { approval, command } => (Some(approval), *command),
             command => (None, command),
         };
         let token = self.check_quorum(&who, &command, approval.as_ref())?;
-        let outcome = self.execute(who, command, changes)?;
+        let outcome = self.execute(who, command)?;
         if let Some(token) = token {
-            self.remove_token(token, changes);
+            self.remove_token(token);
         }
         Ok(outcome)
     }
 
-    fn execute(
-        &mut self,
-        who: Principal,
-        command: Command,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    fn execute(&mut self, who: Principal, command: Command) -> Reply {
         match command {
             Command::Approved { .. } => {
                 Err(bad("a command cannot carry more than one quorum approval"))
             }
             Command::UseKey { handle, service } => self.use_key(&who, handle, service),
             Command::GenerateToken { service, key, nonce } => {
-                self.generate_token(&who, (service, key), nonce, changes)
+                self.generate_token(&who, (service, key), nonce)
             }
-            Command::DeleteTokens { all } => self.delete_tokens(&who, all, changes),
+            Command::DeleteTokens { all } => self.delete_tokens(&who, all),
             Command::SetQuorumValue { service, value } => {
-                self.set_quorum_value(&who, service, value, changes)
+                self.set_quorum_value(&who, service, value)
             }
             Command::SetTokenTimeouts { generated, approved } => {
-                self.set_token_timeouts(&who, (generated, approved), changes)
+                self.set_token_timeouts(&who, (generated, approved))
             }
             Command::ChangeSigner { name, role, verifier, change } => {
-                self.change_signer(&who, (&name, role), verifier, change, changes)
+                self.change_signer(&who, (&name, role), verifier, change)
             }
-            Command::CreateShared { objects, access } => {
-                self.create_shared(&who, objects, &access, changes)
-            }
+            Command::CreateShared { objects, access } => self.create_shared(&who, objects, &access),
             Command::ShareObject { handle, name, role, share } => {
-                self.share_object(&who, handle, (&name, role), share, changes)
+                self.share_object(&who, handle, (&name, role), share)
             }
             Command::RegisterTrustAnchor { certificate } => {
-                self.register_trust_anchor(&who, certificate, changes)
+                self.register_trust_anchor(&who, certificate)
             }
             Command::DeregisterTrustAnchor { reference } => {
-                self.deregister_trust_anchor(&who, reference, changes)
+                self.deregister_trust_anchor(&who, reference)
             }
-            Command::SetMtlsEnforcement { enforced } => {
-                self.set_mtls_enforcement(&who, enforced, changes)
-            }
-            Command::SetRules { handle, change } => self.set_rules(&who, handle, *change, changes),
-            Command::RotateKeys { keys } => self.rotate_keys(&who, keys, changes),
+            Command::SetMtlsEnforcement { enforced } => self.set_mtls_enforcement(&who, enforced),
+            Command::SetRules { handle, change } => self.set_rules(&who, handle, *change),
+            Command::RotateKeys { keys } => self.rotate_keys(&who, keys),
             Command::InsertObject { object, access, rules } => {
-                self.insert_object(&who, object, access, *rules, changes)
+                self.insert_object(&who, object, access, *rules)
             }
             Command::InsertUser { name, role, verifier, signer } => {
-                self.insert_user(&who, (&name, role), verifier, signer, changes)
+                self.insert_user(&who, (&name, role), verifier, signer)
             }
             Command::LeaseUses { handle, returned, wanted } => {
-                self.lease_uses(&who, handle, returned, wanted, changes)
+                self.lease_uses(&who, handle, returned, wanted)
             }
-            Command::WriteRecords { transaction } => self.write_records(&who, transaction, changes),
+            Command::WriteRecords { transaction } => self.write_records(&who, transaction),
             Command::RunSchedule { record, successor } => {
-                self.run_schedule(&who, record, successor, changes)
+                self.run_schedule(&who, record, successor)
             }
             Command::Tick { running_ms } => self.tick(&who, running_ms),
-            Command::ConfirmClock => self.confirm_clock(&who, changes),
-            Command::AcceptLoss => self.accept_loss(&who, changes),
-            Command::UnlockAdmin { user, epoch } => self.unlock_admin(&who, user, epoch, changes),
+            Command::ConfirmClock => self.confirm_clock(&who),
+            Command::AcceptLoss => self.accept_loss(&who),
+            Command::UnlockAdmin { user, epoch } => self.unlock_admin(&who, user, epoch),
             Command::CreateCluster { masking_domain, cluster_id, personality, join_policy } => {
                 let cluster = (masking_domain, cluster_id, personality, join_policy);
-                self.create_cluster(&who, cluster, changes)
+                self.create_cluster(&who, cluster)
             }
             Command::InitialiseCluster { cluster_certificate, trust_anchor } => {
-                self.initialise_cluster(&who, cluster_certificate, trust_anchor, changes)
+                self.initialise_cluster(&who, cluster_certificate, trust_anchor)
             }
-            Command::ActivateCluster { verifier } => self.activate(&who, verifier, changes),
+            Command::ActivateCluster { verifier } => self.activate(&who, verifier),
             Command::InitToken { label, so_verifier, so_epoch } => {
-                self.init_token(&who, label, so_verifier, so_epoch, changes)
+                self.init_token(&who, label, so_verifier, so_epoch)
             }
-            Command::InitPin { verifier } => self.init_pin(&who, verifier, changes),
+            Command::InitPin { verifier } => self.init_pin(&who, verifier),
             Command::CreateUser { name, role, verifier, factor } => {
-                self.create_user(&who, (&name, role), verifier, factor, changes)
+                self.create_user(&who, (&name, role), verifier, factor)
             }
-            Command::DeleteUser { name, role } => self.delete_user(&who, &name, role, changes),
+            Command::DeleteUser { name, role } => self.delete_user(&who, &name, role),
             Command::ChangePassword { name, role, verifier } => {
-                self.change_password(&who, &name, role, verifier, changes)
+                self.change_password(&who, &name, role, verifier)
             }
-            Command::ChargeLogin { name, role } => self.charge_login(&who, &name, role, changes),
+            Command::ChargeLogin { name, role } => self.charge_login(&who, &name, role),
             Command::OpenLogin { user, epoch, client_key } => {
-                self.open_login(&who, user, epoch, client_key, changes)
+                self.open_login(&who, user, epoch, client_key)
             }
             Command::AdoptLogin { login, user, epoch, client_key } => {
-                self.adopt_login(&who, login, user, epoch, client_key, changes)
+                self.adopt_login(&who, login, user, epoch, client_key)
             }
-            Command::SeeLogins { logins } => self.see_logins(&who, &logins, changes),
-            Command::RefundLogin { user, epoch } => self.refund_login(&who, user, epoch, changes),
-            Command::CloseLogins { logins } => self.close_logins(&who, logins, changes),
-            Command::CreateObjects { objects } => self.create_objects(&who, objects, changes),
-            Command::DestroyObject { handle } => self.destroy_object(&who, handle, changes),
+            Command::SeeLogins { logins } => self.see_logins(&who, &logins),
+            Command::RefundLogin { user, epoch } => self.refund_login(&who, user, epoch),
+            Command::CloseLogins { logins } => self.close_logins(&who, logins),
+            Command::CreateObjects { objects } => self.create_objects(&who, objects),
+            Command::DestroyObject { handle } => self.destroy_object(&who, handle),
             Command::SetMeta { handle, version, meta } => {
-                self.set_meta(&who, handle, version, meta, changes)
+                self.set_meta(&who, handle, version, meta)
             }
             Command::AddMember { member, endorsement, replaces } => {
-                self.add_member(&who, member, &endorsement, replaces, changes)
+                self.add_member(&who, member, &endorsement, replaces)
             }
-            Command::RequestJoin { member } => self.request_join(&who, member, changes),
-            Command::ApproveJoin { fingerprint } => self.approve_join(&who, &fingerprint, changes),
-            Command::RemoveMember { node, receipt } => {
-                self.remove_member(&who, node, receipt, changes)
-            }
+            Command::RequestJoin { member } => self.request_join(&who, member),
+            Command::ApproveJoin { fingerprint } => self.approve_join(&who, &fingerprint),
+            Command::RemoveMember { node, receipt } => self.remove_member(&who, node, receipt),
             Command::UpdateMember { node, address, address_v6, port_offset, zone, level } => {
                 let move_it = |member: crate::Member| crate::Member {
                     address,
@@ -211,34 +195,26 @@ impl State {
                     level,
                     ..member
                 };
-                self.update_member(&who, node, move_it, changes)
+                self.update_member(&who, node, move_it)
             }
-            Command::SetJoinPolicy { policy } => self.set_join_policy(&who, policy, changes),
-            Command::SetCutOffPolicy { seconds } => self.set_cut_off_policy(&who, seconds, changes),
-            Command::SetSecurityGroup { networks } => {
-                self.set_security_group(&who, networks, changes)
-            }
-            Command::SetQuota { quota } => self.set_quota(&who, quota, changes),
-            Command::RaiseLevel { level } => self.raise_level(&who, level, changes),
+            Command::SetJoinPolicy { policy } => self.set_join_policy(&who, policy),
+            Command::SetCutOffPolicy { seconds } => self.set_cut_off_policy(&who, seconds),
+            Command::SetSecurityGroup { networks } => self.set_security_group(&who, networks),
+            Command::SetQuota { quota } => self.set_quota(&who, quota),
+            Command::RaiseLevel { level } => self.raise_level(&who, level),
             Command::SetRecoveryKeys { keys, threshold } => {
-                self.set_recovery_keys(&who, keys, threshold, changes)
+                self.set_recovery_keys(&who, keys, threshold)
             }
-            Command::RotateSecrets { epoch, sealed } => {
-                self.rotate_secrets(&who, epoch, sealed, changes)
-            }
-            Command::Remask { objects } => self.remask(&who, objects, changes),
+            Command::RotateSecrets { epoch, sealed } => self.rotate_secrets(&who, epoch, sealed),
+            Command::Remask { objects } => self.remask(&who, objects),
             Command::InstallClusterCertificate { generation, cluster_certificate } => {
-                self.install_cluster_certificate(&who, generation, cluster_certificate, changes)
+                self.install_cluster_certificate(&who, generation, cluster_certificate)
             }
-            Command::MergeFailures { failures } => self.merge_failures(&who, &failures, changes),
-            Command::Recovered { fence, members } => self.recovered(&who, fence, &members, changes),
-            Command::CommitAuditHead { node, head } => {
-                self.commit_audit_head(&who, node, *head, changes)
-            }
-            Command::SetAuditPolicy { policy } => self.set_audit_policy(&who, policy, changes),
-            Command::SetSecurityDomain { domain } => {
-                self.set_security_domain(&who, domain, changes)
-            }
+            Command::MergeFailures { failures } => self.merge_failures(&who, &failures),
+            Command::Recovered { fence, members } => self.recovered(&who, fence, &members),
+            Command::CommitAuditHead { node, head } => self.commit_audit_head(&who, node, *head),
+            Command::SetAuditPolicy { policy } => self.set_audit_policy(&who, policy),
+            Command::SetSecurityDomain { domain } => self.set_security_domain(&who, domain),
         }
     }
 
@@ -247,80 +223,86 @@ impl State {
         client: ClientId,
         sequence: u64,
         lowest_unanswered: u64,
-        result: &Result<Outcome, Refusal>,
-        changes: &mut EntryChanges,
+        result: &Reply,
     ) {
         let now = (self.progress.applied, self.progress.time_ms);
         let gone = self.replies.remember(client, sequence, lowest_unanswered, result.clone(), now);
-        changes.put(RecordKey::Reply(client, sequence), codec::encode_result(result));
+        self.changes.put(RecordKey::Reply(client, sequence), codec::encode_result(result));
         for (client, sequence) in gone.replies {
-            changes.delete(RecordKey::Reply(client, sequence));
+            self.changes.delete(RecordKey::Reply(client, sequence));
         }
         for client in gone.clients {
-            changes.delete(RecordKey::Client(client));
+            self.changes.delete(RecordKey::Client(client));
         }
         if let Some(record) = self.replies.record(client) {
-            changes.put(RecordKey::Client(client), codec::encode_client(record));
+            self.changes.put(RecordKey::Client(client), codec::encode_client(record));
         }
     }
 
-    fn put_cluster(&self, changes: &mut EntryChanges) {
+    fn put_cluster(&mut self) {
         if let Some(cluster) = &self.cluster {
-            changes.put(RecordKey::Cluster, codec::encode_cluster(cluster));
+            self.changes.put(RecordKey::Cluster, codec::encode_cluster(cluster));
         }
     }
 
-    fn put_topology(&self, changes: &mut EntryChanges) {
+    fn put_topology(&mut self) {
         if let Some(topology) = &self.topology {
-            changes.put(RecordKey::Topology, codec::encode_topology(topology));
+            self.changes.put(RecordKey::Topology, codec::encode_topology(topology));
         }
     }
 
-    fn put_user(&mut self, user: User, changes: &mut EntryChanges) {
-        changes.put(RecordKey::User(user.id), codec::encode_user(&user));
+    fn put_user(&mut self, user: User) {
+        self.changes.put(RecordKey::User(user.id), codec::encode_user(&user));
         self.users.put(user);
     }
 
-    fn remove_user(&mut self, id: UserId, changes: &mut EntryChanges) {
+    fn remove_user(&mut self, id: UserId) {
         for record in self.user_records.below(id, "") {
-            self.remove_user_record(record, changes);
+            self.remove_user_record(record);
         }
         self.users.remove(id);
-        changes.delete(RecordKey::User(id));
+        self.changes.delete(RecordKey::User(id));
     }
 
-    fn put_login(&mut self, login: Login, changes: &mut EntryChanges) {
-        changes.put(RecordKey::Login(login.id), codec::encode_login(&login));
+    fn put_login(&mut self, login: Login) {
+        self.changes.put(RecordKey::Login(login.id), codec::encode_login(&login));
         self.logins.insert(login.id, login);
     }
 
-    fn remove_login(&mut self, id: LoginId, changes: &mut EntryChanges) {
+    fn remove_login(&mut self, id: LoginId) {
         if self.logins.remove(&id).is_some() {
-            changes.delete(RecordKey::Login(id));
-            self.remove_tokens_of(id, changes);
+            self.changes.delete(RecordKey::Login(id));
+            // A login's tokens end with it.
+            self.remove_tokens(|token| token.login == id);
         }
     }
 
-    fn put_object(&mut self, object: Object, changes: &mut EntryChanges) {
-        changes.put(RecordKey::Object(object.handle), codec::encode_object(&object));
+    /// Stores an object's blob, and its metadata at version 1.
+    fn insert_new(&mut self, handle: Handle, NewObject { id, owner, meta, blob }: NewObject) {
+        self.changes.0.push(StateChange::PutBlob { id, blob });
+        self.put_object(Object { handle, id, owner, version: 1, meta });
+    }
+
+    fn put_object(&mut self, object: Object) {
+        self.changes.put(RecordKey::Object(object.handle), codec::encode_object(&object));
         self.objects.put(object);
     }
 
-    fn remove_object(&mut self, handle: Handle, changes: &mut EntryChanges) {
+    fn remove_object(&mut self, handle: Handle) {
         if let Some(object) = self.objects.remove(handle) {
-            changes.delete(RecordKey::Object(handle));
-            changes.0.push(StateChange::DeleteBlob { id: object.id });
-            self.remove_access(handle, changes);
-            self.remove_rules(handle, changes);
-            self.remove_ledger(handle, changes);
-            self.remove_tokens_for(handle, changes);
+            self.changes.delete(RecordKey::Object(handle));
+            self.changes.0.push(StateChange::DeleteBlob { id: object.id });
+            self.remove_access(handle);
+            self.remove_rules(handle);
+            self.remove_ledger(handle);
+            self.remove_tokens(|token| token.service.is_of_key() && token.key == handle);
         }
     }
 }
 
 /// One entry's changes, for the store.
 #[derive(Default)]
-struct EntryChanges(Vec<StateChange>);
+pub(crate) struct EntryChanges(Vec<StateChange>);
 
 impl EntryChanges {
     fn put(&mut self, key: RecordKey, value: Vec<u8>) {

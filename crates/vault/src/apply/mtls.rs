@@ -1,21 +1,14 @@
 //! Trust anchors of client certificates, and whether clients must have one.
 
-use cryptoki_sys::CKR_FUNCTION_FAILED;
-
 use super::cluster::ADMIN;
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::limits::{TRUST_ANCHOR_BYTES_MAX, TRUST_ANCHORS_MAX};
-use crate::refusal::prohibited;
-use crate::{Action, Outcome, Personality, Principal, Refusal, State};
+use crate::refusal::{failed, prohibited};
+use crate::{Action, Outcome, Personality, Principal, State};
 
 impl State {
-    pub(super) fn register_trust_anchor(
-        &mut self,
-        who: &Principal,
-        certificate: String,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn register_trust_anchor(&mut self, who: &Principal, certificate: String) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
         if certificate.is_empty() || certificate.len() > TRUST_ANCHOR_BYTES_MAX {
@@ -26,27 +19,19 @@ impl State {
             return Err(bad("the trust anchor is registered already"));
         }
         if mtls.anchors.len() >= TRUST_ANCHORS_MAX {
-            return Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
-                "two trust anchors are registered already: deregister one first",
-            ));
+            return Err(failed("two trust anchors are registered already: deregister one first"));
         }
         let reference = mtls.next;
-        mtls.next = reference.checked_add(1).ok_or_else(|| {
-            Refusal::new(CKR_FUNCTION_FAILED, "no trust anchor references are left")
-        })?;
+        mtls.next = reference
+            .checked_add(1)
+            .ok_or_else(|| failed("no trust anchor references are left"))?;
         mtls.anchors.insert(reference, certificate);
-        changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
+        self.changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
         self.mtls = Some(mtls);
         Ok(Outcome::TrustAnchorRegistered(reference))
     }
 
-    pub(super) fn deregister_trust_anchor(
-        &mut self,
-        who: &Principal,
-        reference: u32,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn deregister_trust_anchor(&mut self, who: &Principal, reference: u32) -> Reply {
         self.authorise(who, &Action::Govern)?;
         let mut mtls = self.mtls.clone().unwrap_or_default();
         if mtls.anchors.remove(&reference).is_none() {
@@ -59,18 +44,13 @@ impl State {
                  none first",
             ));
         }
-        changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
+        self.changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
         self.mtls = Some(mtls);
         Ok(Outcome::Done)
     }
 
     /// "Only by the user literally named `admin`, only over an mTLS connection". The engine checks the connection.
-    pub(super) fn set_mtls_enforcement(
-        &mut self,
-        who: &Principal,
-        enforced: bool,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn set_mtls_enforcement(&mut self, who: &Principal, enforced: bool) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
         if who.user() != Some(ADMIN) {
@@ -83,7 +63,7 @@ impl State {
             ));
         }
         mtls.enforced = enforced;
-        changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
+        self.changes.put(RecordKey::Mtls, codec::encode_mtls(&mtls));
         self.mtls = Some(mtls);
         Ok(Outcome::Done)
     }

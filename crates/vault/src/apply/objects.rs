@@ -2,23 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::{CKR_DEVICE_MEMORY, CKR_FUNCTION_FAILED};
+use cryptoki_sys::CKR_DEVICE_MEMORY;
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::attributes;
 use crate::limits::OBJECTS_PER_ENTRY_MAX;
+use crate::refusal::failed;
 use crate::{
     Action, AttributeFlags, Handle, NewObject, Object, ObjectMetadata, Outcome, Principal, Refusal,
-    State, StateChange, UserId,
+    State, UserId,
 };
 
 impl State {
-    pub(super) fn create_objects(
-        &mut self,
-        who: &Principal,
-        objects: Vec<NewObject>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn create_objects(&mut self, who: &Principal, objects: Vec<NewObject>) -> Reply {
         if objects.is_empty() || objects.len() > OBJECTS_PER_ENTRY_MAX {
             return Err(bad("a request must create 1 to 4 objects"));
         }
@@ -33,9 +29,8 @@ impl State {
         let first = self.progress.next_handle;
         self.progress.next_handle = self.handle_after(objects.len())?;
         let mut handles = Vec::with_capacity(objects.len());
-        for (handle, NewObject { id, owner, meta, blob }) in (first.0..).map(Handle).zip(objects) {
-            changes.0.push(StateChange::PutBlob { id, blob });
-            self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
+        for (handle, object) in (first.0..).map(Handle).zip(objects) {
+            self.insert_new(handle, object);
             handles.push(handle);
         }
         Ok(Outcome::Created(handles))
@@ -66,15 +61,10 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn destroy_object(
-        &mut self,
-        who: &Principal,
-        handle: Handle,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn destroy_object(&mut self, who: &Principal, handle: Handle) -> Reply {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::Destroy(object))?;
-        self.remove_object(handle, changes);
+        self.remove_object(handle);
         Ok(Outcome::Done)
     }
 
@@ -84,18 +74,14 @@ impl State {
         handle: Handle,
         version: u64,
         meta: ObjectMetadata,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::ChangeMeta { object, new: &meta })?;
         if object.version != version {
-            return Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
-                "another request changed the object at the same time; try again",
-            ));
+            return Err(failed("another request changed the object at the same time; try again"));
         }
         let object = Object { version: version + 1, meta, ..object.clone() };
-        self.put_object(object, changes);
+        self.put_object(object);
         Ok(Outcome::Done)
     }
 }

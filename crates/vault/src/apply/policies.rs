@@ -2,23 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{EntryChanges, bad};
+use super::cluster::check_certificate;
+use super::{Reply, bad};
 use crate::codec::TopologyRecord;
 use crate::level::check_knows;
 use crate::limits::{
-    CERTIFICATE_BYTES_MAX, JOIN_APPROVALS_MAX, RECOVERY_KEY_BYTES_MAX, RECOVERY_KEYS_MAX,
-    SECURITY_GROUP_NETWORKS_MAX,
+    JOIN_APPROVALS_MAX, RECOVERY_KEY_BYTES_MAX, RECOVERY_KEYS_MAX, SECURITY_GROUP_NETWORKS_MAX,
 };
 use crate::rules::Network;
 use crate::{Action, JoinPolicy, Outcome, Principal, Quota, Refusal, State};
 
 impl State {
-    pub(super) fn set_join_policy(
-        &mut self,
-        who: &Principal,
-        policy: JoinPolicy,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn set_join_policy(&mut self, who: &Principal, policy: JoinPolicy) -> Reply {
         self.authorise(who, &Action::Govern)?;
         check_policy(policy)?;
         if let JoinPolicy::Quorum { approvals } = policy
@@ -29,19 +24,14 @@ impl State {
             )));
         }
         // Approvals given under the old policy are void.
-        self.clear_waiting(changes);
-        self.change_topology(changes, |topology| topology.join_policy = policy);
+        self.clear_waiting();
+        self.change_topology(|topology| topology.join_policy = policy);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn set_cut_off_policy(
-        &mut self,
-        who: &Principal,
-        seconds: u64,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn set_cut_off_policy(&mut self, who: &Principal, seconds: u64) -> Reply {
         self.authorise(who, &Action::Govern)?;
-        self.change_topology(changes, |topology| topology.cut_off_seconds = seconds);
+        self.change_topology(|topology| topology.cut_off_seconds = seconds);
         Ok(Outcome::Done)
     }
 
@@ -49,40 +39,29 @@ impl State {
         &mut self,
         who: &Principal,
         networks: BTreeSet<Network>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Govern)?;
         if networks.len() > SECURITY_GROUP_NETWORKS_MAX {
             return Err(bad("a security group may have at most 64 networks"));
         }
-        self.change_topology(changes, |topology| topology.security_group = networks);
+        self.change_topology(|topology| topology.security_group = networks);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn set_quota(
-        &mut self,
-        who: &Principal,
-        quota: Quota,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn set_quota(&mut self, who: &Principal, quota: Quota) -> Reply {
         self.authorise(who, &Action::Maintain)?;
-        self.change_topology(changes, |topology| topology.quota = quota);
+        self.change_topology(|topology| topology.quota = quota);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn raise_level(
-        &mut self,
-        who: &Principal,
-        level: u32,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn raise_level(&mut self, who: &Principal, level: u32) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         if level < self.level() {
             return Err(bad(format!("cannot lower the cluster's log level to {level}")));
         }
         self.members.hsms().try_for_each(|member| check_knows(member, level))?;
         self.set_level(level);
-        self.put_topology(changes);
+        self.put_topology();
         Ok(Outcome::Done)
     }
 
@@ -91,8 +70,7 @@ impl State {
         who: &Principal,
         keys: Vec<Vec<u8>>,
         threshold: u32,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Govern)?;
         let wrong = |key: &Vec<u8>| key.is_empty() || key.len() > RECOVERY_KEY_BYTES_MAX;
         if keys.len() > RECOVERY_KEYS_MAX || keys.iter().any(wrong) {
@@ -106,7 +84,7 @@ impl State {
         if !none && !(1..=keys.len()).contains(&(threshold as usize)) {
             return Err(bad("the threshold must be from 1 to the number of recovery keys"));
         }
-        self.change_topology(changes, |topology| {
+        self.change_topology(|topology| {
             topology.recovery_keys = keys;
             topology.recovery_threshold = threshold;
         });
@@ -118,14 +96,11 @@ impl State {
         who: &Principal,
         generation: u64,
         certificate: Vec<u8>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         // The owner's signature is proof enough, so the provisioner may install it too.
         let action = if *who == Principal::System { Action::Maintain } else { Action::Govern };
         self.authorise(who, &action)?;
-        if certificate.is_empty() || certificate.len() > CERTIFICATE_BYTES_MAX {
-            return Err(bad("the certificate must be 1 to 20,000 bytes long"));
-        }
+        check_certificate(&certificate)?;
         if generation != self.generation() {
             return Err(bad("the certificate is not for the cluster's newest key"));
         }
@@ -135,20 +110,16 @@ impl State {
             }
             _ => return Err(bad("cannot install a certificate: initialize the cluster first")),
         }
-        self.put_cluster(changes);
-        self.change_topology(changes, |topology| topology.certified_generation = generation);
+        self.put_cluster();
+        self.change_topology(|topology| topology.certified_generation = generation);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn change_topology(
-        &mut self,
-        changes: &mut EntryChanges,
-        change: impl FnOnce(&mut TopologyRecord),
-    ) {
+    pub(super) fn change_topology(&mut self, change: impl FnOnce(&mut TopologyRecord)) {
         if let Some(topology) = &mut self.topology {
             change(topology);
         }
-        self.put_topology(changes);
+        self.put_topology();
     }
 }
 

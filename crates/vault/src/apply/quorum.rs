@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::CKR_FUNCTION_FAILED;
-
 use super::users::check_verifier;
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::level::AUDIT_POLICY_HAS_QUORUM;
 use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
@@ -13,7 +11,8 @@ use crate::quorum::{
     self, Approval, Service, SignerChange, SignerKey, TOKEN_SECONDS_MAX, Token, is_signed,
     is_signer_key,
 };
-use crate::refusal::prohibited;
+use crate::refusal::{failed, prohibited};
+use crate::state::QuorumRecord;
 use crate::{
     Action, Command, Handle, LoginId, Object, Outcome, PasswordVerifier, Personality, Principal,
     Refusal, Role, State, User,
@@ -149,11 +148,8 @@ impl State {
         key: Handle,
         approval: &Approval,
     ) -> Result<u32, Refusal> {
-        let token = quorum::named_by(&approval.approval_data)
-            .and_then(|(id, _)| self.quorum.tokens.get(&id))
-            .filter(|token| {
-                self.approval_data(token).is_some_and(|data| data[..] == approval.approval_data[..])
-            })
+        let token = self
+            .token_of(&approval.approval_data)
             // The token is spent, deleted, foreign or invalid.
             .ok_or_else(|| service.lacking())?;
         if self.is_expired(token) {
@@ -188,6 +184,12 @@ impl State {
         Ok(token.id)
     }
 
+    /// The token whose approval data this is.
+    fn token_of(&self, approval_data: &[u8]) -> Option<&Token> {
+        let token = self.quorum.tokens.get(&quorum::named_by(approval_data)?.0)?;
+        (self.approval_data(token)? == approval_data).then_some(token)
+    }
+
     fn may_approve(&self, service: Service, key: Handle, user: &User) -> bool {
         match service {
             Service::User | Service::Quorum | Service::Cluster => user.role == Role::Admin,
@@ -204,12 +206,7 @@ impl State {
     }
 
     /// Spends the token of a key use, and changes nothing else.
-    pub(super) fn use_key(
-        &self,
-        who: &Principal,
-        handle: Handle,
-        service: Service,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn use_key(&self, who: &Principal, handle: Handle, service: Service) -> Reply {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::See(object))?;
         match (service, who.role()) {
@@ -225,8 +222,7 @@ impl State {
         who: &Principal,
         (service, key): (Service, Handle),
         nonce: [u8; 16],
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         let Principal::User { login, user, role } = *who else {
             return Err(Refusal::not_logged_in());
@@ -258,63 +254,50 @@ impl State {
             .map(|token| token.id)
             .collect();
         if self.quorum.tokens.len() - gone.len() >= QUORUM_TOKENS_MAX {
-            return Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
+            return Err(failed(
                 "the cluster is at its limit of 1,024 quorum tokens: delete some, or wait until they expire",
             ));
         }
         let mut record = self.quorum.record.unwrap_or_default();
         let id = record.next_token;
-        record.next_token = id
-            .checked_add(1)
-            .ok_or_else(|| Refusal::new(CKR_FUNCTION_FAILED, "no quorum token ids are left"))?;
+        record.next_token =
+            id.checked_add(1).ok_or_else(|| failed("no quorum token ids are left"))?;
         for id in gone {
-            self.remove_token(id, changes);
+            self.remove_token(id);
         }
-        self.quorum.record = Some(record);
-        self.put_quorum(changes);
+        self.put_quorum(record);
         let token = Token { id, service, key, user, login, nonce, created_ms: now };
         let data = self.approval_data(&token).ok_or_else(Refusal::login_ended)?;
-        changes.put(RecordKey::Token(id), codec::encode_token(&token));
+        self.changes.put(RecordKey::Token(id), codec::encode_token(&token));
         self.quorum.tokens.insert(id, token);
         Ok(Outcome::TokenGenerated(data.to_vec()))
     }
 
-    pub(super) fn delete_tokens(
-        &mut self,
-        who: &Principal,
-        all: bool,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn delete_tokens(&mut self, who: &Principal, all: bool) -> Reply {
         let user = who.user().ok_or_else(Refusal::not_logged_in)?;
         if all && who.role() != Some(Role::Admin) {
             return Err(prohibited("only an admin may delete other users' tokens"));
         }
-        let tokens = self.quorum.tokens.values().filter(|token| all || token.user == user);
-        for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
-            self.remove_token(id, changes);
-        }
+        self.remove_tokens(|token| all || token.user == user);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn remove_token(&mut self, id: u32, changes: &mut EntryChanges) {
+    pub(super) fn remove_token(&mut self, id: u32) {
         if self.quorum.tokens.remove(&id).is_some() {
-            changes.delete(RecordKey::Token(id));
+            self.changes.delete(RecordKey::Token(id));
         }
     }
 
-    /// A login has ended: its tokens have, too.
-    pub(super) fn remove_tokens_of(&mut self, login: LoginId, changes: &mut EntryChanges) {
-        let tokens = self.quorum.tokens.values().filter(|token| token.login == login);
-        for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
-            self.remove_token(id, changes);
+    /// Removes the matching tokens, by rising id.
+    pub(super) fn remove_tokens(&mut self, matches: impl Fn(&Token) -> bool) {
+        for (id, _) in self.quorum.tokens.extract_if(.., |_, token| matches(token)) {
+            self.changes.delete(RecordKey::Token(id));
         }
     }
 
-    fn put_quorum(&self, changes: &mut EntryChanges) {
-        if let Some(record) = &self.quorum.record {
-            changes.put(RecordKey::Quorum, codec::encode_quorum(record));
-        }
+    fn put_quorum(&mut self, record: QuorumRecord) {
+        self.changes.put(RecordKey::Quorum, codec::encode_quorum(&record));
+        self.quorum.record = Some(record);
     }
 
     pub(super) fn set_quorum_value(
@@ -322,8 +305,7 @@ impl State {
         who: &Principal,
         service: Service,
         value: u32,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
         if !(1..=QUORUM_MAX).contains(&value) {
             return Err(bad(format!("the quorum value must be 1 (no quorum) to 8, not {value}")));
@@ -341,8 +323,7 @@ impl State {
             Service::Cluster => record.values.cluster = value,
             _ => return Err(bad("the service must be user, quorum or cluster")),
         }
-        self.quorum.record = Some(record);
-        self.put_quorum(changes);
+        self.put_quorum(record);
         Ok(Outcome::Done)
     }
 
@@ -350,8 +331,7 @@ impl State {
         &mut self,
         who: &Principal,
         (generated, approved): (Option<u32>, Option<u32>),
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
         let allowed = 1..=TOKEN_SECONDS_MAX;
         if ![generated, approved].iter().flatten().all(|seconds| allowed.contains(seconds)) {
@@ -360,8 +340,7 @@ impl State {
         let mut record = self.quorum.record.unwrap_or_default();
         record.timeouts.generated = generated.unwrap_or(record.timeouts.generated);
         record.timeouts.approved = approved.unwrap_or(record.timeouts.approved);
-        self.quorum.record = Some(record);
-        self.put_quorum(changes);
+        self.put_quorum(record);
         Ok(Outcome::Done)
     }
 
@@ -371,8 +350,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: Option<PasswordVerifier>,
         change: SignerChange,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         let Principal::User { login, user: asks, .. } = *who else {
             return Err(Refusal::not_logged_in());
@@ -405,16 +383,16 @@ impl State {
             }
         };
         if let Some(token) = used {
-            self.remove_token(token, changes);
+            self.remove_token(token);
         }
         let factor_changed = user.has_mfa() != signer.as_ref().is_some_and(|signer| signer.mfa);
         if let Some(verifier) = verifier {
-            self.set_password(user.id, verifier, None, changes);
+            self.set_password(user.id, verifier, None);
         } else if factor_changed {
-            self.end_logins(user.id, own.then_some(login), changes);
+            self.end_logins(user.id, own.then_some(login));
         }
         if let Some(user) = self.user(user.id).cloned() {
-            self.put_user(User { signer, ..user }, changes);
+            self.put_user(User { signer, ..user });
         }
         Ok(Outcome::Done)
     }
@@ -431,15 +409,12 @@ impl State {
         if !is_signer_key(&key.public_key) {
             return Err(bad("the quorum or MFA key must be a 2,048-bit RSA key"));
         }
-        let token = quorum::named_by(&key.approval_data)
-            .and_then(|(id, _)| self.quorum.tokens.get(&id))
+        let token = self
+            .token_of(&key.approval_data)
             .filter(|token| {
                 token.service == Service::Registration
                     && token.login == login
                     && !self.is_expired(token)
-                    && self
-                        .approval_data(token)
-                        .is_some_and(|data| data[..] == key.approval_data[..])
             })
             .ok_or_else(|| {
                 bad("the token has expired or is from another login: generate a new one")

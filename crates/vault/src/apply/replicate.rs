@@ -1,16 +1,14 @@
 //! Keys and users of another cluster that has the same masking keys. The engine has opened them: only an
 //! HSM of such a cluster can have sealed them.
 
-use cryptoki_sys::CKR_FUNCTION_FAILED;
-
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::attributes;
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
-use crate::refusal::prohibited;
+use crate::refusal::{failed, prohibited};
 use crate::rules::Rules;
 use crate::{
-    Action, AttributeFlags, KeyPermissions, NewObject, Object, Outcome, PasswordVerifier,
-    Personality, Phase, Principal, Refusal, Role, Signer, State, StateChange, User, UserId,
+    Action, AttributeFlags, KeyPermissions, NewObject, Outcome, PasswordVerifier, Personality,
+    Phase, Principal, Refusal, Role, Signer, State, User, UserId,
 };
 
 impl State {
@@ -21,8 +19,7 @@ impl State {
         object: NewObject,
         access: KeyPermissions,
         rules: Rules,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         self.in_phase(Phase::Active)?;
         let NewObject { id, owner, mut meta, blob } = object;
@@ -61,12 +58,10 @@ impl State {
         super::check_blob(&blob)?;
         self.has_room_for([&meta].into_iter())?;
         let handle = self.progress.next_handle;
-        let next = self.handle_after(1)?;
-        self.progress.next_handle = next;
-        changes.0.push(StateChange::PutBlob { id, blob });
-        self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
-        self.put_access(handle, access, changes);
-        self.begin_rules(handle, rules, changes);
+        self.progress.next_handle = self.handle_after(1)?;
+        self.insert_new(handle, NewObject { id, owner, meta, blob });
+        self.put_access(handle, access);
+        self.begin_rules(handle, rules);
         Ok(Outcome::Created(vec![handle]))
     }
 
@@ -77,8 +72,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: PasswordVerifier,
         signer: Option<Signer>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
         if signer.as_ref().is_some_and(|signer| signer.public_key.len() > SIGNER_KEY_BYTES_MAX) {
             return Err(bad("cannot replicate the user: its quorum or MFA key is too long"));
@@ -91,18 +85,15 @@ impl State {
                 Ok(Outcome::Done)
             } else {
                 // CloudHSM's message counts one connection per HSM. Here all give the same answer.
-                let hsms = self.members().filter(|member| !member.witness).count().max(1);
-                Err(Refusal::new(
-                    CKR_FUNCTION_FAILED,
-                    format!("User replicate failed on {hsms} of {hsms} connections"),
-                ))
+                let hsms = self.members.hsms().count().max(1);
+                Err(failed(format!("User replicate failed on {hsms} of {hsms} connections")))
             };
         }
-        let created = self.create_user(who, (name, role), verifier, None, changes)?;
+        let created = self.create_user(who, (name, role), verifier, None)?;
         if let (Outcome::UserCreated(id), Some(signer)) = (&created, signer)
             && let Some(user) = self.user(*id).cloned()
         {
-            self.put_user(User { signer: Some(signer), ..user }, changes);
+            self.put_user(User { signer: Some(signer), ..user });
         }
         Ok(created)
     }

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use cryptoki_sys::{CKO_PUBLIC_KEY, CKR_FUNCTION_FAILED};
+use cryptoki_sys::CKO_PUBLIC_KEY;
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::attributes;
 use crate::codec::{self, RecordKey};
 use crate::limits::{LEASES_MAX, VERSIONS_MAX};
-use crate::refusal::prohibited;
+use crate::refusal::{failed, prohibited};
 use crate::rules::{KeyPolicy, KeyVersion, Rules, RulesChange, UseLease, UseLedger, is_key};
 use crate::{
     AttributeFlags, Handle, LogIndex, NewObject, Object, Outcome, Principal, Refusal, State,
-    StateChange,
 };
 
 impl State {
@@ -21,8 +20,7 @@ impl State {
         who: &Principal,
         handle: Handle,
         change: RulesChange,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
         if !is_key(&object.meta) {
@@ -48,11 +46,11 @@ impl State {
             self.may_rotate(object)?;
         }
         let limited = new.policy.is_limited();
-        self.put_rules(handle, new, changes);
+        self.put_rules(handle, new);
         if !limited {
-            self.remove_ledger(handle, changes);
+            self.remove_ledger(handle);
         } else if counts_anew {
-            self.open_ledger(handle, changes);
+            self.open_ledger(handle);
         }
         Ok(Outcome::Done)
     }
@@ -70,42 +68,32 @@ impl State {
             ));
         }
         if self.is_replaced(object) {
-            return Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
-                "the key has a newer version: rotate that one instead",
-            ));
+            return Err(failed("the key has a newer version: rotate that one instead"));
         }
         Ok(())
     }
 
     /// Puts new keys in the place of old ones, under their names: a secret key, or both halves of a
     /// pair, the private one first.
-    pub(super) fn rotate_keys(
-        &mut self,
-        who: &Principal,
-        keys: Vec<(Handle, NewObject)>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn rotate_keys(&mut self, who: &Principal, keys: Vec<(Handle, NewObject)>) -> Reply {
         self.check_rotation(who, &keys)?;
         self.has_room_for(keys.iter().map(|(_, key)| &key.meta))?;
         let next = self.handle_after(keys.len())?;
         let first = std::mem::replace(&mut self.progress.next_handle, next);
         let mut made = Vec::with_capacity(keys.len());
         for (handle, (old, key)) in (first.0..).map(Handle).zip(keys) {
-            let NewObject { id, owner, meta, blob } = key;
-            changes.0.push(StateChange::PutBlob { id, blob });
-            self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
+            self.insert_new(handle, key);
             if let Some(access) = self.access(old).cloned() {
-                self.put_access(handle, access, changes);
+                self.put_access(handle, access);
             }
-            self.succeed(old, handle, changes);
+            self.succeed(old, handle);
             made.push(handle);
         }
         Ok(Outcome::Created(made))
     }
 
     /// Moves the old version's settings and name to the new one.
-    fn succeed(&mut self, old: Handle, new: Handle, changes: &mut EntryChanges) {
+    fn succeed(&mut self, old: Handle, new: Handle) {
         let mut before = self.rules(old).cloned().unwrap_or_default();
         let version =
             before.version.unwrap_or(KeyVersion { first: old, number: 1, replaced: false });
@@ -116,8 +104,8 @@ impl State {
         rules.schedule(before.rotate_every_s, self.progress.time_ms);
         before.schedule(0, 0);
         before.version = Some(KeyVersion { replaced: true, ..version });
-        self.put_rules(old, before, changes);
-        self.begin_rules(new, rules, changes);
+        self.put_rules(old, before);
+        self.begin_rules(new, rules);
     }
 
     fn check_rotation(&self, who: &Principal, keys: &[(Handle, NewObject)]) -> Result<(), Refusal> {
@@ -160,8 +148,7 @@ impl State {
 
     fn check_successor(&self, old: &Object, new: &NewObject) -> Result<(), Refusal> {
         if self.is_replaced(old) || self.version(old.handle) >= VERSIONS_MAX {
-            return Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
+            return Err(failed(
                 "cannot rotate the key: it has a newer version, or already 1,000 versions",
             ));
         }
@@ -186,8 +173,7 @@ impl State {
         handle: Handle,
         (returned, unused): (LogIndex, u64),
         wanted: u64,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &crate::Action::Maintain)?;
         let policy = self.rules(handle).map(|rules| rules.policy.clone());
         let (Some(policy), Some(mut ledger)) = (policy, self.ledger(handle).cloned()) else {
@@ -202,8 +188,7 @@ impl State {
             }
         }
         let leased = self.lease(&policy, &mut ledger, wanted);
-        changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
-        self.rule_table.put_ledger(handle, ledger);
+        self.put_ledger(handle, ledger);
         Ok(leased)
     }
 
@@ -211,7 +196,7 @@ impl State {
         let now_ms = self.progress.time_ms;
         let left = ledger.left(policy, now_ms);
         // Blocks shrink as uses run out, so that all HSMs get some and a lost block costs little.
-        let hsms = self.members().filter(|member| !member.witness).count().max(1) as u64;
+        let hsms = self.members.hsms().count().max(1) as u64;
         let uses = wanted.min((left / (4 * hsms)).max(1)).min(left);
         if uses == 0 {
             return Outcome::Leased { uses: 0, until_ms: 0 };
@@ -233,41 +218,45 @@ impl State {
         Outcome::Leased { uses, until_ms }
     }
 
-    pub(super) fn put_rules(&mut self, handle: Handle, rules: Rules, changes: &mut EntryChanges) {
+    pub(super) fn put_rules(&mut self, handle: Handle, rules: Rules) {
         if rules.is_plain() {
-            self.remove_rules(handle, changes);
+            self.remove_rules(handle);
         } else {
-            changes.put(RecordKey::Rules(handle), codec::encode_rules(&rules));
+            self.changes.put(RecordKey::Rules(handle), codec::encode_rules(&rules));
             self.rule_table.put(handle, rules);
         }
     }
 
     /// The rules of a new key.
-    pub(super) fn begin_rules(&mut self, handle: Handle, rules: Rules, changes: &mut EntryChanges) {
+    pub(super) fn begin_rules(&mut self, handle: Handle, rules: Rules) {
         let limited = rules.policy.is_limited();
-        self.put_rules(handle, rules, changes);
+        self.put_rules(handle, rules);
         if limited {
-            self.open_ledger(handle, changes);
+            self.open_ledger(handle);
         }
     }
 
     /// Removes a key's rules.
-    pub(super) fn remove_rules(&mut self, handle: Handle, changes: &mut EntryChanges) {
+    pub(super) fn remove_rules(&mut self, handle: Handle) {
         if self.rule_table.remove(handle) {
-            changes.delete(RecordKey::Rules(handle));
+            self.changes.delete(RecordKey::Rules(handle));
         }
     }
 
     /// Begins to count the uses of a key.
-    fn open_ledger(&mut self, handle: Handle, changes: &mut EntryChanges) {
+    fn open_ledger(&mut self, handle: Handle) {
         let ledger = UseLedger { since: self.progress.applied, ..UseLedger::default() };
-        changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
+        self.put_ledger(handle, ledger);
+    }
+
+    pub(super) fn put_ledger(&mut self, handle: Handle, ledger: UseLedger) {
+        self.changes.put(RecordKey::Ledger(handle), codec::encode_ledger(&ledger));
         self.rule_table.put_ledger(handle, ledger);
     }
 
-    pub(super) fn remove_ledger(&mut self, handle: Handle, changes: &mut EntryChanges) {
+    pub(super) fn remove_ledger(&mut self, handle: Handle) {
         if self.rule_table.remove_ledger(handle) {
-            changes.delete(RecordKey::Ledger(handle));
+            self.changes.delete(RecordKey::Ledger(handle));
         }
     }
 }

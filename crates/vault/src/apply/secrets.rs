@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::RecordKey;
 use crate::limits::{
     LOGIN_FAILURES_MAX, REMASK_BYTES_MAX, REMASK_OBJECTS_MAX, ROTATIONS_MAX,
     SEALED_SECRETS_BYTES_MAX, USERS_MAX,
 };
 use crate::{
-    Action, Handle, NodeId, ObjectId, Outcome, Principal, Refusal, State, StateChange, User, UserId,
+    Action, Handle, NodeId, ObjectId, Outcome, Principal, State, StateChange, User, UserId,
 };
 
 impl State {
@@ -19,8 +19,7 @@ impl State {
         who: &Principal,
         epoch: u64,
         sealed: Vec<(NodeId, Vec<u8>)>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         if self.secrets_epoch().checked_add(1) != Some(epoch) {
             return Err(bad(format!(
@@ -41,14 +40,14 @@ impl State {
             return Err(bad("the encrypted cluster secrets are empty or larger than 16 KiB"));
         }
         for (node, sealed) in sealed {
-            self.put_sealed(epoch, node, sealed, changes);
+            self.put_sealed(epoch, node, sealed);
         }
         let oldest = epoch.saturating_sub(ROTATIONS_MAX - 1);
         let old = self.members.sealed.extract_if(..(oldest, NodeId(0)), |_, _| true);
         for ((epoch, node), _) in old {
-            changes.delete(RecordKey::Sealed(epoch, node));
+            self.changes.delete(RecordKey::Sealed(epoch, node));
         }
-        self.change_topology(changes, |topology| {
+        self.change_topology(|topology| {
             topology.secrets_epoch = epoch;
             topology.rotation_due = false;
         });
@@ -59,8 +58,7 @@ impl State {
         &mut self,
         who: &Principal,
         objects: Vec<(Handle, ObjectId, Vec<u8>)>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let bytes: usize = objects.iter().map(|(_, _, blob)| blob.len()).sum();
         if objects.is_empty() || objects.len() > REMASK_OBJECTS_MAX || bytes > REMASK_BYTES_MAX {
@@ -72,7 +70,7 @@ impl State {
         for (handle, id, blob) in objects {
             // The handle alone would do; the id makes sure that no blob lands under another object.
             if self.object(handle).is_some_and(|object| object.id == id) {
-                changes.0.push(StateChange::PutBlob { id, blob });
+                self.changes.0.push(StateChange::PutBlob { id, blob });
             }
         }
         Ok(Outcome::Done)
@@ -84,8 +82,7 @@ impl State {
         &mut self,
         who: &Principal,
         failures: &[(UserId, u64, u32)],
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         if failures.is_empty() || failures.len() > USERS_MAX {
             return Err(bad("a report of failed logins must cover 1 to 1,024 users"));
@@ -95,7 +92,7 @@ impl State {
             let Some(user) = user.cloned() else { continue };
             let failures = user.failures.saturating_add(count).min(LOGIN_FAILURES_MAX);
             if failures > user.failures {
-                self.put_user(User { failures, ..user }, changes);
+                self.put_user(User { failures, ..user });
             }
         }
         Ok(Outcome::Done)

@@ -1,8 +1,8 @@
 //! The key holders who can open the cluster's backups.
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
-use crate::{Action, Outcome, Personality, Principal, Refusal, SecurityDomain, State};
+use crate::{Action, Outcome, Personality, Principal, SecurityDomain, State};
 
 impl State {
     /// Backups from now on are sealed to this domain; older ones stay as they are.
@@ -10,8 +10,7 @@ impl State {
         &mut self,
         who: &Principal,
         domain: Option<SecurityDomain>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         self.authorise(who, &Action::Govern)?;
         match &domain {
@@ -19,12 +18,12 @@ impl State {
                 if let Some(what) = domain.invalid() {
                     return Err(bad(what));
                 }
-                changes.put(RecordKey::SecurityDomain, codec::encode_security_domain(domain));
+                self.changes.put(RecordKey::SecurityDomain, codec::encode_security_domain(domain));
             }
             None if self.security_domain.is_none() => {
                 return Err(bad("the cluster has no security domain"));
             }
-            None => changes.delete(RecordKey::SecurityDomain),
+            None => self.changes.delete(RecordKey::SecurityDomain),
         }
         self.security_domain = domain;
         Ok(Outcome::Done)

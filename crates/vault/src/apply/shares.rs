@@ -2,10 +2,9 @@
 
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX};
-use crate::quorum::Service;
 use crate::refusal::prohibited;
 use crate::{
     Handle, KeyPermissions, NewObject, ObjectMetadata, Outcome, Personality, Principal, Refusal,
@@ -18,16 +17,15 @@ impl State {
         who: &Principal,
         objects: Vec<NewObject>,
         access: &KeyPermissions,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         self.check_access(who, access)?;
         let private: Vec<bool> =
             objects.iter().map(|object| has_owner_alone(&object.meta)).collect();
-        let outcome = self.create_objects(who, objects, changes)?;
+        let outcome = self.create_objects(who, objects)?;
         if let Outcome::Created(handles) = &outcome {
             for (handle, _) in handles.iter().zip(private).filter(|(_, private)| *private) {
-                self.put_access(*handle, access.clone(), changes);
+                self.put_access(*handle, access.clone());
             }
         }
         Ok(outcome)
@@ -56,8 +54,7 @@ impl State {
         handle: Handle,
         (name, role): (&str, Role),
         share: bool,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.in_personality(Personality::CloudHsm)?;
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
@@ -93,27 +90,22 @@ impl State {
                 ));
             }
         }
-        self.put_access(handle, access, changes);
+        self.put_access(handle, access);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn put_access(
-        &mut self,
-        handle: Handle,
-        access: KeyPermissions,
-        changes: &mut EntryChanges,
-    ) {
+    pub(super) fn put_access(&mut self, handle: Handle, access: KeyPermissions) {
         if access.is_plain() {
-            self.remove_access(handle, changes);
+            self.remove_access(handle);
         } else {
-            changes.put(RecordKey::Access(handle), codec::encode_access(&access));
+            self.changes.put(RecordKey::Access(handle), codec::encode_access(&access));
             self.accesses.put(handle, access);
         }
     }
 
-    pub(super) fn remove_access(&mut self, handle: Handle, changes: &mut EntryChanges) {
+    pub(super) fn remove_access(&mut self, handle: Handle) {
         if self.accesses.remove(handle) {
-            changes.delete(RecordKey::Access(handle));
+            self.changes.delete(RecordKey::Access(handle));
         }
     }
 
@@ -139,22 +131,12 @@ impl State {
     }
 
     /// Ends a deleted user's shares.
-    pub(super) fn end_shares(&mut self, user: UserId, changes: &mut EntryChanges) {
+    pub(super) fn end_shares(&mut self, user: UserId) {
         for handle in self.shared_with(user).collect::<Vec<_>>() {
             if let Some(mut access) = self.access(handle).cloned() {
                 access.shared.remove(&user);
-                self.put_access(handle, access, changes);
+                self.put_access(handle, access);
             }
-        }
-    }
-
-    /// Removes a deleted key's tokens.
-    pub(super) fn remove_tokens_for(&mut self, handle: Handle, changes: &mut EntryChanges) {
-        let of_key = |service: Service| service.is_of_key();
-        let tokens = self.quorum.tokens.values();
-        let tokens = tokens.filter(|token| of_key(token.service) && token.key == handle);
-        for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
-            self.remove_token(id, changes);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cryptoki_sys::{CKO_SECRET_KEY, CKR_DEVICE_MEMORY};
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::level::RECORDS_DISABLE_KEYS;
 use crate::limits::{
@@ -13,8 +13,8 @@ use crate::limits::{
 };
 use crate::user_records::{HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord};
 use crate::{
-    Action, AttributeFlags, Handle, NewObject, Object, ObjectMetadata, Outcome, Principal, Refusal,
-    State, StateChange, UserId, attributes,
+    Action, AttributeFlags, Handle, NewObject, ObjectMetadata, Outcome, Principal, Refusal, State,
+    UserId, attributes,
 };
 
 impl State {
@@ -22,8 +22,7 @@ impl State {
         &mut self,
         who: &Principal,
         transaction: RecordTransaction,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         let owner = self.records_owner(who)?;
         for (name, version) in &transaction.conditions {
             self.check_version(owner, name, *version)?;
@@ -45,13 +44,13 @@ impl State {
             let version = self.applied();
             let mut record =
                 UserRecord { id, owner, name, version, content, ends_running_ms, keys };
-            self.destroy_held(&mut record, |key| destroy.contains(&key.number), changes);
-            made.extend(add.into_iter().map(|key| self.hold(&mut record, key, false, changes)));
-            self.put_user_record(record, changes);
+            self.destroy_held(&mut record, |key| destroy.contains(&key.number));
+            made.extend(add.into_iter().map(|key| self.hold(&mut record, key, false)));
+            self.put_user_record(record);
         }
         for name in transaction.deletes {
             if let Some(id) = self.user_records.named(owner, &name).map(|record| record.id) {
-                self.remove_user_record(id, changes);
+                self.remove_user_record(id);
             }
         }
         Ok(outcome(made))
@@ -63,8 +62,7 @@ impl State {
         who: &Principal,
         id: Handle,
         successor: Option<NewObject>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let (now, now_ms) = (self.now(), self.time_ms());
         let due = self.user_records.get(id).filter(|record| record.is_due(now));
@@ -72,7 +70,7 @@ impl State {
             .cloned()
             .ok_or_else(|| bad(format!("no scheduled action is due for record {id}")))?;
         if now.has_reached(record.content.ends_ms, record.ends_running_ms) {
-            self.remove_user_record(id, changes);
+            self.remove_user_record(id);
             return Ok(Outcome::Done);
         }
         let mut made = Vec::new();
@@ -81,25 +79,21 @@ impl State {
             let pause_ms =
                 if key.is_some() { record.content.rotate_every_ms } else { ROTATION_MS_MIN };
             record.content.rotate_at_ms = now_ms.saturating_add(pause_ms);
-            made.extend(key.map(|key| self.hold(&mut record, key, true, changes)));
+            made.extend(key.map(|key| self.hold(&mut record, key, true)));
         }
-        self.destroy_held(
-            &mut record,
-            |key| now.has_reached(key.ends_ms, key.ends_running_ms),
-            changes,
-        );
+        self.destroy_held(&mut record, |key| now.has_reached(key.ends_ms, key.ends_running_ms));
         record.version = self.applied();
-        self.put_user_record(record, changes);
+        self.put_user_record(record);
         Ok(outcome(made))
     }
 
     /// Deletes a record with its keys and children.
-    pub(super) fn remove_user_record(&mut self, id: Handle, changes: &mut EntryChanges) {
+    pub(super) fn remove_user_record(&mut self, id: Handle) {
         let Some(mut record) = self.user_records.remove(id) else { return };
-        changes.delete(RecordKey::UserRecord(id));
-        self.destroy_held(&mut record, |_| true, changes);
+        self.changes.delete(RecordKey::UserRecord(id));
+        self.destroy_held(&mut record, |_| true);
         for child in self.user_records.below(record.owner, &record.name) {
-            self.remove_user_record(child, changes);
+            self.remove_user_record(child);
         }
     }
 
@@ -177,36 +171,24 @@ impl State {
         std::mem::replace(&mut self.progress.next_handle, next)
     }
 
-    fn hold(
-        &mut self,
-        record: &mut UserRecord,
-        key: NewKey,
-        scheduled: bool,
-        changes: &mut EntryChanges,
-    ) -> Handle {
-        let NewKey { number, ends_ms, object: NewObject { id, owner, meta, blob } } = key;
+    fn hold(&mut self, record: &mut UserRecord, key: NewKey, scheduled: bool) -> Handle {
+        let NewKey { number, ends_ms, object } = key;
         let handle = self.take_handle();
-        changes.0.push(StateChange::PutBlob { id, blob });
-        self.put_object(Object { handle, id, owner, version: 1, meta }, changes);
+        self.insert_new(handle, object);
         let (added_ms, ends_running_ms) = (self.time_ms(), self.running_deadline_ms(ends_ms));
         record.keys.push(HeldKey { number, handle, added_ms, ends_ms, ends_running_ms, scheduled });
         record.keys.sort_unstable_by_key(|key| key.number);
         handle
     }
 
-    fn destroy_held(
-        &mut self,
-        record: &mut UserRecord,
-        ends: impl Fn(&HeldKey) -> bool,
-        changes: &mut EntryChanges,
-    ) {
+    fn destroy_held(&mut self, record: &mut UserRecord, ends: impl Fn(&HeldKey) -> bool) {
         for key in record.keys.extract_if(.., |key| ends(key)) {
-            self.remove_object(key.handle, changes);
+            self.remove_object(key.handle);
         }
     }
 
-    pub(super) fn put_user_record(&mut self, record: UserRecord, changes: &mut EntryChanges) {
-        changes.put(RecordKey::UserRecord(record.id), codec::encode_user_record(&record));
+    pub(super) fn put_user_record(&mut self, record: UserRecord) {
+        self.changes.put(RecordKey::UserRecord(record.id), codec::encode_user_record(&record));
         self.user_records.put(record);
     }
 }

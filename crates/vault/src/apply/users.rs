@@ -1,11 +1,11 @@
 //! Users and their passwords.
 
-use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_INVALID};
+use cryptoki_sys::CKR_PIN_INVALID;
 
-use super::{EntryChanges, bad};
+use super::{Reply, bad};
 use crate::limits::{USER_NAME_CHARS_MAX, VERIFIER_BYTES_MAX};
 use crate::quorum::SignerKey;
-use crate::refusal::prohibited;
+use crate::refusal::{failed, prohibited};
 use crate::{
     Action, LoginId, Outcome, PasswordVerifier, Personality, Principal, Refusal, Role, Signer,
     State, User, UserId,
@@ -18,8 +18,7 @@ impl State {
         (name, role): (&str, Role),
         verifier: PasswordVerifier,
         factor: Option<SignerKey>,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
         check_verifier(&verifier)?;
         let name = canonical_name(name)?;
@@ -33,12 +32,12 @@ impl State {
         if self.users.len() >= max {
             let message =
                 format!("cannot create the user: the cluster is at its limit of {max} users");
-            return Err(Refusal::new(CKR_FUNCTION_FAILED, message));
+            return Err(failed(message));
         }
         let proven = factor.as_ref().map(|key| self.check_factor(who, key)).transpose()?;
         let id = self.next_user()?;
         if let Some(token) = proven {
-            self.remove_token(token, changes);
+            self.remove_token(token);
         }
         let signer = factor.map(|SignerKey { public_key, .. }| Signer {
             public_key,
@@ -46,17 +45,11 @@ impl State {
             quorum: true,
         });
         let verifier = Some(verifier);
-        self.put_user(User { id, name, role, verifier, failures: 0, epoch: 1, signer }, changes);
+        self.put_user(User { id, name, role, verifier, failures: 0, epoch: 1, signer });
         Ok(Outcome::UserCreated(id))
     }
 
-    pub(super) fn delete_user(
-        &mut self,
-        who: &Principal,
-        name: &str,
-        role: Role,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    pub(super) fn delete_user(&mut self, who: &Principal, name: &str, role: Role) -> Reply {
         self.authorise(who, &Action::ManageUsers)?;
         let user = self.named(name, role)?;
         let id = user.id;
@@ -75,9 +68,9 @@ impl State {
                 "the user is logged in: wait until {name} logs out, or change the password to force a logout"
             )));
         }
-        self.end_shares(id, changes);
-        self.remove_user(id, changes);
-        self.withdraw_approvals(id, changes);
+        self.end_shares(id);
+        self.remove_user(id);
+        self.withdraw_approvals(id);
         Ok(Outcome::Done)
     }
 
@@ -87,8 +80,7 @@ impl State {
         name: &str,
         role: Role,
         verifier: PasswordVerifier,
-        changes: &mut EntryChanges,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Reply {
         if *who == Principal::Anonymous {
             return Err(Refusal::not_logged_in());
         }
@@ -103,7 +95,7 @@ impl State {
             }
             _ => None,
         };
-        self.set_password(id, verifier, keep, changes);
+        self.set_password(id, verifier, keep);
         Ok(Outcome::Done)
     }
 
@@ -113,44 +105,37 @@ impl State {
         id: UserId,
         verifier: PasswordVerifier,
         keep: Option<LoginId>,
-        changes: &mut EntryChanges,
     ) {
-        self.end_logins(id, keep, changes);
+        self.end_logins(id, keep);
         let Some(user) = self.user(id).cloned() else { return };
         // "Changing an MFA user's password drops the quorum registration."
         let signer = user
             .signer
             .map(|signer| crate::Signer { quorum: signer.quorum && !signer.mfa, ..signer });
-        self.put_user(User { verifier: Some(verifier), failures: 0, signer, ..user }, changes);
+        self.put_user(User { verifier: Some(verifier), failures: 0, signer, ..user });
     }
 
     /// Ends a user's logins except `keep`, and voids earlier password checks.
-    pub(super) fn end_logins(
-        &mut self,
-        id: UserId,
-        keep: Option<LoginId>,
-        changes: &mut EntryChanges,
-    ) {
+    pub(super) fn end_logins(&mut self, id: UserId, keep: Option<LoginId>) {
         let Some(user) = self.user(id).cloned() else { return };
         let epoch = user.epoch + 1;
         let logins = self.logins().filter(|login| login.user == id);
         let logins: Vec<_> = logins.cloned().collect();
         for login in logins {
             if Some(login.id) == keep {
-                self.put_login(crate::Login { epoch, ..login }, changes);
+                self.put_login(crate::Login { epoch, ..login });
             } else {
-                self.remove_login(login.id, changes);
+                self.remove_login(login.id);
             }
         }
-        self.put_user(User { epoch, ..user }, changes);
+        self.put_user(User { epoch, ..user });
     }
 
     /// The number of the next user: never one that was given before.
     pub(super) fn next_user(&mut self) -> Result<UserId, Refusal> {
         let id = self.progress.next_user;
         let next = id.0.checked_add(1);
-        self.progress.next_user =
-            UserId(next.ok_or_else(|| Refusal::new(CKR_FUNCTION_FAILED, "no user ids are left"))?);
+        self.progress.next_user = UserId(next.ok_or_else(|| failed("no user ids are left"))?);
         Ok(id)
     }
 
@@ -187,7 +172,9 @@ pub(super) fn check_verifier(verifier: &PasswordVerifier) -> Result<(), Refusal>
 
 #[cfg(test)]
 mod tests {
-    use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
+    use cryptoki_sys::{
+        CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_FUNCTION_FAILED, CKR_USER_NOT_LOGGED_IN,
+    };
 
     use super::*;
     use crate::limits::USERS_MAX;

@@ -5,6 +5,7 @@
 
 use cryptoki_sys::*;
 
+use super::draft::inconsistent;
 use super::table::{self, AttributeSpec, AttributeStorage, Mutability, ObjectKind};
 use super::value::Attribute;
 use crate::guard::{AttackGuard, is_enforced};
@@ -28,10 +29,7 @@ pub fn change(
     template: &[Attribute],
 ) -> Result<ObjectMetadata, Refusal> {
     if template.len() > TEMPLATE_ATTRIBUTES_MAX {
-        return Err(Refusal::new(
-            CKR_TEMPLATE_INCONSISTENT,
-            "the template has more than 128 attributes",
-        ));
+        return Err(inconsistent("the template has more than 128 attributes"));
     }
     let object_kind = kind_of(meta)?;
     let mut new = meta.clone();
@@ -67,10 +65,7 @@ pub(super) fn no_contradiction(template: &[Attribute]) -> Result<(), Refusal> {
     for (at, attribute) in template.iter().enumerate() {
         let twice = |other: &Attribute| other.kind == attribute.kind && other != attribute;
         if template.iter().take(at).any(twice) {
-            return Err(Refusal::new(
-                CKR_TEMPLATE_INCONSISTENT,
-                "the template gives an attribute two different values",
-            ));
+            return Err(inconsistent("the template gives an attribute two different values"));
         }
     }
     Ok(())

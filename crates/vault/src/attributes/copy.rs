@@ -3,6 +3,7 @@
 use cryptoki_sys::*;
 
 use super::change::{change, no_contradiction};
+use super::draft::inconsistent;
 use super::value::Attribute;
 use crate::refusal::prohibited;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal};
@@ -60,8 +61,7 @@ pub fn copy(
         })?;
         let private = attribute.kind == CKA_PRIVATE;
         if private && !on && meta.flags.contains(AttributeFlags::PRIVATE) {
-            return Err(Refusal::new(
-                CKR_TEMPLATE_INCONSISTENT,
+            return Err(inconsistent(
                 "CKA_PRIVATE cannot be false for the copy of a private object",
             ));
         }

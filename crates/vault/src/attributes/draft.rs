@@ -88,10 +88,7 @@ pub fn draft(
         return Err(incomplete("CKA_KEY_TYPE"));
     }
     let object_kind = ObjectKind::of(class, key_type).ok_or_else(|| {
-        Refusal::new(
-            CKR_TEMPLATE_INCONSISTENT,
-            "this combination of CKA_CLASS and CKA_KEY_TYPE is not supported",
-        )
+        inconsistent("this combination of CKA_CLASS and CKA_KEY_TYPE is not supported")
     })?;
     if !exists(origin, object_kind) {
         return Err(inconsistent("this function cannot create an object of this class"));
@@ -245,11 +242,9 @@ fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Resu
     match rule {
         TemplateRule::Mandatory | TemplateRule::Optional(_) | TemplateRule::True => Ok(()),
         TemplateRule::Only(value) if attribute.as_boolean() == Some(value) => Ok(()),
-        TemplateRule::Only(value) => Err(inconsistent(format!(
-            "{} must be {} for this type of key",
-            row.name,
-            if value { "true" } else { "false" }
-        ))),
+        TemplateRule::Only(value) => {
+            Err(inconsistent(format!("{} must be {value} for this type of key", row.name)))
+        }
         TemplateRule::Absent if attribute.as_boolean() == Some(false) && is_flag(row) => Ok(()),
         TemplateRule::Absent => {
             Err(inconsistent(format!("{} is not allowed in this template", row.name)))
@@ -313,7 +308,7 @@ fn incomplete(name: &str) -> Refusal {
     Refusal::new(CKR_TEMPLATE_INCOMPLETE, format!("the template lacks {name}"))
 }
 
-fn inconsistent(what: impl Into<String>) -> Refusal {
+pub(super) fn inconsistent(what: impl Into<String>) -> Refusal {
     Refusal::new(CKR_TEMPLATE_INCONSISTENT, what)
 }
 
@@ -328,16 +323,11 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
         ));
     }
     for row in table::TABLE {
-        match row.place {
-            AttributeStorage::Flag(flag)
-                if meta.flags.contains(flag) && !row.is_of(object_kind) =>
-            {
-                return Err(inconsistent(format!(
-                    "{} is not valid for this type of object",
-                    row.name
-                )));
-            }
-            _ => {}
+        if let AttributeStorage::Flag(flag) = row.place
+            && meta.flags.contains(flag)
+            && !row.is_of(object_kind)
+        {
+            return Err(inconsistent(format!("{} is not valid for this type of object", row.name)));
         }
     }
     for (&kind, value) in &meta.more {

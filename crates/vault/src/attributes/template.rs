@@ -3,7 +3,7 @@
 use cryptoki_sys::*;
 use prost::Message;
 
-use super::draft::CreationMethod;
+use super::draft::{CreationMethod, inconsistent};
 use super::table::{self, AttributeStorage, ValueType};
 use super::value::Attribute;
 use crate::guard::{AttackGuard, is_enforced};
@@ -109,8 +109,7 @@ pub fn merge(caller: &[Attribute], added: &[Attribute]) -> Result<Vec<Attribute>
             None => merged.push(attribute.clone()),
             Some(given) if given.value == attribute.value => {}
             Some(_) => {
-                return Err(Refusal::new(
-                    CKR_TEMPLATE_INCONSISTENT,
+                return Err(inconsistent(
                     "the template conflicts with an attribute inherited from the unwrapping or base key: check \
                      its CKA_UNWRAP_TEMPLATE, CKA_SENSITIVE and CKA_WRAP_WITH_TRUSTED",
                 ));

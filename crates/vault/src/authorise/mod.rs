@@ -176,12 +176,9 @@ impl State {
                 Some(_) => Err(prohibited("only crypto users may read or write records")),
                 None => Err(Refusal::not_logged_in()),
             },
-            Action::ManageUsers => {
-                self.in_personality(Personality::CloudHsm)?;
-                needs_role(who, Role::Admin)
-            }
+
             Action::ChangePassword(user) if who.user() == Some(user.id) => Ok(()),
-            Action::ChangePassword(_) => {
+            Action::ManageUsers | Action::ChangePassword(_) => {
                 self.in_personality(Personality::CloudHsm)?;
                 needs_role(who, Role::Admin)
             }

@@ -121,10 +121,7 @@ impl State {
         self.check_enabled(object.handle, CKR_KEY_FUNCTION_NOT_PERMITTED)?;
         let admin = who.role() == Some(Role::Admin);
         if admin && self.personality() == Personality::CloudHsm {
-            return Err(Refusal::new(
-                CKR_KEY_FUNCTION_NOT_PERMITTED,
-                "an admin cannot use keys: log in as a crypto user",
-            ));
+            return Err(not_permitted("an admin cannot use keys: log in as a crypto user"));
         }
         // CloudHSM: a user with whom a key is shared may not "delete, export, share, unshare, derive, wrap, or
         // change attributes".
@@ -135,8 +132,7 @@ impl State {
             && Some(object.owner) != who.user()
             && is_enforced(AttackGuard::Ownership)
         {
-            return Err(Refusal::new(
-                CKR_KEY_FUNCTION_NOT_PERMITTED,
+            return Err(not_permitted(
                 "the key is only shared with you: only its owner may wrap or derive with it",
             ));
         }
@@ -144,18 +140,14 @@ impl State {
         // stream under which CKM_AES_GCM wrapped.
         let other_use = flag != AttributeFlags::WRAP && flag != AttributeFlags::UNWRAP;
         if is_trusted_secret(object) && other_use && is_enforced(AttackGuard::TrustedUse) {
-            return Err(Refusal::new(
-                CKR_KEY_FUNCTION_NOT_PERMITTED,
+            return Err(not_permitted(
                 "the key's CKA_TRUSTED is true, so it can only wrap and unwrap",
             ));
         }
         if object.meta.flags.contains(flag) {
             Ok(())
         } else {
-            Err(Refusal::new(
-                CKR_KEY_FUNCTION_NOT_PERMITTED,
-                "the key's attributes do not permit this use",
-            ))
+            Err(not_permitted("the key's attributes do not permit this use"))
         }
     }
 
@@ -255,4 +247,8 @@ impl State {
 /// Whether it is a trusted secret key, on which the safety of its wrapped keys depends.
 fn is_trusted_secret(object: &Object) -> bool {
     object.meta.class == CKO_SECRET_KEY && object.meta.flags.contains(AttributeFlags::TRUSTED)
+}
+
+fn not_permitted(message: &str) -> Refusal {
+    Refusal::new(CKR_KEY_FUNCTION_NOT_PERMITTED, message)
 }

@@ -67,38 +67,6 @@ pub(super) fn add_member_from(message: messages::AddMember) -> Result<Command, E
     Ok(Command::AddMember { member, endorsement, replaces })
 }
 
-pub(super) fn approve_to(fingerprint: &Fingerprint) -> messages::BytesMessage {
-    messages::BytesMessage { bytes: fingerprint.to_vec() }
-}
-
-pub(super) fn approve_from(message: &messages::BytesMessage) -> Result<Command, Error> {
-    Ok(Command::ApproveJoin { fingerprint: fingerprint_from(&message.bytes)? })
-}
-
-pub(super) fn remove_to(node: NodeId, receipt: bool) -> messages::RemoveMember {
-    messages::RemoveMember { node: node.0, receipt }
-}
-
-pub(super) fn remove_from(message: &messages::RemoveMember) -> Command {
-    Command::RemoveMember { node: NodeId(message.node), receipt: message.receipt }
-}
-
-pub(super) fn update_to(
-    node: NodeId,
-    (address, address_v6, port_offset): (&str, Option<Ipv6Addr>, u16),
-    zone: &str,
-    level: u32,
-) -> messages::UpdateMember {
-    messages::UpdateMember {
-        node: node.0,
-        address: address.to_owned(),
-        address_v6: address_v6_to(address_v6),
-        port_offset: port_offset.into(),
-        zone: zone.to_owned(),
-        level,
-    }
-}
-
 pub(super) fn update_from(message: messages::UpdateMember) -> Result<Command, Error> {
     let messages::UpdateMember { node, address, address_v6, port_offset, zone, level } = message;
     let address_v6 = address_v6_from(&address_v6)?;
@@ -121,13 +89,9 @@ pub(super) fn recovery_keys_to(keys: &[Vec<u8>], threshold: u32) -> messages::Re
     messages::RecoveryKeys { keys: keys.to_vec(), threshold }
 }
 
-pub(super) fn recovery_keys_from(message: messages::RecoveryKeys) -> Command {
-    Command::SetRecoveryKeys { keys: message.keys, threshold: message.threshold }
-}
-
 pub(super) fn rotate_to(epoch: u64, sealed: &[(NodeId, Vec<u8>)]) -> messages::RotateSecrets {
-    let sealed = sealed.iter();
     let sealed = sealed
+        .iter()
         .map(|(node, sealed)| messages::SealedSecrets { node: node.0, sealed: sealed.clone() });
     messages::RotateSecrets { epoch, sealed: sealed.collect() }
 }
@@ -155,15 +119,6 @@ pub(super) fn remask_from(message: messages::RemaskCommand) -> Result<Command, E
     Ok(Command::Remask { objects: objects.collect::<Result<_, _>>()? })
 }
 
-pub(super) fn install_to(generation: u64, der: &[u8]) -> messages::InstallClusterCertificate {
-    messages::InstallClusterCertificate { generation, cluster_certificate: der.to_vec() }
-}
-
-pub(super) fn install_from(message: messages::InstallClusterCertificate) -> Command {
-    let messages::InstallClusterCertificate { generation, cluster_certificate } = message;
-    Command::InstallClusterCertificate { generation, cluster_certificate }
-}
-
 pub(super) fn merge_to(failures: &[(UserId, u64, u32)]) -> messages::MergeFailures {
     let failures = failures.iter();
     let failures = failures.map(|&(user, epoch, count)| messages::LoginFailures {
@@ -178,15 +133,6 @@ pub(super) fn merge_from(message: messages::MergeFailures) -> Command {
     let failures = message.failures.into_iter();
     let failures = failures.map(|row| (UserId(row.user), row.epoch, row.count)).collect();
     Command::MergeFailures { failures }
-}
-
-pub(super) fn recovered_to(fence: u64, members: &[NodeId]) -> messages::RecoveryCommand {
-    messages::RecoveryCommand { fence, members: members.iter().map(|node| node.0).collect() }
-}
-
-pub(super) fn recovered_from(message: messages::RecoveryCommand) -> Command {
-    let members = message.members.into_iter().map(NodeId).collect();
-    Command::Recovered { fence: message.fence, members }
 }
 
 pub(super) fn member_to(member: &Member) -> messages::Member {
@@ -219,7 +165,7 @@ pub(super) fn member_from(message: messages::Member) -> Result<Member, Error> {
     })
 }
 
-fn address_v6_to(address: Option<Ipv6Addr>) -> String {
+pub(super) fn address_v6_to(address: Option<Ipv6Addr>) -> String {
     address.map(|address| address.to_string()).unwrap_or_default()
 }
 
@@ -232,7 +178,7 @@ fn port_offset_from(offset: u32) -> Result<u16, Error> {
     offset.try_into().map_err(|_| Error::Invalid("port offset"))
 }
 
-fn fingerprint_from(bytes: &[u8]) -> Result<Fingerprint, Error> {
+pub(super) fn fingerprint_from(bytes: &[u8]) -> Result<Fingerprint, Error> {
     bytes.try_into().map_err(|_| Error::Invalid("fingerprint"))
 }
 

@@ -5,13 +5,13 @@
 //! every HSM. Memory is bounded by the entry's own length.
 
 use super::{
-    Error, audit, cluster, messages, meta, open_format, quorum, rules, seal_format,
-    security_domain, user_records,
+    Error, audit, cluster, cluster_messages, messages, meta, open_format, quorum, rules,
+    seal_format, security_domain, user_records,
 };
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::{
-    Actor, ClientId, Command, Entry, Handle, LoginId, NewObject, ObjectId, PasswordVerifier,
-    Personality, Role, User, UserId,
+    Actor, ClientId, Command, Entry, Handle, LogIndex, LoginId, NewObject, NodeId, ObjectId,
+    PasswordVerifier, Personality, Role, User, UserId,
 };
 
 /// An entry as bytes.
@@ -127,13 +127,21 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             To::AddMember(cluster::add_member_to(member, endorsement, *replaces))
         }
         Command::RequestJoin { member } => To::RequestJoin(cluster::member_to(member)),
-        Command::ApproveJoin { fingerprint } => To::ApproveJoin(cluster::approve_to(fingerprint)),
+        Command::ApproveJoin { fingerprint } => {
+            To::ApproveJoin(cluster_messages::BytesMessage { bytes: fingerprint.to_vec() })
+        }
         Command::RemoveMember { node, receipt } => {
-            To::RemoveMember(cluster::remove_to(*node, *receipt))
+            To::RemoveMember(cluster_messages::RemoveMember { node: node.0, receipt: *receipt })
         }
         Command::UpdateMember { node, address, address_v6, port_offset, zone, level } => {
-            let place = (address.as_str(), *address_v6, *port_offset);
-            To::UpdateMember(cluster::update_to(*node, place, zone, *level))
+            To::UpdateMember(cluster_messages::UpdateMember {
+                node: node.0,
+                address: address.clone(),
+                address_v6: cluster::address_v6_to(*address_v6),
+                port_offset: (*port_offset).into(),
+                zone: zone.clone(),
+                level: *level,
+            })
         }
         Command::SetJoinPolicy { policy } => To::SetJoinPolicy(cluster::policy_to(*policy)),
         Command::SetCutOffPolicy { seconds } => {
@@ -152,11 +160,15 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         }
         Command::Remask { objects } => To::Remask(cluster::remask_to(objects)),
         Command::InstallClusterCertificate { generation, cluster_certificate } => {
-            To::InstallClusterCertificate(cluster::install_to(*generation, cluster_certificate))
+            To::InstallClusterCertificate(cluster_messages::InstallClusterCertificate {
+                generation: *generation,
+                cluster_certificate: cluster_certificate.clone(),
+            })
         }
         Command::MergeFailures { failures } => To::MergeFailures(cluster::merge_to(failures)),
         Command::Recovered { fence, members } => {
-            To::Recovered(cluster::recovered_to(*fence, members))
+            let members = members.iter().map(|node| node.0).collect();
+            To::Recovered(cluster_messages::RecoveryCommand { fence: *fence, members })
         }
         Command::CommitAuditHead { node, head } => {
             To::CommitAuditHead(audit::commit_to(*node, head))
@@ -196,8 +208,13 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::SetMtlsEnforcement { enforced } => To::SetMtlsEnforcement(*enforced),
         Command::SetRules { handle, change } => To::SetRules(rules::set_to(*handle, change)),
         Command::RotateKeys { keys } => To::RotateKeys(rules::rotate_to(keys)),
-        Command::LeaseUses { handle, returned, wanted } => {
-            To::LeaseUses(rules::lease_to(*handle, *returned, *wanted))
+        &Command::LeaseUses { handle, returned: (returned, unused), wanted } => {
+            To::LeaseUses(rules::LeaseUses {
+                handle: handle.0,
+                returned: returned.0,
+                unused,
+                wanted,
+            })
         }
         Command::InsertObject { object, access, rules: key_rules } => {
             To::InsertObject(rules::insert_to(object, access, key_rules))
@@ -210,7 +227,8 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             To::WriteRecords(user_records::write_to(transaction))
         }
         Command::RunSchedule { record, successor } => {
-            To::RunSchedule(user_records::schedule_to(*record, successor.as_ref()))
+            let successor = successor.as_ref().map(new_object_to);
+            To::RunSchedule(user_records::RunSchedule { record: record.0, successor })
         }
         Command::Tick { running_ms } => To::Tick(*running_ms),
         Command::ConfirmClock => To::ConfirmClock(messages::EmptyReply {}),
@@ -295,8 +313,12 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         },
         From::AddMember(add) => cluster::add_member_from(add)?,
         From::RequestJoin(member) => Command::RequestJoin { member: cluster::member_from(member)? },
-        From::ApproveJoin(approve) => cluster::approve_from(&approve)?,
-        From::RemoveMember(remove) => cluster::remove_from(&remove),
+        From::ApproveJoin(approve) => {
+            Command::ApproveJoin { fingerprint: cluster::fingerprint_from(&approve.bytes)? }
+        }
+        From::RemoveMember(remove) => {
+            Command::RemoveMember { node: NodeId(remove.node), receipt: remove.receipt }
+        }
         From::UpdateMember(update) => cluster::update_from(update)?,
         From::SetJoinPolicy(policy) => {
             Command::SetJoinPolicy { policy: cluster::policy_from(&policy)? }
@@ -307,12 +329,20 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         }
         From::SetQuota(quota) => Command::SetQuota { quota: cluster::quota_from(quota) },
         From::RaiseLevel(level) => Command::RaiseLevel { level },
-        From::SetRecoveryKeys(set) => cluster::recovery_keys_from(set),
+        From::SetRecoveryKeys(set) => {
+            Command::SetRecoveryKeys { keys: set.keys, threshold: set.threshold }
+        }
         From::RotateSecrets(rotate) => cluster::rotate_from(rotate),
         From::Remask(remask) => cluster::remask_from(remask)?,
-        From::InstallClusterCertificate(install) => cluster::install_from(install),
+        From::InstallClusterCertificate(install) => Command::InstallClusterCertificate {
+            generation: install.generation,
+            cluster_certificate: install.cluster_certificate,
+        },
         From::MergeFailures(merge) => cluster::merge_from(merge),
-        From::Recovered(recovered) => cluster::recovered_from(recovered),
+        From::Recovered(recovered) => Command::Recovered {
+            fence: recovered.fence,
+            members: recovered.members.into_iter().map(NodeId).collect(),
+        },
         From::CommitAuditHead(commit) => audit::commit_from(commit)?,
         From::SetAuditPolicy(policy) => {
             Command::SetAuditPolicy { policy: audit::policy_from(&policy)? }
@@ -341,7 +371,11 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         From::SetMtlsEnforcement(enforced) => Command::SetMtlsEnforcement { enforced },
         From::SetRules(set) => rules::set_from(set)?,
         From::RotateKeys(rotate) => rules::rotate_from(rotate)?,
-        From::LeaseUses(lease) => rules::lease_from(lease),
+        From::LeaseUses(lease) => Command::LeaseUses {
+            handle: Handle(lease.handle),
+            returned: (LogIndex(lease.returned), lease.unused),
+            wanted: lease.wanted,
+        },
         From::InsertObject(insert) => rules::insert_from(insert)?,
         From::InsertUser(insert) => {
             let user = insert.user.ok_or(Error::Malformed)?;
@@ -353,7 +387,10 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             }
         }
         From::WriteRecords(write) => user_records::write_from(write)?,
-        From::RunSchedule(run) => user_records::schedule_from(run)?,
+        From::RunSchedule(run) => Command::RunSchedule {
+            record: Handle(run.record),
+            successor: run.successor.map(new_object_from).transpose()?,
+        },
         From::Tick(running_ms) => Command::Tick { running_ms },
         From::ConfirmClock(_) => Command::ConfirmClock,
         From::AcceptLoss(_) => Command::AcceptLoss,

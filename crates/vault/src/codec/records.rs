@@ -88,18 +88,14 @@ impl RecordKey {
             Self::Object(handle) => with_id(4, &handle.0.to_be_bytes()),
             Self::Client(client) => with_id(5, &client.0),
             Self::Reply(client, sequence) => {
-                let mut key = with_id(6, &client.0);
-                key.extend_from_slice(&sequence.to_be_bytes());
-                key
+                [&[6][..], &client.0, &sequence.to_be_bytes()].concat()
             }
             Self::Topology => vec![7],
             Self::Member(node) => with_id(8, &node.0.to_be_bytes()),
             Self::Revoked(fingerprint) => with_id(9, &fingerprint),
             Self::Waiting(fingerprint) => with_id(10, &fingerprint),
             Self::Sealed(epoch, node) => {
-                let mut key = with_id(11, &epoch.to_be_bytes());
-                key.extend_from_slice(&node.0.to_be_bytes());
-                key
+                [&[11][..], &epoch.to_be_bytes(), &node.0.to_be_bytes()].concat()
             }
             Self::AuditHead(node) => with_id(40, &node.0.to_be_bytes()),
             Self::AuditPolicy => vec![41],
@@ -121,13 +117,6 @@ pub fn destroyed_object(change: &StateChange) -> Option<Handle> {
     let StateChange::Delete { key } = change else { return None };
     let Ok(RecordKey::Object(handle)) = parse_key(key) else { return None };
     Some(handle)
-}
-
-fn with_id(table: u8, id: &[u8]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(1 + id.len());
-    key.push(table);
-    key.extend_from_slice(id);
-    key
 }
 
 /// A key from the store.
@@ -415,4 +404,9 @@ fn phase_from(phase: u32) -> Result<Phase, Error> {
         3 => Ok(Phase::Active),
         _ => Err(Error::Invalid("phase")),
     }
+}
+
+/// A record's key: its table's byte and its id.
+fn with_id(table: u8, id: &[u8]) -> Vec<u8> {
+    [&[table], id].concat()
 }

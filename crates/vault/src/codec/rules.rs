@@ -70,13 +70,13 @@ struct ReplacedKey {
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct LeaseUses {
     #[prost(uint64, tag = "1")]
-    handle: u64,
+    pub(super) handle: u64,
     #[prost(uint64, tag = "2")]
-    returned: u64,
+    pub(super) returned: u64,
     #[prost(uint64, tag = "3")]
-    unused: u64,
+    pub(super) unused: u64,
     #[prost(uint64, tag = "4")]
-    wanted: u64,
+    pub(super) wanted: u64,
 }
 
 #[derive(PartialEq, Message)]
@@ -251,22 +251,6 @@ pub(super) fn rotate_from(message: RotateKeys) -> Result<Command, Error> {
     Ok(Command::RotateKeys {
         keys: message.keys.into_iter().map(replaced).collect::<Result<_, _>>()?,
     })
-}
-
-pub(super) fn lease_to(
-    handle: Handle,
-    (returned, unused): (LogIndex, u64),
-    wanted: u64,
-) -> LeaseUses {
-    LeaseUses { handle: handle.0, returned: returned.0, unused, wanted }
-}
-
-pub(super) fn lease_from(message: LeaseUses) -> Command {
-    Command::LeaseUses {
-        handle: Handle(message.handle),
-        returned: (LogIndex(message.returned), message.unused),
-        wanted: message.wanted,
-    }
 }
 
 pub(super) fn insert_to(

@@ -10,7 +10,7 @@ use crate::limits::{
 use crate::user_records::{
     HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord, UserRecordContent,
 };
-use crate::{Command, Handle, LogIndex, NewObject, UserId};
+use crate::{Command, Handle, LogIndex, UserId};
 
 // A held key takes at most 54 bytes, and a snapshot must carry the largest record.
 const _: () = assert!(USER_RECORD_VALUE_BYTES_MAX + 64 * USER_RECORD_KEYS_MAX <= RECORD_BYTES_MAX);
@@ -28,9 +28,9 @@ pub(super) struct WriteRecords {
 #[derive(PartialEq, Message)]
 pub(super) struct RunSchedule {
     #[prost(uint64, tag = "1")]
-    record: u64,
+    pub(super) record: u64,
     #[prost(message, optional, tag = "2")]
-    successor: Option<messages::NewObject>,
+    pub(super) successor: Option<messages::NewObject>,
 }
 
 #[derive(PartialEq, Message)]
@@ -152,19 +152,6 @@ pub(super) fn write_from(
     let puts = puts.into_iter().map(put).collect::<Result<_, Error>>()?;
     let conditions = conditions.into_iter().map(|it| (it.name, LogIndex(it.version))).collect();
     Ok(Command::WriteRecords { transaction: RecordTransaction { conditions, puts, deletes } })
-}
-
-pub(super) fn schedule_to(record: Handle, successor: Option<&NewObject>) -> RunSchedule {
-    RunSchedule { record: record.0, successor: successor.map(new_object_to) }
-}
-
-pub(super) fn schedule_from(
-    RunSchedule { record, successor }: RunSchedule,
-) -> Result<Command, Error> {
-    Ok(Command::RunSchedule {
-        record: Handle(record),
-        successor: successor.map(new_object_from).transpose()?,
-    })
 }
 
 pub(crate) fn encode_user_record(record: &UserRecord) -> Vec<u8> {

@@ -57,3 +57,8 @@ pub(crate) fn bad(message: impl Into<String>) -> Refusal {
 pub(crate) fn prohibited(message: impl Into<String>) -> Refusal {
     Refusal::new(CKR_ACTION_PROHIBITED, message)
 }
+
+/// CKR_FUNCTION_FAILED.
+pub(crate) fn failed(message: impl Into<String>) -> Refusal {
+    Refusal::new(CKR_FUNCTION_FAILED, message)
+}

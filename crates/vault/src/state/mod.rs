@@ -18,7 +18,8 @@ pub(crate) use audit::AuditState;
 pub(crate) use members::MemberTable;
 pub(crate) use objects::{ObjectTable, SearchStep};
 pub(crate) use quorum::{MtlsRecord, PermissionTable, QuorumRecord, QuorumState};
-pub(crate) use replies::{ReplyCache, RequestStatus};
+pub(crate) use records::digest_of;
+pub(crate) use replies::{Reply, ReplyCache, RequestStatus};
 pub(crate) use rules::RuleTable;
 pub(crate) use user_records::UserRecords;
 pub(crate) use users::UserTable;
@@ -28,6 +29,7 @@ use std::fmt;
 
 use cryptoki_sys::CKA_CLASS;
 
+use crate::apply::EntryChanges;
 use crate::attributes::Attribute;
 use crate::codec::{ClusterRecord, ProgressRecord, TopologyRecord};
 use crate::rules::selects_version;
@@ -57,6 +59,7 @@ pub enum Personality {
 }
 
 /// The replicated state: users, logins, objects, members, and which requests have been answered.
+#[derive(Default)]
 pub struct State {
     pub(crate) progress: ProgressRecord,
     /// `None` before the log's first command.
@@ -76,6 +79,8 @@ pub struct State {
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
     pub(crate) security_domain: Option<SecurityDomain>,
+    /// What the entry that is being applied has changed so far. Empty between entries.
+    pub(crate) changes: EntryChanges,
 }
 
 impl State {
@@ -87,30 +92,7 @@ impl State {
     /// The state before the log's first entry.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            progress: ProgressRecord {
-                applied: LogIndex(0),
-                time_ms: 0,
-                running_ms: 0,
-                next_handle: Handle::FIRST,
-                next_user: Self::FIRST_USER,
-                next_node: Self::FIRST_NODE,
-            },
-            cluster: None,
-            topology: None,
-            members: MemberTable::default(),
-            users: UserTable::default(),
-            logins: BTreeMap::new(),
-            objects: ObjectTable::default(),
-            replies: ReplyCache::default(),
-            audit: AuditState::default(),
-            quorum: QuorumState::default(),
-            accesses: PermissionTable::default(),
-            rule_table: RuleTable::default(),
-            user_records: UserRecords::default(),
-            mtls: None,
-            security_domain: None,
-        }
+        Self::default()
     }
 
     /// The last entry that was applied.
@@ -310,9 +292,16 @@ fn object_of(look: SearchStep<'_>) -> Option<&Object> {
     }
 }
 
-impl Default for State {
+impl Default for ProgressRecord {
     fn default() -> Self {
-        Self::new()
+        Self {
+            applied: LogIndex(0),
+            time_ms: 0,
+            running_ms: 0,
+            next_handle: Handle::FIRST,
+            next_user: State::FIRST_USER,
+            next_node: State::FIRST_NODE,
+        }
     }
 }
 

@@ -208,15 +208,20 @@ impl State {
     /// SHA-256 over all records, in the order of their keys: equal on HSMs with an equal state.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        let mut context = digest::Context::new(&digest::SHA256);
-        for (key, value) in self.records() {
-            for part in [&key, &value] {
-                context.update(&(part.len() as u64).to_be_bytes());
-                context.update(part);
-            }
-        }
-        let mut hash = [0; 32];
-        hash.copy_from_slice(context.finish().as_ref());
-        hash
+        digest_of(self.records())
     }
+}
+
+/// SHA-256 over keys and values, each after its length.
+pub(crate) fn digest_of(records: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> [u8; 32] {
+    let mut context = digest::Context::new(&digest::SHA256);
+    for (key, value) in records {
+        for part in [&key, &value] {
+            context.update(&(part.len() as u64).to_be_bytes());
+            context.update(part);
+        }
+    }
+    let mut hash = [0; 32];
+    hash.copy_from_slice(context.finish().as_ref());
+    hash
 }

@@ -10,16 +10,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cryptoki_sys::CKR_FUNCTION_FAILED;
-
 use super::ranges;
 use crate::codec::ClientRecord;
 use crate::limits::{
     CLIENT_MEMORY_MS_MIN, FORGOTTEN_RANGES_MAX, REMEMBERED_CLIENTS_MAX, REMEMBERED_REPLIES_MAX,
 };
+use crate::refusal::failed;
 use crate::{ClientId, LogIndex, Outcome, Refusal};
 
-type Reply = Result<Outcome, Refusal>;
+/// The result of a command.
+pub(crate) type Reply = Result<Outcome, Refusal>;
 
 /// A request's status.
 #[derive(Debug)]
@@ -71,8 +71,7 @@ impl ReplyCache {
 
     /// The answer to a request that ran and whose reply is gone.
     pub(crate) fn forgotten() -> Refusal {
-        Refusal::new(
-            CKR_FUNCTION_FAILED,
+        failed(
             "this request already ran and was not run again, but its reply is no longer kept: \
              check whether the change was made",
         )
@@ -88,10 +87,9 @@ impl ReplyCache {
         }
         match self.oldest() {
             Some((_, used_ms)) if used_ms.saturating_add(CLIENT_MEMORY_MS_MIN) <= time_ms => Ok(()),
-            _ => Err(Refusal::new(
-                CKR_FUNCTION_FAILED,
-                "too many processes change this cluster at once; try again in a minute",
-            )),
+            _ => {
+                Err(failed("too many processes change this cluster at once; try again in a minute"))
+            }
         }
     }
 
@@ -243,6 +241,7 @@ impl ClientReplies {
 mod tests {
     use std::collections::BTreeSet;
 
+    use cryptoki_sys::CKR_FUNCTION_FAILED;
     use proptest::collection::vec;
     use proptest::prelude::*;
 

@@ -1,6 +1,8 @@
 //! Tests of joining, leaving and moving.
 
-use cryptoki_sys::{CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_USER_NOT_LOGGED_IN};
+use cryptoki_sys::{
+    CKR_ACTION_PROHIBITED, CKR_ARGUMENTS_BAD, CKR_FUNCTION_FAILED, CKR_USER_NOT_LOGGED_IN,
+};
 
 use std::net::Ipv6Addr;
 
