@@ -27,7 +27,7 @@ use crate::level::NEW_REFUSAL_TEXTS;
 use crate::refusal::bad;
 use crate::state::{Reply, ReplyCache, RequestStatus};
 use crate::{
-    ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, NewObject, Object, Outcome,
+    ClientId, Command, Entry, Handle, LogIndex, Login, LoginId, Member, NewObject, Object, Outcome,
     Principal, Refusal, State, StateChange, User, UserId,
 };
 
@@ -187,14 +187,8 @@ impl State {
             Command::ApproveJoin { fingerprint } => self.approve_join(&who, &fingerprint),
             Command::RemoveMember { node, receipt } => self.remove_member(&who, node, receipt),
             Command::UpdateMember { node, address, address_v6, port_offset, zone, level } => {
-                let move_it = |member: crate::Member| crate::Member {
-                    address,
-                    address_v6,
-                    port_offset,
-                    zone,
-                    level,
-                    ..member
-                };
+                let move_it =
+                    |member| Member { address, address_v6, port_offset, zone, level, ..member };
                 self.update_member(&who, node, move_it)
             }
             Command::SetJoinPolicy { policy } => self.set_join_policy(&who, policy),

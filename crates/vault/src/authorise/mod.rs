@@ -176,7 +176,6 @@ impl State {
                 Some(_) => Err(prohibited("only crypto users may read or write records")),
                 None => Err(Refusal::not_logged_in()),
             },
-
             Action::ChangePassword(user) if who.user() == Some(user.id) => Ok(()),
             Action::ManageUsers | Action::ChangePassword(_) => {
                 self.in_personality(Personality::CloudHsm)?;

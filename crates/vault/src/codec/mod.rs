@@ -64,8 +64,8 @@ pub(crate) use cluster::{
 };
 pub(crate) use quorum::{encode_access, encode_mtls, encode_quorum, encode_token};
 pub(crate) use records::{
-    ClientRecord, ClusterRecord, ProgressRecord, Record, RecordKey, decode_record, encode_client,
-    encode_cluster, encode_login, encode_object, encode_progress, encode_user,
+    ClientRecord, ClusterRecord, ProgressRecord, RecordKey, encode_client, encode_cluster,
+    encode_login, encode_object, encode_progress, encode_user, load_record,
 };
 pub(crate) use rules::encode_ledger;
 pub(crate) use security_domain::encode_security_domain;

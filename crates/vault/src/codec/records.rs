@@ -2,7 +2,7 @@
 
 use super::audit::{audit_head_from, audit_policy_from};
 use super::cluster::{
-    TopologyRecord, join_request_from, member_record_from, revoked_from, sealed_from, topology_from,
+    join_request_from, member_record_from, revoked_from, sealed_from, topology_from,
 };
 use super::entry::{personality_from, personality_to, sixteen, user_from, user_to};
 use super::security_domain::security_domain_from;
@@ -12,14 +12,9 @@ use crate::limits::{
     CERTIFICATE_BYTES_MAX, CLUSTER_ID_CHARS_MAX, FORGOTTEN_RANGES_MAX, RECORD_BYTES_MAX,
     TOKEN_LABEL_BYTES,
 };
-use crate::quorum::Token;
-use crate::rules::{Rules, UseLedger};
-use crate::state::{MtlsRecord, QuorumRecord};
-use crate::user_records::UserRecord;
 use crate::{
-    AuditHead, AuditPolicy, ClientId, Fingerprint, Handle, JoinRequest, KeyPermissions, LogIndex,
-    Login, LoginId, Member, NodeId, Object, ObjectId, Outcome, Personality, Phase, Refusal,
-    SecurityDomain, StateChange, User, UserId,
+    ClientId, Fingerprint, Handle, LogIndex, Login, LoginId, NodeId, Object, ObjectId, Personality,
+    Phase, State, StateChange, User, UserId,
 };
 
 /// A record's key.
@@ -157,32 +152,6 @@ fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
     })
 }
 
-/// A record with its value.
-pub(crate) enum Record {
-    Progress(ProgressRecord),
-    Cluster(Box<ClusterRecord>),
-    User(User),
-    Login(Login),
-    Object(Box<Object>),
-    Client(ClientId, ClientRecord),
-    Reply(ClientId, u64, Result<Outcome, Refusal>),
-    Topology(TopologyRecord),
-    Member(Member),
-    Revoked(Fingerprint),
-    Waiting(Fingerprint, JoinRequest),
-    Sealed(u64, NodeId, Vec<u8>),
-    AuditHead(NodeId, Box<AuditHead>),
-    AuditPolicy(AuditPolicy),
-    Quorum(QuorumRecord),
-    Token(Token),
-    Mtls(MtlsRecord),
-    Access(Handle, KeyPermissions),
-    Rules(Handle, Box<Rules>),
-    Ledger(Handle, UseLedger),
-    SecurityDomain(Box<SecurityDomain>),
-    OfUser(Box<UserRecord>),
-}
-
 /// How far the log is applied, and the numbers that come next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProgressRecord {
@@ -274,71 +243,76 @@ pub(crate) fn encode_client(client: &ClientRecord) -> Vec<u8> {
     })
 }
 
-/// A record from the store.
-pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, Error> {
-    Ok(match parse_key(key)? {
+/// Decodes a record from the store and puts it into `state`, which an error leaves as it was.
+pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    match parse_key(key)? {
         RecordKey::Progress => {
             let message: messages::ProgressMessage = open_format(value, RECORD_BYTES_MAX)?;
-            Record::Progress(ProgressRecord {
+            state.progress = ProgressRecord {
                 applied: LogIndex(message.applied),
                 time_ms: message.time_ms,
                 running_ms: message.running_ms,
                 next_handle: Handle(message.next_handle),
                 next_user: UserId(message.next_user),
                 next_node: NodeId(message.next_node),
-            })
+            };
         }
-        RecordKey::Cluster => Record::Cluster(Box::new(cluster_from(value)?)),
+        RecordKey::Cluster => state.cluster = Some(cluster_from(value)?),
         RecordKey::User(id) => {
             let user = user_from(open_format(value, RECORD_BYTES_MAX)?)?;
             if user.id != id {
                 return Err(Error::Inconsistent("user id"));
             }
-            Record::User(user)
+            state.users.put(user);
         }
         RecordKey::Login(id) => {
-            let message: messages::Login = open_format(value, RECORD_BYTES_MAX)?;
-            Record::Login(Login {
-                id,
-                user: UserId(message.user),
-                epoch: message.epoch,
-                client_key: super::entry::client_key(&message.client_key)?,
-                seen_ms: message.seen_ms,
-            })
+            let messages::Login { user, epoch, client_key, seen_ms, .. } =
+                open_format(value, RECORD_BYTES_MAX)?;
+            let client_key = super::entry::client_key(&client_key)?;
+            state.logins.insert(id, Login { id, user: UserId(user), epoch, client_key, seen_ms });
         }
         RecordKey::Object(handle) => {
             let message: messages::Object = open_format(value, RECORD_BYTES_MAX)?;
-            Record::Object(Box::new(Object {
+            state.objects.load(Box::new(Object {
                 handle,
                 id: ObjectId::from_slice(&message.id).ok_or(Error::Invalid("object id"))?,
                 owner: UserId(message.owner),
                 version: message.version,
                 meta: meta::from_checked_message(message.meta.ok_or(Error::Malformed)?)?,
-            }))
+            }));
         }
-        RecordKey::Client(client) => Record::Client(client, client_from(value)?),
+        RecordKey::Client(client) => state.replies.load_client(client, client_from(value)?),
         RecordKey::Reply(client, sequence) => {
-            Record::Reply(client, sequence, decode_result(value)?)
+            state.replies.load_reply(client, sequence, decode_result(value)?);
         }
-        RecordKey::Topology => Record::Topology(topology_from(value)?),
-        RecordKey::Member(node) => Record::Member(member_record_from(node, value)?),
+        RecordKey::Topology => state.topology = Some(topology_from(value)?),
+        RecordKey::Member(node) => {
+            state.members.present.insert(node, member_record_from(node, value)?);
+        }
         RecordKey::Revoked(fingerprint) => {
             revoked_from(value)?;
-            Record::Revoked(fingerprint)
+            state.members.revoked.insert(fingerprint);
         }
-        RecordKey::Waiting(fingerprint) => Record::Waiting(fingerprint, join_request_from(value)?),
-        RecordKey::Sealed(epoch, node) => Record::Sealed(epoch, node, sealed_from(value)?),
-        RecordKey::AuditHead(node) => Record::AuditHead(node, Box::new(audit_head_from(value)?)),
-        RecordKey::AuditPolicy => Record::AuditPolicy(audit_policy_from(value)?),
-        RecordKey::Quorum => Record::Quorum(quorum::quorum_from(value)?),
-        RecordKey::Token(id) => Record::Token(quorum::token_from(id, value)?),
-        RecordKey::Mtls => Record::Mtls(quorum::mtls_from(value)?),
-        RecordKey::Access(handle) => Record::Access(handle, quorum::access_record_from(value)?),
-        RecordKey::Rules(handle) => Record::Rules(handle, Box::new(rules::decode_rules(value)?)),
-        RecordKey::Ledger(handle) => Record::Ledger(handle, rules::ledger_from(value)?),
-        RecordKey::SecurityDomain => Record::SecurityDomain(Box::new(security_domain_from(value)?)),
-        RecordKey::UserRecord(id) => Record::OfUser(Box::new(user_record_from(id, value)?)),
-    })
+        RecordKey::Waiting(fingerprint) => {
+            state.members.waiting.insert(fingerprint, join_request_from(value)?);
+        }
+        RecordKey::Sealed(epoch, node) => {
+            state.members.sealed.insert((epoch, node), sealed_from(value)?);
+        }
+        RecordKey::AuditHead(node) => _ = state.audit.heads.insert(node, audit_head_from(value)?),
+        RecordKey::AuditPolicy => state.audit.policy = Some(audit_policy_from(value)?),
+        RecordKey::Quorum => state.quorum.record = Some(quorum::quorum_from(value)?),
+        RecordKey::Token(id) => _ = state.quorum.tokens.insert(id, quorum::token_from(id, value)?),
+        RecordKey::Mtls => state.mtls = Some(quorum::mtls_from(value)?),
+        RecordKey::Access(handle) => state.accesses.put(handle, quorum::access_record_from(value)?),
+        RecordKey::Rules(handle) => state.rule_table.put(handle, rules::decode_rules(value)?),
+        RecordKey::Ledger(handle) => {
+            state.rule_table.put_ledger(handle, rules::ledger_from(value)?)
+        }
+        RecordKey::SecurityDomain => state.security_domain = Some(security_domain_from(value)?),
+        RecordKey::UserRecord(id) => state.user_records.put(user_record_from(id, value)?),
+    }
+    Ok(())
 }
 
 fn cluster_from(value: &[u8]) -> Result<ClusterRecord, Error> {

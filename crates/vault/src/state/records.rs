@@ -4,7 +4,7 @@ use aws_lc_rs::digest;
 
 use super::State;
 use crate::Handle;
-use crate::codec::{self, Record, RecordKey};
+use crate::codec::{self, RecordKey};
 
 impl State {
     /// Puts one of the store's records. All are put, in any order, and then
@@ -13,45 +13,7 @@ impl State {
     /// # Errors
     /// If this build does not know the key or the value.
     pub fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), codec::Error> {
-        match codec::decode_record(key, value)? {
-            Record::Progress(progress) => self.progress = progress,
-            Record::Cluster(cluster) => self.cluster = Some(*cluster),
-            Record::User(user) => self.users.put(user),
-            Record::Login(login) => {
-                self.logins.insert(login.id, login);
-            }
-            Record::Object(object) => self.objects.load(object),
-            Record::Client(client, record) => self.replies.load_client(client, record),
-            Record::Reply(client, sequence, reply) => {
-                self.replies.load_reply(client, sequence, reply);
-            }
-            Record::Topology(topology) => self.topology = Some(topology),
-            Record::Member(member) => {
-                self.members.present.insert(member.node, member);
-            }
-            Record::Revoked(fingerprint) => {
-                self.members.revoked.insert(fingerprint);
-            }
-            Record::Waiting(fingerprint, request) => {
-                self.members.waiting.insert(fingerprint, request);
-            }
-            Record::Sealed(epoch, node, sealed) => {
-                self.members.sealed.insert((epoch, node), sealed);
-            }
-            Record::AuditHead(node, head) => {
-                self.audit.heads.insert(node, *head);
-            }
-            Record::AuditPolicy(policy) => self.audit.policy = Some(policy),
-            Record::Quorum(record) => self.quorum.record = Some(record),
-            Record::Token(token) => drop(self.quorum.tokens.insert(token.id, token)),
-            Record::Mtls(record) => self.mtls = Some(record),
-            Record::Access(handle, access) => self.accesses.put(handle, access),
-            Record::Rules(handle, rules) => self.rule_table.put(handle, *rules),
-            Record::Ledger(handle, ledger) => self.rule_table.put_ledger(handle, ledger),
-            Record::SecurityDomain(domain) => self.security_domain = Some(*domain),
-            Record::OfUser(record) => self.user_records.put(*record),
-        }
-        Ok(())
+        codec::load_record(self, key, value)
     }
 
     /// Checks that the records that were loaded belong together.
