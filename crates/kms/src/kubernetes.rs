@@ -19,9 +19,9 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message;
 use strongroom_aws::document::{Document, DocumentBuilder};
-use strongroom_aws::encoding::percent;
 use strongroom_aws::error::shown;
 use strongroom_aws::http::{read_body, stopped};
 use tokio::sync::watch;
@@ -43,6 +43,15 @@ pub(crate) const ROLE: &str = "role/kubernetes";
 const BODY_BYTES_MAX: usize = 64 * 1024;
 /// Kubernetes takes ciphertexts of up to 1 KiB.
 const PLAINTEXT_BYTES_MAX: usize = 512;
+/// What is percent-encoded in a `grpc-message`.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b' ')
+    .remove(b':')
+    .remove(b'/');
 
 /// EncryptRequest, DecryptRequest and DecryptResponse; with the key's id for the `uid`, EncryptResponse too.
 #[derive(PartialEq, Message)]
@@ -133,7 +142,7 @@ async fn handle(
     let (status, body) = match answered.map_err(error::internal).flatten() {
         Ok(message) => (0, frame(&message)),
         Err(error) => {
-            if let Ok(message) = percent(&error.message, b" :/").parse() {
+            if let Ok(message) = utf8_percent_encode(&error.message, ESCAPED).to_string().parse() {
                 trailers.insert("grpc-message", message);
             }
             (grpc_status(error.code), Vec::new())
