@@ -103,26 +103,18 @@ impl AccountOwner {
         let input = DocumentBuilder::default()
             .text("Description", "A first key, made by strongroom up")
             .done();
-        let (caller, event) = (Caller::root(&account), RequestEvent::begin());
+        let caller = Caller::root(&account);
+        let event = RequestEvent { name: "CreateKey", input, ..RequestEvent::begin() };
         Ok(self.0.run(RecordSource::Fresh, |attempt| {
             if attempt.get::<Account>(ACCOUNT)?.is_some() {
                 return Ok(());
             }
-            let (key, put) = operations::new_key(&RequestContext::new(
-                attempt,
-                &account,
-                &caller,
-                "CreateKey",
-                &input,
-                &event,
-            ))?;
+            let ctx = RequestContext::new(attempt, &account, &caller, &event);
+            let (key, put) = operations::new_key(&ctx)?;
+            let name = ListenerKind::Kms.record_name(access.0);
             let puts = vec![
                 account.put(ACCOUNT, RecordContent::default()),
-                admin.with_secret(
-                    attempt,
-                    &[ListenerKind::Kms.prefix(), access.0].concat(),
-                    &SecretAccessKey::of(access.1),
-                )?,
+                admin.with_secret(attempt, &name, &SecretAccessKey::of(access.1))?,
                 put,
                 Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
                     .put(alias, key.record.child()),
@@ -142,19 +134,11 @@ impl AccountOwner {
         let id: String = "AKIA".chars().chain(random).collect();
         let bytes = Zeroizing::new(crate::random::<36>()?);
         // AWS wants 40 characters for the one, and 43 to 64 for the other.
-        let secret =
-            SecretAccessKey::from(STANDARD.encode(if listener_kind == ListenerKind::Kms {
-                &bytes[..30]
-            } else {
-                &bytes[..]
-            }));
+        let length = if listener_kind == ListenerKind::Kms { 30 } else { bytes.len() };
+        let secret = SecretAccessKey::from(STANDARD.encode(&bytes[..length]));
         self.run(|attempt| {
             check(attempt, listener_kind, settings)?;
-            attempt.put(settings.with_secret(
-                attempt,
-                &[listener_kind.prefix(), &id].concat(),
-                &secret,
-            )?)
+            attempt.put(settings.with_secret(attempt, &listener_kind.record_name(&id), &secret)?)
         })?;
         Ok((id, secret))
     }
@@ -168,7 +152,7 @@ impl AccountOwner {
     ) -> Result<(), Error> {
         self.run(|attempt| {
             let record = attempt
-                .get::<AccessKey>(&[listener_kind.prefix(), id].concat())?
+                .get::<AccessKey>(&listener_kind.record_name(id))?
                 .filter(|_| credential::is_id(id));
             let record = record.ok_or_else(|| {
                 ApiError::not_found("no access key has this id: `list` shows them")
@@ -193,18 +177,11 @@ impl AccountOwner {
 
     /// Gives a key the default policy again: the way back if its policy locks everyone out.
     pub fn reset_policy(&self, key: &str) -> Result<(), Error> {
-        let (input, event) = (DocumentBuilder::default().done(), RequestEvent::begin());
+        let event = RequestEvent { name: "PutKeyPolicy", ..RequestEvent::begin() };
         self.run(|attempt| {
             let account = Account::read(attempt)?;
-            let key = RequestContext::new(
-                attempt,
-                &account,
-                &Caller::root(&account),
-                "PutKeyPolicy",
-                &input,
-                &event,
-            )
-            .find(key)?;
+            let caller = Caller::root(&account);
+            let key = RequestContext::new(attempt, &account, &caller, &event).find(key)?;
             attempt.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
         })
     }
@@ -229,11 +206,8 @@ fn check(
     if listener_kind == ListenerKind::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
         return Err(ApiError::invalid("the user name must be 1 to 64 letters, digits and +=,.@_-"));
     }
-    settings
-        .keys
-        .iter()
-        .chain(&settings.disabled)
-        .try_for_each(|label| xks::check_key(attempt, label))
+    let mut labels = settings.keys.iter().chain(&settings.disabled);
+    labels.try_for_each(|label| xks::check_key(attempt, label))
 }
 
 /// Whether a text has 1 to `max` letters, digits and characters of `also`.

@@ -1,7 +1,7 @@
 //! Access keys. They belong to the crypto user, and each secret is encrypted under a key that its record holds.
 
 use std::cell::OnceCell;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use prost::Message;
 use strongroom_aws::sigv4::{self, Request, SecretAccessKey};
@@ -11,6 +11,7 @@ use strongroom_wire::message::{PutRecord, RecordContent};
 use crate::cluster::{Attempt, Plaintext, Record, RecordValue, held};
 use crate::error::{ErrorCode, Result, internal, refuse};
 use crate::events::RequestEvent;
+use crate::lock;
 use crate::spec::{KeySpec, KeyUsage};
 
 /// The listener at which an access key counts.
@@ -29,6 +30,11 @@ impl ListenerKind {
             Self::Kms => "access/",
             Self::Xks => "xks/",
         }
+    }
+
+    /// The name of the record of the access key `id`.
+    pub(crate) fn record_name(self, id: &str) -> String {
+        [self.prefix(), id].concat()
     }
 }
 
@@ -96,11 +102,8 @@ impl Record<AccessKey> {
         let key = self
             .key(1)
             .ok_or_else(|| internal("the access key is damaged: its encryption key is missing"))?;
-        let bytes = attempt.salted_decrypt(
-            key.handle,
-            self.name.clone().into(),
-            &self.value.sealed_secret,
-        )?;
+        let aad = self.name.clone().into();
+        let bytes = attempt.salted_decrypt(key.handle, aad, &self.value.sealed_secret)?;
         String::from_utf8(bytes)
             .map(SecretAccessKey::from)
             .map_err(|_| internal("the access key is damaged: its secret is not UTF-8"))
@@ -134,11 +137,7 @@ impl Authenticator {
         let (record, id) = (found.into_inner().transpose()?.flatten(), id?);
         // A request counts once, however often it is attempted.
         if event.access_key.set(id.clone()).is_ok()
-            && !self
-                .throttle
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .admits(&id, event.time_ms)
+            && !lock(&self.throttle).admits(&id, event.time_ms)
         {
             attempt.settle();
             return refuse(ErrorCode::Throttling, "Rate exceeded");
@@ -151,7 +150,7 @@ impl Authenticator {
         if !is_id(id) {
             return Ok(None);
         }
-        let record = attempt.get::<AccessKey>(&[self.listener_kind.prefix(), id].concat())?;
+        let record = attempt.get::<AccessKey>(&self.listener_kind.record_name(id))?;
         if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
             let _ = record.derived.set(record.unseal(attempt)?);
         }

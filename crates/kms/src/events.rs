@@ -8,7 +8,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -17,6 +17,7 @@ use strongroom_aws::encoding::uuid;
 use strongroom_pki::calendar::{basic_time, extended_time};
 
 use crate::account::Account;
+use crate::lock;
 
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const HOUR_MS: u64 = 3_600_000;
@@ -221,7 +222,7 @@ impl EventFiles {
 
     /// Writes a line before its request is answered, so that a killed gateway loses none.
     pub(crate) fn append(&self, line: &[u8], now_ms: u64) -> io::Result<()> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         let open = match &mut *open {
             Some(open) if open.hour >= now_ms / HOUR_MS && open.bytes < FILE_BYTES_MAX => open,
             other => other.insert(self.next_file(now_ms)?),

@@ -32,24 +32,14 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         let arn = account.principal("user/") + &access.value.user;
         event.principal.get_or_init(|| arn.clone());
         let caller = Caller { arn, rights: access.value.rights() };
-        operation.run(&RequestContext::new(
-            attempt,
-            account,
-            &caller,
-            operation.name,
-            &event.input,
-            event,
-        ))
+        operation.run(&RequestContext::new(attempt, account, &caller, event))
     })
 }
 
 fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
     let (name, status) = error.code.common();
-    (
-        name,
-        status,
-        DocumentBuilder::default().text("__type", name).text("message", &error.message).done(),
-    )
+    let body = DocumentBuilder::default().text("__type", name).text("message", &error.message);
+    (name, status, body.done())
 }
 
 /// A body that is a JSON object.

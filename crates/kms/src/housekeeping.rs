@@ -9,7 +9,7 @@ use strongroom_wire::health::{Problem, Severity};
 use crate::account::Account;
 use crate::cluster::RecordSource;
 use crate::server::Gateway;
-use crate::stored_keys;
+use crate::{lock, stored_keys};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const ROUNDS_PER_WIPE: u64 = 10;
@@ -44,8 +44,7 @@ pub(crate) fn run(
         let refusal = gateway.cluster.keep_login();
         let outage = outage(&gateway, refusal);
         *gateway.outage.write().unwrap_or_else(PoisonError::into_inner) = outage.clone();
-        let policies =
-            gateway.policy_problem.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let policies = lock(&gateway.policy_problem).clone();
         let problems = from_start.iter().cloned().chain(policies).chain(outage).collect();
         let health =
             GatewayHealth { problems, is_password_refused: refusal == Some(CKR_PIN_INCORRECT) };
@@ -104,8 +103,7 @@ pub(crate) fn review_keys(gateway: &Weak<Gateway>) {
             let interval = if is_clean { REVIEW_INTERVAL } else { REVIEW_INTERVAL_WITH_FINDINGS };
             next = Some((Instant::now() + interval, level));
             if let Ok(findings) = findings {
-                *gateway.policy_problem.lock().unwrap_or_else(PoisonError::into_inner) =
-                    stored_keys::problem(&findings);
+                *lock(&gateway.policy_problem) = stored_keys::problem(&findings);
             }
         }
         drop(gateway);

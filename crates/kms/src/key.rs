@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
+use strongroom_aws::document::DocumentBuilder;
 use strongroom_crypto::Hash;
 use strongroom_files::hex;
 use strongroom_wire::message::HeldKey;
@@ -136,15 +137,8 @@ impl Key {
                 record.name
             )));
         };
-        Ok(Self {
-            arn: account.arn(&record.name),
-            record,
-            id,
-            spec,
-            usage,
-            request_alias: None,
-            now_ms,
-        })
+        let arn = account.arn(&record.name);
+        Ok(Self { arn, record, id, spec, usage, request_alias: None, now_ms })
     }
 
     pub(crate) fn value(&self) -> &KeyValue {
@@ -156,16 +150,14 @@ impl Key {
         format!("kms:{}", self.id)
     }
 
-    pub(crate) fn origin(&self) -> &'static str {
-        self.value().origin()
+    /// A response that begins with this key's ARN.
+    pub(crate) fn output(&self) -> DocumentBuilder {
+        DocumentBuilder::default().text("KeyId", &self.arn)
     }
 
     pub(crate) fn policy(&self) -> Result<&Policy> {
-        self.record
-            .derived
-            .get_or_init(|| Policy::parse(&self.value().policy))
-            .as_ref()
-            .map_err(Clone::clone)
+        let parsed = self.record.derived.get_or_init(|| Policy::parse(&self.value().policy));
+        parsed.as_ref().map_err(Clone::clone)
     }
 
     pub(crate) fn state(&self) -> KeyState {

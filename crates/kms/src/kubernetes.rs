@@ -236,14 +236,7 @@ fn run<T>(
     // An HSM that lags could give an older key id.
     let source = if key.is_some() { RecordSource::Fresh } else { RecordSource::Cached };
     gateway.cluster.run(source, |attempt| {
-        work(&RequestContext::new(
-            attempt,
-            &gateway.account,
-            &caller,
-            operation,
-            &event.input,
-            event,
-        ))
+        work(&RequestContext::new(attempt, &gateway.account, &caller, event))
     })
 }
 

@@ -33,6 +33,8 @@ mod spec;
 mod stored_keys;
 mod xks;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use account::AccountOwner;
 pub use credential::{AccessKey, ListenerKind, UserRights};
 pub use error::Error;
@@ -53,6 +55,11 @@ fn random<const N: usize>() -> error::Result<[u8; N]> {
     let mut bytes = [0; N];
     strongroom_crypto::random(&mut bytes).map_err(error::internal)?;
     Ok(bytes)
+}
+
+/// Locks `mutex`, even if a thread panicked while it held it.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const DAY_MS: u64 = 86_400_000;

@@ -37,11 +37,8 @@ impl Display for Metrics {
         for ([front, operation, result], Histogram { within, seconds }) in &self.requests {
             let labels = format!(r#"front="{front}",operation="{operation}",result="{result}""#);
             for (count, bound) in within.iter().zip(BOUNDS_SECONDS) {
-                writeln!(
-                    f,
-                    r#"{name}_bucket{{{labels},le="{}"}} {count}"#,
-                    bound.to_string().replace("inf", "+Inf")
-                )?;
+                let bound = bound.to_string().replace("inf", "+Inf");
+                writeln!(f, r#"{name}_bucket{{{labels},le="{bound}"}} {count}"#)?;
             }
             let [.., all] = within;
             writeln!(f, "{name}_sum{{{labels}}} {seconds}\n{name}_count{{{labels}}} {all}")?;

@@ -1,6 +1,5 @@
 //! One call of an operation: how it finds a key, and whether its caller may do this with it.
 
-use strongroom_aws::document::Document;
 use strongroom_aws::error::shown;
 use strongroom_aws::input::{Input, missing};
 
@@ -44,16 +43,15 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl<'a> RequestContext<'a> {
+    /// The context of the operation that `event` names, with the event's input.
     pub(crate) fn new(
         attempt: &'a Attempt<'a>,
         account: &'a Account,
         caller: &'a Caller,
-        operation: &'a str,
-        input: &'a Document,
         event: &'a RequestEvent,
     ) -> Self {
-        let has_right = operations::find(operation).is_ok_and(|row| caller.rights >= row.needs);
-        let (action, input) = (operation, Input::of(input));
+        let has_right = operations::find(event.name).is_ok_and(|row| caller.rights >= row.needs);
+        let (action, input) = (event.name, Input::of(&event.input));
         Self { attempt, account, caller, action, has_right, input, event, parameter: None }
     }
 
@@ -170,9 +168,8 @@ impl<'a> RequestContext<'a> {
         match self.decide(key.policy()?, key, context)? {
             Decision::Allow => return Ok(()),
             Decision::Deny => {
-                return Err(
-                    self.denied(&key.arn, "with an explicit deny in a resource-based policy")
-                );
+                let reason = "with an explicit deny in a resource-based policy";
+                return Err(self.denied(&key.arn, reason));
             }
             Decision::Silent => {}
         }
@@ -239,13 +236,11 @@ impl<'a> RequestContext<'a> {
         self.with_parameter(usage.member(), name).authorise(key, context)?;
         key.check_state(&[])?;
         if key.usage != usage {
-            let message = format!(
-                "{} key usage is {} which is not valid for {}.",
-                key.arn,
-                key.usage.name(),
-                self.action
+            let (arn, usage, action) = (&key.arn, key.usage.name(), self.action);
+            return refuse(
+                INVALID_KEY_USAGE,
+                format!("{arn} key usage is {usage} which is not valid for {action}."),
             );
-            return refuse(INVALID_KEY_USAGE, message);
         }
         key.spec.algorithms(usage).find(|algorithm| algorithm.name == name).ok_or_else(|| {
             ApiError::new(

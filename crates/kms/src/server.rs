@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -24,9 +24,9 @@ use crate::error::{self, ApiError, Error};
 use crate::events::{EventFiles, RequestEvent};
 use crate::frontend::KMS;
 use crate::housekeeping::{self, HealthListener};
-use crate::kubernetes;
 use crate::metrics::Metrics;
 use crate::xks::{self, XKS};
+use crate::{kubernetes, lock};
 
 /// A policy of 32 KiB, escaped for JSON, with tags and a description.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -134,27 +134,16 @@ impl BoundGateway {
                 threads: front.map(|_| Arc::clone(&threads)),
             };
             let (gateway, threads) = (Arc::clone(&self.gateway), Arc::clone(&threads));
-            servers.spawn(server.serve(
-                move |request, from| {
-                    Arc::clone(&gateway).handle(
-                        Arc::clone(&threads),
-                        front,
-                        request,
-                        from,
-                        is_plain_http,
-                    )
-                },
-                stop.clone(),
-            ));
+            let handle = move |request, from| {
+                let (gateway, threads) = (Arc::clone(&gateway), Arc::clone(&threads));
+                gateway.handle(threads, front, request, from, is_plain_http)
+            };
+            servers.spawn(server.serve(handle, stop.clone()));
         }
         if let Some((listener, key)) = self.kubernetes {
             listener.set_nonblocking(true)?;
-            servers.spawn(kubernetes::serve(
-                Arc::clone(&self.gateway),
-                listener.try_into()?,
-                key.into(),
-                stop,
-            ));
+            let gateway = Arc::clone(&self.gateway);
+            servers.spawn(kubernetes::serve(gateway, listener.try_into()?, key.into(), stop));
         }
         let gateway = Arc::downgrade(&self.gateway);
         std::thread::Builder::new()
@@ -208,17 +197,14 @@ impl Gateway {
         let front = match (front, head.method == Method::GET, head.uri.path()) {
             (_, true, "/ping") => {
                 return match &*self.outage.read().unwrap_or_else(PoisonError::into_inner) {
-                    None => text(200, "pong\n".to_owned()),
+                    None => text(200, "pong\n"),
                     Some(problem) => text(503, format!("{}\n", problem.message)),
                 };
             }
             (Some(front), ..) => front,
-            (None, true, "/metrics") => return text(200, self.metrics().to_string()),
+            (None, true, "/metrics") => return text(200, lock(&self.metrics).to_string()),
             (None, ..) => {
-                return text(
-                    404,
-                    "not found: this port serves only /metrics and /ping\n".to_owned(),
-                );
+                return text(404, "not found: this port serves only /metrics and /ping\n");
             }
         };
         let mut event =
@@ -244,9 +230,7 @@ impl Gateway {
             let result = (front.answer)(&self, &request, &mut event);
             self.respond(front, &event, result)
         });
-        answered
-            .await
-            .unwrap_or_else(|| text(500, "internal error: see the gateway's log\n".to_owned()))
+        answered.await.unwrap_or_else(|| text(500, "internal error: see the gateway's log\n"))
     }
 
     fn respond(
@@ -283,11 +267,9 @@ impl Gateway {
         let written = self.events.as_ref().and_then(|files| {
             Some(files.append(&event.line(&self.account, front, result)?, event.time_ms))
         });
-        let mut metrics = self.metrics();
-        metrics.count(
-            [front, event.name, result.err().map_or("ok", |(name, _)| name)],
-            event.began.elapsed(),
-        );
+        let mut metrics = lock(&self.metrics);
+        let outcome = result.err().map_or("ok", |(name, _)| name);
+        metrics.count([front, event.name, outcome], event.began.elapsed());
         if let Some(Err(e)) = written {
             metrics.events_lost += 1;
             if metrics.events_lost.is_power_of_two() {
@@ -295,13 +277,9 @@ impl Gateway {
             }
         }
     }
-
-    fn metrics(&self) -> MutexGuard<'_, Metrics> {
-        self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
-fn text(status: u16, text: String) -> Response<Full<Bytes>> {
+fn text(status: u16, text: impl Into<Vec<u8>>) -> Response<Full<Bytes>> {
     response(status, "text/plain; version=0.0.4; charset=utf-8", text.into())
 }
 

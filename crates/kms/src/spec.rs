@@ -11,6 +11,12 @@ use crate::cluster::TemplateBuilder;
 
 pub(crate) const SYMMETRIC_DEFAULT: &str = "SYMMETRIC_DEFAULT";
 
+/// The origins that a key can have at AWS.
+pub(crate) const ORIGINS: [&str; 4] = ["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"];
+
+/// The key specs that AWS has and Strongroom lacks.
+pub(crate) const UNSUPPORTED_SPECS: [&str; 4] = ["SM2", "ML_KEM_512", "ML_KEM_768", "ML_KEM_1024"];
+
 pub(crate) const SPECS: [(&str, KeySpec); 16] = [
     (SYMMETRIC_DEFAULT, KeySpec::Aes),
     ("RSA_2048", KeySpec::Rsa(2048)),
@@ -33,6 +39,7 @@ pub(crate) const SPECS: [(&str, KeySpec); 16] = [
 /// In the order of DescribeKey: cosign takes the first.
 const ALGORITHMS: [Algorithm; 20] = {
     use KeyUsage::{Agree, Encrypt, Mac, Sign};
+    use ParameterForm::{Oaep, Plain, Prehash, Pss};
     const RSA: fn(KeySpec) -> bool = |spec| matches!(spec, KeySpec::Rsa(_));
     const fn row(
         name: &'static str,
@@ -44,97 +51,31 @@ const ALGORITHMS: [Algorithm; 20] = {
         Algorithm { name, usage, fits, kind, form }
     }
     [
-        row(
-            SYMMETRIC_DEFAULT,
-            Encrypt,
-            |spec| spec == KeySpec::Aes,
-            CKM_AES_GCM,
-            ParameterForm::Plain,
-        ),
-        row("RSAES_OAEP_SHA_1", Encrypt, RSA, CKM_RSA_PKCS_OAEP, ParameterForm::Oaep(SHA_1)),
-        row("RSAES_OAEP_SHA_256", Encrypt, RSA, CKM_RSA_PKCS_OAEP, ParameterForm::Oaep(SHA_256)),
-        row("RSASSA_PKCS1_V1_5_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS, ParameterForm::Plain),
-        row("RSASSA_PKCS1_V1_5_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS, ParameterForm::Plain),
-        row("RSASSA_PKCS1_V1_5_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS, ParameterForm::Plain),
-        row("RSASSA_PSS_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS_PSS, ParameterForm::Pss(SHA_256)),
-        row("RSASSA_PSS_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS_PSS, ParameterForm::Pss(SHA_384)),
-        row("RSASSA_PSS_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS_PSS, ParameterForm::Pss(SHA_512)),
-        row(
-            "ECDSA_SHA_256",
-            Sign,
-            |spec| spec.has_curve_of(256),
-            CKM_ECDSA_SHA256,
-            ParameterForm::Plain,
-        ),
-        row(
-            "ECDSA_SHA_384",
-            Sign,
-            |spec| spec.has_curve_of(384),
-            CKM_ECDSA_SHA384,
-            ParameterForm::Plain,
-        ),
-        row(
-            "ECDSA_SHA_512",
-            Sign,
-            |spec| spec.has_curve_of(521),
-            CKM_ECDSA_SHA512,
-            ParameterForm::Plain,
-        ),
-        row(
-            "ED25519_SHA_512",
-            Sign,
-            |spec| spec == KeySpec::Ed25519,
-            CKM_EDDSA,
-            ParameterForm::Plain,
-        ),
-        row(
-            "ED25519_PH_SHA_512",
-            Sign,
-            |spec| spec == KeySpec::Ed25519,
-            CKM_EDDSA,
-            ParameterForm::Prehash,
-        ),
-        row(
-            "ML_DSA_SHAKE_256",
-            Sign,
-            |spec| matches!(spec, KeySpec::MlDsa(_)),
-            CKM_ML_DSA,
-            ParameterForm::Plain,
-        ),
-        row(
-            "HMAC_SHA_224",
-            Mac,
-            |spec| spec == KeySpec::Hmac(28),
-            CKM_SHA224_HMAC,
-            ParameterForm::Plain,
-        ),
-        row(
-            "HMAC_SHA_256",
-            Mac,
-            |spec| spec == KeySpec::Hmac(32),
-            CKM_SHA256_HMAC,
-            ParameterForm::Plain,
-        ),
-        row(
-            "HMAC_SHA_384",
-            Mac,
-            |spec| spec == KeySpec::Hmac(48),
-            CKM_SHA384_HMAC,
-            ParameterForm::Plain,
-        ),
-        row(
-            "HMAC_SHA_512",
-            Mac,
-            |spec| spec == KeySpec::Hmac(64),
-            CKM_SHA512_HMAC,
-            ParameterForm::Plain,
-        ),
+        row(SYMMETRIC_DEFAULT, Encrypt, |spec| spec == KeySpec::Aes, CKM_AES_GCM, Plain),
+        row("RSAES_OAEP_SHA_1", Encrypt, RSA, CKM_RSA_PKCS_OAEP, Oaep(SHA_1)),
+        row("RSAES_OAEP_SHA_256", Encrypt, RSA, CKM_RSA_PKCS_OAEP, Oaep(SHA_256)),
+        row("RSASSA_PKCS1_V1_5_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS, Plain),
+        row("RSASSA_PKCS1_V1_5_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS, Plain),
+        row("RSASSA_PKCS1_V1_5_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS, Plain),
+        row("RSASSA_PSS_SHA_256", Sign, RSA, CKM_SHA256_RSA_PKCS_PSS, Pss(SHA_256)),
+        row("RSASSA_PSS_SHA_384", Sign, RSA, CKM_SHA384_RSA_PKCS_PSS, Pss(SHA_384)),
+        row("RSASSA_PSS_SHA_512", Sign, RSA, CKM_SHA512_RSA_PKCS_PSS, Pss(SHA_512)),
+        row("ECDSA_SHA_256", Sign, |spec| spec.has_curve_of(256), CKM_ECDSA_SHA256, Plain),
+        row("ECDSA_SHA_384", Sign, |spec| spec.has_curve_of(384), CKM_ECDSA_SHA384, Plain),
+        row("ECDSA_SHA_512", Sign, |spec| spec.has_curve_of(521), CKM_ECDSA_SHA512, Plain),
+        row("ED25519_SHA_512", Sign, |spec| spec == KeySpec::Ed25519, CKM_EDDSA, Plain),
+        row("ED25519_PH_SHA_512", Sign, |spec| spec == KeySpec::Ed25519, CKM_EDDSA, Prehash),
+        row("ML_DSA_SHAKE_256", Sign, |spec| matches!(spec, KeySpec::MlDsa(_)), CKM_ML_DSA, Plain),
+        row("HMAC_SHA_224", Mac, |spec| spec == KeySpec::Hmac(28), CKM_SHA224_HMAC, Plain),
+        row("HMAC_SHA_256", Mac, |spec| spec == KeySpec::Hmac(32), CKM_SHA256_HMAC, Plain),
+        row("HMAC_SHA_384", Mac, |spec| spec == KeySpec::Hmac(48), CKM_SHA384_HMAC, Plain),
+        row("HMAC_SHA_512", Mac, |spec| spec == KeySpec::Hmac(64), CKM_SHA512_HMAC, Plain),
         row(
             "ECDH",
             Agree,
             |spec| matches!(spec, KeySpec::Ec(curve) if curve != Curve::Secp256k1),
             CKM_ECDH1_DERIVE,
-            ParameterForm::Plain,
+            Plain,
         ),
     ]
 };

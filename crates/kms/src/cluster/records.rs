@@ -88,16 +88,20 @@ pub(crate) struct RecordFilter<'a> {
     pub(crate) after: &'a str,
 }
 
+impl<'a> RecordFilter<'a> {
+    /// All records whose names begin with `prefix`.
+    pub(crate) fn prefix(prefix: &'a str) -> Self {
+        Self { prefix, ..Self::default() }
+    }
+}
+
 impl Attempt<'_> {
     /// Reads a record. From now on the attempt depends on its version, or on its absence.
     pub(crate) fn get<T: RecordValue>(&self, name: &str) -> Result<Option<Arc<Record<T>>>> {
         let cache = &self.cluster.cache;
         let mut found = cache.get(name).filter(|_| self.use_cache());
         if found.is_none() {
-            let first = self
-                .read(RecordFilter { prefix: name, ..RecordFilter::default() }, 1)?
-                .records
-                .pop();
+            let first = self.read(RecordFilter::prefix(name), 1)?.records.pop();
             match first.filter(|record| record.name == name) {
                 Some(record) => found = Some(cache.put(Record::decode(record)?)),
                 None => cache.remove(name),
@@ -126,7 +130,7 @@ impl Attempt<'_> {
 
     /// All records with this prefix.
     pub(crate) fn all<T: RecordValue>(&self, prefix: &str) -> Result<Vec<Record<T>>> {
-        self.list(RecordFilter { prefix, ..RecordFilter::default() }, usize::MAX, |_| true)
+        self.list(RecordFilter::prefix(prefix), usize::MAX, |_| true)
     }
 
     /// The first `max` records that fit, in the order of their names. The attempt does not depend on them.

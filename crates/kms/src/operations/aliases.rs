@@ -59,13 +59,8 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             .with("CreationDate", Document::Time(alias.value.created_ms))
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };
-    PageRequest::of_records(
-        ctx,
-        "Aliases",
-        RecordFilter { prefix: ALIASES, parent, after: "" },
-        |_| true,
-        show,
-    )
+    let listing = RecordFilter { prefix: ALIASES, parent, after: "" };
+    PageRequest::of_records(ctx, "Aliases", listing, |_| true, show)
 }
 
 fn name<'a>(ctx: &RequestContext<'a>) -> Result<&'a str> {
@@ -90,9 +85,8 @@ fn target(ctx: &RequestContext<'_>, name: &str) -> Result<Key> {
     ctx.authorise(&key, None)?;
     key.check_not_pending_deletion()?;
     let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
-    if ctx.attempt.list::<Alias>(listing, PER_KEY_MAX, |other| other.name != name)?.len()
-        == PER_KEY_MAX
-    {
+    let others = ctx.attempt.list::<Alias>(listing, PER_KEY_MAX, |other| other.name != name)?;
+    if others.len() == PER_KEY_MAX {
         return refuse(
             ErrorCode::ResourceLimitExceeded,
             format!("The key is at its limit of {PER_KEY_MAX} aliases."),

@@ -34,6 +34,7 @@ pub(super) fn encrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let plaintext = ctx.input.must_blob("Plaintext", 1..=PLAINTEXT_BYTES_MAX)?;
     let cipher = AuthorizedCipher::for_encryption(ctx)?;
     Ok(cipher
+        .key
         .output()
         .blob("CiphertextBlob", &cipher.encrypt(&plaintext)?)
         .text(USUAL[2], cipher.algorithm.name))
@@ -44,6 +45,7 @@ pub(super) fn decrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let Some(ciphertext) = ciphertext else { return Ok(DocumentBuilder::default()) };
     let (plaintext, material) = cipher.decrypt(&ciphertext)?;
     Ok(cipher
+        .key
         .output()
         .blob("Plaintext", &plaintext)
         .text(USUAL[2], cipher.algorithm.name)
@@ -52,14 +54,12 @@ pub(super) fn decrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 
 pub(super) fn re_encrypt(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (from, ciphertext) = source(&ctx.as_action("ReEncryptFrom"), SOURCE)?;
-    let to = AuthorizedCipher::new(
-        &ctx.as_action("ReEncryptTo"),
-        ctx.named(DESTINATION[0])?,
-        DESTINATION,
-    )?;
+    let destination = ctx.named(DESTINATION[0])?;
+    let to = AuthorizedCipher::new(&ctx.as_action("ReEncryptTo"), destination, DESTINATION)?;
     let Some(ciphertext) = ciphertext else { return Ok(DocumentBuilder::default()) };
     let (plaintext, material) = from.decrypt(&ciphertext)?;
     Ok(to
+        .key
         .output()
         .blob("CiphertextBlob", &to.encrypt(&plaintext)?)
         .text(SOURCE[0], &from.key.arn)
@@ -80,6 +80,7 @@ pub(super) fn data_key(ctx: &RequestContext<'_>, reveal: bool) -> Result<Documen
     let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::Random(bytes), reveal)?;
     let output = cipher
+        .key
         .output()
         .blob("CiphertextBlob", &made.ciphertext)
         .text_if("KeyMaterialId", cipher.material_id());
@@ -95,6 +96,7 @@ pub(super) fn data_key_pair(ctx: &RequestContext<'_>, reveal: bool) -> Result<Do
     let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::PrivateKey(spec.generate_pair("", &[])), reveal)?;
     let output = cipher
+        .key
         .output()
         .blob("PrivateKeyCiphertextBlob", &made.ciphertext)
         .blob("PublicKey", &made.public_key)
@@ -104,10 +106,8 @@ pub(super) fn data_key_pair(ctx: &RequestContext<'_>, reveal: bool) -> Result<Do
 }
 
 pub(super) fn random(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let bytes = ctx
-        .input
-        .count("NumberOfBytes", RANDOM_BYTES_MAX)?
-        .ok_or_else(|| missing("NumberOfBytes"))?;
+    let bytes = ctx.input.count("NumberOfBytes", RANDOM_BYTES_MAX)?;
+    let bytes = bytes.ok_or_else(|| missing("NumberOfBytes"))?;
     ctx.authorise_in_account()?;
     Ok(DocumentBuilder::default()
         .blob("Plaintext", &ctx.attempt.hsm().random(Random { bytes: bytes as u32 })?))
@@ -137,11 +137,11 @@ pub(super) fn shared_secret(ctx: &RequestContext<'_>) -> Result<DocumentBuilder>
         mechanism: Some(Mechanism { parameter: Some(parameter), ..algorithm.mechanism() }),
         template: secret.flag(CKA_TOKEN, false).flag(CKA_EXTRACTABLE, true).template(),
     }))?;
-    Ok(DocumentBuilder::default()
-        .text("KeyId", &key.arn)
+    Ok(key
+        .output()
         .blob("SharedSecret", &ctx.attempt.value(secret)?)
         .text(KeyUsage::Agree.member(), algorithm.name)
-        .text("KeyOrigin", key.origin()))
+        .text("KeyOrigin", key.value().origin()))
 }
 
 /// The cipher for a request's ciphertext, and that ciphertext unless a dry run ignores it.
@@ -211,9 +211,8 @@ impl<'a> AuthorizedCipher<'a> {
     pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>> {
         let (KeySpec::Rsa(bits), ParameterForm::Oaep(hash)) = (self.key.spec, self.algorithm.form)
         else {
-            return Ok(std::mem::take(
-                &mut self.seal(Plaintext::Given(plaintext), false)?.ciphertext,
-            ));
+            let mut reply = self.seal(Plaintext::Given(plaintext), false)?;
+            return Ok(std::mem::take(&mut reply.ciphertext));
         };
         // RFC 8017, 7.1.1.
         let bytes_max = u64::from(bits) / 8 - 2 * hash.bytes - 2;
@@ -230,10 +229,8 @@ impl<'a> AuthorizedCipher<'a> {
     pub(crate) fn decrypt(&self, ciphertext: &[u8]) -> Result<(Vec<u8>, u32)> {
         let (attempt, key) = (self.ctx.attempt, &self.key);
         if key.spec != KeySpec::Aes {
-            return Ok((
-                attempt.decrypt(key.handle(1)?, self.algorithm.mechanism(), ciphertext)?,
-                1,
-            ));
+            let mechanism = self.algorithm.mechanism();
+            return Ok((attempt.decrypt(key.handle(1)?, mechanism, ciphertext)?, 1));
         }
         let (header, sealed) = CiphertextHeader::split(ciphertext)?;
         if header.key != key.id {
@@ -246,14 +243,8 @@ impl<'a> AuthorizedCipher<'a> {
             .material(header.material)
             .filter(|it| it.number <= key.current())
             .ok_or_else(invalid_ciphertext)?;
-        Ok((
-            attempt.salted_decrypt(
-                material.handle,
-                header.associated_data(&self.context),
-                sealed,
-            )?,
-            header.material,
-        ))
+        let aad = header.associated_data(&self.context);
+        Ok((attempt.salted_decrypt(material.handle, aad, sealed)?, header.material))
     }
 
     /// Encrypts under a symmetric key. The reply's ciphertext is the whole `CiphertextBlob`.
@@ -274,9 +265,5 @@ impl<'a> AuthorizedCipher<'a> {
 
     pub(crate) fn material_id(&self) -> Option<String> {
         self.key.material_id(self.key.current())
-    }
-
-    fn output(&self) -> DocumentBuilder {
-        DocumentBuilder::default().text("KeyId", &self.key.arn)
     }
 }

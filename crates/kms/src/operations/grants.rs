@@ -89,10 +89,8 @@ pub(super) fn revoke(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
-    let (id, grantee) = (
-        ctx.input.text("GrantId")?.map(checked_id).transpose()?,
-        ctx.input.text("GranteePrincipal")?,
-    );
+    let id = ctx.input.text("GrantId")?.map(checked_id).transpose()?;
+    let grantee = ctx.input.text("GranteePrincipal")?;
     let prefix = format!("{GRANTS}{}/{}", key.id, id.unwrap_or_default());
     page(ctx, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
 }
@@ -118,6 +116,7 @@ fn page(
                 .fold(DocumentBuilder::default(), |all, (key, value)| all.text(key, value))
                 .done()
         };
+        let is_constrained = equals.is_some() || subset.is_some();
         let constraints = DocumentBuilder::default()
             .with_if(CONSTRAINTS[0], equals.as_ref().map(map))
             .with_if(CONSTRAINTS[1], subset.as_ref().map(map));
@@ -130,18 +129,10 @@ fn page(
             .text_if("RetiringPrincipal", Some(retiring).filter(|arn| !arn.is_empty()))
             .text("IssuingAccount", ctx.account.principal("root"))
             .list("Operations", operations.iter().map(Document::text))
-            .with_if(
-                "Constraints",
-                (equals.is_some() || subset.is_some()).then(|| constraints.done()),
-            )
+            .with_if("Constraints", is_constrained.then(|| constraints.done()))
     };
-    PageRequest::of_records(
-        ctx,
-        "Grants",
-        RecordFilter { prefix, ..RecordFilter::default() },
-        |record| fits(&record.value),
-        show,
-    )
+    let listing = RecordFilter::prefix(prefix);
+    PageRequest::of_records(ctx, "Grants", listing, |record| fits(&record.value), show)
 }
 
 fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
@@ -216,9 +207,8 @@ fn existing(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<
 }
 
 fn checked_id(id: &str) -> Result<&str> {
-    if grant::is_id(id) {
-        Ok(id)
-    } else {
-        refuse(INVALID_GRANT_ID, "The grant id must be 64 hexadecimal digits.")
+    if !grant::is_id(id) {
+        return refuse(INVALID_GRANT_ID, "The grant id must be 64 hexadecimal digits.");
     }
+    Ok(id)
 }

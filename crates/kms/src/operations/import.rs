@@ -43,10 +43,8 @@ impl RecordValue for ImportParameters {
 }
 
 pub(super) fn parameters(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let algorithm = ctx
-        .input
-        .one_of("WrappingAlgorithm", &WRAPPING_ALGORITHMS)?
-        .ok_or_else(|| missing("WrappingAlgorithm"))?;
+    let algorithm = ctx.input.one_of("WrappingAlgorithm", &WRAPPING_ALGORITHMS)?;
+    let algorithm = algorithm.ok_or_else(|| missing("WrappingAlgorithm"))?;
     let wrapping = ctx.input.one_of("WrappingKeySpec", &["RSA_2048", "RSA_3072", "RSA_4096"])?;
     let wrapping = wrapping.and_then(KeySpec::named).ok_or_else(|| missing("WrappingKeySpec"))?;
     let key = external(&ctx.with_parameter(WRAPPING_ALGORITHM, algorithm))?;
@@ -71,8 +69,8 @@ pub(super) fn parameters(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let put =
         ImportParameters { algorithm: algorithm.to_owned() }.put(record_name(&token), content);
     ctx.attempt.put(PutRecord { add: vec![held(1, private)], ..put })?;
-    Ok(DocumentBuilder::default()
-        .text("KeyId", &key.arn)
+    Ok(key
+        .output()
         .blob("ImportToken", &token)
         .blob("PublicKey", &public_key)
         .with("ParametersValidTo", Document::Time(ends_ms)))
@@ -109,9 +107,7 @@ pub(super) fn import(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     (put.add, put.destroy) =
         (new.map(|key| HeldKey { ends_ms, ..key }).collect(), objects_of(&key, number));
     ctx.attempt.put(put)?;
-    Ok(DocumentBuilder::default()
-        .text("KeyId", &key.arn)
-        .text_if("KeyMaterialId", (key.spec == KeySpec::Aes).then_some(id)))
+    Ok(key.output().text_if("KeyMaterialId", (key.spec == KeySpec::Aes).then_some(id)))
 }
 
 pub(super) fn delete(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
@@ -126,9 +122,7 @@ pub(super) fn delete(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         .record
         .changed(|value, _| value.imported.retain(|it| !it.pending || number <= key.current()));
     ctx.attempt.put(PutRecord { destroy: objects_of(&key, number), ..put })?;
-    Ok(DocumentBuilder::default()
-        .text("KeyId", &key.arn)
-        .text_if("KeyMaterialId", key.material_id(number)))
+    Ok(key.output().text_if("KeyMaterialId", key.material_id(number)))
 }
 
 /// Adds an imported material's `ExpirationModel` and `ValidTo`.
@@ -221,12 +215,8 @@ fn examine(ctx: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u8
     };
     let length =
         attempt.attribute(material, CKA_VALUE_LEN)?.try_into().map_or(0, u64::from_le_bytes);
-    let algorithm = key
-        .spec
-        .algorithms(key.usage)
-        .next()
-        .filter(|_| (least..=128).contains(&length))
-        .ok_or_else(unfit)?;
+    let algorithm = key.spec.algorithms(key.usage).next();
+    let algorithm = algorithm.filter(|_| (least..=128).contains(&length)).ok_or_else(unfit)?;
     let mark = match key.spec {
         KeySpec::Aes => attempt.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
         _ => attempt.sign(material, algorithm.mechanism(), key.id.0.into(), false)?,
@@ -262,10 +252,8 @@ fn number_for(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<u32> {
 }
 
 fn known_number(key: &Key, id: &str) -> Option<u32> {
-    (1..)
-        .zip(&key.value().imported)
-        .find(|(_, material)| material.id == id)
-        .map(|(number, _)| number)
+    let index = key.value().imported.iter().position(|material| material.id == id)?;
+    Some(index as u32 + 1)
 }
 
 /// The numbers under which the record holds a material and its public key.

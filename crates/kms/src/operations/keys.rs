@@ -15,7 +15,7 @@ use crate::cluster::{Record, RecordFilter, held};
 use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, refuse};
 use crate::key::{KEYS, Key, KeyState, KeyValue, PUBLIC};
 use crate::request_context::RequestContext;
-use crate::spec::{KeySpec, KeyUsage, SPECS, SYMMETRIC_DEFAULT};
+use crate::spec::{KeySpec, KeyUsage, ORIGINS, SPECS, SYMMETRIC_DEFAULT, UNSUPPORTED_SPECS};
 use crate::{DAY_MS, policy};
 
 const DESCRIPTION_CHARS_MAX: usize = 8192;
@@ -75,9 +75,7 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
     if input.truth("MultiRegion")? == Some(true) {
         return unsupported("multi-Region keys");
     }
-    let external = match input
-        .one_of("Origin", &["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"])?
-    {
+    let external = match input.one_of("Origin", &ORIGINS)? {
         None | Some("AWS_KMS") => false,
         Some("EXTERNAL") => true,
         Some(_) => return unsupported("custom key stores: every key is in your HSMs already"),
@@ -96,10 +94,7 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
         spec: spec.to_owned(),
         usage: usage.to_owned(),
         created_ms: ctx.now_ms(),
-        description: input
-            .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
-            .unwrap_or_default()
-            .to_owned(),
+        description: description(input)?.unwrap_or_default().to_owned(),
         policy: input.text("Policy")?.map_or_else(|| policy::default(ctx.account), str::to_owned),
         tags: tags::added(input, Default::default())?,
         external,
@@ -108,9 +103,13 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
     })
 }
 
+fn description(input: Input<'_>) -> Result<Option<&str>> {
+    input.sized("Description", 0..=DESCRIPTION_CHARS_MAX)
+}
+
 pub(super) fn spec_name<'a>(input: Input<'a>, member: &str) -> Result<Option<&'a str>> {
     match input.text(member)? {
-        Some(name @ ("SM2" | "ML_KEM_512" | "ML_KEM_768" | "ML_KEM_1024")) => unsupported(name),
+        Some(name) if UNSUPPORTED_SPECS.contains(&name) => unsupported(name),
         _ => input.one_of(member, &SPECS.map(|(name, _)| name)),
     }
 }
@@ -128,12 +127,7 @@ pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     if key.spec.secret_bytes().is_some() {
         return refuse(UNSUPPORTED, format!("{} is symmetric, so it has no public key.", key.arn));
     }
-    Ok(with_kind(
-        DocumentBuilder::default()
-            .text("KeyId", &key.arn)
-            .blob("PublicKey", &key.value().public_key),
-        &key,
-    ))
+    Ok(with_kind(key.output().blob("PublicKey", &key.value().public_key), &key))
 }
 
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
@@ -143,20 +137,11 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             .text("KeyId", key.id())
             .text("KeyArn", ctx.account.arn(&key.name))
     };
-    PageRequest::of_records(
-        ctx,
-        "Keys",
-        RecordFilter { prefix: KEYS, ..RecordFilter::default() },
-        |_| true,
-        show,
-    )
+    PageRequest::of_records(ctx, "Keys", RecordFilter::prefix(KEYS), |_| true, show)
 }
 
 pub(super) fn update_description(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let description = ctx
-        .input
-        .sized("Description", 0..=DESCRIPTION_CHARS_MAX)?
-        .ok_or_else(|| missing("Description"))?;
+    let description = description(ctx.input)?.ok_or_else(|| missing("Description"))?;
     let key = ctx.managed()?;
     key.check_not_pending_deletion()?;
     ctx.attempt
@@ -179,8 +164,8 @@ pub(super) fn schedule_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuil
     key.check_not_pending_deletion()?;
     let ends_ms = ctx.latest_now_ms() + days * DAY_MS;
     ctx.attempt.put(switched(&key, true, ends_ms))?;
-    Ok(DocumentBuilder::default()
-        .text("KeyId", &key.arn)
+    Ok(key
+        .output()
         .with("DeletionDate", Document::Time(ends_ms))
         .text("KeyState", "PendingDeletion")
         .with("PendingWindowInDays", Document::Integer(days as i64)))
@@ -192,7 +177,7 @@ pub(super) fn cancel_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuilde
         return refuse(INVALID_STATE, format!("{} is not pending deletion.", key.arn));
     }
     ctx.attempt.put(switched(&key, true, 0))?;
-    Ok(DocumentBuilder::default().text("KeyId", &key.arn))
+    Ok(key.output())
 }
 
 fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
@@ -212,7 +197,7 @@ fn metadata(ctx: &RequestContext<'_>, key: &Key) -> DocumentBuilder {
         .text("Description", &key.value().description)
         .text("KeyState", format!("{:?}", key.state()))
         .with_if("DeletionDate", time(key.record.content.ends_ms))
-        .text("Origin", key.origin())
+        .text("Origin", key.value().origin())
         .text("KeyManager", "CUSTOMER")
         .with("MultiRegion", Document::Bool(false))
         .text_if("CurrentKeyMaterialId", key.material_id(key.current()));

@@ -26,16 +26,10 @@ impl PageRequest {
                 "The Marker is invalid: pass the NextMarker that this operation returned.",
             )
         };
-        let after = ctx
-            .input
-            .text("Marker")?
-            .map(|marker| tokens.open(marker).ok_or_else(invalid))
-            .transpose()?;
-        Ok(Self {
-            tokens,
-            limit: ctx.input.count("Limit", 1000)?.unwrap_or(100),
-            after: after.unwrap_or_default(),
-        })
+        let marker = ctx.input.text("Marker")?;
+        let after = marker.map(|marker| tokens.open(marker).ok_or_else(invalid)).transpose()?;
+        let limit = ctx.input.count("Limit", 1000)?.unwrap_or(100);
+        Ok(Self { tokens, limit, after: after.unwrap_or_default() })
     }
 
     /// The page of items that come in the order of their names.
@@ -62,11 +56,8 @@ impl PageRequest {
         show: impl Fn(&Record<T>) -> DocumentBuilder,
     ) -> Result<DocumentBuilder> {
         let page = Self::of(ctx)?;
-        let records = ctx.attempt.list(
-            RecordFilter { after: &page.after, ..listing },
-            page.limit + 1,
-            fits,
-        )?;
+        let listing = RecordFilter { after: &page.after, ..listing };
+        let records = ctx.attempt.list(listing, page.limit + 1, fits)?;
         Ok(page.cut(member, records.iter().map(|record| (record.name.clone(), show(record)))))
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         );
     };
     ctx.attempt.put(put)?;
-    Ok(DocumentBuilder::default().text("KeyId", &key.arn))
+    Ok(key.output())
 }
 
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
@@ -119,8 +119,8 @@ fn entry(key: &Key, number: u32) -> DocumentBuilder {
     let rotated_ms = imported.map(|it| it.rotated_ms).or(held.map(|it| it.added_ms));
     let rotated = rotated_ms.filter(|_| number > 1).and_then(time);
     let kind = if held.is_some_and(|it| it.scheduled) { "AUTOMATIC" } else { "ON_DEMAND" };
-    let all = DocumentBuilder::default()
-        .text("KeyId", &key.arn)
+    let all = key
+        .output()
         .text_if("KeyMaterialId", key.material_id(number))
         .text("KeyMaterialState", state)
         .text_if("RotationType", rotated.as_ref().map(|_| kind))

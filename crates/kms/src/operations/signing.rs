@@ -65,8 +65,7 @@ impl SigningRequest {
                 )));
             }
         };
-        let output =
-            DocumentBuilder::default().text("KeyId", &key.arn).text(usage.member(), algorithm.name);
+        let output = key.output().text(usage.member(), algorithm.name);
         Ok(Self { key, mechanism, data, prehashed, output })
     }
 

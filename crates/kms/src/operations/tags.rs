@@ -37,10 +37,8 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 
 /// `tags` with those of the request.
 pub(super) fn added(input: Input<'_>, mut tags: Tags) -> Result<Tags> {
-    let given = Input::tags_of(
-        input.list("Tags", 0..=TAGS_MAX)?.unwrap_or_default(),
-        ["TagKey", "TagValue"],
-    )?;
+    let given = input.list("Tags", 0..=TAGS_MAX)?.unwrap_or_default();
+    let given = Input::tags_of(given, ["TagKey", "TagValue"])?;
     tags.extend(given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
     if tags.len() > TAGS_MAX {
         return refuse(

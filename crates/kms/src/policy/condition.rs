@@ -33,12 +33,8 @@ impl Condition {
             for (key, values) in keys.as_object().ok_or_else(not_nested)? {
                 let values = strings(values)?;
                 let test = ConditionTest::parse(operator, key, &values, has_variables);
-                all.push(Self {
-                    operator_name: operator.clone(),
-                    key_name: key.clone(),
-                    values,
-                    test,
-                });
+                let (operator_name, key_name) = (operator.clone(), key.clone());
+                all.push(Self { operator_name, key_name, values, test });
             }
         }
         Ok(all)

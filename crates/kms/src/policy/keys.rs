@@ -6,7 +6,7 @@ use strongroom_pki::calendar;
 
 use super::AccessRequest;
 use crate::operations::WRAPPING_ALGORITHMS;
-use crate::spec::{KeyUsage, SPECS};
+use crate::spec::{KeyUsage, ORIGINS, SPECS, UNSUPPORTED_SPECS};
 
 /// The request parameter of `kms:ScheduleKeyDeletionPendingWindowInDays`.
 pub(crate) const PENDING_WINDOW: &str = "ScheduleKeyDeletionPendingWindowInDays";
@@ -116,13 +116,11 @@ impl ConditionKey {
     /// All values that it can have here or at AWS, if they are few.
     pub(super) fn domain(&self) -> Option<Vec<String>> {
         let names: Vec<&str> = match self {
-            Self::KeySpec => SPECS.iter().map(|(name, _)| *name).chain(SPECS_AT_AWS).collect(),
-            Self::KeyUsage => KeyUsage::ALL
-                .map(KeyUsage::name)
-                .into_iter()
-                .chain(["ENCAPSULATE_DECAPSULATE"])
-                .collect(),
-            Self::KeyOrigin => vec!["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"],
+            Self::KeySpec => SPECS.iter().map(|(name, _)| *name).chain(UNSUPPORTED_SPECS).collect(),
+            Self::KeyUsage => {
+                [&KeyUsage::ALL.map(KeyUsage::name)[..], &["ENCAPSULATE_DECAPSULATE"]].concat()
+            }
+            Self::KeyOrigin => ORIGINS.to_vec(),
             Self::Algorithm(usage) => [usage.algorithm_names(), vec!["SM2PKE", "SM2DSA"]].concat(),
             Self::WrappingAlgorithm => {
                 [&WRAPPING_ALGORITHMS[..], &["RSAES_PKCS1_V1_5", "SM2PKE"]].concat()
@@ -176,8 +174,6 @@ impl ConditionKey {
         values.into_iter().map(Cow::Borrowed).collect()
     }
 }
-
-const SPECS_AT_AWS: [&str; 4] = ["SM2", "ML_KEM_512", "ML_KEM_768", "ML_KEM_1024"];
 
 /// Whether AWS has this key, which the gateway does not know. Policies that were written for AWS have them, so they are
 /// no typing errors.

@@ -93,15 +93,13 @@ impl Policy {
             return Err(malformed(format!("{} appears twice", shown(member))));
         }
         let document = object(&document, &["Version", "Id", "Statement"])?;
-        if document
-            .get("Version")
-            .is_some_and(|version| version != "2012-10-17" && version != "2008-10-17")
-        {
+        let version = document.get("Version");
+        if version.is_some_and(|version| version != "2012-10-17" && version != "2008-10-17") {
             return Err(malformed("Version must be 2012-10-17"));
         }
         let statements =
             document.get("Statement").ok_or_else(|| malformed("it has no Statement"))?;
-        let has_variables = document.get("Version").is_some_and(|version| version == "2012-10-17");
+        let has_variables = version.is_some_and(|version| version == "2012-10-17");
         let statements =
             one_or_many(statements)?.iter().map(|it| Statement::parse(it, has_variables));
         Ok(Self { statements: statements.collect::<Result<_>>()?, has_variables })

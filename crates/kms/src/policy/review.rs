@@ -155,11 +155,8 @@ struct FixedCondition<'a> {
 impl<'a> FixedCondition<'a> {
     fn of(condition: &'a Condition) -> Option<Self> {
         let test = condition.test.as_ref()?;
-        Some(Self {
-            condition,
-            test,
-            patterns: test.values.iter().map(ValueTemplate::fixed).collect::<Option<_>>()?,
-        })
+        let patterns = test.values.iter().map(ValueTemplate::fixed).collect::<Option<_>>()?;
+        Some(Self { condition, test, patterns })
     }
 }
 

@@ -42,12 +42,8 @@ pub(super) fn encrypt(
     let (version, handle) = versions.newest;
     let [_, high, middle, low] = version.to_be_bytes();
     let head = [FORMAT, high, middle, low];
-    let reply = attempt.salted_encrypt(
-        handle,
-        gcm_aad(&aad, &aad, METADATA_BYTES, &head),
-        Plaintext::Given(&plaintext),
-        false,
-    )?;
+    let associated = gcm_aad(&aad, &aad, METADATA_BYTES, &head);
+    let reply = attempt.salted_encrypt(handle, associated, Plaintext::Given(&plaintext), false)?;
     let mut sealed = reply.ciphertext.iter().copied();
     let mut take = |bytes| sealed.by_ref().take(bytes).collect::<Vec<u8>>();
     let metadata = [&head[..], &take(SALT_BYTES)].concat();
@@ -88,10 +84,8 @@ pub(super) fn decrypt(
     if ![IV_BYTES, 16].contains(&iv.len()) {
         return Err(ApiError::invalid("The initializationVector must be 12 or 16 bytes long."));
     }
-    Ok(DocumentBuilder::default().blob(
-        "plaintext",
-        &Message { aad, metadata, iv, ciphertext, tag }.open(attempt, versions)?,
-    ))
+    let message = Message { aad, metadata, iv, ciphertext, tag };
+    Ok(DocumentBuilder::default().blob("plaintext", &message.open(attempt, versions)?))
 }
 
 impl Message {
@@ -114,15 +108,10 @@ impl Message {
             Some((head @ &[FORMAT, high, middle, low], salt))
                 if salt.len() == SALT_BYTES && iv.len() == IV_BYTES =>
             {
-                let handle = versions
-                    .handles
-                    .get(&u32::from_be_bytes([0, high, middle, low]))
-                    .ok_or_else(invalid_ciphertext)?;
-                attempt.salted_decrypt(
-                    *handle,
-                    gcm_aad(aad, aad, METADATA_BYTES, head),
-                    &[salt, iv, ciphertext, tag].concat(),
-                )
+                let version = u32::from_be_bytes([0, high, middle, low]);
+                let handle = versions.handles.get(&version).ok_or_else(invalid_ciphertext)?;
+                let associated = gcm_aad(aad, aad, METADATA_BYTES, head);
+                attempt.salted_decrypt(*handle, associated, &[salt, iv, ciphertext, tag].concat())
             }
             _ => Err(invalid_ciphertext()),
         }

@@ -96,11 +96,8 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
 
 impl XksProxy {
     pub(crate) fn new(authenticator: Authenticator, prefix: &str) -> Self {
-        Self {
-            authenticator,
-            path: [prefix, XKS_PATH].concat(),
-            handles: KeyHandleCache::default(),
-        }
+        let path = [prefix, XKS_PATH].concat();
+        Self { authenticator, path, handles: KeyHandleCache::default() }
     }
 
     /// Looks up the keys that any access key names.
@@ -154,12 +151,12 @@ fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
 }
 
 fn check_label(label: &str) -> Result<()> {
-    match is_word(label, 128, "._-") {
-        true => Ok(()),
-        false => {
-            Err(ApiError::invalid("The external key id must be 1 to 128 letters, digits and ._-"))
-        }
+    if !is_word(label, 128, "._-") {
+        return Err(ApiError::invalid(
+            "The external key id must be 1 to 128 letters, digits and ._-",
+        ));
     }
+    Ok(())
 }
 
 fn metadata(
@@ -218,9 +215,6 @@ fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
     };
     let message: String =
         error.message.chars().filter(|c| (' '..='~').contains(c)).take(511).collect();
-    (
-        name,
-        status,
-        DocumentBuilder::default().text("errorName", name).text("errorMessage", message).done(),
-    )
+    let body = DocumentBuilder::default().text("errorName", name).text("errorMessage", message);
+    (name, status, body.done())
 }
