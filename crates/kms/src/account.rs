@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::cluster::{Attempt, Cluster, RecordSource, RecordValue};
 use crate::credential::{self, AccessKey, ListenerKind, UserRights};
-use crate::error::{self, ApiError, Error};
+use crate::error::{self, ApiError, Error, bail};
 use crate::events::RequestEvent;
 use crate::key::Alias;
 use crate::request_context::{Caller, RequestContext};
@@ -204,7 +204,7 @@ fn check(
     settings: &AccessKey,
 ) -> error::Result<()> {
     if listener_kind == ListenerKind::Kms && !is_word(&settings.user, 64, "+=,.@_-") {
-        return Err(ApiError::invalid("the user name must be 1 to 64 letters, digits and +=,.@_-"));
+        bail!("the user name must be 1 to 64 letters, digits and +=,.@_-");
     }
     let mut labels = settings.keys.iter().chain(&settings.disabled);
     labels.try_for_each(|label| xks::check_key(attempt, label))

@@ -6,7 +6,7 @@ use strongroom_aws::encoding::uuid_text;
 use strongroom_aws::input::Input;
 use strongroom_files::from_hex;
 
-use crate::error::{ApiError, Result, invalid_ciphertext};
+use crate::error::{Result, bail, invalid_ciphertext};
 
 const FORMAT: u8 = 1;
 /// The external key store's limit on associated data. AWS names none for KMS.
@@ -21,10 +21,10 @@ pub(crate) fn context<'a>(input: Input<'a>, member: &str) -> Result<EncryptionCo
     if context.iter().map(|(key, value)| 4 + key.len() + value.len()).sum::<usize>()
         > CONTEXT_BYTES_MAX
     {
-        return Err(ApiError::invalid(format!(
+        bail!(
             "{member} is too large: the limit is {CONTEXT_BYTES_MAX} bytes, counting keys, values and 4 bytes per \
              pair."
-        )));
+        );
     }
     Ok(context)
 }

@@ -9,7 +9,7 @@ use strongroom_aws::throttle::RateLimiter;
 use strongroom_wire::message::{PutRecord, RecordContent};
 
 use crate::cluster::{Attempt, Plaintext, Record, RecordValue, held};
-use crate::error::{ErrorCode, Result, internal, refuse};
+use crate::error::{ErrorCode, Result, bail, internal};
 use crate::events::RequestEvent;
 use crate::lock;
 use crate::spec::{KeySpec, KeyUsage};
@@ -140,7 +140,7 @@ impl Authenticator {
             && !lock(&self.throttle).admits(&id, event.time_ms)
         {
             attempt.settle();
-            return refuse(ErrorCode::Throttling, "Rate exceeded");
+            bail!(ErrorCode::Throttling, "Rate exceeded");
         }
         record.ok_or_else(|| internal("the signature was accepted for an unknown access key"))
     }

@@ -55,6 +55,17 @@ pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T
     Err(ApiError::new(code, message))
 }
 
+/// Returns an error with a formatted message: `bail!(CODE, "…")`, or `bail!("…")` for an invalid request.
+macro_rules! bail {
+    ($message:literal $($arguments:tt)*) => {
+        return Err($crate::error::ApiError::invalid(format!($message $($arguments)*)))
+    };
+    ($code:expr, $($message:tt)+) => {
+        return Err($crate::error::ApiError::new($code, format!($($message)+)))
+    };
+}
+pub(crate) use bail;
+
 /// A fault of the gateway or the cluster.
 pub(crate) fn internal(cause: impl Display) -> ApiError {
     ApiError::new(INTERNAL, cause.to_string())

@@ -5,7 +5,7 @@ use strongroom_aws::json;
 use strongroom_aws::sigv4::Request;
 
 use crate::credential::UserRights;
-use crate::error::{ApiError, ErrorCode, Result, refuse};
+use crate::error::{ApiError, ErrorCode, Result, bail, refuse};
 use crate::events::RequestEvent;
 use crate::operations;
 use crate::request_context::{Caller, RequestContext};
@@ -17,9 +17,9 @@ pub(crate) const KMS: HttpProtocol =
 fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
     let target = request.text("x-amz-target").filter(|_| request.method == "POST");
     let Some(name) = target.and_then(|target| target.strip_prefix("TrentService.")) else {
-        return refuse(
+        bail!(
             ErrorCode::UnknownOperation,
-            "This is a KMS endpoint: it takes POST with X-Amz-Target TrentService.*",
+            "This is a KMS endpoint: it takes POST with X-Amz-Target TrentService.*"
         );
     };
     let operation = operations::find(name)?;

@@ -15,7 +15,9 @@ use strongroom_wire::message::HeldKey;
 use crate::account::Account;
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordValue};
-use crate::error::{ApiError, DISABLED, INVALID_STATE, KEY_UNAVAILABLE, Result, internal, refuse};
+use crate::error::{
+    ApiError, DISABLED, INTERNAL, INVALID_STATE, KEY_UNAVAILABLE, Result, bail, refuse,
+};
 use crate::policy::Policy;
 use crate::spec::{KeySpec, KeyUsage};
 
@@ -132,10 +134,11 @@ impl Key {
         let (Some(id), Some(spec), Some(usage)) =
             (KeyId::parse(record.id()), KeySpec::named(&value.spec), KeyUsage::named(&value.usage))
         else {
-            return Err(internal(format!(
+            bail!(
+                INTERNAL,
                 "{} was created by a newer gateway: upgrade this gateway.",
                 record.name
-            )));
+            );
         };
         let arn = account.arn(&record.name);
         Ok(Self { arn, record, id, spec, usage, request_alias: None, now_ms })

@@ -30,7 +30,7 @@ use crate::cluster::RecordSource;
 use crate::credential::UserRights;
 use crate::error::{
     self, ApiError, DEPENDENCY_TIMEOUT, Error, ErrorCode, INTERNAL, INVALID_CIPHERTEXT, Result,
-    refuse,
+    bail,
 };
 use crate::events::RequestEvent;
 use crate::key::{ALIASES, Alias};
@@ -179,12 +179,10 @@ fn answer(gateway: &Gateway, key: &str, path: &str, body: &[u8]) -> Result<Vec<u
                 AuthorizedCipher::for_ciphertext(ctx, &request.data)?.decrypt(&request.data)?;
             Ok(Payload { data, id: String::new() })
         }),
-        _ => {
-            return refuse(
-                ErrorCode::UnknownOperation,
-                "This is a KMS v2 plugin: set apiVersion v2 for the provider.",
-            );
-        }
+        _ => bail!(
+            ErrorCode::UnknownOperation,
+            "This is a KMS v2 plugin: set apiVersion v2 for the provider."
+        ),
     };
     let recorded = result
         .as_ref()
@@ -208,9 +206,7 @@ fn encrypt(
 ) -> Result<Payload> {
     run(gateway, "Encrypt", Some(key), event, |ctx| {
         if !(1..=PLAINTEXT_BYTES_MAX).contains(&plaintext.len()) {
-            return Err(ApiError::invalid(format!(
-                "The plaintext must be 1 to {PLAINTEXT_BYTES_MAX} bytes long."
-            )));
+            bail!("The plaintext must be 1 to {PLAINTEXT_BYTES_MAX} bytes long.");
         }
         let cipher = AuthorizedCipher::for_encryption(ctx)?;
         let alias =

@@ -7,7 +7,7 @@ use crate::account::Account;
 use crate::ciphertext::{EncryptionContext, KeyId};
 use crate::cluster::{Attempt, RecordFilter};
 use crate::credential::UserRights;
-use crate::error::{ApiError, DRY_RUN, ErrorCode, INVALID_ARN, INVALID_KEY_USAGE, Result, refuse};
+use crate::error::{ApiError, DRY_RUN, ErrorCode, INVALID_ARN, INVALID_KEY_USAGE, Result, bail};
 use crate::events::RequestEvent;
 use crate::grant::Grant;
 use crate::key::{ALIASES, Alias, KEYS, Key};
@@ -84,9 +84,9 @@ impl<'a> RequestContext<'a> {
         let name = self.input.must_text(member)?;
         if name.starts_with(ALIASES) || name.contains(":alias/") {
             let code = if member == "KeyId" { INVALID_ARN } else { ErrorCode::InvalidRequest };
-            return refuse(
+            bail!(
                 code,
-                "Key Aliases are not supported for this operation. DescribeKey gives an alias's key id.",
+                "Key Aliases are not supported for this operation. DescribeKey gives an alias's key id."
             );
         }
         self.named(member)
@@ -237,10 +237,7 @@ impl<'a> RequestContext<'a> {
         key.check_state(&[])?;
         if key.usage != usage {
             let (arn, usage, action) = (&key.arn, key.usage.name(), self.action);
-            return refuse(
-                INVALID_KEY_USAGE,
-                format!("{arn} key usage is {usage} which is not valid for {action}."),
-            );
+            bail!(INVALID_KEY_USAGE, "{arn} key usage is {usage} which is not valid for {action}.");
         }
         key.spec.algorithms(usage).find(|algorithm| algorithm.name == name).ok_or_else(|| {
             ApiError::new(
@@ -253,10 +250,7 @@ impl<'a> RequestContext<'a> {
     /// Ends a call that would succeed, if it is a dry run.
     pub(crate) fn stop_dry_run(&self) -> Result<()> {
         if self.input.truth("DryRun")? == Some(true) {
-            return refuse(
-                DRY_RUN,
-                "The request would have succeeded, but the DryRun option is set.",
-            );
+            bail!(DRY_RUN, "The request would have succeeded, but the DryRun option is set.");
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::nothing;
 use super::page::PageRequest;
 use crate::account::is_word;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
-use crate::error::{ALREADY_EXISTS, ApiError, ErrorCode, INVALID_ALIAS_NAME, Result, refuse};
+use crate::error::{ALREADY_EXISTS, ErrorCode, INVALID_ALIAS_NAME, Result, bail};
 use crate::key::{ALIASES, Alias, KEYS, Key};
 use crate::request_context::RequestContext;
 
@@ -17,14 +17,11 @@ const PER_KEY_MAX: usize = 50;
 pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let name = name(ctx)?;
     if name.starts_with("alias/aws/") {
-        return refuse(INVALID_ALIAS_NAME, "Aliases that begin with alias/aws/ are reserved.");
+        bail!(INVALID_ALIAS_NAME, "Aliases that begin with alias/aws/ are reserved.");
     }
     let key = target(ctx, name)?;
     if ctx.attempt.get::<Alias>(name)?.is_some() {
-        return refuse(
-            ALREADY_EXISTS,
-            format!("An alias with the name {} already exists", ctx.account.arn(name)),
-        );
+        bail!(ALREADY_EXISTS, "An alias with the name {} already exists", ctx.account.arn(name));
     }
     let alias = Alias { created_ms: ctx.now_ms(), updated_ms: ctx.now_ms() };
     ctx.attempt.put(alias.put(name, key.record.child())).map(nothing)
@@ -35,9 +32,7 @@ pub(super) fn update(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let new = target(ctx, &alias.name)?;
     let kind = |key: &Key| (key.usage, key.spec.secret_bytes().is_some());
     if kind(&old) != kind(&new) {
-        return Err(ApiError::invalid(
-            "An alias can move only to a key of the same type and usage.",
-        ));
+        bail!("An alias can move only to a key of the same type and usage.");
     }
     let moved = Alias { updated_ms: ctx.now_ms(), ..alias.value };
     ctx.attempt.put(moved.put(&alias.name, new.record.child())).map(nothing)
@@ -87,9 +82,9 @@ fn target(ctx: &RequestContext<'_>, name: &str) -> Result<Key> {
     let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
     let others = ctx.attempt.list::<Alias>(listing, PER_KEY_MAX, |other| other.name != name)?;
     if others.len() == PER_KEY_MAX {
-        return refuse(
+        bail!(
             ErrorCode::ResourceLimitExceeded,
-            format!("The key is at its limit of {PER_KEY_MAX} aliases."),
+            "The key is at its limit of {PER_KEY_MAX} aliases."
         );
     }
     Ok(key)

@@ -12,8 +12,8 @@ use super::keys::spec_name;
 use crate::ciphertext::{CiphertextHeader, EncryptionContext, context};
 use crate::cluster::{Plaintext, TemplateBuilder};
 use crate::error::{
-    ApiError, ErrorCode, INCORRECT_KEY, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, Result,
-    invalid_ciphertext, refuse,
+    ApiError, ErrorCode, INCORRECT_KEY, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, Result, bail,
+    invalid_ciphertext,
 };
 use crate::key::{Key, PUBLIC};
 use crate::request_context::RequestContext;
@@ -75,7 +75,7 @@ pub(super) fn data_key(ctx: &RequestContext<'_>, reveal: bool) -> Result<Documen
         (Some("AES_128"), None) => 16,
         (Some(_), None) => 32,
         (None, Some(bytes)) => bytes,
-        _ => return Err(ApiError::invalid("Please specify either number of bytes or key spec.")),
+        _ => bail!("Please specify either number of bytes or key spec."),
     };
     let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::Random(bytes), reveal)?;
@@ -91,7 +91,7 @@ pub(super) fn data_key_pair(ctx: &RequestContext<'_>, reveal: bool) -> Result<Do
     let name = spec_name(ctx.input, "KeyPairSpec")?.ok_or_else(|| missing("KeyPairSpec"))?;
     let Some(spec @ (KeySpec::Rsa(_) | KeySpec::Ec(_) | KeySpec::Ed25519)) = KeySpec::named(name)
     else {
-        return Err(ApiError::invalid("KeyPairSpec must name an RSA or ECC key."));
+        bail!("KeyPairSpec must name an RSA or ECC key.");
     };
     let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::PrivateKey(spec.generate_pair("", &[])), reveal)?;
@@ -122,9 +122,7 @@ pub(super) fn shared_secret(ctx: &RequestContext<'_>) -> Result<DocumentBuilder>
         .filter(|peer| KeySpec::of(peer) == Some(key.spec));
     let (KeySpec::Ec(curve), Some(public_data)) = (key.spec, peer.and_then(|peer| peer.ec_point()))
     else {
-        return Err(ApiError::invalid(
-            "PublicKey must be a DER SubjectPublicKeyInfo on the curve of the KMS key.",
-        ));
+        bail!("PublicKey must be a DER SubjectPublicKeyInfo on the curve of the KMS key.");
     };
     let parameter =
         Parameter::Ecdh(EcdhParameter { kdf: CKD_NULL, shared_data: Vec::new(), public_data });
@@ -201,9 +199,7 @@ impl<'a> AuthorizedCipher<'a> {
         let context = context(ctx.input, context_member)?;
         let algorithm = ctx.allow_use(&key, KeyUsage::Encrypt, algorithm_member, Some(&context))?;
         if key.spec != KeySpec::Aes && !context.is_empty() {
-            return Err(ApiError::invalid(
-                "An encryption context is not supported with asymmetric keys.",
-            ));
+            bail!("An encryption context is not supported with asymmetric keys.");
         }
         Ok(Self { ctx: *ctx, key, context, algorithm })
     }
@@ -217,10 +213,10 @@ impl<'a> AuthorizedCipher<'a> {
         // RFC 8017, 7.1.1.
         let bytes_max = u64::from(bits) / 8 - 2 * hash.bytes - 2;
         if plaintext.len() as u64 > bytes_max {
-            return Err(ApiError::invalid(format!(
+            bail!(
                 "Algorithm {} and key spec RSA_{bits} cannot encrypt data larger than {bytes_max} bytes.",
                 self.algorithm.name
-            )));
+            );
         }
         self.ctx.attempt.encrypt(self.key.handle(PUBLIC)?, self.algorithm.mechanism(), plaintext)
     }
@@ -234,9 +230,9 @@ impl<'a> AuthorizedCipher<'a> {
         }
         let (header, sealed) = CiphertextHeader::split(ciphertext)?;
         if header.key != key.id {
-            return refuse(
+            bail!(
                 INCORRECT_KEY,
-                "The key ID in the request does not identify a CMK that can perform this operation.",
+                "The key ID in the request does not identify a CMK that can perform this operation."
             );
         }
         let material = key
@@ -250,10 +246,7 @@ impl<'a> AuthorizedCipher<'a> {
     /// Encrypts under a symmetric key. The reply's ciphertext is the whole `CiphertextBlob`.
     fn seal(&self, plaintext: Plaintext<'_>, reveal: bool) -> Result<SaltedReply> {
         if self.key.spec != KeySpec::Aes {
-            return refuse(
-                INVALID_KEY_USAGE,
-                "You cannot generate a data key with an asymmetric key.",
-            );
+            bail!(INVALID_KEY_USAGE, "You cannot generate a data key with an asymmetric key.");
         }
         let header = CiphertextHeader { key: self.key.id, material: self.key.current() };
         let (handle, aad) =

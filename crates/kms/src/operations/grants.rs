@@ -9,7 +9,7 @@ use super::nothing;
 use super::page::PageRequest;
 use crate::account::is_word;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
-use crate::error::{ApiError, ErrorCode, INVALID_ARN, INVALID_GRANT_ID, Result, refuse};
+use crate::error::{ApiError, ErrorCode, INVALID_ARN, INVALID_GRANT_ID, Result, bail, refuse};
 use crate::grant::{self, ContextPairs, GRANTS, Grant};
 use crate::key::Key;
 use crate::policy::KnownPrincipals;
@@ -29,19 +29,15 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         grant.operations.iter().find(|operation| !can_be_granted(&key, operation))
     {
         let operation = strongroom_aws::error::shown(operation);
-        return Err(ApiError::invalid(format!(
-            "{operation} is not a valid grant operation for this kind of key."
-        )));
+        bail!("{operation} is not a valid grant operation for this kind of key.");
     }
     if key.spec != KeySpec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
-        return Err(ApiError::invalid(
-            "Encryption context constraints need a symmetric encryption key.",
-        ));
+        bail!("Encryption context constraints need a symmetric encryption key.");
     }
     let principals = KnownPrincipals::read(ctx.attempt, ctx.account)?;
     let mut named = [&grant.grantee, &grant.retiring].into_iter().filter(|arn| !arn.is_empty());
     if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
-        return refuse(INVALID_ARN, format!("The grant is invalid: {fault}."));
+        bail!(INVALID_ARN, "The grant is invalid: {fault}.");
     }
     let name = grant.record_name(key.id)?;
     let is_new = ctx.attempt.get::<Grant>(&name)?.is_none();
@@ -49,9 +45,9 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         && ctx.attempt.all::<Grant>(&Grant::prefix(key.id, &grant.grantee))?.len()
             >= PER_GRANTEE_MAX
     {
-        return refuse(
+        bail!(
             ErrorCode::ResourceLimitExceeded,
-            format!("The grantee is at its limit of {PER_GRANTEE_MAX} grants for this key."),
+            "The grantee is at its limit of {PER_GRANTEE_MAX} grants for this key."
         );
     }
     ctx.stop_dry_run()?;
@@ -141,10 +137,7 @@ fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
     let constraints = input.structure("Constraints")?;
     // An ignored constraint would allow more than the caller meant.
     if constraints.is_some_and(|given| given.names().any(|name| !CONSTRAINTS.contains(&name))) {
-        return Err(ApiError::invalid(format!(
-            "Unknown grant constraint: expected {}.",
-            CONSTRAINTS.join(" and ")
-        )));
+        bail!("Unknown grant constraint: expected {}.", CONSTRAINTS.join(" and "));
     }
     let [equals, subset] =
         CONSTRAINTS.map(|name| constraints.map_or(Ok(None), |given| pairs(given, name)));
@@ -167,9 +160,7 @@ fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<ContextPairs>> {
     if given.len() > 8
         || given.iter().any(|(key, value)| key.chars().count().max(value.chars().count()) > 384)
     {
-        return Err(ApiError::invalid(format!(
-            "{name} may have at most 8 pairs of up to 384 characters."
-        )));
+        bail!("{name} may have at most 8 pairs of up to 384 characters.");
     }
     Ok(Some(ContextPairs {
         pairs: given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
@@ -208,7 +199,7 @@ fn existing(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<
 
 fn checked_id(id: &str) -> Result<&str> {
     if !grant::is_id(id) {
-        return refuse(INVALID_GRANT_ID, "The grant id must be 64 hexadecimal digits.");
+        bail!(INVALID_GRANT_ID, "The grant id must be 64 hexadecimal digits.");
     }
     Ok(id)
 }

@@ -15,7 +15,7 @@ use crate::DAY_MS;
 use crate::cluster::{RecordValue, held};
 use crate::error::{
     ApiError, EXPIRED_IMPORT_TOKEN, INCORRECT_MATERIAL, INVALID_IMPORT_TOKEN, INVALID_STATE,
-    Result, UNSUPPORTED, refuse,
+    Result, UNSUPPORTED, bail, refuse,
 };
 use crate::key::{ImportedMaterial, Key, KeyState, PUBLIC};
 use crate::policy::WRAPPING_ALGORITHM;
@@ -55,9 +55,7 @@ pub(super) fn parameters(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             (KeySpec::Rsa(_), _) | (KeySpec::Ec(Curve::P521), KeySpec::Rsa(2048))
         )
     {
-        return Err(ApiError::invalid(
-            "This key spec is too long for RSAES_OAEP: use RSA_AES_KEY_WRAP_SHA_256.",
-        ));
+        bail!("This key spec is too long for RSAES_OAEP: use RSA_AES_KEY_WRAP_SHA_256.");
     }
     let (private, _) =
         ctx.attempt.make(wrapping.generate(&format!("{}:import", key.label()), &[CKA_UNWRAP]))?;
@@ -135,10 +133,7 @@ pub(super) fn with_expiry(members: DocumentBuilder, material: Option<&HeldKey>) 
 fn external(ctx: &RequestContext<'_>) -> Result<Key> {
     let key = ctx.managed()?;
     if !key.value().external {
-        return refuse(
-            UNSUPPORTED,
-            format!("{} origin is AWS_KMS which is not valid for this operation.", key.arn),
-        );
+        bail!(UNSUPPORTED, "{} origin is AWS_KMS which is not valid for this operation.", key.arn);
     }
     Ok(key)
 }
@@ -171,9 +166,9 @@ fn unwrap(ctx: &RequestContext<'_>, key: &Key) -> Result<u64> {
     let end =
         token.strip_prefix(&key.id.0).and_then(|rest| rest.first_chunk()).ok_or_else(invalid)?;
     if u64::from_be_bytes(*end) <= ctx.now_ms() {
-        return refuse(
+        bail!(
             EXPIRED_IMPORT_TOKEN,
-            "The import token has expired: call GetParametersForImport again.",
+            "The import token has expired: call GetParametersForImport again."
         );
     }
     let parameters =

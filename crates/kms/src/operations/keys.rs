@@ -12,7 +12,7 @@ use super::page::PageRequest;
 use super::{import, nothing, policies, rotation, tags, time, unsupported};
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordFilter, held};
-use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, refuse};
+use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, bail};
 use crate::key::{KEYS, Key, KeyState, KeyValue, PUBLIC};
 use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage, ORIGINS, SPECS, SYMMETRIC_DEFAULT, UNSUPPORTED_SPECS};
@@ -41,7 +41,7 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     };
     let name = format!("{KEYS}{id}");
     if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
-        return refuse(ALREADY_EXISTS, format!("A key with the id {id} already exists."));
+        bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
     }
     let content = RecordContent::default();
     let record =
@@ -49,9 +49,7 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     let key = Key::new(Arc::new(record), ctx.account, ctx.now_ms())?;
     if key.spec.algorithms(key.usage).next().is_none() {
         let KeyValue { spec, usage, .. } = key.value();
-        return Err(ApiError::invalid(format!(
-            "KeyUsage {usage} is not compatible with KeySpec {spec}."
-        )));
+        bail!("KeyUsage {usage} is not compatible with KeySpec {spec}.");
     }
     policies::check(ctx, &key, &key.value().policy)?;
     let (mut add, mut public_key) = (Vec::new(), Vec::new());
@@ -81,9 +79,7 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
         Some(_) => return unsupported("custom key stores: every key is in your HSMs already"),
     };
     let spec = match (spec_name(input, "KeySpec")?, spec_name(input, "CustomerMasterKeySpec")?) {
-        (Some(_), Some(_)) => {
-            return Err(ApiError::invalid("Specify KeySpec or CustomerMasterKeySpec, not both."));
-        }
+        (Some(_), Some(_)) => bail!("Specify KeySpec or CustomerMasterKeySpec, not both."),
         (new, old) => new.or(old).unwrap_or(SYMMETRIC_DEFAULT),
     };
     let usage = input.one_of("KeyUsage", &KeyUsage::ALL.map(KeyUsage::name))?;
@@ -125,7 +121,7 @@ pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ctx.authorise(&key, None)?;
     key.check_state(&[])?;
     if key.spec.secret_bytes().is_some() {
-        return refuse(UNSUPPORTED, format!("{} is symmetric, so it has no public key.", key.arn));
+        bail!(UNSUPPORTED, "{} is symmetric, so it has no public key.", key.arn);
     }
     Ok(with_kind(key.output().blob("PublicKey", &key.value().public_key), &key))
 }
@@ -158,7 +154,7 @@ pub(super) fn set_disabled(ctx: &RequestContext<'_>, disabled: bool) -> Result<D
 pub(super) fn schedule_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let days = ctx.input.natural("PendingWindowInDays")?.unwrap_or(30);
     if !(7..=30).contains(&days) {
-        return Err(ApiError::invalid("PendingWindowInDays must be between 7 and 30."));
+        bail!("PendingWindowInDays must be between 7 and 30.");
     }
     let key = ctx.with_parameter(policy::PENDING_WINDOW, &days.to_string()).managed()?;
     key.check_not_pending_deletion()?;
@@ -174,7 +170,7 @@ pub(super) fn schedule_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuil
 pub(super) fn cancel_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
     if key.state() != KeyState::PendingDeletion {
-        return refuse(INVALID_STATE, format!("{} is not pending deletion.", key.arn));
+        bail!(INVALID_STATE, "{} is not pending deletion.", key.arn);
     }
     ctx.attempt.put(switched(&key, true, 0))?;
     Ok(key.output())

@@ -3,7 +3,7 @@
 use strongroom_aws::document::{Document, DocumentBuilder};
 
 use super::nothing;
-use crate::error::{ApiError, ErrorCode, MALFORMED_POLICY, Result, refuse};
+use crate::error::{ApiError, ErrorCode, MALFORMED_POLICY, Result, bail};
 use crate::key::Key;
 use crate::policy::{self, Decision, KnownPrincipals, Policy};
 use crate::request_context::RequestContext;
@@ -36,10 +36,7 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 /// Checks that a policy is sound, and that its caller could replace it again.
 pub(super) fn check(ctx: &RequestContext<'_>, key: &Key, text: &str) -> Result<()> {
     if text.len() > BYTES_MAX {
-        return refuse(
-            ErrorCode::ResourceLimitExceeded,
-            format!("The key policy is longer than {BYTES_MAX} bytes."),
-        );
+        bail!(ErrorCode::ResourceLimitExceeded, "The key policy is longer than {BYTES_MAX} bytes.");
     }
     let policy = Policy::parse(text)?;
     // The default policy names no user, which saves a read.
@@ -54,9 +51,9 @@ pub(super) fn check(ctx: &RequestContext<'_>, key: &Key, text: &str) -> Result<(
     if decision != Decision::Allow
         && ctx.input.truth("BypassPolicyLockoutSafetyCheck")? != Some(true)
     {
-        return refuse(
+        bail!(
             MALFORMED_POLICY,
-            "The new key policy will not allow you to update the key policy in the future.",
+            "The new key policy will not allow you to update the key policy in the future."
         );
     }
     Ok(())

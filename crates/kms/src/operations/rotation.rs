@@ -7,7 +7,7 @@ use super::page::PageRequest;
 use super::{import, nothing, time};
 use crate::DAY_MS;
 use crate::cluster::held;
-use crate::error::{ApiError, CONFLICT, ErrorCode, INVALID_STATE, Result, UNSUPPORTED, refuse};
+use crate::error::{CONFLICT, ErrorCode, INVALID_STATE, Result, UNSUPPORTED, bail};
 use crate::key::{Key, KeyState, KeyValue};
 use crate::request_context::RequestContext;
 use crate::spec::KeySpec;
@@ -35,7 +35,7 @@ pub(super) fn status(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 pub(super) fn enable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let days = ctx.input.natural("RotationPeriodInDays")?.unwrap_or(365);
     if !(90..=2560).contains(&days) {
-        return Err(ApiError::invalid("RotationPeriodInDays must be between 90 and 2560."));
+        bail!("RotationPeriodInDays must be between 90 and 2560.");
     }
     schedule(ctx, days)
 }
@@ -47,10 +47,7 @@ pub(super) fn disable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 fn schedule(ctx: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
     let key = symmetric(ctx)?;
     if key.value().external {
-        return refuse(
-            UNSUPPORTED,
-            format!("{} origin is EXTERNAL which is not valid for this operation.", key.arn),
-        );
+        bail!(UNSUPPORTED, "{} origin is EXTERNAL which is not valid for this operation.", key.arn);
     }
     key.check_state(&[])?;
     let put = key.record.changed(|value, content| {
@@ -73,13 +70,13 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     if key.record.keys.iter().filter(|it| (2..next).contains(&it.number) && !it.scheduled).count()
         >= ON_DEMAND_MAX
     {
-        return refuse(
+        bail!(
             ErrorCode::ResourceLimitExceeded,
-            format!("The key is at its limit of {ON_DEMAND_MAX} on-demand rotations."),
+            "The key is at its limit of {ON_DEMAND_MAX} on-demand rotations."
         );
     }
     if (1..ctx.now_ms() + CONFLICT_MS).contains(&key.record.content.rotate_at_ms) {
-        return refuse(CONFLICT, "An automatic rotation of this key is due within 20 minutes.");
+        bail!(CONFLICT, "An automatic rotation of this key is due within 20 minutes.");
     }
     let put = if !key.value().external {
         let (material, _) = ctx.attempt.make(key.spec.generate(&key.label(), key.usage.uses()))?;
@@ -91,9 +88,9 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             }
         })
     } else {
-        return refuse(
+        bail!(
             INVALID_STATE,
-            "No key material is pending rotation: import one as NEW_KEY_MATERIAL first.",
+            "No key material is pending rotation: import one as NEW_KEY_MATERIAL first."
         );
     };
     ctx.attempt.put(put)?;
@@ -134,9 +131,10 @@ fn entry(key: &Key, number: u32) -> DocumentBuilder {
 fn symmetric(ctx: &RequestContext<'_>) -> Result<Key> {
     let key = ctx.managed()?;
     if key.spec != KeySpec::Aes {
-        return refuse(
+        bail!(
             UNSUPPORTED,
-            format!("{} is not a symmetric encryption key, so it can't be rotated.", key.arn),
+            "{} is not a symmetric encryption key, so it can't be rotated.",
+            key.arn
         );
     }
     Ok(key)

@@ -6,7 +6,7 @@ use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
 use strongroom_wire::message::{Mechanism, Verify};
 
-use crate::error::{ApiError, ErrorCode, INVALID_MAC, INVALID_SIGNATURE, Result, internal};
+use crate::error::{ApiError, ErrorCode, INVALID_MAC, INVALID_SIGNATURE, Result, bail, internal};
 use crate::key::{Key, PUBLIC};
 use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage, ParameterForm, plain};
@@ -60,9 +60,7 @@ impl SigningRequest {
             }
             _ => {
                 let (name, bytes) = (algorithm.name, data.len());
-                return Err(ApiError::invalid(format!(
-                    "{name} does not take MessageType {kind} with {bytes} bytes."
-                )));
+                bail!("{name} does not take MessageType {kind} with {bytes} bytes.");
             }
         };
         let output = key.output().text(usage.member(), algorithm.name);

@@ -7,7 +7,7 @@ use strongroom_aws::input::{Input, TAGS_MAX, missing};
 
 use super::nothing;
 use super::page::PageRequest;
-use crate::error::{ErrorCode, Result, refuse};
+use crate::error::{ErrorCode, Result, bail};
 use crate::request_context::RequestContext;
 
 type Tags = BTreeMap<String, String>;
@@ -41,10 +41,7 @@ pub(super) fn added(input: Input<'_>, mut tags: Tags) -> Result<Tags> {
     let given = Input::tags_of(given, ["TagKey", "TagValue"])?;
     tags.extend(given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
     if tags.len() > TAGS_MAX {
-        return refuse(
-            ErrorCode::ResourceLimitExceeded,
-            format!("A key may have at most {TAGS_MAX} tags."),
-        );
+        bail!(ErrorCode::ResourceLimitExceeded, "A key may have at most {TAGS_MAX} tags.");
     }
     Ok(tags)
 }

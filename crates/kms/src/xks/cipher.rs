@@ -9,9 +9,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::keys::KeyVersions;
 use crate::cluster::{Attempt, Plaintext};
-use crate::error::{
-    ApiError, INVALID_CIPHERTEXT, Result, UNSUPPORTED, internal, invalid_ciphertext, refuse,
-};
+use crate::error::{INVALID_CIPHERTEXT, Result, UNSUPPORTED, bail, internal, invalid_ciphertext};
 
 /// The metadata is this byte, the key's version in three bytes, and the salt.
 const FORMAT: u8 = 1;
@@ -82,7 +80,7 @@ pub(super) fn decrypt(
     let iv = input.must_blob("initializationVector", IV_BYTES..=16)?;
     let tag = input.must_blob("authenticationTag", TAG_BYTES..=TAG_BYTES)?;
     if ![IV_BYTES, 16].contains(&iv.len()) {
-        return Err(ApiError::invalid("The initializationVector must be 12 or 16 bytes long."));
+        bail!("The initializationVector must be 12 or 16 bytes long.");
     }
     let message = Message { aad, metadata, iv, ciphertext, tag };
     Ok(DocumentBuilder::default().blob("plaintext", &message.open(attempt, versions)?))
@@ -156,9 +154,9 @@ fn aad_and(input: Input<'_>, member: &str) -> Result<(Vec<u8>, Vec<u8>)> {
     let aad = input.blob("additionalAuthenticatedData", 0..=usize::MAX)?.unwrap_or_default();
     let data = input.must_blob(member, 0..=usize::MAX)?;
     if aad.len().max(data.len()) > DATA_BYTES_MAX {
-        return refuse(
+        bail!(
             UNSUPPORTED,
-            format!("The {member} and the AAD may have at most {DATA_BYTES_MAX} bytes each."),
+            "The {member} and the AAD may have at most {DATA_BYTES_MAX} bytes each."
         );
     }
     Ok((aad, data))

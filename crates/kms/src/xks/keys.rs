@@ -12,7 +12,7 @@ use strongroom_wire::message::Known;
 use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
 
 use crate::cluster::{Attempt, TemplateBuilder};
-use crate::error::{ApiError, DEPENDENCY_TIMEOUT, Result, internal};
+use crate::error::{ApiError, DEPENDENCY_TIMEOUT, INTERNAL, Result, bail};
 
 /// The versions that `cloudhsm-cli key rotate` has made of one key.
 pub(super) struct KeyVersions {
@@ -75,9 +75,7 @@ fn find(attempt: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
                 _ => 1,
             };
             if attempt.owns(handle)? && handles.insert(number, handle).is_some() {
-                return Err(internal(format!(
-                    "Several keys have the label {label}: rename all but one."
-                )));
+                bail!(INTERNAL, "Several keys have the label {label}: rename all but one.");
             }
         }
     }

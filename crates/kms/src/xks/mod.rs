@@ -16,7 +16,7 @@ use crate::cluster::{Attempt, RecordSource};
 use crate::credential::{AccessKey, Authenticator, ListenerKind};
 use crate::error::{
     ApiError, DEPENDENCY_TIMEOUT, ErrorCode, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, INVALID_STATE,
-    KEY_UNAVAILABLE, Result, UNSUPPORTED, internal, refuse,
+    KEY_UNAVAILABLE, Result, UNSUPPORTED, bail, internal, refuse,
 };
 use crate::events::RequestEvent;
 use crate::frontend::decode;
@@ -60,12 +60,10 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         ["", "keys", label, "metadata"] => ("GetKeyMetadata", Some((label, XksAction::Metadata))),
         ["", "keys", label, "encrypt"] => ("Encrypt", Some((label, XksAction::Encrypt))),
         ["", "keys", label, "decrypt"] => ("Decrypt", Some((label, XksAction::Decrypt))),
-        _ => {
-            return refuse(INVALID_PATH, "Unknown path: check the key store's XksProxyUriPath.");
-        }
+        _ => bail!(INVALID_PATH, "Unknown path: check the key store's XksProxyUriPath."),
     };
     if request.method != "POST" {
-        return refuse(WRONG_METHOD, "The proxy takes only POST.");
+        bail!(WRONG_METHOD, "The proxy takes only POST.");
     }
     event.input = decode(request.body)?;
     // The calling KMS signs with its own region, whichever that is.
@@ -136,10 +134,7 @@ fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
     if !access.principals.is_empty()
         && !access.principals.iter().any(|pattern| matches_arn(pattern, principal))
     {
-        return refuse(
-            ErrorCode::AccessDenied,
-            "The key's owner has not allowed this AWS principal.",
-        );
+        bail!(ErrorCode::AccessDenied, "The key's owner has not allowed this AWS principal.");
     }
     match [&access.disabled, &access.keys].map(|labels| labels.iter().any(|named| named == label)) {
         // The same answer whether or not the HSMs have such a key.
@@ -152,9 +147,7 @@ fn authorise(access: &AccessKey, principal: &str, label: &str) -> Result<bool> {
 
 fn check_label(label: &str) -> Result<()> {
     if !is_word(label, 128, "._-") {
-        return Err(ApiError::invalid(
-            "The external key id must be 1 to 128 letters, digits and ._-",
-        ));
+        bail!("The external key id must be 1 to 128 letters, digits and ._-");
     }
     Ok(())
 }
