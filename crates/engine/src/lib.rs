@@ -38,6 +38,8 @@ mod mechanisms;
 mod options;
 mod sessions;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use audit::reading::AuditLogStatus;
 pub use audit::uses::UseLog;
 pub use cluster::host::{EngineEnvironment, LocalCounters, LocalFailures, RaftStatus};
@@ -47,3 +49,15 @@ pub use engine::{Engine, HsmIdentity};
 pub use masking::backup_check::MaskedObjectChecker;
 pub use masking::secrets::{EngineSecrets, EpochSecrets};
 pub use options::{Clock, Options, PasswordCost};
+
+/// Locks `mutex`, even if a thread panicked while it held it.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// `N` random bytes.
+fn random<const N: usize>() -> Result<[u8; N], strongroom_crypto::Error> {
+    let mut bytes = [0; N];
+    strongroom_crypto::random(&mut bytes)?;
+    Ok(bytes)
+}

@@ -23,9 +23,7 @@ const QUEUED_PAGES_MAX: usize = 128;
 impl Connection {
     /// It locks the state for one page at a time, so changes go on meanwhile.
     pub(crate) fn record_inventory(&mut self, with_keys: bool) -> Result<(), Error> {
-        let mut id = [0; 4];
-        strongroom_crypto::random(&mut id)?;
-        let id = u32::from_le_bytes(id);
+        let id = u32::from_le_bytes(crate::random()?);
         let (seal, fips_mode) =
             (self.engine.host.seal().to_owned(), self.engine.identity.fips_mode);
         let cluster = ClusterInventory { seal, fips_mode, ..self.read_state(cluster) };

@@ -6,12 +6,14 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use strongroom_audit::records::ChangeRecord;
 use strongroom_audit::uses::COUNTS_VERSION;
 pub(crate) use strongroom_audit::uses::KeyUse;
 pub use strongroom_audit::uses::{BLOCK_VERSION, KeyOperation, RECORD_BYTES};
+
+use crate::lock;
 
 /// A connection's buffer is handed on when it holds more than this, in bytes.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -132,7 +134,7 @@ impl UseBuffer {
     pub(crate) fn record(&self, record: &KeyUse, all: &UseBuffers) {
         all.take_one();
         let full = {
-            let mut pending = self.lock();
+            let mut pending = lock(&self.0);
             let full = if all.counted.load(Ordering::Relaxed) {
                 pending.count(record)
             } else {
@@ -146,11 +148,7 @@ impl UseBuffer {
     }
 
     fn take(&self) -> PendingUses {
-        std::mem::take(&mut *self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingUses> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut *lock(&self.0))
     }
 }
 
@@ -205,7 +203,7 @@ impl UseBuffers {
     /// A buffer for a new connection.
     pub(crate) fn open(&self) -> Arc<UseBuffer> {
         let buffer = Arc::new(UseBuffer::default());
-        let mut buffers = self.buffers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buffers = lock(&self.buffers);
         buffers.push(Arc::downgrade(&buffer));
         buffer
     }
@@ -218,7 +216,7 @@ impl UseBuffers {
     /// Flushes all connections' records, as one block of each form.
     pub(crate) fn drain(&self) {
         let open: Vec<Arc<UseBuffer>> = {
-            let mut buffers = self.buffers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut buffers = lock(&self.buffers);
             buffers.retain(|buffer| buffer.strong_count() > 0);
             buffers.iter().filter_map(Weak::upgrade).collect()
         };
@@ -252,7 +250,7 @@ impl UseBuffers {
 
     /// Usually the log has advanced since the last check. Otherwise this doubles the allowance.
     fn make_room(&self, number: u64) {
-        let mut allowance = self.lock_allowance();
+        let mut allowance = lock(&self.allowance);
         loop {
             let limit = self.log.kept().saturating_add(allowance.uses_max);
             self.limit.store(limit, Ordering::SeqCst);
@@ -271,7 +269,7 @@ impl UseBuffers {
         if kept == u64::MAX {
             return;
         }
-        let mut allowance = self.lock_allowance();
+        let mut allowance = lock(&self.allowance);
         let pending = self.taken.load(Ordering::SeqCst).saturating_sub(kept);
         allowance.peak = allowance.peak.max(pending);
         allowance.ticks += 1;
@@ -290,10 +288,6 @@ impl UseBuffers {
             self.log.allow(enough);
             allowance.uses_max = enough;
         }
-    }
-
-    fn lock_allowance(&self) -> MutexGuard<'_, UnrecordedUseLimit> {
-        self.allowance.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
@@ -23,6 +23,7 @@ use crate::cluster::host::{LocalCounters, LocalFailures};
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::lock;
 
 /// Logins that one HSM gives while it is cut off.
 const LOGINS_MAX: usize = 4096;
@@ -81,12 +82,12 @@ impl PartitionLogins {
         if !id.began_cut_off() {
             return None;
         }
-        self.logins().get(&id).copied()
+        lock(&self.logins).get(&id).copied()
     }
 
     /// Ends a login that the cluster does not know yet. Returns whether it found one.
     pub(crate) fn end(&self, id: LoginId) -> bool {
-        id.began_cut_off() && self.logins().remove(&id).is_some()
+        id.began_cut_off() && lock(&self.logins).remove(&id).is_some()
     }
 
     /// As [`State::principal`], with the logins that began here.
@@ -104,7 +105,7 @@ impl PartitionLogins {
     /// Charges an attempt, durably, before its hash is computed. The caller has the turn, so one attempt
     /// at a time comes here.
     fn charge(&self, user: &User) -> Result<(), Error> {
-        let mut failures = self.failures();
+        let mut failures = lock(&self.failures);
         let counted = failures.get(&user.id).filter(|(epoch, _)| *epoch == user.epoch);
         let counted = counted.map_or(0, |(_, count)| *count);
         if user.failures.saturating_add(counted) >= limits::LOGIN_FAILURES_MAX {
@@ -120,16 +121,14 @@ impl PartitionLogins {
 
     /// The password was right: clears the local count.
     fn refund(&self, user: UserId) -> Result<(), Error> {
-        let mut failures = self.failures();
+        let mut failures = lock(&self.failures);
         failures.remove(&user);
         self.save(&failures)
     }
 
     fn open(&self, login: PartitionLogin) -> Result<LoginId, Error> {
-        let mut random = [0; 8];
-        strongroom_crypto::random(&mut random)?;
-        let id = LoginId(u64::from_le_bytes(random) | LoginId::APART_BIT);
-        let mut logins = self.logins();
+        let id = LoginId(u64::from_le_bytes(crate::random()?) | LoginId::APART_BIT);
+        let mut logins = lock(&self.logins);
         if logins.len() >= LOGINS_MAX {
             return Err(Error::caller(
                 CKR_FUNCTION_FAILED,
@@ -162,7 +161,7 @@ impl PartitionLogins {
 
     /// Subtracts the failures that the cluster has now counted.
     fn merged(&self, merged: &[(UserId, u64, u32)]) -> Result<(), Error> {
-        let mut failures = self.failures();
+        let mut failures = lock(&self.failures);
         for (user, epoch, count) in merged {
             let left = failures.get(user).map_or(0, |(_, counted)| counted.saturating_sub(*count));
             let same = failures.get(user).is_some_and(|(counted, _)| counted == epoch);
@@ -173,14 +172,6 @@ impl PartitionLogins {
             }
         }
         self.save(&failures)
-    }
-
-    fn failures(&self) -> MutexGuard<'_, BTreeMap<UserId, (u64, u32)>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn logins(&self) -> MutexGuard<'_, HashMap<LoginId, PartitionLogin>> {
-        self.logins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -225,7 +216,7 @@ impl Engine {
 
     fn merge_all_logins(&self) -> Result<(), Error> {
         let failures: Vec<_> = {
-            let failures = self.partition_logins.failures();
+            let failures = lock(&self.partition_logins.failures);
             failures.iter().map(|(user, (epoch, count))| (*user, *epoch, *count)).collect()
         };
         // First, so that a good login forgives them as it would have. If the answer is lost they count twice, up to the
@@ -235,7 +226,7 @@ impl Engine {
             self.partition_logins.merged(&failures)?;
         }
         let logins: Vec<_> =
-            self.partition_logins.logins().iter().map(|(id, login)| (*id, *login)).collect();
+            lock(&self.partition_logins.logins).iter().map(|(id, login)| (*id, *login)).collect();
         for (id, PartitionLogin { user, epoch, client_key }) in logins {
             match self.propose_own(Command::AdoptLogin { login: id, user, epoch, client_key }) {
                 Ok(_) => {}

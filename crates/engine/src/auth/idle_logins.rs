@@ -9,13 +9,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use strongroom_vault::{Command, Login, LoginId, State, limits};
 
 use crate::engine::{ABSENCE_CHECK_MS, Engine};
 use crate::error::Error;
+use crate::lock;
 
 /// An HSM reports a login in use again after this time, in milliseconds.
 const SEEN_AGAIN_MS: u64 = 6 * 60 * 60 * 1000;
@@ -84,7 +84,7 @@ impl Engine {
     /// until the HSMs have reported them again.
     fn confirmed_absent(&self, open: &BTreeMap<LoginId, u64>, now_ms: u64) -> Vec<LoginId> {
         let monotonic_ms = self.running_clock.monotonic_ms();
-        let mut since = self.absent_since_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = lock(&self.absent_since_ms);
         let absent =
             open.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) > ABSENCE_MS_MAX);
         *since =

@@ -131,8 +131,7 @@ impl HashPermit<'_> {
     /// # Errors
     /// If the random generator or the hash fails.
     pub(crate) fn verifier(&self, password: &[u8]) -> Result<PasswordVerifier, Error> {
-        let mut salt = [0; SALT_BYTES];
-        strongroom_crypto::random(&mut salt)?;
+        let salt: [u8; SALT_BYTES] = crate::random()?;
         let PasswordHasher { cost, fips_mode, .. } = *self.0;
         let function = match fips_mode {
             true => HashAlgorithm::Pbkdf2 { iterations: cost.iterations },

@@ -169,8 +169,7 @@ impl Connection {
                     true => self.token_key(request.handle)?,
                     false => Handle(request.handle),
                 };
-                let mut nonce = [0; 16];
-                strongroom_crypto::random(&mut nonce)?;
+                let nonce: [u8; 16] = crate::random()?;
                 let generate = Command::GenerateToken { service, key, nonce };
                 match self.change(generate)? {
                     strongroom_vault::Outcome::TokenGenerated(data) => data,

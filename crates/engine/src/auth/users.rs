@@ -109,8 +109,7 @@ impl Connection {
             return Ok(());
         }
         // Proving the old password amounts to a login, so make the change under one. Nobody has its ticket or key.
-        let mut client_key = [0; 32];
-        strongroom_crypto::random(&mut client_key)?;
+        let client_key: [u8; 32] = crate::random()?;
         let open = Command::OpenLogin { user: user.id, epoch: user.epoch, client_key };
         let Outcome::LoginOpened(login) = self.step(Actor::Anonymous, open)? else {
             return Err(Error::Bug("login"));

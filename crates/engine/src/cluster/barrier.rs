@@ -3,10 +3,12 @@
 //! A barrier asks the leader, which asks a majority. A reader that arrives during a barrier needs the next one, because
 //! it may miss a change committed in between. All such readers share it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_vault::{LogIndex, ReplicationError, WaitCondition};
+
+use crate::lock;
 
 /// Longer than two barriers take.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -41,7 +43,7 @@ struct BarrierGuard<'a> {
 
 impl Drop for BarrierGuard<'_> {
     fn drop(&mut self) {
-        let mut progress = self.barriers.progress();
+        let mut progress = lock(&self.barriers.progress);
         progress.running = false;
         progress.last = Some((self.number, self.result.clone()));
         drop(progress);
@@ -55,10 +57,10 @@ impl ReadBarriers {
         &self,
         run: impl Fn() -> Result<LogIndex, ReplicationError>,
     ) -> Result<LogIndex, ReplicationError> {
-        let wanted = self.progress().started + 1;
+        let wanted = lock(&self.progress).started + 1;
         loop {
             let number = {
-                let mut progress = self.progress();
+                let mut progress = lock(&self.progress);
                 if let Some((ended, result)) = &progress.last
                     && *ended >= wanted
                 {
@@ -79,17 +81,13 @@ impl ReadBarriers {
                 return running.result.clone();
             }
             let ready = || {
-                let progress = self.progress();
+                let progress = lock(&self.progress);
                 !progress.running || progress.ended(wanted)
             };
             if !self.ended.wait(BARRIER_TIMEOUT, ready) {
                 return Err(ReplicationError::NoQuorum);
             }
         }
-    }
-
-    fn progress(&self) -> MutexGuard<'_, BarrierState> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

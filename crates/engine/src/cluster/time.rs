@@ -1,13 +1,14 @@
 //! Measures the cluster's running time, and keeps the state's clocks current while nothing else changes.
 //! [`strongroom_vault::clock`] has the model.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use strongroom_vault::clock::{ClusterTime, TICK_MS_MAX};
 use strongroom_vault::{Command, State};
 
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::lock;
 use crate::options::Clock;
 
 /// The time between two ticks while a destruction waits. A restart of all HSMs delays it by at most this much.
@@ -31,7 +32,7 @@ impl RunningClock {
 
     fn now_ms(&self, state: &State) -> u64 {
         let (applied_ms, monotonic_ms) = (state.now().running_ms, self.monotonic_ms());
-        let mut last_seen = self.last_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_seen = lock(&self.last_seen);
         let unchanged = last_seen.filter(|(seen_ms, _)| *seen_ms == applied_ms);
         let (_, since_ms) = *last_seen.insert(unchanged.unwrap_or((applied_ms, monotonic_ms)));
         applied_ms.saturating_add(monotonic_ms.saturating_sub(since_ms).min(TICK_MS_MAX))

@@ -461,9 +461,7 @@ fn copy_of(key: &Key) -> Result<Key, Error> {
 }
 
 pub(crate) fn object_id() -> Result<ObjectId, Error> {
-    let mut id = ObjectId::default();
-    strongroom_crypto::random(&mut id.0)?;
-    Ok(id)
+    Ok(ObjectId(crate::random()?))
 }
 
 /// Handles in the order of their objects.

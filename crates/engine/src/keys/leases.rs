@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_vault::rules::KeyPolicy;
@@ -13,6 +13,7 @@ use strongroom_vault::{Command, Handle, LogIndex, Outcome, ReplicationError, Wai
 
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::lock;
 
 /// The size of the first block. It doubles whenever a block runs out.
 const WANTED_MIN: u64 = 64;
@@ -45,16 +46,12 @@ pub(crate) struct UseLease {
 impl UseLeases {
     /// The block of a key under the limits of an entry.
     pub(crate) fn of(&self, handle: Handle, since: LogIndex) -> Arc<UseLease> {
-        let mut leases = self.lock();
+        let mut leases = lock(&self.0);
         let lease = leases.entry(handle).or_insert_with(|| Arc::new(UseLease::new(handle, since)));
         if lease.since != since {
             *lease = Arc::new(UseLease::new(handle, since));
         }
         Arc::clone(lease)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Handle, Arc<UseLease>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -181,7 +178,7 @@ impl UseLease {
 impl Engine {
     /// Returns the blocks that were idle since the last call, or all if this HSM is stopping.
     pub(crate) fn release_idle_leases(&self) {
-        let all: Vec<Arc<UseLease>> = self.leases.lock().values().map(Arc::clone).collect();
+        let all: Vec<Arc<UseLease>> = lock(&self.leases.0).values().map(Arc::clone).collect();
         for lease in all {
             let idle = !lease.used.swap(false, Ordering::Relaxed);
             if (idle || self.is_draining())
@@ -191,7 +188,7 @@ impl Engine {
             }
         }
         let state = self.replicator.state().read();
-        self.leases.lock().retain(|handle, lease| {
+        lock(&self.leases.0).retain(|handle, lease| {
             state.ledger(*handle).is_some_and(|ledger| ledger.since == lease.since)
         });
     }

@@ -344,10 +344,8 @@ impl mask::ObjectMasker {
                  one replaced its keys when an HSM left. Wrap the key instead",
             )
         })?;
-        let mut salt = [0; SALT_BYTES];
-        strongroom_crypto::random(&mut salt)?;
-        let mut nonce = [0; NONCE_BYTES];
-        strongroom_crypto::random(&mut nonce)?;
+        let salt: [u8; SALT_BYTES] = crate::random()?;
+        let nonce: [u8; NONCE_BYTES] = crate::random()?;
         let mut parcel = vec![FORMAT];
         parcel.extend_from_slice(fingerprint);
         parcel.extend_from_slice(&salt);

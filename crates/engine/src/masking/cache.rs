@@ -5,11 +5,12 @@
 //! validity, and a weak reference to the content.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use strongroom_vault::{AttributeFlags, Handle, LogIndex, ObjectId, ObjectMetadata};
 
 use crate::keys::rules::EffectivePolicy;
+use crate::lock;
 use crate::masking::content::ObjectContent;
 
 /// Shards of the shared cache: connections that miss rarely meet in one.
@@ -68,15 +69,13 @@ impl ContentCache {
     /// Keeps the objects for which `is_so` is true.
     pub(crate) fn retain(&self, is_so: impl Fn(Handle, ObjectId) -> bool) {
         for shard in &self.shards {
-            let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
-            shard.objects.retain(|id, entry| is_so(entry.handle, *id));
+            lock(shard).objects.retain(|id, entry| is_so(entry.handle, *id));
         }
     }
 
     fn shard(&self, id: ObjectId) -> std::sync::MutexGuard<'_, CacheShard> {
         // Object ids are random, so any byte spreads them.
-        let shard = &self.shards[usize::from(id.0[15]) % SHARDS];
-        shard.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shards[usize::from(id.0[15]) % SHARDS])
     }
 }
 

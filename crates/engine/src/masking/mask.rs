@@ -136,8 +136,7 @@ impl ObjectMasker {
         content: &ObjectContent,
     ) -> Result<Vec<u8>, Error> {
         let body = Zeroizing::new(encode(content).encode_to_vec());
-        let mut nonce = [0; NONCE_BYTES];
-        strongroom_crypto::random(&mut nonce)?;
+        let nonce: [u8; NONCE_BYTES] = crate::random()?;
         let associated = associated(domain, id, content.origin.class, content.origin.key_type);
         let epoch = self.0.epoch();
         let key =

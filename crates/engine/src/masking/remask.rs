@@ -6,12 +6,13 @@
 //! An HSM may go on masking under the old key for a moment after the new one has come. So a pass counts only if it
 //! began [`SETTLED_MS`] after the new key came, and found no older blob.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use strongroom_vault::{Command, Handle, Object, ReplicationError, State, limits};
 
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::lock;
 
 /// This long after a new key has come no HSM masks under the older one, in milliseconds.
 const SETTLED_MS: u64 = 60_000;
@@ -42,18 +43,12 @@ struct RemaskProgress {
     done: bool,
 }
 
-impl RemaskTask {
-    fn progress(&self) -> MutexGuard<'_, RemaskProgress> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Engine {
     /// No object is masked under a key of an older epoch than this, as far as this HSM knows: older
     /// masking keys may be forgotten.
     #[must_use]
     pub fn masked_from(&self) -> u64 {
-        let progress = *self.remasking.progress();
+        let progress = *lock(&self.remasking.0);
         if progress.done && progress.epoch == self.masking.newest_epoch() {
             progress.epoch
         } else {
@@ -69,7 +64,7 @@ impl Engine {
             return Ok(());
         }
         let now_ms = (self.clock)();
-        let mut progress = *self.remasking.progress();
+        let mut progress = *lock(&self.remasking.0);
         // After the clock was set back, the pause would last until the old time comes again.
         let is_set_back = progress.pause_until_ms > now_ms.saturating_add(SETTLED_MS.max(AGAIN_MS));
         if progress.epoch != epoch || (is_set_back && !progress.done) {
@@ -79,7 +74,7 @@ impl Engine {
             // If this fails, the same objects are looked at again.
             progress = self.scan(progress, now_ms, scanned_max)?;
         }
-        *self.remasking.progress() = progress;
+        *lock(&self.remasking.0) = progress;
         Ok(())
     }
 

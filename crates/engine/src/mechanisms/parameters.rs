@@ -285,7 +285,7 @@ pub(crate) fn fresh_gcm_iv(
             ));
         }
     };
-    if make { fresh_iv().map(Some) } else { Ok(None) }
+    if make { Ok(Some(crate::random()?)) } else { Ok(None) }
 }
 
 /// As [`fresh_gcm_iv`], for a key wrap: of AES-CCM too, if the caller gives no nonce.
@@ -298,15 +298,9 @@ pub(crate) fn fresh_wrap_iv(
     params: &Params<'_>,
 ) -> Result<Option<FreshIv>, Error> {
     match (mechanism.kind, params) {
-        (MechanismKind::AesCcm, Params::Gcm { iv: [], .. }) => fresh_iv().map(Some),
+        (MechanismKind::AesCcm, Params::Gcm { iv: [], .. }) => Ok(Some(crate::random()?)),
         _ => fresh_gcm_iv(personality, mechanism, params),
     }
-}
-
-fn fresh_iv() -> Result<FreshIv, Error> {
-    let mut fresh = [0; GCM_IV_BYTES];
-    strongroom_crypto::random(&mut fresh)?;
-    Ok(fresh)
 }
 
 /// The parameters with the HSM's IV in place.

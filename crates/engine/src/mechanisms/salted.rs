@@ -36,8 +36,7 @@ impl Connection {
     }
 
     fn salted_encrypt_unrecorded(&mut self, request: &mut SaltedEncrypt) -> Result<Outcome, Error> {
-        let mut random = [0; SALT_BYTES + NONCE_BYTES];
-        strongroom_crypto::random(&mut random)?;
+        let random: [u8; SALT_BYTES + NONCE_BYTES] = crate::random()?;
         let (salt, nonce, _) = split(&random)?;
         let key = self.message_key(ENCRYPT, request.handle, salt)?;
         let (plaintext, public_key) = self.plaintext_of(request)?;

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use strongroom_vault::{ClientId, Handle, LoginId, UserId};
 
+use crate::lock;
 use crate::sessions::objects::{ObjectBudget, SessionObject, SessionObjects};
 
 /// Session objects of a client without a connection are kept this long, in milliseconds: its connection may have broken
@@ -169,10 +170,6 @@ impl ClientTable {
             context.objects.destroy_where(&is_so);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -103,8 +103,7 @@ impl SessionObjectSealer {
         let holder = BlobBinding { client, login: needs, domain };
         let key = self.key(epoch, holder, handle, version)?;
         let key = key.ok_or(Error::Bug("the current ticket key is missing"))?;
-        let mut nonce = [0; NONCE_BYTES];
-        strongroom_crypto::random(&mut nonce)?;
+        let nonce: [u8; NONCE_BYTES] = crate::random()?;
         let body = encode(kept);
         let mut blob = vec![FORMAT, u8::from(needs.is_some())];
         blob.extend_from_slice(&epoch.to_be_bytes());

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use cryptoki_sys::CKR_DEVICE_MEMORY;
 use strongroom_vault::{AttributeFlags, Handle, LoginId, Object};
@@ -13,6 +13,7 @@ use strongroom_wire::limits;
 use strongroom_wire::recent_handles::RecentHandles;
 
 use crate::error::Error;
+use crate::lock;
 use crate::masking::content::ObjectContent;
 
 /// Session objects of all clients of one HSM.
@@ -159,12 +160,12 @@ impl SessionObjects {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        let store = self.store();
+        let store = lock(&self.store);
         store.objects.is_empty() && store.alias.is_empty()
     }
 
     pub(crate) fn get(&self, handle: Handle) -> Option<Arc<SessionObject>> {
-        self.store().objects.get(&handle).cloned()
+        lock(&self.store).objects.get(&handle).cloned()
     }
 
     /// The handle that `handle` stands for: itself, except for a session object that became a token object.
@@ -172,12 +173,12 @@ impl SessionObjects {
         if !handle.is_session() {
             return handle;
         }
-        self.store().alias.get(&handle).map_or(handle, |alias| alias.token)
+        lock(&self.store).alias.get(&handle).map_or(handle, |alias| alias.token)
     }
 
     /// The client's copy of the object with this handle.
     pub(crate) fn kept(&self, handle: Handle) -> Option<ClientCopy> {
-        let store = self.store();
+        let store = lock(&self.store);
         let alias = store.alias.get(&handle).copied().map(ClientCopy::Alias);
         alias.or_else(|| store.objects.get(&handle).cloned().map(ClientCopy::Object))
     }
@@ -188,7 +189,7 @@ impl SessionObjects {
         if self.given_in.load(Ordering::Acquire) == epoch {
             return None;
         }
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         if store.giving.0 != epoch {
             store.giving = (epoch, Handle(0));
         }
@@ -205,13 +206,13 @@ impl SessionObjects {
 
     /// Marks an object as resent.
     pub(crate) fn given(&self, handle: Handle) {
-        self.store().giving.1 = handle;
+        lock(&self.store).giving.1 = handle;
     }
 
     /// The objects above `after`, in the order of their handles.
     pub(crate) fn after(&self, after: Handle) -> Vec<Arc<SessionObject>> {
         use std::ops::Bound::{Excluded, Unbounded};
-        self.store()
+        lock(&self.store)
             .objects
             .range((Excluded(after), Unbounded))
             .map(|(_, o)| Arc::clone(o))
@@ -220,7 +221,7 @@ impl SessionObjects {
 
     /// The objects that the request `sequence` recently made here.
     pub(crate) fn made_for(&self, sequence: u64) -> Option<Vec<Handle>> {
-        self.store().made.get(&sequence).cloned()
+        lock(&self.store).made.get(&sequence).cloned()
     }
 
     /// Adds objects, all or none, and gives them handles. `sequence` is their request's number, 0 if it must not be
@@ -234,7 +235,7 @@ impl SessionObjects {
         lowest_unanswered: u64,
         objects: Vec<SessionObject>,
     ) -> Result<Vec<Handle>, Error> {
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         if let Some(made) = store.made.get(&sequence) {
             return Ok(made.clone());
         }
@@ -262,7 +263,7 @@ impl SessionObjects {
     /// # Errors
     /// CKR_DEVICE_MEMORY over the limits.
     pub(crate) fn restore(&self, kept: Vec<ClientCopy>) -> Result<(), Error> {
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         let newer = |store: &SessionObjectTable, kept: &ClientCopy| {
             let present = store.objects.get(&kept.handle()).map(|present| present.object.version);
             !store.alias.contains_key(&kept.handle())
@@ -308,13 +309,13 @@ impl SessionObjects {
 
     /// Removes the objects of a request that then failed.
     pub(crate) fn roll_back(&self, sequence: u64, handles: &[Handle]) {
-        self.store().made.remove(&sequence);
+        lock(&self.store).made.remove(&sequence);
         self.destroy_where(|object| handles.contains(&object.object.handle));
     }
 
     /// Replaces an object by its changed self. `false` if it is gone, or changed meanwhile.
     pub(crate) fn replace(&self, before: &Arc<SessionObject>, after: Arc<SessionObject>) -> bool {
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         match store.objects.get_mut(&before.object.handle) {
             Some(present) if Arc::ptr_eq(present, before) => {
                 *present = after;
@@ -330,7 +331,7 @@ impl SessionObjects {
         let handle = object.object.handle;
         let version = object.object.version + 1;
         let alias = HandleAlias { handle, token, version, needs: object.needs() };
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         if store.objects.remove(&handle).is_some() {
             self.budget.count.fetch_sub(1, Ordering::Relaxed);
         }
@@ -341,12 +342,12 @@ impl SessionObjects {
 
     /// Whether the request `sequence` has destroyed its object when it was sent before.
     pub(crate) fn destroyed_by(&self, sequence: u64) -> bool {
-        self.store().made.get(&sequence).is_some_and(Vec::is_empty)
+        lock(&self.store).made.get(&sequence).is_some_and(Vec::is_empty)
     }
 
     /// Destroys an object for the request `sequence`. Returns whether it existed.
     pub(crate) fn destroy(&self, handle: Handle, sequence: u64, lowest_unanswered: u64) -> bool {
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         if store.objects.remove(&handle).is_none() {
             return false;
         }
@@ -358,7 +359,7 @@ impl SessionObjects {
 
     /// Drops the copies of objects that the client has destroyed, and takes none of them again.
     pub(crate) fn forget(&self, handles: &[u64]) {
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         for &handle in handles {
             store.destroyed.insert(handle);
             if store.objects.remove(&Handle(handle)).is_some() {
@@ -370,7 +371,7 @@ impl SessionObjects {
 
     /// Destroys all objects for which `is_so` is true.
     pub(crate) fn destroy_where(&self, is_so: impl Fn(&SessionObject) -> bool) {
-        let mut store = self.store();
+        let mut store = lock(&self.store);
         let before = store.objects.len();
         store.objects.retain(|_, object| !is_so(object));
         let gone = before - store.objects.len();
@@ -383,15 +384,11 @@ impl SessionObjects {
     fn changed(&self) {
         self.changes.fetch_add(1, Ordering::Release);
     }
-
-    fn store(&self) -> MutexGuard<'_, SessionObjectTable> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for SessionObjects {
     fn drop(&mut self) {
-        let count = self.store().objects.len();
+        let count = lock(&self.store).objects.len();
         self.budget.count.fetch_sub(count, Ordering::Relaxed);
     }
 }
