@@ -240,8 +240,7 @@ impl Connection {
             Operation::QuorumValues(_) => self.quorum_values().map(Some),
             Operation::MfaChallenge(challenge) => self.mfa_challenge(&challenge).map(Some),
             Operation::TrustAnchors(_) => self.trust_anchors().map(Some),
-            operation if self.client.is_none() => {
-                drop(operation);
+            _ if self.client.is_none() => {
                 Err(Error::arguments("send Attach on this connection first"))
             }
             operation => self.run_attached(operation),
@@ -267,7 +266,7 @@ impl Connection {
             Operation::SaltedEncrypt(m) => self.salted_encrypt(m).map(Some),
             Operation::SaltedDecrypt(m) => self.salted_decrypt(m).map(Some),
             Operation::ReadRecords(m) => self.read_records(&m).map(Some),
-            Operation::WriteRecords(m) => self.write_records(m).map(|()| None),
+            Operation::WriteRecords(m) => self.once(|this| this.write_records(m)),
             Operation::Random(m) => self.random(&m).map(Some),
             Operation::GenerateKey(m) => self.generate_key(m).map(Some),
             Operation::GenerateKeyPair(m) => self.generate_key_pair(m).map(Some),
@@ -290,7 +289,7 @@ impl Connection {
             Operation::ChildTicket(m) => self.child_ticket(&m).map(Some),
             Operation::CreateUser(mut m) => self.create_user(&mut m).map(|()| None),
             Operation::DeleteUser(m) => self.delete_user(&m).map(|()| None),
-            Operation::ChangePassword(m) => self.change_password(&m).map(|()| None),
+            Operation::ChangePassword(m) => self.once(|this| this.change_password(&m)),
             Operation::ActivateCluster(m) => self.activate_cluster(&m).map(|()| None),
             Operation::InitToken(m) => self.init_token(&m).map(|()| None),
             Operation::InitPin(m) => self.init_pin(&m).map(|()| None),
@@ -302,7 +301,7 @@ impl Connection {
             Operation::SetRecoveryKeys(m) => self.set_recovery_keys(m).map(|()| None),
             Operation::ClusterCsr(_) => self.cluster_csr().map(Some),
             Operation::InstallClusterCertificate(m) => {
-                self.install_cluster_certificate(&m).map(|()| None)
+                self.once(|this| this.install_cluster_certificate(&m))
             }
             Operation::AuditStatus(m) => self.audit_status(&m).map(Some),
             Operation::ReadAudit(m) => self.read_audit(&m).map(Some),
@@ -311,21 +310,26 @@ impl Connection {
             Operation::ShareKey(m) => self.share_key(&m).map(|()| None),
             Operation::AttestKey(m) => self.attest_key(&m).map(Some),
             Operation::KeyInfo(m) => self.key_info(&m).map(Some),
-            Operation::SetKeyRules(m) => self.set_key_rules(m).map(|()| None),
+            Operation::SetKeyRules(m) => self.once(|this| this.set_key_rules(m)),
             Operation::RotateKey(m) => self.rotate_key(m).map(Some),
             Operation::MaskingKeys(_) => self.masking_keys().map(Some),
             Operation::ExtractMasked(m) => self.extract_masked(&m).map(Some),
             Operation::InsertMasked(m) => self.insert_masked(&m),
             Operation::GenerateQuorumToken(m) => self.generate_token(&m).map(Some),
-            Operation::DeleteQuorumTokens(m) => self.delete_tokens(&m).map(|()| None),
-            Operation::SetQuorumValue(m) => self.set_quorum_value(m).map(|()| None),
-            Operation::SetTokenTimeouts(m) => self.set_token_timeouts(m).map(|()| None),
-            Operation::RegisterQuorumKey(m) => self.register_quorum_key(m).map(|()| None),
-            Operation::ChangeMfa(mut m) => self.change_mfa(&mut m).map(|()| None),
+            Operation::DeleteQuorumTokens(m) => {
+                self.once(|this| this.change(Command::DeleteTokens { all: m.all }).map(drop))
+            }
+            Operation::SetQuorumValue(m) => self.once(|this| this.set_quorum_value(m)),
+            Operation::SetTokenTimeouts(m) => self.once(|this| this.set_token_timeouts(m)),
+            Operation::RegisterQuorumKey(m) => self.once(|this| this.register_quorum_key(m)),
+            Operation::ChangeMfa(mut m) => self.once(|this| this.change_mfa(&mut m)),
             Operation::RegisterTrustAnchor(m) => self.register_trust_anchor(m).map(Some),
-            Operation::DeregisterTrustAnchor(m) => self.deregister_trust_anchor(m).map(|()| None),
-            Operation::SetMtlsEnforcement(m) => self.set_mtls_enforcement(m).map(|()| None),
-            Operation::SetSecurityDomain(m) => self.set_security_domain(&m).map(|()| None),
+            Operation::DeregisterTrustAnchor(m) => {
+                let command = Command::DeregisterTrustAnchor { reference: m.reference };
+                self.once(|this| this.change(command).map(drop))
+            }
+            Operation::SetMtlsEnforcement(m) => self.once(|this| this.set_mtls_enforcement(m)),
+            Operation::SetSecurityDomain(m) => self.once(|this| this.set_security_domain(&m)),
             Operation::SecurityDomain(_) => self.security_domain().map(Some),
             // Answered by `run`, attached or not.
             Operation::Ping(_)
@@ -462,10 +466,7 @@ impl Connection {
             return Ok(None);
         }
         let client = self.client()?.id;
-        match self.read_state(|state| state.remembered(client, sequence)) {
-            Some(result) => Ok(Some(result?)),
-            None => Ok(None),
-        }
+        Ok(self.read_state(|state| state.remembered(client, sequence)).transpose()?)
     }
 
     /// Whether the running request retries a finished change that has no result.
@@ -473,18 +474,30 @@ impl Connection {
         Ok(self.remembered()?.is_some())
     }
 
+    /// Runs `change`, unless the client is repeating a request that was carried out already.
+    fn once(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<(), Error>,
+    ) -> Result<Option<Outcome>, Error> {
+        if !self.already_done()? {
+            change(self)?;
+        }
+        Ok(None)
+    }
+
     /// Records one use of a key in the connection's audit buffer. Refusals to anonymous callers are not recorded:
-    /// they could fill the disk.
-    pub(crate) fn record(
+    /// they could fill the disk. Returns `result`.
+    pub(crate) fn record<T>(
         &self,
         function: KeyOperation,
         handle: u64,
         mechanism: u64,
-        result: Result<(), &Error>,
-    ) {
+        result: Result<T, Error>,
+    ) -> Result<T, Error> {
         let login = self.login();
-        if result.is_err_and(|error| login.is_none() || matches!(error, Error::NotShort)) {
-            return;
+        let error = result.as_ref().err();
+        if error.is_some_and(|error| login.is_none() || matches!(error, Error::NotShort)) {
+            return result;
         }
         let time_ms = (self.engine.clock)();
         let client = self.client.as_ref().and_then(|client| client.id.0.first_chunk().copied());
@@ -498,10 +511,11 @@ impl Connection {
             handle,
             mechanism,
             // CKR_ values have 32 bits (CKR_VENDOR_DEFINED is the top one).
-            status: result.err().map_or(CKR_OK, Error::ckr) as u32,
+            status: error.map_or(CKR_OK, Error::ckr) as u32,
             function,
         };
         self.uses.record(&record, &self.engine.uses);
+        result
     }
 
     /// Records an action that has no entry in the cluster's log.
@@ -525,6 +539,20 @@ impl Connection {
             peer: self.channel.peer.clone(),
             ..event
         });
+    }
+
+    /// Records a logged-in user's attempt to take keys out of the cluster.
+    pub(crate) fn export_event<T>(
+        &mut self,
+        name: &str,
+        handles: Vec<u64>,
+        result: &Result<T, Error>,
+    ) {
+        if self.login().is_some() {
+            let (command, result) =
+                (name.to_owned(), result.as_ref().err().map_or(CKR_OK, Error::ckr));
+            self.event(ChangeRecord { command, handles, result, ..ChangeRecord::default() });
+        }
     }
 }
 

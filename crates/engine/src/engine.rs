@@ -298,11 +298,7 @@ impl Engine {
         object: &Object,
     ) -> Result<Arc<ObjectContent>, Error> {
         if let Some(content) = self.contents.get(object.id) {
-            if !content.origin.allows(&object.meta) {
-                return Err(Error::Damaged(
-                    "an object's metadata does not match its encrypted content",
-                ));
-            }
+            content.check_metadata(&object.meta)?;
             return Ok(content);
         }
         self.self_tested()?;

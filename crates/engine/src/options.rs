@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use crate::cluster::host::{EngineEnvironment, LocalCounters, standalone};
+use crate::cluster::host::{EngineEnvironment, LocalCounters, StandaloneEnvironment};
 
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -32,7 +32,7 @@ impl Default for Options {
                 u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
             }),
             password_cost: PasswordCost::default(),
-            host: standalone(),
+            host: Arc::new(StandaloneEnvironment),
             local_counters: None,
         }
     }

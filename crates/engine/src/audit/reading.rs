@@ -9,6 +9,7 @@ use strongroom_wire::message::{
     Outcome, PruneAudit, ReadAudit, SetAuditPolicy,
 };
 
+use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::error::Error;
 
@@ -40,11 +41,9 @@ impl Connection {
                 AuditPolicy::Counted => AuditUses::Counted,
             }
             .into(),
-            certificates: status
-                .certificates
-                .map(|(audit, cluster)| AuditCertificates { audit, cluster })
-                .into_iter()
-                .collect(),
+            certificates: Vec::from_iter(
+                status.certificates.map(|(audit, cluster)| AuditCertificates { audit, cluster }),
+            ),
             heads: state
                 .audit_heads()
                 .map(|(_, head)| AuditHead {
@@ -103,9 +102,7 @@ impl Connection {
             ));
         }
         let user = self.login().map(|login| login.user);
-        let name = self.read_state(|state| {
-            user.and_then(|user| state.user(user)).map(|user| user.name.clone())
-        });
+        let name = self.read_state(|state| user_name(state, user?));
         let up_to = ChainHead { sequence: record.sequence, hash: record.hash };
         self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
     }

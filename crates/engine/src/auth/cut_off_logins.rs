@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
+use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_LOCKED};
 use strongroom_vault::{
     Action, Actor, Command, LoginId, Principal, Refusal, Role, State, User, UserId, WaitCondition,
 };
@@ -141,18 +141,12 @@ impl PartitionLogins {
     }
 
     fn save(&self, failures: &BTreeMap<UserId, (u64, u32)>) -> Result<(), Error> {
-        let kept: Vec<LocalFailures> = failures
-            .iter()
-            .map(|(user, (epoch, count))| LocalFailures {
-                user: *user,
-                epoch: *epoch,
-                count: *count,
-            })
-            .collect();
-        let counters = self
-            .counters
-            .as_ref()
-            .ok_or(Error::Bug("this HSM has no file for counting failed logins"))?;
+        let kept =
+            failures.iter().map(|(&user, &(epoch, count))| LocalFailures { user, epoch, count });
+        let kept: Vec<_> = kept.collect();
+        let Some(counters) = &self.counters else {
+            return Err(Error::Bug("this HSM has no file for counting failed logins"));
+        };
         counters.save(&kept).map_err(|error| {
             tracing::error!("cannot save the count of failed logins: {error}");
             Error::Counters
@@ -274,9 +268,7 @@ impl Connection {
             None => true,
         };
         let Some(user) = user.filter(|_| right && factor) else {
-            tracing::info!(role = ?role, "a login failed");
-            self.login_failed(&login.user, role);
-            return Err(Error::caller(CKR_PIN_INCORRECT, crate::auth::login::WRONG));
+            return Err(self.login_failed(&login.user, role));
         };
         engine.partition_logins.refund(user.id)?;
         drop(permit);

@@ -17,7 +17,7 @@ use crate::connection::Connection;
 use crate::error::Error;
 
 /// The message for every failed login.
-pub(crate) const WRONG: &str = "user name, role or password is wrong";
+const WRONG: &str = "user name, role or password is wrong";
 /// The first level at which every HSM accepts a child's ticket.
 const CHILD_TICKETS: u32 = 1;
 
@@ -45,10 +45,7 @@ impl Connection {
             Ok(_) => Err(Error::Bug("login")),
             // The password was right, so a full table of logins must not lock the user.
             Err(refused @ Error::Refused(_)) => {
-                self.step(
-                    Actor::Anonymous,
-                    Command::RefundLogin { user: user.id, epoch: user.epoch },
-                )?;
+                self.refund_login(&user)?;
                 Err(refused)
             }
             Err(error) => Err(error),
@@ -154,16 +151,19 @@ impl Connection {
         let right = right && factor;
         match user {
             Some(user) if right && user.role == role => Ok(user),
-            _ => {
-                tracing::info!(role = ?role, "a login failed");
-                self.login_failed(name, role);
-                Err(Error::caller(CKR_PIN_INCORRECT, WRONG))
-            }
+            _ => Err(self.login_failed(name, role)),
         }
     }
 
-    /// Puts a login that failed into the audit log.
-    pub(crate) fn login_failed(&mut self, name: &str, role: Role) {
+    /// Takes back the failure that [`Self::prove`] counted in advance.
+    pub(crate) fn refund_login(&mut self, user: &User) -> Result<(), Error> {
+        let refund = Command::RefundLogin { user: user.id, epoch: user.epoch };
+        self.step(Actor::Anonymous, refund).map(drop)
+    }
+
+    /// Puts a login that failed into the audit log, and returns the error for the caller.
+    pub(crate) fn login_failed(&mut self, name: &str, role: Role) -> Error {
+        tracing::info!(role = ?role, "a login failed");
         self.event(ChangeRecord {
             command: "login".to_owned(),
             // A stranger may give any name; one that is too long shows that it is.
@@ -172,6 +172,7 @@ impl Connection {
             result: CKR_PIN_INCORRECT,
             ..ChangeRecord::default()
         });
+        Error::caller(CKR_PIN_INCORRECT, WRONG)
     }
 
     /// C_Logout: ends the login on all of the client's connections, and the private session objects
@@ -192,8 +193,12 @@ impl Connection {
         if is_child || self.engine.partition_logins.end(login.id) {
             return Ok(());
         }
-        let close = Command::CloseLogins { logins: vec![login.id] };
-        match self.step(Actor::Login(login.id), close) {
+        self.close_login(login.id)
+    }
+
+    /// Closes a login in the cluster. It is no error if the login has ended already.
+    pub(crate) fn close_login(&mut self, login: LoginId) -> Result<(), Error> {
+        match self.step(Actor::Login(login), Command::CloseLogins { logins: vec![login] }) {
             // It had ended already: the password changed, or the user is gone.
             Err(error) if error.ckr() == CKR_USER_NOT_LOGGED_IN => Ok(()),
             result => result.map(drop),

@@ -49,14 +49,11 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
             let text = std::str::from_utf8(password)
                 .map_err(|_| Error::caller(CKR_PIN_INVALID, "the password is not valid UTF-8"))?;
             let characters = text.chars().count();
-            if !(limits::PASSWORD_CHARS_MIN..=limits::PASSWORD_CHARS_MAX).contains(&characters) {
+            let (min, max) = (limits::PASSWORD_CHARS_MIN, limits::PASSWORD_CHARS_MAX);
+            if !(min..=max).contains(&characters) {
                 return Err(Error::caller(
                     CKR_PIN_LEN_RANGE,
-                    format!(
-                        "the password must have {} to {} characters",
-                        limits::PASSWORD_CHARS_MIN,
-                        limits::PASSWORD_CHARS_MAX
-                    ),
+                    format!("the password must have {min} to {max} characters"),
                 ));
             }
             if text.chars().any(char::is_control) {
@@ -67,14 +64,11 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
             }
         }
         Personality::Token => {
-            if !(limits::PIN_BYTES_MIN..=limits::PIN_BYTES_MAX).contains(&password.len()) {
+            let (min, max) = (limits::PIN_BYTES_MIN, limits::PIN_BYTES_MAX);
+            if !(min..=max).contains(&password.len()) {
                 return Err(Error::caller(
                     CKR_PIN_LEN_RANGE,
-                    format!(
-                        "the PIN must have {} to {} bytes",
-                        limits::PIN_BYTES_MIN,
-                        limits::PIN_BYTES_MAX
-                    ),
+                    format!("the PIN must have {min} to {max} bytes"),
                 ));
             }
         }
@@ -208,10 +202,8 @@ impl HashAlgorithm {
             self.compute(password, salt)
         };
         std::thread::scope(|scope| {
-            match std::thread::Builder::new()
-                .name("password".into())
-                .spawn_scoped(scope, on_its_own)
-            {
+            let builder = std::thread::Builder::new().name("password".into());
+            match builder.spawn_scoped(scope, on_its_own) {
                 Ok(thread) => {
                     thread.join().unwrap_or(Err(Error::Bug("the password hashing thread panicked")))
                 }

@@ -3,16 +3,17 @@
 
 use cryptoki_sys::*;
 use strongroom_vault::quorum::{self, Approval, Service, SignerChange, SignerKey};
-use strongroom_vault::{Action, Command, Handle, KeyPermissions, Personality, Role, User, UserId};
+use strongroom_vault::{Action, Command, Handle, KeyPermissions, Role, State, User, UserId};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
-    self, ChangeMfa, DeleteQuorumTokens, DeregisterTrustAnchor, GenerateQuorumToken, KeyAccess,
-    KeyInfo, KeyInfoReply, MfaChallenge, MfaProof, Outcome, QuorumTokenInfo, QuorumTokenReply,
-    QuorumTokensReply, QuorumValuesReply, RegisterQuorumKey, RegisterTrustAnchor,
-    SetMtlsEnforcement, SetQuorumValue, SetTokenTimeouts, ShareKey, TrustAnchor, TrustAnchorsReply,
+    self, ChangeMfa, GenerateQuorumToken, KeyAccess, KeyInfo, KeyInfoReply, MfaChallenge, MfaProof,
+    Outcome, QuorumTokenInfo, QuorumTokenReply, QuorumTokensReply, QuorumValuesReply,
+    RegisterQuorumKey, RegisterTrustAnchor, SetMtlsEnforcement, SetQuorumValue, SetTokenTimeouts,
+    ShareKey, TrustAnchor, TrustAnchorsReply,
 };
 
 use crate::auth::login::requested_role;
+use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::rules;
@@ -86,10 +87,7 @@ impl Connection {
         let Some(KeyAccess { shared_users, manage_quorum, use_quorum }) = self.access.take() else {
             return Ok(None);
         };
-        self.require_personality(
-            Personality::CloudHsm,
-            "only CloudHSM clusters support shared keys",
-        )?;
+        self.require_cloudhsm("only CloudHSM clusters support shared keys")?;
         if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
             return Err(Error::arguments("a key cannot be shared with more than 1,024 users"));
         }
@@ -107,10 +105,7 @@ impl Connection {
     }
 
     pub(crate) fn share_key(&mut self, request: &ShareKey) -> Result<(), Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "only CloudHSM clusters support shared keys",
-        )?;
+        self.require_cloudhsm("only CloudHSM clusters support shared keys")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -136,18 +131,10 @@ impl Connection {
     pub(crate) fn key_info(&mut self, request: &KeyInfo) -> Result<Outcome, Error> {
         let object = self.object(Handle(request.handle))?;
         let (owner, handle) = (object.record().owner, object.record().handle);
-        let reply = self.read_state(|state| {
-            let name = |id: UserId| state.user(id).map(|user| user.name.clone());
-            let access = state.access(handle).cloned().unwrap_or_default();
-            KeyInfoReply {
-                owner: name(owner).unwrap_or_default(),
-                access: Some(KeyAccess {
-                    shared_users: access.shared.into_iter().filter_map(name).collect(),
-                    manage_quorum: access.manage_quorum,
-                    use_quorum: access.use_quorum,
-                }),
-                rules: rules::shown(state, handle),
-            }
+        let reply = self.read_state(|state| KeyInfoReply {
+            owner: user_name(state, owner).unwrap_or_default(),
+            access: Some(key_access(state, handle)),
+            rules: rules::shown(state, handle),
         });
         Ok(Outcome::KeyInfo(reply))
     }
@@ -156,10 +143,7 @@ impl Connection {
         &mut self,
         request: &GenerateQuorumToken,
     ) -> Result<Outcome, Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "only CloudHSM clusters support quorum tokens",
-        )?;
+        self.require_cloudhsm("only CloudHSM clusters support quorum tokens")?;
         let approval_data = match self.remembered()? {
             Some(strongroom_vault::Outcome::TokenGenerated(data)) => data,
             Some(_) => return Err(Error::Bug("token")),
@@ -203,13 +187,6 @@ impl Connection {
         Ok(Outcome::QuorumTokens(QuorumTokensReply { tokens }))
     }
 
-    pub(crate) fn delete_tokens(&mut self, request: &DeleteQuorumTokens) -> Result<(), Error> {
-        if !self.already_done()? {
-            self.change(Command::DeleteTokens { all: request.all })?;
-        }
-        Ok(())
-    }
-
     pub(crate) fn quorum_values(&mut self) -> Result<Outcome, Error> {
         self.engine.read_barrier(self.header.seen)?;
         let (values, timeouts) =
@@ -221,18 +198,12 @@ impl Connection {
     }
 
     pub(crate) fn set_quorum_value(&mut self, request: SetQuorumValue) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         let service = requested_service(request.service)?;
         self.change(Command::SetQuorumValue { service, value: request.value })?;
         Ok(())
     }
 
     pub(crate) fn set_token_timeouts(&mut self, request: SetTokenTimeouts) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         let [generated, approved] =
             [request.generated, request.approved].map(|seconds| (seconds > 0).then_some(seconds));
         self.change(Command::SetTokenTimeouts { generated, approved })?;
@@ -240,9 +211,6 @@ impl Connection {
     }
 
     pub(crate) fn register_quorum_key(&mut self, request: RegisterQuorumKey) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         let key = request.key.ok_or_else(|| Error::arguments("the request has no public key"))?;
         let own = self.view(|state, who| {
             let user = who.user().and_then(|user| state.user(user));
@@ -255,9 +223,6 @@ impl Connection {
     }
 
     pub(crate) fn change_mfa(&mut self, request: &mut ChangeMfa) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         let role = requested_role(request.role)?;
         let name = checked_name(&request.user)?;
         self.may_change_credentials(&name, role)?;
@@ -296,7 +261,7 @@ impl Connection {
         client_public_key: &[u8],
         seconds: u64,
     ) -> Result<Vec<u8>, Error> {
-        let domain = self.read_state(strongroom_vault::State::masking_domain);
+        let domain = self.read_state(State::masking_domain);
         let about = (Service::Login, 0, Handle(0));
         let bare = quorum::approval_data(about, &[0; 16], name, seconds);
         let mac =
@@ -365,24 +330,10 @@ impl Connection {
         }
     }
 
-    pub(crate) fn deregister_trust_anchor(
-        &mut self,
-        request: DeregisterTrustAnchor,
-    ) -> Result<(), Error> {
-        if !self.already_done()? {
-            let reference = request.reference;
-            self.change(Command::DeregisterTrustAnchor { reference })?;
-        }
-        Ok(())
-    }
-
     pub(crate) fn set_mtls_enforcement(
         &mut self,
         request: SetMtlsEnforcement,
     ) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         // An admin without a certificate would lock themselves out.
         if self.channel.anchor.is_none() {
             return Err(Error::caller(
@@ -437,6 +388,15 @@ fn requested_service(service: i32) -> Result<Service, Error> {
         .and_then(Service::of)
         .filter(|service| *service != Service::Login)
         .ok_or_else(|| Error::arguments(format!("unknown quorum service {service}")))
+}
+
+/// Who shares a key, and its quorum values.
+pub(crate) fn key_access(state: &State, handle: Handle) -> KeyAccess {
+    // All fields are named, so that a new one can't be left behind unnoticed.
+    let KeyPermissions { shared, manage_quorum, use_quorum } =
+        state.access(handle).cloned().unwrap_or_default();
+    let shared_users = shared.into_iter().filter_map(|id| user_name(state, id)).collect();
+    KeyAccess { shared_users, manage_quorum, use_quorum }
 }
 
 pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {

@@ -162,13 +162,8 @@ impl TicketIssuer {
         if !ed25519::verify(&child.map_or(key, |child| child.key), &statement, proof) {
             return Err(TicketError::WrongProof);
         }
-        Ok(LoginClaim {
-            login: LoginId(claims.login),
-            user: UserId(claims.user),
-            role,
-            client_key: key,
-            child,
-        })
+        let (login, user) = (LoginId(claims.login), UserId(claims.user));
+        Ok(LoginClaim { login, user, role, client_key: key, child })
     }
 
     fn open(&self, ticket: &[u8], domain: &[u8; 16]) -> Option<TicketClaims> {

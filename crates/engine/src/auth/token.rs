@@ -1,6 +1,6 @@
 //! The functions of personality `token`: C_InitToken, C_InitPIN, C_GetTokenInfo.
 
-use strongroom_vault::{Action, Actor, Command, Personality, Phase, Role, State, User};
+use strongroom_vault::{Action, Command, Personality, Phase, Role, State, User};
 use strongroom_wire::limits;
 use strongroom_wire::message::{InitPin, InitToken, Outcome, TokenInfoReply};
 
@@ -39,8 +39,7 @@ impl Connection {
             Command::InitToken { label, so_verifier, so_epoch: 0 }
         } else {
             let so = self.prove(SO, Role::Admin, &request.so_pin, None)?;
-            let refund = Command::RefundLogin { user: so.id, epoch: so.epoch };
-            self.step(Actor::Anonymous, refund)?;
+            self.refund_login(&so)?;
             let so_verifier = so.verifier.clone().ok_or(Error::Bug("no SO PIN"))?;
             Command::InitToken { label, so_verifier, so_epoch: so.epoch }
         };

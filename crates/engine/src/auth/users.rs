@@ -2,7 +2,9 @@
 
 use cryptoki_sys::*;
 use strongroom_vault::quorum::SignerChange;
-use strongroom_vault::{Action, Actor, Command, Outcome, PasswordVerifier, Personality, Role};
+use strongroom_vault::{
+    Action, Actor, Command, Outcome, PasswordVerifier, Personality, Role, State, UserId,
+};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     self, ActivateCluster, ChangePassword, CreateUser, DeleteUser, HsmInfoReply, MechanismReply,
@@ -18,10 +20,7 @@ use crate::error::Error;
 impl Connection {
     /// The first admin's password makes the cluster active.
     pub(crate) fn activate_cluster(&mut self, request: &ActivateCluster) -> Result<(), Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "cannot activate a plain token: call C_InitToken",
-        )?;
+        self.require_cloudhsm("cannot activate a plain token: call C_InitToken")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -31,10 +30,7 @@ impl Connection {
     }
 
     pub(crate) fn create_user(&mut self, request: &mut CreateUser) -> Result<(), Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "cannot create users on a plain token: call C_InitPIN",
-        )?;
+        self.require_cloudhsm("cannot create users on a plain token: call C_InitPIN")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -55,10 +51,7 @@ impl Connection {
     }
 
     pub(crate) fn delete_user(&mut self, request: &DeleteUser) -> Result<(), Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "cannot delete a plain token's users; C_InitToken resets it",
-        )?;
+        self.require_cloudhsm("cannot delete a plain token's users; C_InitToken resets it")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -72,16 +65,15 @@ impl Connection {
 
     /// A new password: by an admin, by the user, or (C_SetPIN) by anyone who knows the old one.
     pub(crate) fn change_password(&mut self, request: &ChangePassword) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         let role = requested_role(request.role)?;
         let name = request.user.to_ascii_lowercase();
         password::check_rules(self.personality(), &request.password)?;
         let Some(old) = &request.old_password else {
             // "C_SetPIN modifies the PIN of the user that is currently logged in", and wants the old
             // one (PKCS#11 2.40, 5.5).
-            self.not(Personality::Token, "the old PIN is required")?;
+            if self.personality() == Personality::Token {
+                return Err(Error::caller(CKR_PIN_INCORRECT, "the old PIN is required"));
+            }
             self.may_change_credentials(&name, role)?;
             let verifier = self.new_verifier(&request.password)?;
             let (mfa, quorum) = (request.deregister_mfa, request.deregister_quorum);
@@ -103,8 +95,7 @@ impl Connection {
         let command = Command::ChangePassword { name, role, verifier };
         if own {
             // The vault decides whether the login survives.
-            let refund = Command::RefundLogin { user: user.id, epoch: user.epoch };
-            self.step(Actor::Anonymous, refund)?;
+            self.refund_login(&user)?;
             self.change(command)?;
             return Ok(());
         }
@@ -115,13 +106,9 @@ impl Connection {
             return Err(Error::Bug("login"));
         };
         let changed = self.change_as(Actor::Login(login), command);
-        let closed = self.step(Actor::Login(login), Command::CloseLogins { logins: vec![login] });
-        changed?;
-        match closed {
-            // The change has ended it.
-            Err(error) if error.ckr() == CKR_USER_NOT_LOGGED_IN => Ok(()),
-            closed => closed.map(drop),
-        }
+        // The change may have ended the login.
+        let closed = self.close_login(login);
+        changed.and(closed)
     }
 
     /// Everybody may know the users (cloudhsm-cli `user list` needs no login).
@@ -191,25 +178,21 @@ impl Connection {
         self.view(|state, who| Ok(state.authorise(who, action)?))
     }
 
+    /// Fails with `why` on a plain token.
+    pub(crate) fn require_cloudhsm(&mut self, why: &str) -> Result<(), Error> {
+        self.require_personality(Personality::CloudHsm, why)
+    }
+
     /// Refuses what the token's personality does not have.
     pub(crate) fn require_personality(
         &mut self,
         personality: Personality,
         why: &str,
     ) -> Result<(), Error> {
-        if self.personality() == personality {
-            Ok(())
-        } else {
-            Err(Error::caller(CKR_FUNCTION_NOT_SUPPORTED, why))
+        if self.personality() != personality {
+            return Err(Error::caller(CKR_FUNCTION_NOT_SUPPORTED, why));
         }
-    }
-
-    fn not(&mut self, personality: Personality, why: &str) -> Result<(), Error> {
-        if self.personality() == personality {
-            Err(Error::caller(CKR_PIN_INCORRECT, why))
-        } else {
-            Ok(())
-        }
+        Ok(())
     }
 }
 
@@ -217,14 +200,17 @@ impl Connection {
 fn check_name(name: &str) -> Result<(), Error> {
     let good = (1..=limits::USER_NAME_CHARS_MAX).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    if good {
-        Ok(())
-    } else {
-        Err(Error::arguments(format!(
+    if !good {
+        return Err(Error::arguments(format!(
             "the user name must be 1 to {} letters, digits or underscores",
             limits::USER_NAME_CHARS_MAX
-        )))
+        )));
     }
+    Ok(())
+}
+
+pub(crate) fn user_name(state: &State, id: UserId) -> Option<String> {
+    state.user(id).map(|user| user.name.clone())
 }
 
 #[cfg(test)]

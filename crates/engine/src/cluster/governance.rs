@@ -13,6 +13,8 @@ use strongroom_wire::message::{
     SetRecoveryKeys, SetSecurityGroup, TopologyHsm, TopologyReply,
 };
 
+use crate::audit::reading::refused;
+use crate::auth::users::user_name;
 use crate::cluster::host::RaftStatus;
 use crate::connection::Connection;
 use crate::error::Error;
@@ -67,7 +69,7 @@ impl Connection {
                     approved_by: request
                         .approvals
                         .iter()
-                        .filter_map(|id| state.user(*id).map(|user| user.name.clone()))
+                        .filter_map(|id| user_name(state, *id))
                         .collect(),
                 })
                 .collect(),
@@ -153,9 +155,6 @@ impl Connection {
         &mut self,
         request: &InstallClusterCertificate,
     ) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         self.may(&Action::Govern)?;
         if request.signed_certificate.len() > strongroom_wire::limits::CERTIFICATE_BYTES_MAX {
             return Err(Error::arguments("the certificate is longer than 20,000 bytes"));
@@ -173,11 +172,6 @@ impl Connection {
         }
         Ok(())
     }
-}
-
-/// Wraps the host's message about invalid input.
-fn refused(why: String) -> Error {
-    Error::caller(cryptoki_sys::CKR_FUNCTION_FAILED, why)
 }
 
 /// The HSMs that serve clients.
@@ -228,51 +222,46 @@ fn warnings(
     lost: bool,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
+    let mut warn = |message: &str| warnings.push(message.to_owned());
     if lost {
-        warnings.push(
+        warn(
             "changes were lost: clients have seen a newer state than the cluster has. It was recovered or rolled \
-             back"
-                .to_owned(),
+             back",
         );
     }
     if let MajorityContact::CutOff { for_ } = contact {
-        warnings.push(format!(
+        warn(&format!(
             "this HSM has been cut off from the majority for {} s: nothing can be changed here",
             for_.as_secs()
         ));
     }
     if state.cluster_key_compromised() {
-        warnings.push(
+        warn(
             "an HSM was removed without proof that it destroyed its secrets, so it could impersonate the cluster: \
-             certify the new cluster key (`cluster csr`, `cluster install-certificate`)"
-                .to_owned(),
+             certify the new cluster key (`cluster csr`, `cluster install-certificate`)",
         );
     }
     if state.rotation_due() {
-        warnings.push("the secrets that a removed HSM knew are being replaced".to_owned());
+        warn("the secrets that a removed HSM knew are being replaced");
     }
     let of_owner = state.phase() == Phase::Active && state.personality() == Personality::CloudHsm;
     if of_owner && state.join_policy() == JoinPolicy::Automatic {
-        warnings.push(
+        warn(
             "the join policy is `automatic`: the operator of the control plane can add an HSM and \
-             read keys"
-                .to_owned(),
+             read keys",
         );
     }
     match serving(state).count() {
-        1 if of_owner => {
-            warnings.push("only one HSM: if its disk fails, the keys are lost".to_owned());
-        }
+        1 if of_owner => warn("only one HSM: if its disk fails, the keys are lost"),
         2 if state.members().all(|member| !member.witness) => {
-            warnings
-                .push("two HSMs and no witness: if one fails, nothing can be changed".to_owned());
+            warn("two HSMs and no witness: if one fails, nothing can be changed")
         }
         _ => {}
     }
     let known = |node: NodeId| standings.iter().any(|status| status.node == node);
     if !standings.is_empty() {
         for member in state.members().filter(|member| !known(member.node)) {
-            warnings.push(format!("{} is not taking part in replication", member.hsm_id));
+            warn(&format!("{} is not taking part in replication", member.hsm_id));
         }
     }
     warnings

@@ -1,7 +1,5 @@
 //! The engine's interface to its process: the cluster's key, certificates and members, and the audit log.
 
-use std::sync::Arc;
-
 use strongroom_audit::{ChainHead, Record};
 use strongroom_vault::{NodeId, UserId};
 use strongroom_wire::message::MemberRole;
@@ -144,8 +142,4 @@ impl EngineEnvironment for StandaloneEnvironment {
     fn standings(&self) -> Vec<RaftStatus> {
         Vec::new()
     }
-}
-
-pub(crate) fn standalone() -> Arc<dyn EngineEnvironment> {
-    Arc::new(StandaloneEnvironment)
 }

@@ -48,8 +48,7 @@ impl DomainShare {
     pub fn open(key: &Key, sealed: &[u8]) -> Result<Self, strongroom_crypto::Error> {
         let malformed = strongroom_crypto::Error::EncryptedDataInvalid;
         let plain = strongroom_crypto::decrypt(key, oaep()?, &PARAMETER, sealed)?;
-        let rest = plain.as_bytes().strip_prefix(MAGIC);
-        let parts = rest.and_then(|rest| {
+        let parts = plain.as_bytes().strip_prefix(MAGIC).and_then(|rest| {
             let (domain, rest) = rest.split_first_chunk::<16>()?;
             let (threshold, share) = rest.split_first()?;
             (share.len() == 33).then_some((*domain, *threshold, share))
@@ -68,9 +67,6 @@ fn oaep() -> Result<&'static Mechanism, strongroom_crypto::Error> {
 
 impl Connection {
     pub(crate) fn set_security_domain(&mut self, request: &SetSecurityDomain) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         self.may(&Action::Govern)?;
         let domain = match request.holders.as_slice() {
             [] => None,

@@ -46,11 +46,8 @@ impl Connection {
                 "only a private key can be attested: add attr.class=private-key to the filter",
             ));
         }
-        let spki = object
-            .content(self)?
-            .key()?
-            .to_spki()
-            .ok_or(Error::Bug("the private key has no public key"))?;
+        let spki = object.content(self)?.key()?.to_spki();
+        let spki = spki.ok_or(Error::Bug("the private key has no public key"))?;
         let (cluster_id, join_policy) =
             self.read_state(|state| (state.cluster_id().to_owned(), join_policy(state)));
 

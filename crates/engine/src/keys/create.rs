@@ -5,8 +5,8 @@
 //! before any key is made again.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{RSA_BITS_MIN, RSA_BITS_MIN_TOKEN};
-use strongroom_crypto::{Hash, Key, Mechanism, MechanismKind, Params, Scheme, mechanism};
+use strongroom_crypto::mechanism::{DERIVED_BYTES_MIN, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN};
+use strongroom_crypto::{Hash, Key, Mechanism, MechanismKind, Params, Scheme};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
@@ -53,8 +53,7 @@ impl Connection {
         let length = material::value_length(key_type, &mut draft.given)?;
         self.engine.self_tested()?;
         let key = strongroom_crypto::generate_secret(material::stored_type(key_type), length)?;
-        let made = self.make(vec![generated(draft, key)])?;
-        object_reply(&made)
+        self.make_key(draft, key)
     }
 
     /// CKM_PKCS5_PBKD2. The key is made here, so it is local. But anyone who knows the password knows the key: it has
@@ -66,15 +65,7 @@ impl Connection {
     ) -> Result<message::Outcome, Error> {
         let mut given = template::attributes(request.template.take())?;
         material::generic_secret_unless_said(&mut given);
-        let personality = self.personality();
-        let mut draft = attributes::draft(
-            CreationMethod::Derive,
-            personality,
-            Some(CKO_SECRET_KEY),
-            None,
-            None,
-            &given,
-        )?;
+        let mut draft = self.draft(CreationMethod::Derive, Some(CKO_SECRET_KEY), &given)?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return object_reply(&made);
@@ -82,9 +73,7 @@ impl Connection {
         self.may_create(&draft.meta)?;
         let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let length = material::value_length(key_type, &mut draft.given)?;
-        if !(strongroom_crypto::mechanism::DERIVED_BYTES_MIN..=material::SECRET_BYTES_MAX)
-            .contains(&length)
-        {
+        if !(DERIVED_BYTES_MIN..=material::SECRET_BYTES_MAX).contains(&length) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         self.engine.self_tested()?;
@@ -98,8 +87,7 @@ impl Connection {
         draft.meta.generated_by = Some(mechanism.number);
         let secret = strongroom_crypto::pbkdf2(hash, password, salt, iterations, length)?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
-        let made = self.make(vec![generated(draft, key)])?;
-        object_reply(&made)
+        self.make_key(draft, key)
     }
 
     /// C_GenerateKeyPair.
@@ -142,11 +130,8 @@ impl Connection {
     pub(crate) fn generate_unkept_pair(&self, request: GenerateKeyPair) -> Result<Key, Error> {
         let mechanism = self.generator(request.mechanism.as_ref(), CKF_GENERATE_KEY_PAIR)?;
         self.engine.self_tested()?;
-        self.generate_private(
-            mechanism,
-            &mut template::attributes(request.public_template)?,
-            &mut Vec::new(),
-        )
+        let mut public = template::attributes(request.public_template)?;
+        self.generate_private(mechanism, &mut public, &mut Vec::new())
     }
 
     /// Generates a pair's private key from the templates.
@@ -179,10 +164,9 @@ impl Connection {
             | MechanismKind::GenerateSlhDsa => {
                 let scheme = material::parameter_set(mechanism.key_type, public)?;
                 // CloudHSM's programs say it in both templates.
-                let same = template::take(private, CKA_PARAMETER_SET).is_none_or(|set| {
-                    Some(&set[..])
-                        == scheme.parameter_set().map(u64::to_le_bytes).as_ref().map(|set| &set[..])
-                });
+                let expected = scheme.parameter_set().map(u64::to_le_bytes);
+                let same = template::take(private, CKA_PARAMETER_SET)
+                    .is_none_or(|set| expected.is_some_and(|expected| set == expected));
                 if !same {
                     return Err(Error::caller(
                         CKR_TEMPLATE_INCONSISTENT,
@@ -201,14 +185,7 @@ impl Connection {
         request: CreateObject,
     ) -> Result<message::Outcome, Error> {
         let given = template::attributes(request.template)?;
-        let draft = attributes::draft(
-            CreationMethod::Create,
-            self.personality(),
-            None,
-            None,
-            None,
-            &given,
-        )?;
+        let draft = self.draft(CreationMethod::Create, None, &given)?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return object_reply(&made);
@@ -241,11 +218,8 @@ impl Connection {
         given: Option<&message::Mechanism>,
         function: u64,
     ) -> Result<&'static Mechanism, Error> {
-        let given = given.ok_or_else(|| Error::arguments("the request has no mechanism"))?;
-        let mechanism = mechanism::find(given.kind)
-            .filter(|found| self.offered(found) & function != 0)
-            .ok_or_else(operations::mechanism_invalid)?;
-        let params = parameters::read(mechanism, given.parameter.as_ref())?;
+        let mechanism = self.mechanism_for(function, given)?;
+        let params = parameters::read(mechanism, operations::parameter(given))?;
         if self.engine.identity.fips_mode {
             parameters::check_fips(&params)?;
         }
@@ -255,6 +229,25 @@ impl Connection {
     /// Whether the vault would take such an object, before its key is made.
     pub(crate) fn may_create(&mut self, meta: &ObjectMetadata) -> Result<(), Error> {
         self.may(&Action::Create { meta })
+    }
+
+    /// The draft of an object that no generator makes, so that its key type comes from the template.
+    pub(crate) fn draft(
+        &self,
+        method: CreationMethod,
+        class: Option<u64>,
+        given: &[Attribute],
+    ) -> Result<ObjectDraft, Error> {
+        Ok(attributes::draft(method, self.personality(), class, None, None, given)?)
+    }
+
+    /// Creates the object that `draft` describes, with `key` as its material.
+    pub(crate) fn make_key(
+        &mut self,
+        draft: ObjectDraft,
+        key: Key,
+    ) -> Result<message::Outcome, Error> {
+        object_reply(&self.make(vec![generated(draft, key)])?)
     }
 
     /// The handles from this request's first run, if it is a retry.
@@ -334,14 +327,10 @@ impl Connection {
                 token.push(NewObject { id, owner, meta, blob });
                 contents.push((id, content));
             } else {
+                let object =
+                    Object { handle: Handle(0), id: ObjectId::default(), owner, version: 0, meta };
                 session.push(SessionObject {
-                    object: Object {
-                        handle: Handle(0),
-                        id: ObjectId::default(),
-                        owner,
-                        version: 0,
-                        meta,
-                    },
+                    object,
                     session: self.header.session,
                     login: self.login_id(),
                     content,
@@ -443,7 +432,7 @@ fn generate_rsa(given: &mut Vec<Attribute>, weak_too: bool) -> Result<Key, Error
     })
 }
 
-fn generated(draft: ObjectDraft, key: Key) -> PendingObject {
+pub(crate) fn generated(draft: ObjectDraft, key: Key) -> PendingObject {
     let ObjectDraft { mut meta, given } = draft;
     describe(&mut meta, &key);
     PendingObject { meta, key: Some(key), attributes: given }

@@ -71,10 +71,10 @@ pub(crate) fn imported(
 pub(crate) fn check_public_key_info(given: &mut Vec<Attribute>, key: &Key) -> Result<(), Error> {
     match take(given, CKA_PUBLIC_KEY_INFO) {
         Some(info) if !info.is_empty() && key.to_spki().as_ref() != Some(&info) => {
-            Err(Error::caller(
+            return Err(Error::caller(
                 CKR_ATTRIBUTE_VALUE_INVALID,
                 "CKA_PUBLIC_KEY_INFO does not match this key",
-            ))
+            ));
         }
         _ => Ok(()),
     }
@@ -85,14 +85,8 @@ fn rsa_private(given: &mut Vec<Attribute>) -> Result<Key, Error> {
     let public_exponent = require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
     let private_exponent =
         Zeroizing::new(require(given, CKA_PRIVATE_EXPONENT, "CKA_PRIVATE_EXPONENT")?);
-    let mut part = |kind| take(given, kind).map(Zeroizing::new);
-    let parts = [
-        part(CKA_PRIME_1),
-        part(CKA_PRIME_2),
-        part(CKA_EXPONENT_1),
-        part(CKA_EXPONENT_2),
-        part(CKA_COEFFICIENT),
-    ];
+    let kinds = [CKA_PRIME_1, CKA_PRIME_2, CKA_EXPONENT_1, CKA_EXPONENT_2, CKA_COEFFICIENT];
+    let parts = kinds.map(|kind| take(given, kind).map(Zeroizing::new));
     let [prime_1, prime_2, exponent_1, exponent_2, coefficient] =
         parts.each_ref().map(|part| part.as_ref().map(|value| value.as_slice()));
     Ok(Key::from_rsa_private_parts(&RsaImport {
@@ -287,20 +281,21 @@ pub(crate) fn generic_secret_unless_said(given: &mut Vec<Attribute>) {
 /// CKR_TEMPLATE_INCOMPLETE, CKR_TEMPLATE_INCONSISTENT if the key type has another length.
 pub(crate) fn value_length(key_type: u64, given: &mut Vec<Attribute>) -> Result<usize, Error> {
     let fixed = strongroom_crypto::fixed_length(key_type);
-    let length = match (take(given, CKA_VALUE_LEN), fixed) {
-        (None, Some(fixed)) => return Ok(fixed),
-        (Some(length), _) => length,
-        (None, None) => {
-            return Err(Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN"));
-        }
+    let Some(length) = take_length(given)?.or(fixed) else {
+        return Err(Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN"));
     };
-    let length = usize::try_from(ulong(&length, "CKA_VALUE_LEN")?).unwrap_or(usize::MAX);
     match fixed {
         Some(fixed) if fixed != length => Err(inconsistent(format!(
             "CKA_VALUE_LEN must be {fixed} for this key type, not {length}"
         ))),
         _ => Ok(length),
     }
+}
+
+/// Takes `CKA_VALUE_LEN` out of a template.
+pub(crate) fn take_length(given: &mut Vec<Attribute>) -> Result<Option<usize>, Error> {
+    let Some(length) = take(given, CKA_VALUE_LEN) else { return Ok(None) };
+    Ok(Some(usize::try_from(ulong(&length, "CKA_VALUE_LEN")?).unwrap_or(usize::MAX)))
 }
 
 /// The curve of CKA_EC_PARAMS.

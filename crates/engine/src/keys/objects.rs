@@ -125,11 +125,9 @@ impl Connection {
                     if content.is_none() {
                         content = Some(object.content(self)?);
                     }
-                    match content.as_ref().and_then(|content| content.attribute(*kind)) {
-                        Some(mut value) => (CKR_OK, std::mem::take(&mut *value)),
-                        // The object has the attribute, and was given none.
-                        None => (CKR_OK, Vec::new()),
-                    }
+                    let value = content.as_ref().and_then(|content| content.attribute(*kind));
+                    // Empty if the object has the attribute, and was given none.
+                    (CKR_OK, std::mem::take(&mut *value.unwrap_or_default()))
                 }
             };
             bytes += value.len();
@@ -173,11 +171,9 @@ impl Connection {
                 Ok(None)
             }
             VisibleObject::Session(session) => {
-                let becomes_token =
-                    template.iter().any(|a| a.kind == CKA_TOKEN && a.as_boolean() == Some(true));
-                if becomes_token {
-                    if template.iter().any(|a| a.kind == CKA_TOKEN && a.as_boolean() != Some(true))
-                    {
+                let cka_token = || template.iter().filter(|a| a.kind == CKA_TOKEN);
+                if cka_token().any(|a| a.as_boolean() == Some(true)) {
+                    if cka_token().any(|a| a.as_boolean() != Some(true)) {
                         return Err(Error::caller(
                             CKR_TEMPLATE_INCONSISTENT,
                             "the template gives CKA_TOKEN two different values",
@@ -219,11 +215,13 @@ impl Connection {
         };
         let after = Arc::new(after);
         self.hand_out(&ClientCopy::Object(Arc::clone(&after)))?;
-        if self.client()?.objects.replace(session, after) {
-            Ok(())
-        } else {
-            Err(Error::caller(CKR_FUNCTION_FAILED, "another request changed the object; try again"))
+        if !self.client()?.objects.replace(session, after) {
+            return Err(Error::caller(
+                CKR_FUNCTION_FAILED,
+                "another request changed the object; try again",
+            ));
         }
+        Ok(())
     }
 
     /// The metadata after a change that the caller may make.

@@ -43,7 +43,7 @@ impl Connection {
     /// first needs records: until then, the released versions can still open its folder.
     fn raise_local_level(&mut self) -> Result<(), Error> {
         if self.channel.local && self.read_state(State::level) < LEVEL {
-            self.view(|state, who| Ok(state.authorise(who, &Action::KeepRecords)?))?;
+            self.may(&Action::KeepRecords)?;
             self.engine.propose_own(Command::RaiseLevel { level: LEVEL })?;
         }
         Ok(())
@@ -82,9 +82,6 @@ impl Connection {
         &mut self,
         WriteRecords { puts, deletes }: WriteRecords,
     ) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         self.raise_local_level()?;
         // Before the log has the command: an HSM of version 0.1.0 would stop at it.
         self.view(|state, who| Ok(state.records_owner(who)?))?;
@@ -105,10 +102,8 @@ impl Connection {
             // The waiting period counts from the running time that the state has.
             self.engine.tick()?;
         }
-        self.change(Command::WriteRecords {
-            transaction: RecordTransaction { conditions, puts, deletes },
-        })
-        .map(drop)
+        let transaction = RecordTransaction { conditions, puts, deletes };
+        self.change(Command::WriteRecords { transaction }).map(drop)
     }
 
     fn put_of(

@@ -12,12 +12,11 @@ use std::collections::BTreeMap;
 
 use cryptoki_sys::*;
 use prost::Message;
-use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_vault::rules::Rules;
 use strongroom_vault::{
     Action, Command, Handle, KeyPermissions, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
-    PasswordVerifier, Personality, Role, Signer, State, User, UserId, codec,
+    PasswordVerifier, Role, Signer, State, User, codec,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{
@@ -26,6 +25,8 @@ use strongroom_wire::message::{
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::auth::login::{requested_role, wire_role};
+use crate::auth::quorum::key_access;
+use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::error::Error;
@@ -107,10 +108,7 @@ opaque!(ReplicationPayload, KeyBody, UserBody);
 
 impl Connection {
     pub(crate) fn masking_keys(&mut self) -> Result<message::Outcome, Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "only CloudHSM clusters support replication",
-        )?;
+        self.require_cloudhsm("only CloudHSM clusters support replication")?;
         self.view(|_, who| who.user().map(drop).ok_or_else(Error::not_logged_in))?;
         let (domain, cluster_id) =
             self.read_state(|state| (state.masking_domain(), state.cluster_id().to_owned()));
@@ -123,19 +121,10 @@ impl Connection {
         &mut self,
         request: &ExtractMasked,
     ) -> Result<message::Outcome, Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "only CloudHSM clusters support replication",
-        )?;
+        self.require_cloudhsm("only CloudHSM clusters support replication")?;
         let result = self.extracted(request);
-        if self.login().is_some() {
-            self.event(ChangeRecord {
-                command: "extract-masked".to_owned(),
-                handles: if request.handle == 0 { Vec::new() } else { vec![request.handle] },
-                result: result.as_ref().err().map_or(CKR_OK, Error::ckr),
-                ..ChangeRecord::default()
-            });
-        }
+        let handles = if request.handle == 0 { Vec::new() } else { vec![request.handle] };
+        self.export_event("extract-masked", handles, &result);
         result
     }
 
@@ -164,17 +153,13 @@ impl Connection {
             if who.role() != Some(Role::Admin) {
                 state.authorise(who, &Action::Own(&object))?;
             }
-            let name = |id: UserId| state.user(id).map(|user| user.name.clone());
-            // All fields are named, so that a new one can't be left behind unnoticed.
-            let KeyPermissions { shared, manage_quorum, use_quorum } =
-                state.access(object.handle).cloned().unwrap_or_default();
-            let shared_users = shared.into_iter().filter_map(name).collect();
-            let access = message::KeyAccess { shared_users, manage_quorum, use_quorum };
+            let access = key_access(state, object.handle);
             // The copy is a first version that does not rotate by itself.
             let Rules { policy, tags, version: _, rotate_every_s: _, rotate_at_ms: _ } =
                 state.rules(object.handle).cloned().unwrap_or_default();
             let rules = Rules { policy, tags, version: None, rotate_every_s: 0, rotate_at_ms: 0 };
-            Ok((name(object.owner).unwrap_or_default(), access, codec::encode_rules(&rules)))
+            let owner = user_name(state, object.owner).unwrap_or_default();
+            Ok((owner, access, codec::encode_rules(&rules)))
         })?;
         let content = VisibleObject::Token(object.clone()).content(self)?;
         let Object { id, meta, handle: _, owner: _, version: _ } = &*object;
@@ -218,10 +203,7 @@ impl Connection {
         &mut self,
         request: &InsertMasked,
     ) -> Result<Option<message::Outcome>, Error> {
-        self.require_personality(
-            Personality::CloudHsm,
-            "only CloudHSM clusters support replication",
-        )?;
+        self.require_cloudhsm("only CloudHSM clusters support replication")?;
         match self.remembered()? {
             Some(Outcome::Created(made)) => {
                 return crate::keys::create::object_reply(&made).map(Some);
@@ -346,14 +328,10 @@ impl mask::ObjectMasker {
         })?;
         let salt: [u8; SALT_BYTES] = crate::random()?;
         let nonce: [u8; NONCE_BYTES] = crate::random()?;
-        let mut parcel = vec![FORMAT];
-        parcel.extend_from_slice(fingerprint);
-        parcel.extend_from_slice(&salt);
+        let head = [&[FORMAT], &fingerprint[..], &salt].concat();
         let key = self.parcel_key(epoch, domain, &salt)?;
-        let sealed = key.seal(nonce, &parcel, &Zeroizing::new(body.encode_to_vec()));
-        parcel.extend_from_slice(&nonce);
-        parcel.extend_from_slice(&sealed);
-        Ok(parcel)
+        let sealed = key.seal(nonce, &head, &Zeroizing::new(body.encode_to_vec()));
+        Ok([&head[..], &nonce, &sealed].concat())
     }
 
     fn unpack(&self, domain: &[u8; 16], parcel: &[u8]) -> Result<ReplicationPayload, Error> {

@@ -214,9 +214,8 @@ fn generate_like(old: &Key) -> Result<Key, Error> {
             strongroom_crypto::generate_secret(key_type, old.to_stored().len())?
         }
         KeyKind::RsaPrivate => {
-            let exponent = old
-                .rsa_public_exponent()
-                .ok_or(Error::Bug("the RSA key has no public exponent"))?;
+            let exponent = old.rsa_public_exponent();
+            let exponent = exponent.ok_or(Error::Bug("the RSA key has no public exponent"))?;
             strongroom_crypto::generate_rsa(old.size_bits(), &exponent)?
         }
         KeyKind::EcPrivate(curve) => strongroom_crypto::generate_ec(curve)?,

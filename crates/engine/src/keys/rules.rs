@@ -42,10 +42,7 @@ impl EffectivePolicy {
 
     /// Counts one use.
     pub(crate) fn count(&self, engine: &Engine) -> Result<(), Error> {
-        match &self.lease {
-            Some(lease) => lease.take(engine, &self.policy),
-            None => Ok(()),
-        }
+        self.lease.as_ref().map_or(Ok(()), |lease| lease.take(engine, &self.policy))
     }
 }
 
@@ -78,9 +75,6 @@ impl Connection {
 
     /// Changes a key's policy, tags and rotation.
     pub(crate) fn set_key_rules(&mut self, request: SetKeyRules) -> Result<(), Error> {
-        if self.already_done()? {
-            return Ok(());
-        }
         let handle = self.token_key(request.handle)?;
         let change = Box::new(change_of(request)?);
         self.change(Command::SetRules { handle, change })?;

@@ -4,8 +4,6 @@
 //! search compares the unsealed content; an attribute that may not be read matches nothing. On request a page also
 //! carries each object's metadata, so a program that lists ten thousand keys needs no request for each.
 
-use std::sync::Arc;
-
 use strongroom_vault::attributes::{self, Attribute, AttributeValue};
 use strongroom_vault::{Action, Handle, Object, ObjectMetadata, Principal, State};
 use strongroom_wire::limits;
@@ -70,30 +68,19 @@ impl Connection {
             // A search must miss nothing, and the client may cache its page, so start with a read barrier.
             self.engine.read_barrier(self.header.seen)?;
         }
-        let mut page = self.page(&template, after, max, request.kinds)?;
+        let (handles, objects, kinds) = (Vec::new(), Vec::new(), request.kinds);
+        let mut page = SearchPage { handles, max, kinds, objects, bytes: 0, after, unsealed: 0 };
+        if !after.is_session() {
+            self.find_token_objects(&template, &mut page)?;
+        }
+        // If the budget ran out among the token objects the page ends there.
+        if !page.is_full() && page.unsealed < UNSEALED_MAX {
+            self.find_session_objects(&template, after, &mut page)?;
+        }
         let more = page.is_full() || page.unsealed >= UNSEALED_MAX;
         page.handles.truncate(max);
         page.objects.truncate(max);
         Ok(Outcome::Found(FoundReply { handles: page.handles, more, objects: page.objects }))
-    }
-
-    fn page(
-        &mut self,
-        template: &[Attribute],
-        after: Handle,
-        max: usize,
-        kinds: Vec<u64>,
-    ) -> Result<SearchPage, Error> {
-        let (handles, objects) = (Vec::new(), Vec::new());
-        let mut page = SearchPage { handles, max, kinds, objects, bytes: 0, after, unsealed: 0 };
-        if !after.is_session() {
-            self.find_token_objects(template, &mut page)?;
-        }
-        // If the budget ran out among the token objects the page ends there.
-        if !page.is_full() && page.unsealed < UNSEALED_MAX {
-            self.find_session_objects(template, after, &mut page)?;
-        }
-        Ok(page)
     }
 
     fn find_token_objects(
@@ -187,15 +174,12 @@ impl Connection {
         object: &VisibleObject,
         template: &[Attribute],
     ) -> Result<bool, Error> {
-        let content: Arc<ObjectContent> = match object.content(self) {
-            Ok(content) => content,
+        match object.content(self) {
+            Ok(content) => Ok(content_equals(object.meta(), &content, template)),
             // Destroyed since it was found.
-            Err(error) if error.ckr() == cryptoki_sys::CKR_OBJECT_HANDLE_INVALID => {
-                return Ok(false);
-            }
-            Err(error) => return Err(error),
-        };
-        Ok(content_equals(object.meta(), &content, template))
+            Err(error) if error.ckr() == cryptoki_sys::CKR_OBJECT_HANDLE_INVALID => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 }
 

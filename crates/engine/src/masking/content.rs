@@ -37,12 +37,8 @@ pub(crate) struct BoundMetadata {
 
 impl BoundMetadata {
     pub(crate) fn of(meta: &ObjectMetadata) -> Self {
-        Self {
-            class: meta.class,
-            key_type: meta.key_type,
-            flags: meta.flags,
-            generated_by: meta.generated_by,
-        }
+        let ObjectMetadata { class, key_type, flags, generated_by, .. } = *meta;
+        Self { class, key_type, flags, generated_by }
     }
 
     /// Whether allowed changes can lead from this origin to `meta`. Sensitive, unextractable and wrap-with-trusted are
@@ -86,6 +82,16 @@ impl ObjectContent {
         self.key
             .as_ref()
             .ok_or_else(|| Error::caller(CKR_KEY_HANDLE_INVALID, "this object is not a key"))
+    }
+
+    /// Fails if `meta` is not what the metadata sealed with this content can have become.
+    pub(crate) fn check_metadata(&self, meta: &ObjectMetadata) -> Result<(), Error> {
+        if !self.origin.allows(meta) {
+            return Err(Error::Damaged(
+                "an object's metadata does not match its encrypted content",
+            ));
+        }
+        Ok(())
     }
 
     /// An attribute as it was given.

@@ -142,12 +142,7 @@ impl ObjectMasker {
         let key =
             self.key(epoch, domain, id)?.ok_or(Error::Bug("the current masking key is missing"))?;
         let sealed = key.seal(nonce, &associated, &body);
-        let mut blob = Vec::with_capacity(1 + EPOCH_BYTES + NONCE_BYTES + sealed.len());
-        blob.push(FORMAT);
-        blob.extend_from_slice(&epoch.to_be_bytes());
-        blob.extend_from_slice(&nonce);
-        blob.extend_from_slice(&sealed);
-        Ok(blob)
+        Ok([&[FORMAT], &epoch.to_be_bytes()[..], &nonce, &sealed].concat())
     }
 
     /// Opens a blob of the object `id`, and checks it against the vault's metadata.
@@ -169,11 +164,7 @@ impl ObjectMasker {
         let associated = associated(domain, id, meta.class, meta.key_type);
         let body = key.open(*nonce, &associated, sealed).map_err(|_| damaged())?;
         let content = decode(MaskedPayload::decode(body.as_bytes()).map_err(|_| damaged())?)?;
-        if !content.origin.allows(meta) {
-            return Err(Error::Damaged(
-                "an object's metadata does not match its encrypted content",
-            ));
-        }
+        content.check_metadata(meta)?;
         Ok(Arc::new(content))
     }
 
@@ -205,18 +196,11 @@ fn associated(domain: &[u8; 16], id: ObjectId, class: u64, key_type: Option<u64>
 }
 
 pub(crate) fn encode(content: &ObjectContent) -> MaskedPayload {
-    MaskedPayload {
-        class: content.origin.class,
-        key_type: content.origin.key_type,
-        flags: content.origin.flags.0,
-        generated_by: content.origin.generated_by,
-        attributes: content
-            .attributes
-            .iter()
-            .map(|a| BodyAttribute { kind: a.kind, value: a.value.clone() })
-            .collect(),
-        key: content.key.as_ref().map(encode_key),
-    }
+    let BoundMetadata { class, key_type, flags, generated_by } = content.origin;
+    let encode_attribute = |a: &Attribute| BodyAttribute { kind: a.kind, value: a.value.clone() };
+    let attributes = content.attributes.iter().map(encode_attribute).collect();
+    let key = content.key.as_ref().map(encode_key);
+    MaskedPayload { class, key_type, flags: flags.0, generated_by, attributes, key }
 }
 
 fn encode_key(key: &Key) -> BodyKey {
@@ -243,12 +227,8 @@ pub(crate) fn decode(mut body: MaskedPayload) -> Result<ObjectContent, Error> {
         .iter_mut()
         .map(|a| Attribute { kind: a.kind, value: std::mem::take(&mut a.value) })
         .collect();
-    let origin = BoundMetadata {
-        class: body.class,
-        key_type: body.key_type,
-        flags: AttributeFlags(body.flags),
-        generated_by: body.generated_by,
-    };
+    let MaskedPayload { class, key_type, flags, generated_by, .. } = body;
+    let origin = BoundMetadata { class, key_type, flags: AttributeFlags(flags), generated_by };
     Ok(ObjectContent { origin, key, attributes })
 }
 

@@ -24,8 +24,7 @@ impl Connection {
     pub(crate) fn derive_key(&mut self, request: DeriveKey) -> Result<Outcome, Error> {
         let (handle, mechanism) = (request.handle, kind(request.mechanism.as_ref()));
         let result = self.derive_unrecorded(request);
-        self.record(KeyOperation::Derive, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Derive, handle, mechanism, result)
     }
 
     fn derive_unrecorded(&mut self, mut request: DeriveKey) -> Result<Outcome, Error> {
@@ -46,38 +45,22 @@ impl Connection {
         let base_meta = self.object(Handle(request.handle))?.meta().clone();
         let given =
             attributes::merge(&given, &attributes::inherited(CreationMethod::Derive, &base_meta))?;
-        let mut draft = attributes::draft(
-            CreationMethod::Derive,
-            self.personality(),
-            Some(CKO_SECRET_KEY),
-            None,
-            None,
-            &given,
-        )?;
+        let mut draft = self.draft(CreationMethod::Derive, Some(CKO_SECRET_KEY), &given)?;
         drop(given);
         inherit(&mut draft.meta.flags, base_meta.flags);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return create::object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let attributes::ObjectDraft { mut meta, given: mut attributes } = draft;
-        let key_type = meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
+        let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let fixed = strongroom_crypto::fixed_length(key_type);
-        let length = match template::take(&mut attributes, CKA_VALUE_LEN) {
-            Some(length) => Some(template::ulong(&length, "CKA_VALUE_LEN")?),
-            None if fixed.is_some() => fixed.map(|length| length as u64),
-            None if has_a_length(mechanism, &params) => None,
-            None => return Err(length_missing()),
-        };
-        let length = length.map(|length| usize::try_from(length).unwrap_or(usize::MAX));
+        let length = derived_length(mechanism, &params, &mut draft.given, fixed)?;
         if length.is_some_and(|length| length > material::SECRET_BYTES_MAX) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         let secret = strongroom_crypto::derive(base.key()?, mechanism, &params, length)?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
-        create::describe(&mut meta, &key);
-        let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
-        create::object_reply(&made)
+        self.make_key(draft, key)
     }
 
     /// CKM_HKDF_DATA. Derived bytes reveal as much as a derived key that can be read or wrapped. If the template could
@@ -104,20 +87,8 @@ impl Connection {
             let private = base_meta.flags.contains(AttributeFlags::PRIVATE);
             given.push(Attribute::new(CKA_PRIVATE, [u8::from(private)]));
         }
-        let length = match template::take(&mut given, CKA_VALUE_LEN) {
-            Some(length) => Some(template::ulong(&length, "CKA_VALUE_LEN")?),
-            None if has_a_length(mechanism, params) => None,
-            None => return Err(length_missing()),
-        };
-        let length = length.map(|length| usize::try_from(length).unwrap_or(usize::MAX));
-        let draft = attributes::draft(
-            CreationMethod::Create,
-            self.personality(),
-            Some(CKO_DATA),
-            None,
-            None,
-            &given,
-        )?;
+        let length = derived_length(mechanism, params, &mut given, None)?;
+        let draft = self.draft(CreationMethod::Create, Some(CKO_DATA), &given)?;
         if draft.given(CKA_VALUE).is_some() {
             return Err(Error::caller(
                 CKR_TEMPLATE_INCONSISTENT,
@@ -136,8 +107,18 @@ impl Connection {
     }
 }
 
-fn length_missing() -> Error {
-    Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN")
+/// How many bytes to derive: the template's length, else the key type's `fixed` one. `None` leaves it to the mechanism.
+fn derived_length(
+    mechanism: &Mechanism,
+    params: &Params<'_>,
+    given: &mut Vec<Attribute>,
+    fixed: Option<usize>,
+) -> Result<Option<usize>, Error> {
+    let length = material::take_length(given)?.or(fixed);
+    if length.is_none() && !has_a_length(mechanism, params) {
+        return Err(Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN"));
+    }
+    Ok(length)
 }
 
 /// Sets the flags that the new key inherits.

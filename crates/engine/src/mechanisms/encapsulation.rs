@@ -15,7 +15,7 @@ use strongroom_wire::message::{
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::create::{self, PendingObject};
+use crate::keys::create::{self};
 use crate::keys::{material, template};
 use crate::masking::content::ENCAPSULATED;
 use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
@@ -29,8 +29,7 @@ impl Connection {
     pub(crate) fn encapsulate_key(&mut self, request: EncapsulateKey) -> Result<Outcome, Error> {
         let (handle, mechanism) = (request.handle, kind(request.mechanism.as_ref()));
         let result = self.encapsulate_unrecorded(request);
-        self.record(KeyOperation::Encapsulate, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Encapsulate, handle, mechanism, result)
     }
 
     fn encapsulate_unrecorded(&mut self, mut request: EncapsulateKey) -> Result<Outcome, Error> {
@@ -64,8 +63,7 @@ impl Connection {
     pub(crate) fn decapsulate_key(&mut self, request: DecapsulateKey) -> Result<Outcome, Error> {
         let (handle, mechanism) = (request.handle, kind(request.mechanism.as_ref()));
         let result = self.decapsulate_unrecorded(request);
-        self.record(KeyOperation::Decapsulate, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Decapsulate, handle, mechanism, result)
     }
 
     fn decapsulate_unrecorded(&mut self, mut request: DecapsulateKey) -> Result<Outcome, Error> {
@@ -82,12 +80,8 @@ impl Connection {
             return create::object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let secret = strongroom_crypto::decapsulate(
-            private.key()?,
-            mechanism,
-            &params,
-            &request.ciphertext,
-        )?;
+        let key = private.key()?;
+        let secret = strongroom_crypto::decapsulate(key, mechanism, &params, &request.ciphertext)?;
         let handle = self.make_shared(draft, secret, None)?;
         Ok(Outcome::Object(strongroom_wire::message::ObjectReply { handle }))
     }
@@ -98,37 +92,29 @@ impl Connection {
         inherited: &[Attribute],
     ) -> Result<ObjectDraft, Error> {
         let mut given = attributes::merge(&template::attributes(template)?, inherited)?;
-        let personality = self.personality();
         if !given.iter().any(|attribute| attribute.kind == CKA_EXTRACTABLE) {
             // Its default here, and not that of other derived keys.
             given.push(Attribute::new(CKA_EXTRACTABLE, [CK_TRUE]));
         }
-        let class = Some(CKO_SECRET_KEY);
-        Ok(attributes::draft(CreationMethod::Derive, personality, class, None, None, &given)?)
+        self.draft(CreationMethod::Derive, Some(CKO_SECRET_KEY), &given)
     }
 
     fn make_shared(
         &mut self,
-        draft: ObjectDraft,
+        mut draft: ObjectDraft,
         mut secret: SecretBytes,
         ciphertext: Option<&[u8]>,
     ) -> Result<u64, Error> {
-        let ObjectDraft { mut meta, given: mut attributes } = draft;
-        let length = match template::take(&mut attributes, CKA_VALUE_LEN) {
-            Some(length) => template::ulong(&length, "CKA_VALUE_LEN")?,
-            None => secret.len() as u64,
-        };
-        let length = usize::try_from(length).unwrap_or(usize::MAX);
+        let length = material::take_length(&mut draft.given)?.unwrap_or(secret.len());
         if !(DERIVED_BYTES_MIN..=secret.len()).contains(&length) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         secret.truncate(length);
-        let key_type = meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
+        let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
-        create::describe(&mut meta, &key);
         let kept = ciphertext.map(|bytes| Attribute { kind: ENCAPSULATED, value: bytes.to_vec() });
-        attributes.extend(kept);
-        let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
+        draft.given.extend(kept);
+        let made = self.make(vec![create::generated(draft, key)])?;
         made.first().map(|handle| handle.0).ok_or(Error::Bug("expected one handle"))
     }
 }

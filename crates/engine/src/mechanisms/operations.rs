@@ -67,12 +67,21 @@ impl Connection {
         }
     }
 
+    /// The mechanism that a request names, if this HSM offers it for `function`.
+    pub(crate) fn mechanism_for(
+        &self,
+        function: u64,
+        given: Option<&message::Mechanism>,
+    ) -> Result<&'static Mechanism, Error> {
+        let given = given.ok_or_else(|| Error::arguments("the request has no mechanism"))?;
+        let found = mechanism::find(given.kind).filter(|found| self.offered(found) & function != 0);
+        found.ok_or_else(mechanism_invalid)
+    }
+
     /// C_Sign.
     pub(crate) fn sign(&mut self, request: &Sign) -> Result<Outcome, Error> {
         let result = self.sign_unrecorded(request);
-        let used = result.as_ref().map(drop);
-        self.record(KeyOperation::Sign, request.handle, kind(request.mechanism.as_ref()), used);
-        result
+        self.record(KeyOperation::Sign, request.handle, kind(request.mechanism.as_ref()), result)
     }
 
     fn sign_unrecorded(&mut self, request: &Sign) -> Result<Outcome, Error> {
@@ -81,13 +90,9 @@ impl Connection {
         self.refuse_weak_hash(mechanism, content.key()?)?;
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
         check_input(mechanism, &params, &request.data, request.prehashed)?;
-        let data = strongroom_crypto::sign(
-            content.key()?,
-            mechanism,
-            &params,
-            &request.data,
-            request.prehashed,
-        )?;
+        let key = content.key()?;
+        let data =
+            strongroom_crypto::sign(key, mechanism, &params, &request.data, request.prehashed)?;
         Ok(Outcome::Signature(Data { data }))
     }
 
@@ -116,22 +121,16 @@ impl Connection {
             self.or_by_another_version(request.handle, mechanism, first, |connection, handle| {
                 connection.verify_unrecorded(request, handle)
             });
-        self.record(KeyOperation::Verify, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Verify, handle, mechanism, result)
     }
 
     fn verify_unrecorded(&mut self, request: &Verify, handle: u64) -> Result<(), Error> {
         let (mechanism, content) = self.key_for(VERIFY, handle, request.mechanism.as_ref())?;
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
         check_input(mechanism, &params, &request.data, request.prehashed)?;
-        Ok(strongroom_crypto::verify(
-            content.key()?,
-            mechanism,
-            &params,
-            &request.data,
-            request.prehashed,
-            &request.signature,
-        )?)
+        let Verify { data, prehashed, signature, .. } = request;
+        let key = content.key()?;
+        Ok(strongroom_crypto::verify(key, mechanism, &params, data, *prehashed, signature)?)
     }
 
     /// A part of C_Sign or C_Verify by a MAC.
@@ -147,8 +146,7 @@ impl Connection {
                 });
         }
         let function = if request.verify { KeyOperation::Verify } else { KeyOperation::Sign };
-        self.record(function, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(function, handle, mechanism, result)
     }
 
     fn mac_part_unrecorded(
@@ -176,9 +174,7 @@ impl Connection {
     /// C_Encrypt.
     pub(crate) fn encrypt(&mut self, request: &Encrypt) -> Result<Outcome, Error> {
         let result = self.encrypt_unrecorded(request);
-        let used = result.as_ref().map(drop);
-        self.record(KeyOperation::Encrypt, request.handle, kind(request.mechanism.as_ref()), used);
-        result
+        self.record(KeyOperation::Encrypt, request.handle, kind(request.mechanism.as_ref()), result)
     }
 
     fn encrypt_unrecorded(&mut self, request: &Encrypt) -> Result<Outcome, Error> {
@@ -201,8 +197,7 @@ impl Connection {
             self.or_by_another_version(request.handle, mechanism, first, |connection, handle| {
                 connection.decrypt_unrecorded(request, handle)
             });
-        self.record(KeyOperation::Decrypt, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Decrypt, handle, mechanism, result)
     }
 
     fn decrypt_unrecorded(&mut self, request: &Decrypt, handle: u64) -> Result<Outcome, Error> {
@@ -239,11 +234,7 @@ impl Connection {
         handle: u64,
         mechanism: Option<&message::Mechanism>,
     ) -> Result<(&'static Mechanism, Arc<ObjectContent>), Error> {
-        let mechanism =
-            mechanism.ok_or_else(|| Error::arguments("the request has no mechanism"))?;
-        let mechanism = mechanism::find(mechanism.kind)
-            .filter(|found| self.offered(found) & purpose.function != 0)
-            .ok_or_else(mechanism_invalid)?;
+        let mechanism = self.mechanism_for(purpose.function, mechanism)?;
         let handle = Handle(handle);
         let actor = self.actor();
         if actor != self.hot_actor {

@@ -105,14 +105,21 @@ fn read_gcm(gcm: &GcmParameter) -> Params<'_> {
     Params::Gcm { iv: &gcm.iv, aad: &gcm.aad, tag_bits: gcm.tag_bits }
 }
 
+fn read_hash(mechanism: u64) -> Result<Hash, Error> {
+    Hash::from_mechanism(mechanism).ok_or_else(|| Error::parameter("unsupported hash algorithm"))
+}
+
+fn read_mgf(mgf: u64) -> Result<Hash, Error> {
+    Hash::from_mgf(mgf).ok_or_else(|| Error::parameter("unsupported MGF (mgf)"))
+}
+
 /// "hashAlg … is used in the PSS encoding; if the signature mechanism does not include message
 /// hashing, then this value must be the mechanism used by the application to generate the message
 /// hash; if the signature mechanism includes hashing, then this value must match the hash algorithm
 /// indicated by the signature mechanism" (PKCS#11 2.40, mechanisms, 2.1.9).
 fn read_pss<'a>(mechanism: &Mechanism, pss: &PssParameter) -> Result<Params<'a>, Error> {
-    let hash = Hash::from_mechanism(pss.hash)
-        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
-    let mgf = Hash::from_mgf(pss.mgf).ok_or_else(|| Error::parameter("unsupported MGF (mgf)"))?;
+    let hash = read_hash(pss.hash)?;
+    let mgf = read_mgf(pss.mgf)?;
     if mechanism.hash.is_some_and(|fixed| fixed != hash) {
         return Err(Error::parameter("the hash in the parameter does not match the mechanism"));
     }
@@ -123,9 +130,8 @@ fn read_pss<'a>(mechanism: &Mechanism, pss: &PssParameter) -> Result<Params<'a>,
 }
 
 fn read_oaep(oaep: &OaepParameter) -> Result<Params<'_>, Error> {
-    let hash = Hash::from_mechanism(oaep.hash)
-        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
-    let mgf = Hash::from_mgf(oaep.mgf).ok_or_else(|| Error::parameter("unsupported MGF (mgf)"))?;
+    let hash = read_hash(oaep.hash)?;
+    let mgf = read_mgf(oaep.mgf)?;
     Ok(Params::Oaep { hash, mgf, label: &oaep.label })
 }
 
@@ -149,10 +155,7 @@ fn read_signing_context(
         ));
     }
     let hash = match (form, given.hash) {
-        (ParameterForm::HashSigningContext, hash) => Some(
-            Hash::from_mechanism(hash)
-                .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?,
-        ),
+        (ParameterForm::HashSigningContext, hash) => Some(read_hash(hash)?),
         (_, 0) => None,
         (..) => return Err(Error::parameter("this mechanism takes no hash in its parameter")),
     };
@@ -171,12 +174,8 @@ fn read_ecdh(ecdh: &EcdhParameter) -> Result<Params<'_>, Error> {
 
 fn read_rsa_aes(wrap: &RsaAesParameter) -> Result<Params<'_>, Error> {
     let oaep = wrap.oaep.as_ref().ok_or_else(|| Error::parameter("give OAEP's parameter"))?;
-    match read_oaep(oaep)? {
-        Params::Oaep { hash, mgf, label } => {
-            Ok(Params::RsaAes { aes_bits: wrap.aes_bits, hash, mgf, label })
-        }
-        _ => Err(Error::Bug("OAEP's parameter")),
-    }
+    let (hash, mgf) = (read_hash(oaep.hash)?, read_mgf(oaep.mgf)?);
+    Ok(Params::RsaAes { aes_bits: wrap.aes_bits, hash, mgf, label: &oaep.label })
 }
 
 fn read_counter_kdf(kdf: &CounterKdfParameter) -> Result<Params<'_>, Error> {
@@ -211,23 +210,16 @@ fn read_counter_kdf(kdf: &CounterKdfParameter) -> Result<Params<'_>, Error> {
 }
 
 fn read_hkdf(hkdf: &HkdfParameter) -> Result<Params<'_>, Error> {
-    let hash = Hash::from_mechanism(hkdf.hash)
-        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
+    let hash = read_hash(hkdf.hash)?;
     if hkdf.salt.len() > KDF_BYTES_MAX || hkdf.info.len() > KDF_BYTES_MAX {
         return Err(Error::parameter("the HKDF salt or info is too long"));
     }
-    Ok(Params::Hkdf(Hkdf {
-        extract: hkdf.extract,
-        expand: hkdf.expand,
-        hash,
-        salt: &hkdf.salt,
-        info: &hkdf.info,
-    }))
+    let HkdfParameter { extract, expand, salt, info, .. } = hkdf;
+    Ok(Params::Hkdf(Hkdf { extract: *extract, expand: *expand, hash, salt, info }))
 }
 
 fn read_pbkdf2(pbkdf2: &Pbkdf2Parameter) -> Result<Params<'_>, Error> {
-    let hash = Hash::from_mechanism(pbkdf2.hash)
-        .ok_or_else(|| Error::parameter("unsupported hash algorithm"))?;
+    let hash = read_hash(pbkdf2.hash)?;
     if !(1..=PBKDF2_ITERATIONS_MAX).contains(&pbkdf2.iterations) {
         return Err(Error::parameter(format!(
             "PBKDF2 needs 1 to {PBKDF2_ITERATIONS_MAX} iterations"
@@ -236,12 +228,8 @@ fn read_pbkdf2(pbkdf2: &Pbkdf2Parameter) -> Result<Params<'_>, Error> {
     if pbkdf2.salt.len() > KDF_BYTES_MAX || pbkdf2.password.len() > KDF_BYTES_MAX {
         return Err(Error::parameter("the PBKDF2 salt or password is too long"));
     }
-    Ok(Params::Pbkdf2 {
-        hash,
-        password: &pbkdf2.password,
-        salt: &pbkdf2.salt,
-        iterations: pbkdf2.iterations,
-    })
+    let Pbkdf2Parameter { password, salt, iterations, .. } = pbkdf2;
+    Ok(Params::Pbkdf2 { hash, password, salt, iterations: *iterations })
 }
 
 /// SP 800-132, 5.1 and 5.2: "the salt … at least 128 bits", "a minimum iteration count of 1,000".

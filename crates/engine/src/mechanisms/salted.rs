@@ -25,14 +25,12 @@ const PLAINTEXT_BYTES_MAX: usize = 64 * 1024;
 impl Connection {
     pub(crate) fn salted_encrypt(&mut self, mut request: SaltedEncrypt) -> Result<Outcome, Error> {
         let result = self.salted_encrypt_unrecorded(&mut request);
-        self.record(KeyOperation::Encrypt, request.handle, CKM_AES_GCM, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Encrypt, request.handle, CKM_AES_GCM, result)
     }
 
     pub(crate) fn salted_decrypt(&mut self, mut request: SaltedDecrypt) -> Result<Outcome, Error> {
         let result = self.salted_decrypt_unrecorded(&mut request);
-        self.record(KeyOperation::Decrypt, request.handle, CKM_AES_GCM, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Decrypt, request.handle, CKM_AES_GCM, result)
     }
 
     fn salted_encrypt_unrecorded(&mut self, request: &mut SaltedEncrypt) -> Result<Outcome, Error> {
@@ -62,10 +60,9 @@ impl Connection {
         }
         if let Some(pair) = request.pair.take() {
             let key = self.generate_unkept_pair(pair)?;
-            return Ok((
-                key.to_pkcs8()?,
-                key.to_spki().ok_or(Error::Bug("the private key has no public key"))?,
-            ));
+            let private = key.to_pkcs8()?;
+            let public = key.to_spki().ok_or(Error::Bug("the private key has no public key"))?;
+            return Ok((private, public));
         }
         if random_bytes == 0 {
             return Ok((SecretBytes::new(std::mem::take(&mut request.data)), Vec::new()));

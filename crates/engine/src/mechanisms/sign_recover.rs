@@ -19,9 +19,7 @@ impl Connection {
     /// C_SignRecover.
     pub(crate) fn sign_recover(&mut self, request: &SignRecover) -> Result<Outcome, Error> {
         let result = self.sign_recover_unrecorded(request);
-        let used = result.as_ref().map(drop);
-        self.record(KeyOperation::Sign, request.handle, kind(request.mechanism.as_ref()), used);
-        result
+        self.record(KeyOperation::Sign, request.handle, kind(request.mechanism.as_ref()), result)
     }
 
     fn sign_recover_unrecorded(&mut self, request: &SignRecover) -> Result<Outcome, Error> {
@@ -37,9 +35,7 @@ impl Connection {
     /// C_VerifyRecover.
     pub(crate) fn verify_recover(&mut self, request: &VerifyRecover) -> Result<Outcome, Error> {
         let result = self.verify_recover_unrecorded(request);
-        let used = result.as_ref().map(drop);
-        self.record(KeyOperation::Verify, request.handle, kind(request.mechanism.as_ref()), used);
-        result
+        self.record(KeyOperation::Verify, request.handle, kind(request.mechanism.as_ref()), result)
     }
 
     fn verify_recover_unrecorded(&mut self, request: &VerifyRecover) -> Result<Outcome, Error> {

@@ -5,7 +5,6 @@
 //! is unknown: CKA_LOCAL, CKA_ALWAYS_SENSITIVE and CKA_NEVER_EXTRACTABLE are false.
 
 use cryptoki_sys::*;
-use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::{Key, KeyKind, MechanismKind, SecretBytes};
 use strongroom_vault::attributes::{self, CreationMethod};
 use strongroom_vault::guard::{self, AttackGuard};
@@ -16,7 +15,7 @@ use strongroom_wire::message::{Data, EncryptedReply, Outcome, UnwrapKey, WrapKey
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::keys::create::{self, PendingObject};
+use crate::keys::create::{self};
 use crate::keys::objects::{VisibleObject, see_for_use};
 use crate::keys::{material, template};
 use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
@@ -40,18 +39,9 @@ impl Connection {
     pub(crate) fn wrap_key(&mut self, request: &WrapKey) -> Result<Outcome, Error> {
         let result = self.wrap_unrecorded(request);
         let mechanism = kind(request.mechanism.as_ref());
-        let used = result.as_ref().map(drop);
-        self.record(KeyOperation::Wrap, request.wrapping_handle, mechanism, used);
-        let left = result.as_ref().map(drop);
-        self.record(KeyOperation::Export, request.handle, mechanism, left);
-        if self.login().is_some() {
-            self.event(ChangeRecord {
-                command: "wrap-key".to_owned(),
-                handles: vec![request.handle],
-                result: result.as_ref().err().map_or(CKR_OK, Error::ckr),
-                ..ChangeRecord::default()
-            });
-        }
+        let result = self.record(KeyOperation::Wrap, request.wrapping_handle, mechanism, result);
+        let result = self.record(KeyOperation::Export, request.handle, mechanism, result);
+        self.export_event("wrap-key", vec![request.handle], &result);
         result
     }
 
@@ -101,8 +91,7 @@ impl Connection {
     pub(crate) fn unwrap_key(&mut self, request: UnwrapKey) -> Result<Outcome, Error> {
         let (mut handle, mechanism) = (request.wrapping_handle, kind(request.mechanism.as_ref()));
         let result = self.unwrap_unrecorded(request, &mut handle);
-        self.record(KeyOperation::Unwrap, handle, mechanism, result.as_ref().map(drop));
-        result
+        self.record(KeyOperation::Unwrap, handle, mechanism, result)
     }
 
     /// `used` becomes the version of the key that unwraps.
@@ -121,43 +110,30 @@ impl Connection {
         }
         let given = template::attributes(request.template.take())?;
         let given = with_unwrap_template(key.meta(), given)?;
-        let draft = attributes::draft(
-            CreationMethod::Unwrap,
-            self.personality(),
-            None,
-            None,
-            None,
-            &given,
-        )?;
+        let mut draft = self.draft(CreationMethod::Unwrap, None, &given)?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return create::object_reply(&made);
         }
         self.may_create(&draft.meta)?;
-        let attributes::ObjectDraft { mut meta, given: mut attributes } = draft;
         let UnwrapKey { mechanism: given_mechanism, wrapped, wrapping_handle, .. } = &request;
         let first = strongroom_crypto::unwrap(unwrapping.key()?, mechanism, &params, wrapped);
         let first = first.map_err(Error::from);
+        let retry = |connection: &mut Self, handle| {
+            let (mechanism, other) =
+                connection.key_for(UNWRAP, handle, given_mechanism.as_ref())?;
+            Ok(strongroom_crypto::unwrap(other.key()?, mechanism, &params, wrapped)?)
+        };
         let bytes;
-        (*used, bytes) = self.or_by_another_version(
-            *wrapping_handle,
-            mechanism.number,
-            first,
-            |connection, handle| {
-                let (mechanism, other) =
-                    connection.key_for(UNWRAP, handle, given_mechanism.as_ref())?;
-                Ok(strongroom_crypto::unwrap(other.key()?, mechanism, &params, wrapped)?)
-            },
-        );
+        (*used, bytes) =
+            self.or_by_another_version(*wrapping_handle, mechanism.number, first, retry);
         let mut bytes = bytes?;
         if mechanism.kind == MechanismKind::AesCbc {
-            material::cut_to_length(&meta, &attributes, &mut bytes)?;
+            material::cut_to_length(&draft.meta, &draft.given, &mut bytes)?;
         }
-        let key = material::unwrapped(&meta, &mut attributes, bytes)?;
-        material::check_public_key_info(&mut attributes, &key)?;
-        create::describe(&mut meta, &key);
-        let made = self.make(vec![PendingObject { meta, key: Some(key), attributes }])?;
-        create::object_reply(&made)
+        let key = material::unwrapped(&draft.meta, &mut draft.given, bytes)?;
+        material::check_public_key_info(&mut draft.given, &key)?;
+        self.make_key(draft, key)
     }
 
     /// Refuses a wrapping mechanism that could serve to decrypt, unless the key may decrypt anyway.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use cryptoki_sys::*;
 use strongroom_vault::{Actor, ClientId, LogIndex, LoginId, Personality, Phase, Principal, State};
 use strongroom_wire::message::{self, Attach, ClusterPhase, Hello, HelloReply, Outcome};
+use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN};
 
 use crate::cluster::governance::hsms_and_zone;
 use crate::connection::Connection;
@@ -18,14 +19,13 @@ const ADOPTION_MS_MAX: u64 = 2000;
 
 impl Connection {
     pub(crate) fn hello(&mut self, hello: &Hello) -> Result<Outcome, Error> {
-        let level = strongroom_wire::negotiate(hello.api_level_min, hello.api_level_max)
-            .ok_or_else(|| {
-                Error::arguments(format!(
-                    "client and HSM versions are incompatible: this HSM supports API levels {} to {}",
-                    strongroom_wire::API_LEVEL_MIN,
-                    strongroom_wire::API_LEVEL_MAX
-                ))
-            })?;
+        let Some(level) = strongroom_wire::negotiate(hello.api_level_min, hello.api_level_max)
+        else {
+            return Err(Error::arguments(format!(
+                "client and HSM versions are incompatible: this HSM supports API levels \
+                 {API_LEVEL_MIN} to {API_LEVEL_MAX}"
+            )));
+        };
         let mut server_nonce = Vec::new();
         if self.channel.local {
             strongroom_crypto::random(&mut self.channel.binding)?;
@@ -144,15 +144,8 @@ impl Connection {
         self.read_state(|state| {
             let who = engine.partition_logins.principal(state, Actor::Login(login))?;
             let known = state.login(login).map(|known| known.client_key);
-            Ok((
-                who,
-                known.or_else(|| {
-                    engine
-                        .partition_logins
-                        .login(login)
-                        .map(|partition_logins| partition_logins.client_key)
-                }),
-            ))
+            let local = || engine.partition_logins.login(login).map(|local| local.client_key);
+            Ok((who, known.or_else(local)))
         })
     }
 

@@ -45,6 +45,7 @@ impl LoginContext {
     }
 }
 
+#[derive(Default)]
 struct KnownLogin {
     context: Option<Arc<LoginContext>>,
     connections: usize,
@@ -100,11 +101,7 @@ impl ClientTable {
     /// A connection uses a login; `None` if its client has logged out here.
     pub(crate) fn use_login(&self, id: LoginId, user: UserId) -> Option<Arc<LoginContext>> {
         let mut logins = lock(&self.logins);
-        let known = logins.entry(id).or_insert(KnownLogin {
-            context: None,
-            connections: 0,
-            gone_since_ms: 0,
-        });
+        let known = logins.entry(id).or_default();
         let context = known.context.get_or_insert_with(|| {
             Arc::new(LoginContext { id, user, ended: AtomicBool::new(false) })
         });

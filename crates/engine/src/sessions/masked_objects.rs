@@ -48,11 +48,7 @@ struct SessionObjectPayload {
     alias: Option<u64>,
 }
 
-impl std::fmt::Debug for SessionObjectPayload {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Body(..)")
-    }
-}
+mask::opaque!(SessionObjectPayload);
 
 /// The client, login and domain that a blob is bound to.
 #[derive(Clone, Copy)]
@@ -122,44 +118,28 @@ impl SessionObjectSealer {
         holder: BlobBinding,
         given: &message::SessionObject,
     ) -> Result<ClientCopy, Error> {
-        self.opened(holder, given)?.ok_or_else(|| {
-            Error::caller(
-                CKR_OBJECT_HANDLE_INVALID,
-                format!("session object {:#x} belongs to another client or login", given.handle),
-            )
-        })
-    }
-
-    fn opened(
-        &self,
-        holder: BlobBinding,
-        given: &message::SessionObject,
-    ) -> Result<Option<ClientCopy>, Error> {
-        let Some((head, rest)) = given.blob.split_first_chunk::<HEAD_BYTES>() else {
-            return Ok(None);
+        let foreign = || {
+            let message =
+                format!("session object {:#x} belongs to another client or login", given.handle);
+            Error::caller(CKR_OBJECT_HANDLE_INVALID, message)
         };
-        let [FORMAT, bound, epoch @ ..] = head else { return Ok(None) };
-        let Some((nonce, sealed)) = rest.split_first_chunk::<NONCE_BYTES>() else {
-            return Ok(None);
-        };
+        let (head, rest) = given.blob.split_first_chunk::<HEAD_BYTES>().ok_or_else(foreign)?;
+        let [FORMAT, bound, epoch @ ..] = head else { return Err(foreign()) };
+        let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or_else(foreign)?;
         let login = match (bound, holder.login) {
             (0, _) => None,
             (1, Some(login)) => Some(login),
-            _ => return Ok(None),
+            _ => return Err(foreign()),
         };
         if given.blob.len() > limits::SESSION_OBJECT_BLOBS_BYTES_MAX {
-            return Ok(None);
+            return Err(foreign());
         }
-        let handle = Handle(given.handle);
-        let epoch = u64::from_be_bytes(*epoch);
-        let Some(key) = self.key(epoch, BlobBinding { login, ..holder }, handle, given.version)?
-        else {
-            return Ok(None);
-        };
-        match key.open(*nonce, &associated(head, given.session), sealed) {
-            Ok(body) => Ok(decode(login, given, body.as_bytes())),
-            Err(_) => Ok(None),
-        }
+        let (epoch, holder) = (u64::from_be_bytes(*epoch), BlobBinding { login, ..holder });
+        let key =
+            self.key(epoch, holder, Handle(given.handle), given.version)?.ok_or_else(foreign)?;
+        let body =
+            key.open(*nonce, &associated(head, given.session), sealed).map_err(|_| foreign())?;
+        decode(login, given, body.as_bytes()).ok_or_else(foreign)
     }
 
     /// `None` if the epoch's key is not here.

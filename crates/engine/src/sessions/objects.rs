@@ -4,6 +4,7 @@
 //! PKCS#11 2.40, 4.4: "session objects … are destroyed when the session is closed".
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -106,6 +107,15 @@ impl ObjectBudget {
         self.count.load(Ordering::Relaxed)
     }
 
+    /// Counts `new` more objects, unless all clients together would then have too many.
+    fn reserve(&self, new: usize) -> Result<(), Error> {
+        if self.count.fetch_add(new, Ordering::Relaxed) + new > OBJECTS_OF_ALL_MAX {
+            self.count.fetch_sub(new, Ordering::Relaxed);
+            return Err(full());
+        }
+        Ok(())
+    }
+
     fn handle(&self) -> Handle {
         Handle(self.next.fetch_add(1, Ordering::Relaxed) | Handle::SESSION_BIT)
     }
@@ -185,7 +195,6 @@ impl SessionObjects {
 
     /// The next object to resend for `epoch`. [`SessionObjects::given`] advances past it.
     pub(crate) fn next_to_resend(&self, epoch: u64) -> Option<ClientCopy> {
-        use std::ops::Bound::{Excluded, Unbounded};
         if self.given_in.load(Ordering::Acquire) == epoch {
             return None;
         }
@@ -211,12 +220,8 @@ impl SessionObjects {
 
     /// The objects above `after`, in the order of their handles.
     pub(crate) fn after(&self, after: Handle) -> Vec<Arc<SessionObject>> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        lock(&self.store)
-            .objects
-            .range((Excluded(after), Unbounded))
-            .map(|(_, o)| Arc::clone(o))
-            .collect()
+        let store = lock(&self.store);
+        store.objects.range((Excluded(after), Unbounded)).map(|(_, o)| Arc::clone(o)).collect()
     }
 
     /// The objects that the request `sequence` recently made here.
@@ -239,15 +244,11 @@ impl SessionObjects {
         if let Some(made) = store.made.get(&sequence) {
             return Ok(made.clone());
         }
-        let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects: destroy some");
         if store.objects.len() + objects.len() > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
         let new = objects.len();
-        if self.budget.count.fetch_add(new, Ordering::Relaxed) + new > OBJECTS_OF_ALL_MAX {
-            self.budget.count.fetch_sub(new, Ordering::Relaxed);
-            return Err(full());
-        }
+        self.budget.reserve(new)?;
         let mut handles = Vec::with_capacity(new);
         for mut object in objects {
             object.object.handle = self.budget.handle();
@@ -271,7 +272,6 @@ impl SessionObjects {
                 && present.is_none_or(|present| present < kept.version())
         };
         let kept: Vec<ClientCopy> = kept.into_iter().filter(|kept| newer(&store, kept)).collect();
-        let full = || Error::caller(CKR_DEVICE_MEMORY, "too many session objects: destroy some");
         let alias = kept.iter().filter(|kept| matches!(kept, ClientCopy::Alias(_))).count();
         if store.alias.len() + alias > limits::SESSION_OBJECTS_MAX {
             return Err(full());
@@ -283,11 +283,7 @@ impl SessionObjects {
         if store.objects.len() + added.len() > limits::SESSION_OBJECTS_MAX {
             return Err(full());
         }
-        let added = added.len();
-        if self.budget.count.fetch_add(added, Ordering::Relaxed) + added > OBJECTS_OF_ALL_MAX {
-            self.budget.count.fetch_sub(added, Ordering::Relaxed);
-            return Err(full());
-        }
+        self.budget.reserve(added.len())?;
         for kept in kept {
             // Looked at again: the same request may hold two versions.
             if !newer(&store, &kept) {
@@ -391,6 +387,10 @@ impl Drop for SessionObjects {
         let count = lock(&self.store).objects.len();
         self.budget.count.fetch_sub(count, Ordering::Relaxed);
     }
+}
+
+fn full() -> Error {
+    Error::caller(CKR_DEVICE_MEMORY, "too many session objects: destroy some")
 }
 
 #[cfg(test)]
