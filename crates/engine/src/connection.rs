@@ -20,7 +20,7 @@ use crate::audit::uses::{KeyOperation, KeyUse, UseBuffer};
 use crate::auth::ticket::LoginClaim;
 use crate::cluster::governance::UNKNOWN_TOPOLOGY;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::masking::cache::AuthorizationCache;
 use crate::sessions::clients::{ClientContext, LoginContext};
 
@@ -212,13 +212,9 @@ impl Connection {
         match self.level {
             Some(level) if level == api_level => {}
             Some(level) => {
-                return Err(Error::arguments(format!(
-                    "expected API level {level} on this connection, but got {api_level}"
-                )));
+                bail!("expected API level {level} on this connection, but got {api_level}")
             }
-            None => {
-                return Err(Error::arguments("the first request on a connection must be Hello"));
-            }
+            None => bail!("the first request on a connection must be Hello"),
         }
         if !works_while_cut_off(&operation) {
             self.engine.check_contact()?;
@@ -249,7 +245,7 @@ impl Connection {
 
     fn run_attached(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
         if self.conditions.len() > TRANSACTION_RECORDS_MAX {
-            return Err(Error::arguments("a request may have at most 16 conditions"));
+            bail!("a request may have at most 16 conditions");
         }
         // The vault checks a write's conditions, when it applies the write.
         if !self.conditions.is_empty() && !matches!(operation, Operation::WriteRecords(_)) {

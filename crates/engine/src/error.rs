@@ -131,6 +131,17 @@ impl Error {
     }
 }
 
+/// Returns the caller's error with a formatted message: `bail!(CKR_…, "…")`, or `bail!("…")` for `CKR_ARGUMENTS_BAD`.
+macro_rules! bail {
+    ($message:literal $($arguments:tt)*) => {
+        return Err($crate::error::Error::arguments(format!($message $($arguments)*)))
+    };
+    ($ckr:expr, $($message:tt)+) => {
+        return Err($crate::error::Error::caller($ckr, format!($($message)+)))
+    };
+}
+pub(crate) use bail;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,7 @@ use strongroom_wire::message::{
 
 use crate::auth::users::user_name;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 /// Bodies of records in one reply, in bytes; a single block of uses is shorter.
 const PAGE_BYTES_MAX: usize = 512 * 1024;
@@ -79,14 +79,12 @@ impl Connection {
     /// Prunes the log up to a checkpoint. The caller proves that it has exported the records by giving their hash.
     pub(crate) fn prune_audit(&mut self, request: &PruneAudit) -> Result<(), Error> {
         if request.hsm_id.is_empty() {
-            return Err(Error::arguments("name the HSM whose audit log you want to prune"));
+            bail!("name the HSM whose audit log you want to prune");
         }
         self.may_audit(&request.hsm_id)?;
         let status = self.engine.host.audit_standing(false).map_err(refused)?;
         if status.chain_id[..] != request.chain_id {
-            return Err(Error::arguments(
-                "the file is not from this HSM's current audit log: export the log again",
-            ));
+            bail!("the file is not from this HSM's current audit log: export the log again");
         }
         if request.sequence <= status.before.sequence {
             return Ok(());
@@ -97,9 +95,9 @@ impl Connection {
             Error::arguments(format!("the audit log has no record {}", request.sequence))
         })?;
         if record.kind != RecordKind::Checkpoint || record.hash[..] != request.hash {
-            return Err(Error::arguments(
-                "cannot prune: the file must end in a checkpoint of this audit log; export it again",
-            ));
+            bail!(
+                "cannot prune: the file must end in a checkpoint of this audit log; export it again"
+            );
         }
         let user = self.login().map(|login| login.user);
         let name = self.read_state(|state| user_name(state, user?));
@@ -112,9 +110,7 @@ impl Connection {
         let policy = match AuditUses::try_from(request.uses) {
             Ok(AuditUses::Each) => AuditPolicy::Each,
             Ok(AuditUses::Counted) => AuditPolicy::Counted,
-            Err(_) => {
-                return Err(Error::arguments(format!("unknown audit policy {}", request.uses)));
-            }
+            Err(_) => bail!("unknown audit policy {}", request.uses),
         };
         self.govern(Command::SetAuditPolicy { policy })?;
         self.engine.follow_audit_policy();

@@ -22,7 +22,7 @@ use strongroom_wire::message::{self, Login};
 use crate::cluster::host::{LocalCounters, LocalFailures};
 use crate::connection::Connection;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::lock;
 
 /// Logins that one HSM gives while it is cut off.
@@ -109,10 +109,7 @@ impl PartitionLogins {
         let counted = failures.get(&user.id).filter(|(epoch, _)| *epoch == user.epoch);
         let counted = counted.map_or(0, |(_, count)| *count);
         if user.failures.saturating_add(counted) >= limits::LOGIN_FAILURES_MAX {
-            return Err(Error::caller(
-                CKR_PIN_LOCKED,
-                "the user is locked after too many failed logins",
-            ));
+            bail!(CKR_PIN_LOCKED, "the user is locked after too many failed logins");
         }
         failures.insert(user.id, (user.epoch, counted + 1));
         self.unsettled.store(true, Ordering::Release);
@@ -130,10 +127,10 @@ impl PartitionLogins {
         let id = LoginId(u64::from_le_bytes(crate::random()?) | LoginId::APART_BIT);
         let mut logins = lock(&self.logins);
         if logins.len() >= LOGINS_MAX {
-            return Err(Error::caller(
+            bail!(
                 CKR_FUNCTION_FAILED,
-                "too many logins while this HSM is cut off from the majority: use another HSM",
-            ));
+                "too many logins while this HSM is cut off from the majority: use another HSM"
+            );
         }
         logins.insert(id, login);
         self.unsettled.store(true, Ordering::Release);

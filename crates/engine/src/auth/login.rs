@@ -14,7 +14,7 @@ use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
 use crate::auth::ticket::{ChildKey, LoginClaim};
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 /// The message for every failed login.
 const WRONG: &str = "user name, role or password is wrong";
@@ -66,9 +66,9 @@ impl Connection {
     pub(crate) fn child_ticket(&mut self, asked: &ChildTicket) -> Result<message::Outcome, Error> {
         let parent = self.login().and(self.claim).ok_or_else(Error::not_logged_in)?;
         if self.read_state(strongroom_vault::State::level) < CHILD_TICKETS {
-            return Err(Error::arguments(
-                "cannot share a login with child processes: run `strongroom upgrade --raise` first",
-            ));
+            bail!(
+                "cannot share a login with child processes: run `strongroom upgrade --raise` first"
+            );
         }
         let child = ChildKey::endorsed(asked, &parent.client_key, self.client()?.id)
             .map_err(|error| Error::caller(CKR_SIGNATURE_INVALID, error.to_string()))?;
@@ -89,10 +89,10 @@ impl Connection {
             state.user_by_name(name).is_some_and(|user| user.role == role && user.has_mfa())
         });
         if wants && !given {
-            return Err(Error::caller(
+            bail!(
                 CKR_PIN_INCORRECT,
-                "this user needs a signed token as well as the password: use login … mfa-token-sign",
-            ));
+                "this user needs a signed token as well as the password: use login … mfa-token-sign"
+            );
         }
         Ok(())
     }
@@ -107,10 +107,7 @@ impl Connection {
                 && state.user_by_name(crate::auth::token::USER).is_none_or(|u| u.verifier.is_none())
         });
         if missing {
-            return Err(Error::caller(
-                CKR_USER_PIN_NOT_INITIALIZED,
-                "the SO has not set the user's PIN yet",
-            ));
+            bail!(CKR_USER_PIN_NOT_INITIALIZED, "the SO has not set the user's PIN yet");
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use strongroom_wire::limits;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::options::PasswordCost;
 
 /// Bytes of a salt.
@@ -51,25 +51,16 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
             let characters = text.chars().count();
             let (min, max) = (limits::PASSWORD_CHARS_MIN, limits::PASSWORD_CHARS_MAX);
             if !(min..=max).contains(&characters) {
-                return Err(Error::caller(
-                    CKR_PIN_LEN_RANGE,
-                    format!("the password must have {min} to {max} characters"),
-                ));
+                bail!(CKR_PIN_LEN_RANGE, "the password must have {min} to {max} characters");
             }
             if text.chars().any(char::is_control) {
-                return Err(Error::caller(
-                    CKR_PIN_INVALID,
-                    "a password must not contain control characters",
-                ));
+                bail!(CKR_PIN_INVALID, "a password must not contain control characters");
             }
         }
         Personality::Token => {
             let (min, max) = (limits::PIN_BYTES_MIN, limits::PIN_BYTES_MAX);
             if !(min..=max).contains(&password.len()) {
-                return Err(Error::caller(
-                    CKR_PIN_LEN_RANGE,
-                    format!("the PIN must have {min} to {max} bytes"),
-                ));
+                bail!(CKR_PIN_LEN_RANGE, "the PIN must have {min} to {max} bytes");
             }
         }
     }

@@ -15,7 +15,7 @@ use strongroom_wire::message::{
 use crate::auth::login::requested_role;
 use crate::auth::users::user_name;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::rules;
 use crate::keys::rules::address_of;
 
@@ -32,7 +32,7 @@ impl Connection {
             || (approvals.iter())
                 .any(|approval| approval.signatures.len() > limits::APPROVAL_SIGNATURES_MAX);
         if too_many {
-            return Err(Error::arguments("the request has too many approvals or signatures"));
+            bail!("the request has too many approvals or signatures");
         }
         self.approvals.extend(approvals.into_iter().map(|approval| {
             Approval {
@@ -89,7 +89,7 @@ impl Connection {
         };
         self.require_cloudhsm("only CloudHSM clusters support shared keys")?;
         if shared_users.len() > strongroom_vault::limits::SHARED_USERS_MAX {
-            return Err(Error::arguments("a key cannot be shared with more than 1,024 users"));
+            bail!("a key cannot be shared with more than 1,024 users");
         }
         let shared = self.read_state(|state| {
             let id = |name: &String| {
@@ -121,9 +121,7 @@ impl Connection {
         let object = self.object(Handle(handle))?;
         let handle = object.record().handle;
         if handle.is_session() {
-            return Err(Error::arguments(
-                "a session key can't be shared or have a policy: use a token key",
-            ));
+            bail!("a session key can't be shared or have a policy: use a token key");
         }
         Ok(handle)
     }
@@ -315,7 +313,7 @@ impl Connection {
                 self.may(&Action::Govern)?;
                 let certificate = request.certificate;
                 if certificate.len() > limits::TRUST_ANCHOR_BYTES_MAX {
-                    return Err(Error::arguments("the trust anchor is longer than 6,980 bytes"));
+                    bail!("the trust anchor is longer than 6,980 bytes");
                 }
                 let check = self.engine.host.check_trust_anchor(&certificate);
                 check.map_err(|why| Error::caller(CKR_FUNCTION_FAILED, why))?;
@@ -336,10 +334,10 @@ impl Connection {
     ) -> Result<(), Error> {
         // An admin without a certificate would lock themselves out.
         if self.channel.anchor.is_none() {
-            return Err(Error::caller(
+            bail!(
                 CKR_ACTION_PROHIBITED,
-                "cannot set the enforcement level: connect with a client certificate first",
-            ));
+                "cannot set the enforcement level: connect with a client certificate first"
+            );
         }
         self.change(Command::SetMtlsEnforcement { enforced: request.enforced })?;
         Ok(())
@@ -406,7 +404,7 @@ pub(crate) fn signer_key(key: message::SignerKey) -> SignerKey {
 
 fn checked_name(name: &str) -> Result<String, Error> {
     if name.len() > limits::USER_NAME_CHARS_MAX {
-        return Err(Error::arguments("there is no user with this name and role"));
+        bail!("there is no user with this name and role");
     }
     Ok(name.to_ascii_lowercase())
 }

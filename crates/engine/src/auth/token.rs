@@ -5,7 +5,7 @@ use strongroom_wire::limits;
 use strongroom_wire::message::{InitPin, InitToken, Outcome, TokenInfoReply};
 
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 /// The security officer's name in the vault.
 pub(crate) const SO: &str = "so";
@@ -31,7 +31,7 @@ impl Connection {
             return Ok(());
         }
         if request.label.len() != LABEL_BYTES {
-            return Err(Error::arguments("the token label must be 32 bytes, padded with blanks"));
+            bail!("the token label must be 32 bytes, padded with blanks");
         }
         let label = request.label.clone();
         let command = if self.read_state(State::phase) == Phase::Uninitialized {

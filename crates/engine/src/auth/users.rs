@@ -15,7 +15,7 @@ use crate::auth::login::{requested_role, wire_role};
 use crate::auth::password;
 use crate::auth::quorum::signer_key;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 impl Connection {
     /// The first admin's password makes the cluster active.
@@ -36,10 +36,7 @@ impl Connection {
         }
         let role = requested_role(request.role)?;
         if !matches!(role, Role::Admin | Role::CryptoUser) {
-            return Err(Error::caller(
-                CKR_USER_TYPE_INVALID,
-                "the role must be admin or crypto-user",
-            ));
+            bail!(CKR_USER_TYPE_INVALID, "the role must be admin or crypto-user");
         }
         check_name(&request.user)?;
         self.may(&Action::ManageUsers)?;
@@ -72,7 +69,7 @@ impl Connection {
             // "C_SetPIN modifies the PIN of the user that is currently logged in", and wants the old
             // one (PKCS#11 2.40, 5.5).
             if self.personality() == Personality::Token {
-                return Err(Error::caller(CKR_PIN_INCORRECT, "the old PIN is required"));
+                bail!(CKR_PIN_INCORRECT, "the old PIN is required");
             }
             self.may_change_credentials(&name, role)?;
             let verifier = self.new_verifier(&request.password)?;
@@ -201,10 +198,10 @@ fn check_name(name: &str) -> Result<(), Error> {
     let good = (1..=limits::USER_NAME_CHARS_MAX).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if !good {
-        return Err(Error::arguments(format!(
+        bail!(
             "the user name must be 1 to {} letters, digits or underscores",
             limits::USER_NAME_CHARS_MAX
-        )));
+        );
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::audit::reading::refused;
 use crate::auth::users::user_name;
 use crate::cluster::host::RaftStatus;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::rules;
 
 impl Connection {
@@ -98,9 +98,7 @@ impl Connection {
             Ok(message::JoinPolicy::Automatic) => JoinPolicy::Automatic,
             Ok(message::JoinPolicy::Owner) => JoinPolicy::Owner,
             Ok(message::JoinPolicy::Quorum) => JoinPolicy::Quorum { approvals: request.approvals },
-            Err(_) => {
-                return Err(Error::arguments(format!("unknown join policy {}", request.policy)));
-            }
+            Err(_) => bail!("unknown join policy {}", request.policy),
         };
         self.govern(Command::SetJoinPolicy { policy })
     }
@@ -126,9 +124,9 @@ impl Connection {
             && !from.is_some_and(|from| networks.iter().any(|network| network.contains(from)))
         {
             let from = from.map_or_else(|| "unknown".to_owned(), |from| from.to_string());
-            return Err(Error::arguments(format!(
+            bail!(
                 "you would lock yourself out: add a network that contains your own address, {from}"
-            )));
+            );
         }
         self.govern(Command::SetSecurityGroup { networks })
     }
@@ -136,7 +134,7 @@ impl Connection {
     pub(crate) fn set_recovery_keys(&mut self, request: SetRecoveryKeys) -> Result<(), Error> {
         let SetRecoveryKeys { keys, threshold } = request;
         if keys.len() > strongroom_vault::limits::RECOVERY_KEYS_MAX {
-            return Err(Error::arguments("too many recovery keys: the limit is 20"));
+            bail!("too many recovery keys: the limit is 20");
         }
         for key in &keys {
             self.engine.host.check_recovery_key(key).map_err(Error::arguments)?;
@@ -157,7 +155,7 @@ impl Connection {
     ) -> Result<(), Error> {
         self.may(&Action::Govern)?;
         if request.signed_certificate.len() > strongroom_wire::limits::CERTIFICATE_BYTES_MAX {
-            return Err(Error::arguments("the certificate is longer than 20,000 bytes"));
+            bail!("the certificate is longer than 20,000 bytes");
         }
         let (cluster_certificate, generation) =
             self.engine.host.check_certificate(&request.signed_certificate).map_err(refused)?;

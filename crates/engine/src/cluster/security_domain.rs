@@ -11,7 +11,7 @@ use strongroom_vault::{Action, Command, SecurityDomain, ShareHolder};
 use strongroom_wire::message::{DomainHolder, Outcome, SecurityDomainReply, SetSecurityDomain};
 
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 const MAGIC: &[u8; 8] = b"SRSHARE\x01";
 const KEY_BITS: std::ops::RangeInclusive<u32> = 2048..=4096;
@@ -99,9 +99,7 @@ impl Connection {
 fn new_domain(holders: &[Vec<u8>], threshold: u32) -> Result<SecurityDomain, Error> {
     let count = holders.len();
     if !(2..=DOMAIN_HOLDERS_MAX).contains(&count) || !(2..=count).contains(&(threshold as usize)) {
-        return Err(Error::arguments(
-            "a security domain needs 2 to 20 key holders and a threshold of at least 2",
-        ));
+        bail!("a security domain needs 2 to 20 key holders and a threshold of at least 2");
     }
     let keys = holders.iter().map(|holder| holder_key(holder)).collect::<Result<Vec<_>, _>>()?;
     let pair = SealingKeyPair::generate()?;

@@ -10,7 +10,7 @@ use strongroom_wire::message::{AttestKey, Data, Outcome};
 use crate::audit::inventory::join_policy;
 use crate::audit::reading::refused;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 const FLAGS: [(Claim, AttributeFlags); 4] = [
     (Claim::EXTRACTABLE, AttributeFlags::EXTRACTABLE),
@@ -31,7 +31,7 @@ impl Connection {
     pub(crate) fn attest_key(&mut self, request: &AttestKey) -> Result<Outcome, Error> {
         self.login().ok_or_else(Refusal::not_logged_in)?;
         if !ATTESTATION_NONCE_BYTES.contains(&request.nonce.len()) {
-            return Err(Error::arguments("the nonce must have 8 to 64 bytes"));
+            bail!("the nonce must have 8 to 64 bytes");
         }
         // The attributes must not be older than the nonce.
         self.engine.read_barrier(self.header.seen)?;
@@ -42,9 +42,7 @@ impl Connection {
         let (handle, meta) = (object.record().handle.0, object.meta());
         // A public key object says nothing about its private half, and a secret key has nothing to recognise it by.
         if meta.class != CKO_PRIVATE_KEY {
-            return Err(Error::arguments(
-                "only a private key can be attested: add attr.class=private-key to the filter",
-            ));
+            bail!("only a private key can be attested: add attr.class=private-key to the filter");
         }
         let spki = object.content(self)?.key()?.to_spki();
         let spki = spki.ok_or(Error::Bug("the private key has no public key"))?;

@@ -17,7 +17,7 @@ use strongroom_wire::message::{
 };
 
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::{material, template};
 use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
@@ -168,10 +168,10 @@ impl Connection {
                 let same = template::take(private, CKA_PARAMETER_SET)
                     .is_none_or(|set| expected.is_some_and(|expected| set == expected));
                 if !same {
-                    return Err(Error::caller(
+                    bail!(
                         CKR_TEMPLATE_INCONSISTENT,
-                        "CKA_PARAMETER_SET differs between the two templates",
-                    ));
+                        "CKA_PARAMETER_SET differs between the two templates"
+                    );
                 }
                 strongroom_crypto::generate_scheme(scheme)?
             }
@@ -278,12 +278,10 @@ impl Connection {
                 Some(made) if made.len() + tokens == metas.len() => made,
                 Some(_) => return Err(other()),
                 None if tokens == 0 => return Ok(None),
-                None => {
-                    return Err(Error::caller(
-                        CKR_FUNCTION_FAILED,
-                        "the key pair was created, but its session key was lost when an HSM failed",
-                    ));
-                }
+                None => bail!(
+                    CKR_FUNCTION_FAILED,
+                    "the key pair was created, but its session key was lost when an HSM failed"
+                ),
             }
         };
         self.hand_out_made(&session)?;
@@ -391,10 +389,10 @@ impl Connection {
         let least = self.rsa_bits_min();
         if !self.allows_weak_keys() && objects.iter().any(|new| new.meta.key_type == Some(CKK_DES2))
         {
-            return Err(Error::caller(
+            bail!(
                 CKR_TEMPLATE_INCONSISTENT,
-                "cannot create a CKK_DES2 key: the key type is too weak",
-            ));
+                "cannot create a CKK_DES2 key: the key type is too weak"
+            );
         }
         let short = |new: &PendingObject| {
             let rsa = new.meta.key_type == Some(CKK_RSA);

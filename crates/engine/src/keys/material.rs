@@ -6,7 +6,7 @@ use strongroom_vault::ObjectMetadata;
 use strongroom_vault::attributes::Attribute;
 use zeroize::Zeroizing;
 
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::der;
 use crate::keys::template::{require, take, ulong};
 
@@ -53,10 +53,7 @@ pub(crate) fn imported(
         }
         (CKO_PRIVATE_KEY, Some(CKK_ML_DSA | CKK_ML_KEM)) => pq_private(meta.key_type, given)?,
         (CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY, _) => {
-            return Err(Error::caller(
-                CKR_ATTRIBUTE_VALUE_INVALID,
-                "keys of this type can't be created",
-            ));
+            bail!(CKR_ATTRIBUTE_VALUE_INVALID, "keys of this type can't be created")
         }
         _ => return Ok(None),
     };
@@ -71,10 +68,7 @@ pub(crate) fn imported(
 pub(crate) fn check_public_key_info(given: &mut Vec<Attribute>, key: &Key) -> Result<(), Error> {
     match take(given, CKA_PUBLIC_KEY_INFO) {
         Some(info) if !info.is_empty() && key.to_spki().as_ref() != Some(&info) => {
-            return Err(Error::caller(
-                CKR_ATTRIBUTE_VALUE_INVALID,
-                "CKA_PUBLIC_KEY_INFO does not match this key",
-            ));
+            bail!(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_PUBLIC_KEY_INFO does not match this key")
         }
         _ => Ok(()),
     }
@@ -282,7 +276,7 @@ pub(crate) fn generic_secret_unless_said(given: &mut Vec<Attribute>) {
 pub(crate) fn value_length(key_type: u64, given: &mut Vec<Attribute>) -> Result<usize, Error> {
     let fixed = strongroom_crypto::fixed_length(key_type);
     let Some(length) = take_length(given)?.or(fixed) else {
-        return Err(Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN"));
+        bail!(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN");
     };
     match fixed {
         Some(fixed) if fixed != length => Err(inconsistent(format!(

@@ -14,7 +14,7 @@ use strongroom_wire::message::{
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 
 use crate::connection::{Connection, RequestHeader};
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::create;
 use crate::keys::template;
 use crate::masking::content::ObjectContent;
@@ -102,10 +102,7 @@ impl Connection {
     /// C_GetAttributeValue.
     pub(crate) fn get_attributes(&mut self, request: &GetAttributes) -> Result<Outcome, Error> {
         if request.kinds.len() > limits::ATTRIBUTE_TYPES_MAX {
-            return Err(Error::arguments(format!(
-                "cannot read more than {} attributes at once",
-                limits::ATTRIBUTE_TYPES_MAX
-            )));
+            bail!("cannot read more than {} attributes at once", limits::ATTRIBUTE_TYPES_MAX);
         }
         let (object, readings) = self.look_up(Handle(request.handle), |state, who, object| {
             state.authorise(who, &Action::See(object))?;
@@ -133,7 +130,7 @@ impl Connection {
             bytes += value.len();
             attributes.push(AttributeReply { kind: *kind, status, value });
             if bytes > limits::ATTRIBUTES_READ_BYTES_MAX {
-                return Err(Error::arguments("the attributes are too large: read fewer at once"));
+                bail!("the attributes are too large: read fewer at once");
             }
         }
         Ok(Outcome::Attributes(AttributesReply { attributes }))
@@ -174,10 +171,10 @@ impl Connection {
                 let cka_token = || template.iter().filter(|a| a.kind == CKA_TOKEN);
                 if cka_token().any(|a| a.as_boolean() == Some(true)) {
                     if cka_token().any(|a| a.as_boolean() != Some(true)) {
-                        return Err(Error::caller(
+                        bail!(
                             CKR_TEMPLATE_INCONSISTENT,
-                            "the template gives CKA_TOKEN two different values",
-                        ));
+                            "the template gives CKA_TOKEN two different values"
+                        );
                     }
                     return self.keep(&session, template).map(Some);
                 }
@@ -216,10 +213,7 @@ impl Connection {
         let after = Arc::new(after);
         self.hand_out(&ClientCopy::Object(Arc::clone(&after)))?;
         if !self.client()?.objects.replace(session, after) {
-            return Err(Error::caller(
-                CKR_FUNCTION_FAILED,
-                "another request changed the object; try again",
-            ));
+            bail!(CKR_FUNCTION_FAILED, "another request changed the object; try again");
         }
         Ok(())
     }
@@ -247,10 +241,7 @@ impl Connection {
         template.retain(|attribute| attribute.kind != CKA_TOKEN);
         let mut meta = self.changed(&session.object, &template)?;
         if !session.object.meta.flags.contains(AttributeFlags::MODIFIABLE) {
-            return Err(Error::caller(
-                CKR_ACTION_PROHIBITED,
-                "cannot change the object: its CKA_MODIFIABLE is false",
-            ));
+            bail!(CKR_ACTION_PROHIBITED, "cannot change the object: its CKA_MODIFIABLE is false");
         }
         meta.flags.set(AttributeFlags::TOKEN, true);
         // Another HSM may have made it, which does not show in the object that the client restored.

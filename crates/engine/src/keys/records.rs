@@ -18,7 +18,7 @@ use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 
 use crate::connection::Connection;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::create;
 use crate::keys::objects::VisibleObject;
 
@@ -87,9 +87,7 @@ impl Connection {
         self.view(|state, who| Ok(state.records_owner(who)?))?;
         let keys: usize = puts.iter().map(|put| put.add.len()).sum();
         if keys > OBJECTS_PER_ENTRY_MAX || puts.len() + deletes.len() > TRANSACTION_RECORDS_MAX {
-            return Err(Error::arguments(
-                "a transaction may change at most 16 records and create at most 4 keys",
-            ));
+            bail!("a transaction may change at most 16 records and create at most 4 keys");
         }
         let conditions =
             self.conditions.drain(..).map(|it| (it.name, LogIndex(it.version))).collect();
@@ -126,12 +124,10 @@ impl Connection {
             {
                 session
             }
-            _ => {
-                return Err(Error::caller(
-                    CKR_ACTION_PROHIBITED,
-                    "only modifiable session keys can be added to a record",
-                ));
-            }
+            _ => bail!(
+                CKR_ACTION_PROHIBITED,
+                "only modifiable session keys can be added to a record"
+            ),
         };
         self.may(&Action::Own(&session.object))?;
         session.content.key()?;

@@ -29,7 +29,7 @@ use crate::auth::quorum::key_access;
 use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::objects::VisibleObject;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, opaque};
@@ -139,14 +139,14 @@ impl Connection {
         let domain = self.read_state(State::masking_domain);
         let masked = self.engine.masking.pack(&domain, &request.fingerprints, &body)?;
         if masked.len() > limits::DATA_BYTES_MAX {
-            return Err(Error::caller(CKR_DATA_LEN_RANGE, "the key is too long to be replicated"));
+            bail!(CKR_DATA_LEN_RANGE, "the key is too long to be replicated");
         }
         Ok(message::Outcome::Masked(MaskedReply { masked }))
     }
 
     fn key_body(&mut self, handle: Handle) -> Result<KeyBody, Error> {
         let VisibleObject::Token(object) = self.object(handle)? else {
-            return Err(Error::arguments("a session key can't be replicated: use a token key"));
+            bail!("a session key can't be replicated: use a token key");
         };
         // An admin sees every key, and may have any replicated, as CloudHSM's do.
         let (owner, access, rules) = self.view(|state, who| {
@@ -216,10 +216,10 @@ impl Connection {
         let body = self.engine.masking.unpack(&domain, &request.masked)?;
         let age_ms = (self.engine.clock)().abs_diff(body.time_ms);
         if body.cluster_id != cluster_id || age_ms > AGE_MS_MAX {
-            return Err(Error::arguments(
+            bail!(
                 "the replicated data is for another cluster, or older than ten minutes: check the \
-             clocks and replicate again",
-            ));
+             clocks and replicate again"
+            );
         }
         match (body.key, body.user) {
             (Some(key), None) => self.insert_key(&domain, key).map(Some),
@@ -238,10 +238,11 @@ impl Connection {
         }
         let rules = codec::decode_rules(&body.rules).map_err(|_| DAMAGED)?;
         if let Some(handle) = self.engine.holder_of(id) {
-            return Err(Error::caller(
+            bail!(
                 CKR_FUNCTION_FAILED,
-                format!("the destination cluster has this key already: 0x{:016x}", handle.0),
-            ));
+                "the destination cluster has this key already: 0x{:016x}",
+                handle.0
+            );
         }
         let given = body.access.unwrap_or_default();
         let (owner, access) = self.view(|state, _| {

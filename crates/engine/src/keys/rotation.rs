@@ -16,7 +16,7 @@ use strongroom_wire::message::{self, RotateKey};
 
 use crate::connection::Connection;
 use crate::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::create;
 use crate::keys::objects::VisibleObject;
 use crate::masking::content::ObjectContent;
@@ -29,12 +29,10 @@ impl Connection {
     pub(crate) fn rotate_key(&mut self, request: RotateKey) -> Result<message::Outcome, Error> {
         let made = match self.remembered()? {
             Some(Outcome::Created(made)) => made,
-            Some(_) => {
-                return Err(Error::arguments("another request already used this sequence number"));
-            }
+            Some(_) => bail!("another request already used this sequence number"),
             None => {
                 let VisibleObject::Token(object) = self.object(Handle(request.handle))? else {
-                    return Err(Error::arguments("cannot rotate a session key: use a token key"));
+                    bail!("cannot rotate a session key: use a token key");
                 };
                 // The vault checks this again, and more.
                 self.may(&Action::Own(&object))?;
@@ -141,9 +139,7 @@ impl Engine {
         let content = self.content(&domain, object)?;
         let old = content.key()?;
         if !matches!(object.meta.class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
-            return Err(Error::arguments(
-                "cannot rotate this object: name a secret key or a private key",
-            ));
+            bail!("cannot rotate this object: name a secret key or a private key");
         }
         self.self_tested()?;
         let key = generate_like(old)?;

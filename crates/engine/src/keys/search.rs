@@ -12,7 +12,7 @@ use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 use subtle::ConstantTimeEq;
 
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::objects::VisibleObject;
 use crate::keys::template;
 use crate::masking::content::ObjectContent;
@@ -62,7 +62,7 @@ impl Connection {
         let after = Handle(request.after);
         if request.kinds.len() > limits::FOUND_KINDS_MAX {
             let most = limits::FOUND_KINDS_MAX;
-            return Err(Error::arguments(format!("a search may return at most {most} attributes")));
+            bail!("a search may return at most {most} attributes");
         }
         if after == Handle(0) || !request.kinds.is_empty() {
             // A search must miss nothing, and the client may cache its page, so start with a read barrier.

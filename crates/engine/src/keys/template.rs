@@ -5,7 +5,7 @@ use strongroom_vault::attributes::Attribute;
 use strongroom_wire::limits;
 use strongroom_wire::message::Template;
 
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 /// Takes a template over, within the limits.
 ///
@@ -14,10 +14,7 @@ use crate::error::Error;
 pub(crate) fn attributes(template: Option<Template>) -> Result<Vec<Attribute>, Error> {
     let mut template = template.unwrap_or_default().attributes;
     if template.len() > limits::TEMPLATE_ATTRIBUTES_MAX {
-        return Err(Error::arguments(format!(
-            "the template has more than {} attributes",
-            limits::TEMPLATE_ATTRIBUTES_MAX
-        )));
+        bail!("the template has more than {} attributes", limits::TEMPLATE_ATTRIBUTES_MAX);
     }
     template
         .iter_mut()
@@ -29,10 +26,11 @@ pub(crate) fn attributes(template: Option<Template>) -> Result<Vec<Attribute>, E
                 _ => limits::ATTRIBUTE_VALUE_BYTES_MAX,
             };
             if attribute.value.len() > bytes_max {
-                return Err(Error::caller(
+                bail!(
                     CKR_ATTRIBUTE_VALUE_INVALID,
-                    format!("attribute {:#x} is longer than {bytes_max} bytes", attribute.kind),
-                ));
+                    "attribute {:#x} is longer than {bytes_max} bytes",
+                    attribute.kind
+                );
             }
             let value = std::mem::take(&mut attribute.value);
             Ok(Attribute { kind: attribute.kind, value })

@@ -11,7 +11,7 @@ use strongroom_wire::message::{DeriveKey, Outcome};
 
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::create::{self, PendingObject};
 use crate::keys::{der, material, template};
 use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
@@ -77,11 +77,11 @@ impl Connection {
             || self.personality() == Personality::CloudHsm
                 && !base_meta.flags.contains(AttributeFlags::EXTRACTABLE);
         if secret {
-            return Err(Error::caller(
+            bail!(
                 CKR_KEY_FUNCTION_NOT_PERMITTED,
                 "you can't derive readable data from a key that is unextractable or needs a trusted \
-                 wrapping key: derive a key with CKM_HKDF_DERIVE",
-            ));
+                 wrapping key: derive a key with CKM_HKDF_DERIVE"
+            );
         }
         if !given.iter().any(|attribute| attribute.kind == CKA_PRIVATE) {
             let private = base_meta.flags.contains(AttributeFlags::PRIVATE);
@@ -90,10 +90,10 @@ impl Connection {
         let length = derived_length(mechanism, params, &mut given, None)?;
         let draft = self.draft(CreationMethod::Create, Some(CKO_DATA), &given)?;
         if draft.given(CKA_VALUE).is_some() {
-            return Err(Error::caller(
+            bail!(
                 CKR_TEMPLATE_INCONSISTENT,
-                "the mechanism derives CKA_VALUE: remove it from the template",
-            ));
+                "the mechanism derives CKA_VALUE: remove it from the template"
+            );
         }
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return create::object_reply(&made);
@@ -116,7 +116,7 @@ fn derived_length(
 ) -> Result<Option<usize>, Error> {
     let length = material::take_length(given)?.or(fixed);
     if length.is_none() && !has_a_length(mechanism, params) {
-        return Err(Error::caller(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN"));
+        bail!(CKR_TEMPLATE_INCOMPLETE, "give CKA_VALUE_LEN");
     }
     Ok(length)
 }

@@ -18,7 +18,7 @@ use strongroom_wire::message::{
 
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::objects::see_for_use;
 use crate::keys::rules::{EffectivePolicy, policy_of};
 use crate::masking::cache::CachedAuthorization;
@@ -105,10 +105,10 @@ impl Connection {
         // P-521's 260 bits count as 256.
         let wanted = key.size_bits().min(512) as usize;
         if self.engine.identity.fips_mode && 8 * hash.len() < wanted {
-            return Err(Error::caller(
+            bail!(
                 CKR_MECHANISM_INVALID,
-                "FIPS mode: the digest's security strength is weaker than the key's",
-            ));
+                "FIPS mode: the digest's security strength is weaker than the key's"
+            );
         }
         Ok(())
     }
@@ -213,10 +213,7 @@ impl Connection {
     pub(crate) fn random(&mut self, request: &Random) -> Result<Outcome, Error> {
         let bytes = request.bytes as usize;
         if bytes > limits::RANDOM_BYTES_MAX {
-            return Err(Error::arguments(format!(
-                "cannot generate more than {} random bytes at once",
-                limits::RANDOM_BYTES_MAX
-            )));
+            bail!("cannot generate more than {} random bytes at once", limits::RANDOM_BYTES_MAX);
         }
         self.engine.self_tested()?;
         let mut data = vec![0; bytes];
@@ -341,19 +338,17 @@ fn check_key(
 ) -> Result<(), Error> {
     let is_key = matches!(meta.class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY);
     if !is_key {
-        return Err(Error::caller(purpose.handle_invalid, "this object is not a key"));
+        bail!(purpose.handle_invalid, "this object is not a key");
     }
     if !meta.key_type.is_some_and(|key_type| mechanism.takes(key_type)) {
-        return Err(Error::caller(
-            purpose.type_inconsistent,
-            format!("the key has the wrong type for {}", mechanism.name),
-        ));
+        bail!(purpose.type_inconsistent, "the key has the wrong type for {}", mechanism.name);
     }
     if !attributes::allows_mechanism(meta, mechanism.number) {
-        return Err(Error::caller(
+        bail!(
             CKR_MECHANISM_INVALID,
-            format!("the key's CKA_ALLOWED_MECHANISMS does not include {}", mechanism.name),
-        ));
+            "the key's CKA_ALLOWED_MECHANISMS does not include {}",
+            mechanism.name
+        );
     }
     Ok(())
 }
@@ -382,7 +377,7 @@ fn check_input(
 pub(crate) fn check_length(data: &[u8], too_long: CK_RV) -> Result<(), Error> {
     if data.len() > limits::DATA_BYTES_MAX {
         let max = limits::DATA_BYTES_MAX;
-        return Err(Error::caller(too_long, format!("the data is longer than {max} bytes")));
+        bail!(too_long, "the data is longer than {max} bytes");
     }
     Ok(())
 }

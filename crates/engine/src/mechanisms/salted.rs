@@ -12,7 +12,7 @@ use strongroom_wire::message::{
 
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::mechanisms::operations::{DECRYPT, ENCRYPT, KeyFunction};
 
 type Nonce = [u8; NONCE_BYTES];
@@ -56,7 +56,7 @@ impl Connection {
     fn plaintext_of(&self, request: &mut SaltedEncrypt) -> Result<(SecretBytes, Vec<u8>), Error> {
         let random_bytes = request.random_bytes as usize;
         if random_bytes.max(request.data.len()) > PLAINTEXT_BYTES_MAX {
-            return Err(Error::caller(CKR_DATA_LEN_RANGE, "the plaintext is longer than 64 KiB"));
+            bail!(CKR_DATA_LEN_RANGE, "the plaintext is longer than 64 KiB");
         }
         if let Some(pair) = request.pair.take() {
             let key = self.generate_unkept_pair(pair)?;

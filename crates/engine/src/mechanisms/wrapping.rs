@@ -14,7 +14,7 @@ use strongroom_wire::message::{Data, EncryptedReply, Outcome, UnwrapKey, WrapKey
 
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::keys::create::{self};
 use crate::keys::objects::{VisibleObject, see_for_use};
 use crate::keys::{material, template};
@@ -58,10 +58,7 @@ impl Connection {
             })
             .map_err(invalid)?;
         if !matches!(target.meta().class, CKO_SECRET_KEY | CKO_PRIVATE_KEY) {
-            return Err(Error::caller(
-                CKR_KEY_NOT_WRAPPABLE,
-                "only secret and private keys can be wrapped",
-            ));
+            bail!(CKR_KEY_NOT_WRAPPABLE, "only secret and private keys can be wrapped");
         }
         self.may(&Action::Wrap { wrapping: wrapping.record(), target: target.record() })?;
         let leaves = target.record().handle;

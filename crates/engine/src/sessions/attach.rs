@@ -12,7 +12,7 @@ use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN};
 
 use crate::cluster::governance::hsms_and_zone;
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 
 /// An HSM that has contact again settles its logins in its next housekeeping, which is each second.
 const ADOPTION_MS_MAX: u64 = 2000;
@@ -21,10 +21,10 @@ impl Connection {
     pub(crate) fn hello(&mut self, hello: &Hello) -> Result<Outcome, Error> {
         let Some(level) = strongroom_wire::negotiate(hello.api_level_min, hello.api_level_max)
         else {
-            return Err(Error::arguments(format!(
+            bail!(
                 "client and HSM versions are incompatible: this HSM supports API levels \
                  {API_LEVEL_MIN} to {API_LEVEL_MAX}"
-            )));
+            );
         };
         let mut server_nonce = Vec::new();
         if self.channel.local {
@@ -92,10 +92,7 @@ impl Connection {
                 || who.role() != Some(claim.role)
                 || client_key != Some(claim.client_key)
             {
-                return Err(Error::caller(
-                    CKR_USER_NOT_LOGGED_IN,
-                    "the ticket belongs to another login",
-                ));
+                bail!(CKR_USER_NOT_LOGGED_IN, "the ticket belongs to another login");
             }
             Some(claim)
         };

@@ -6,7 +6,7 @@ use strongroom_wire::limits;
 use strongroom_wire::message::{Outcome, RestoreObjects};
 
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, bail};
 use crate::sessions::masked_objects::{BlobBinding, epoch_of};
 use crate::sessions::objects::ClientCopy;
 
@@ -24,10 +24,10 @@ impl Connection {
         let object = self.engine.object_sealer.seal(client, domain, kept)?;
         let bytes: usize = self.handed_out.iter().map(|other| other.blob.len()).sum();
         if bytes + object.blob.len() > limits::SESSION_OBJECT_BLOBS_BYTES_MAX {
-            return Err(Error::caller(
+            bail!(
                 cryptoki_sys::CKR_DEVICE_MEMORY,
-                "the session object is too large: make it a token object",
-            ));
+                "the session object is too large: make it a token object"
+            );
         }
         self.handed_out.push(object);
         // The HSM that opens it must be as current as this one, because the key may be new.
@@ -80,7 +80,7 @@ impl Connection {
     /// CKR_OBJECT_HANDLE_INVALID, and CKR_DEVICE_MEMORY over the limits.
     pub(crate) fn restore_objects(&mut self, request: &RestoreObjects) -> Result<(), Error> {
         if request.objects.len().max(request.destroyed.len()) > limits::SESSION_OBJECTS_MAX {
-            return Err(Error::arguments("too many session objects to restore"));
+            bail!("too many session objects to restore");
         }
         self.client()?.objects.forget(&request.destroyed);
         self.engine.self_tested()?;
