@@ -43,9 +43,9 @@ fn module(region: &Region, work: Work) -> Result<f64, String> {
         .args(["STRONGROOM_PKCS11", "CLOUDHSM_PIN"].map(|name| region.variable(name)))
         .output()
         .map_err(|e| e.to_string())?;
-    let said: Value = serde_json::from_slice(&output.stdout)
+    let printed: Value = serde_json::from_slice(&output.stdout)
         .map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    said["p50_us"].as_f64().ok_or_else(|| "no figure".to_owned())
+    printed["p50_us"].as_f64().ok_or_else(|| "no figure".to_owned())
 }
 
 fn provider(region: &Region, java: &Java, name: &str) -> Result<f64, String> {
@@ -55,7 +55,7 @@ fn provider(region: &Region, java: &Java, name: &str) -> Result<f64, String> {
         ["org.openjdk.jmh.Main", name].into_iter().chain(ROUND.split(' ')).collect();
     java.run(start, &words).arg(&file).ok();
     let text = std::fs::read(&file).map_err(|e| format!("{}: {e}", file.display()))?;
-    let said: Value = serde_json::from_slice(&text).map_err(|e| e.to_string())?;
-    let median = &said[0]["primaryMetric"]["scorePercentiles"]["50.0"];
+    let printed: Value = serde_json::from_slice(&text).map_err(|e| e.to_string())?;
+    let median = &printed[0]["primaryMetric"]["scorePercentiles"]["50.0"];
     median.as_f64().ok_or_else(|| "JMH gives no median".to_owned())
 }

@@ -85,8 +85,8 @@ fn signing_time(knotd: &mut Command) -> Result<Duration, String> {
     let mut knotd = knotd.stderr(Stdio::piped()).spawn().map_err(|e| format!("knotd: {e}"))?;
     let mut log =
         BufReader::new(knotd.stderr.take().ok_or("no pipe")?).lines().map_while(Result::ok);
-    let mut when = |words| match log.find(|line| line.contains(words) || line.contains("error")) {
-        Some(line) if line.contains(words) => Ok(Instant::now()),
+    let mut when = |text| match log.find(|line| line.contains(text) || line.contains("error")) {
+        Some(line) if line.contains(text) => Ok(Instant::now()),
         other => Err(format!("knotd: {other:?}")),
     };
     let took = when("signing started").and_then(|begun| Ok(when("successfully signed")? - begun));
@@ -119,12 +119,12 @@ fn storm(field: &Field, side: Side) -> Result<f64, String> {
     Ok((times.len() as f64 - f64::from(failed)) / seconds)
 }
 
-fn pkcs11_tool(field: &Field, side: Side, words: &[&str]) -> Result<(), String> {
+fn pkcs11_tool(field: &Field, side: Side, text: &[&str]) -> Result<(), String> {
     let (mut command, module, pin) = field.program(side, "pkcs11-tool");
     command
         .env("PIN", pin)
         .args(["--module", &module, "--pin", "env:PIN", "--id", "5707"])
-        .args(words);
+        .args(text);
     let output = command.output().map_err(|e| format!("pkcs11-tool: {e}"))?;
     if output.status.success() {
         Ok(())

@@ -148,8 +148,8 @@ fn one(field: &Field, side: Side, work: Work, threads: usize) -> Result<(Figure,
         .output()
         .map_err(|e| format!("{}: {e}", side.name()))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("{} at {}: {said}", side.name(), work.name()));
+        let printed = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{} at {}: {printed}", side.name(), work.name()));
     }
     let value: Value = serde_json::from_slice(&output.stdout).map_err(|e| e.to_string())?;
     let number = |name: &str| value[name].as_f64().unwrap_or(0.0);

@@ -98,9 +98,9 @@ impl Field {
             .spawn()
             .map_err(|e| format!("p11-kit server: {e}"))?;
         let server = Server { child: server, address: format!("unix:path={}", socket.display()) };
-        let patience = Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + Duration::from_secs(10);
         while !socket.exists() {
-            if Instant::now() > patience {
+            if Instant::now() > deadline {
                 return Err("p11-kit server does not listen".into());
             }
             std::thread::sleep(Duration::from_millis(5));

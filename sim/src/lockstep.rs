@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use strongroom_vault::gate::{self, Scheduler};
+use strongroom_vault::wait::{self, Scheduler};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 

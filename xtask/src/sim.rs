@@ -20,10 +20,10 @@ pub(crate) fn sim(arguments: &[String]) -> Result {
     }
     let mut from = 1_u64;
     let mut rest = Vec::new();
-    let mut words = arguments.iter();
-    while let Some(word) = words.next() {
+    let mut remaining = arguments.iter();
+    while let Some(word) = remaining.next() {
         if word == "--from" {
-            let number = words.next().and_then(|number| number.parse().ok());
+            let number = remaining.next().and_then(|number| number.parse().ok());
             from = number.ok_or("--from wants a number")?;
         } else {
             rest.push(word);

@@ -226,8 +226,8 @@ pub(crate) fn run() -> Result<Value, String> {
             let output =
                 field.mechanisms(*side).output().map_err(|e| format!("{}: {e}", side.name()))?;
             if !output.status.success() {
-                let said = String::from_utf8_lossy(&output.stderr);
-                return Err(format!("{}: {said}", side.name()));
+                let printed = String::from_utf8_lossy(&output.stderr);
+                return Err(format!("{}: {printed}", side.name()));
             }
             let rates: Value = serde_json::from_slice(&output.stdout).map_err(|e| e.to_string())?;
             for mechanism in wanted() {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use prost::Message as _;
 use rcgen::SigningKey as _;
 use strongroom_wire::admin::{DEVICE_CONTEXT, DeviceStatement, SignedDevice};
-use strongroom_wire::incoming::ReadBuffer;
+use strongroom_wire::read_buffer::ReadBuffer;
 
 use crate::certificates::client_chain::{anchor_of, check_trust_anchor};
 use crate::certificates::{

@@ -28,7 +28,7 @@ pub(super) fn answers(data: &[u8]) -> bool {
     };
     let mut config = Config::local(folder());
     // A connection that ends is tried again for this long.
-    config.patience = std::time::Duration::from_nanos(1);
+    config.retry_timeout = std::time::Duration::from_nanos(1);
     let Ok(client) = Client::open(config, "fuzz") else { return false };
     // Any result is fine: the HSM chooses it.
     let _ = client.login("alice", Role::CryptoUser, b"password");

@@ -58,7 +58,7 @@ impl ClientState {
 
     /// Sends a request until it has a final reply, or the retry timeout expires.
     pub(crate) fn send_with_retries(&self, request: &mut Request) -> Result<Reply, Error> {
-        self.with_retries(self.config.patience, true, |connection| {
+        self.with_retries(self.config.retry_timeout, true, |connection| {
             self.attempt(connection, request)
         })
     }

@@ -1,6 +1,6 @@
 //! Logging in and out, sharing a login with a child process, and logging in again after the HSM has ended a login.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
 
 use strongroom_wire::message::{self, LoginReply, Logout, Operation, Personality, Role};
 use zeroize::Zeroizing;
@@ -208,7 +208,7 @@ impl ClientState {
     fn adopt_login(&self, login: Login) -> Result<(), Error> {
         self.logins.begin(login);
         let generation = self.logins.generation();
-        self.with_retries(self.config.patience, true, |_| Ok(()))
+        self.with_retries(self.config.retry_timeout, true, |_| Ok(()))
             .inspect_err(|_| self.logins.end(generation))
     }
 }
@@ -216,7 +216,8 @@ impl ClientState {
 /// A PIN that a program keeps for logging in again. Once the HSM has rejected it, it is never sent again: more attempts
 /// would lock the user out. It takes no lock, so it is safe across a fork.
 pub struct StoredPin {
-    pin: Zeroizing<Vec<u8>>,
+    /// Wiped once it is rejected.
+    pin: Mutex<Zeroizing<Vec<u8>>>,
     rejection: OnceLock<Error>,
 }
 
@@ -224,7 +225,7 @@ impl StoredPin {
     /// Stores a copy of a PIN for [`Client::login_with_pin`].
     #[must_use]
     pub fn new(pin: &[u8]) -> Self {
-        Self { pin: Zeroizing::new(pin.to_vec()), rejection: OnceLock::new() }
+        Self { pin: Mutex::new(Zeroizing::new(pin.to_vec())), rejection: OnceLock::new() }
     }
 
     /// Logs `client` in.
@@ -232,12 +233,14 @@ impl StoredPin {
     /// # Errors
     /// The earlier rejection if there is one, else as [`Client::login_with_pin`].
     pub fn login(&self, client: &Client) -> Result<(), Error> {
+        let mut pin = lock(&self.pin);
         if let Some(rejection) = self.rejection() {
             return Err(rejection.clone());
         }
-        client.login_with_pin(&self.pin).inspect_err(|error| {
+        client.login_with_pin(&pin).inspect_err(|error| {
             if [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&error.ckr()) {
                 self.rejection.get_or_init(|| error.clone());
+                *pin = Zeroizing::default();
             }
         })
     }

@@ -183,7 +183,7 @@ impl Client {
             relogin_lock: Mutex::new(()),
             config,
         };
-        let timeout = inner.config.patience.min(FIRST_CONNECT_TIMEOUT);
+        let timeout = inner.config.retry_timeout.min(FIRST_CONNECT_TIMEOUT);
         inner.with_retries(timeout, false, |_| Ok(()))?;
         inner.warn_of_one_hsm();
         Ok(Self(Arc::new(inner)))
@@ -209,7 +209,7 @@ impl Client {
     /// As [`Client::call`].
     pub fn refresh(&self) -> Result<HsmIdentity, Error> {
         let inner = &*self.0;
-        inner.with_retries(inner.config.patience, true, |connection| {
+        inner.with_retries(inner.config.retry_timeout, true, |connection| {
             if let Some(permit) = inner.pool.permit() {
                 permit.fill(inner.connect(connection.target.key, ConnectTimeout::Full)?).put_back();
             }

@@ -160,7 +160,7 @@ mod tests {
         cache.content(there, |_| Ok(b"text".to_vec())).unwrap();
         assert!(!cache.exists(absent).unwrap());
         assert!(
-            FILES.content(there, gone).is_err(),
+            cache.content(there, gone).is_err(),
             "a process with its rights sees that a file is gone"
         );
         move_away(&cache);

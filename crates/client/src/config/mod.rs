@@ -107,7 +107,7 @@ pub struct Config {
     /// The availability zone that this machine is in: its HSMs are used first. Empty for none.
     pub zone: String,
     /// How long a request is retried after its connection failed.
-    pub patience: Duration,
+    pub retry_timeout: Duration,
     /// How long an answer may take before its connection counts as failed.
     pub answer_timeout: Duration,
     /// One of several HSMs counts as dead if a ping takes longer. It must exceed the round-trip time.
@@ -279,7 +279,7 @@ impl Config {
             logging: LogConfig::default(),
             slots: 1,
             zone: String::new(),
-            patience: RETRY_TIMEOUT_DEFAULT,
+            retry_timeout: RETRY_TIMEOUT_DEFAULT,
             answer_timeout: ANSWER_TIMEOUT_DEFAULT,
             ping_timeout: PING_TIMEOUT_DEFAULT,
             ignored: Vec::new(),

@@ -55,7 +55,7 @@ impl Config {
             logging: logging(&root)?,
             slots: slots(&root)?,
             zone: root.get("zone").map_or(Ok(""), |zone| zone.string())?.to_owned(),
-            patience: milliseconds(&root, "retry_timeout_ms", retry_timeout)?,
+            retry_timeout: milliseconds(&root, "retry_timeout_ms", retry_timeout)?,
             answer_timeout: milliseconds(&root, "answer_timeout_ms", ANSWER_TIMEOUT_DEFAULT)?,
             ping_timeout: milliseconds(&root, "ping_timeout_ms", PING_TIMEOUT_DEFAULT)?,
             ignored: ignored.into_iter().map(in_file).collect(),

@@ -83,7 +83,7 @@ fn a_file_of_cloudhsm_is_understood() {
         config.logging.file.as_deref(),
         Some(Path::new("/opt/cloudhsm/run/cloudhsm-pkcs11.log"))
     );
-    assert_eq!(config.patience, RETRY_TIMEOUT_DEFAULT);
+    assert_eq!(config.retry_timeout, RETRY_TIMEOUT_DEFAULT);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn our_own_keys_are_understood() {
     assert!(config.logging.terminal);
     assert_eq!(config.logging.level, LogLevel::Trace);
     assert_eq!(config.logging.rotation, LogRotation::Never);
-    assert_eq!(config.patience, Duration::from_millis(250));
+    assert_eq!(config.retry_timeout, Duration::from_millis(250));
     assert_eq!(config.answer_timeout, Duration::from_millis(500));
 
     let local = parse(r#"{"local": {"dir": "/data"}, "personality": "cloudhsm"}"#).unwrap();
@@ -120,7 +120,7 @@ fn our_own_keys_are_understood() {
 fn retry_timeout_ms_is_accepted_and_overrides_patience_ms() {
     for members in [r#""retry_timeout_ms": 7"#, r#""retry_timeout_ms": 7, "patience_ms": 9"#] {
         let config = parse(&format!(r#"{{"local": {{"dir": "/d"}}, {members}}}"#)).unwrap();
-        assert_eq!(config.patience, Duration::from_millis(7));
+        assert_eq!(config.retry_timeout, Duration::from_millis(7));
         assert!(config.ignored.is_empty());
     }
     let why = fault(r#"{"local": {"dir": "/d"}, "retry_timeout_ms": 0}"#);

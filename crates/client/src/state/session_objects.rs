@@ -22,7 +22,7 @@ use strongroom_wire::{
     SESSION_HANDLE_BIT,
     limits::{FRAME_BYTES_MAX, SESSION_OBJECTS_MAX},
     message::{Operation, RestoreObjects, SessionObject},
-    recent::RecentHandles,
+    recent_handles::RecentHandles,
     wipe::Wiped,
 };
 

@@ -14,9 +14,9 @@ use std::{
 use strongroom_wire::{
     API_LEVEL_MAX, API_LEVEL_MIN,
     frame::WriteBuffer,
-    incoming::ReadBuffer,
     limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX},
     message::{Hello, HelloReply, Operation, Outcome, Pace, Ping, Reply, Request, Retry},
+    read_buffer::ReadBuffer,
     spin::SpinBudget,
 };
 

@@ -17,7 +17,7 @@ use rustls::{
     version::TLS13,
 };
 use strongroom_wire::{
-    CHANNEL_BINDING_LABEL, incoming::ReadBuffer, limits::HANDSHAKE_MS_MAX, wipe::wipe,
+    CHANNEL_BINDING_LABEL, limits::HANDSHAKE_MS_MAX, read_buffer::ReadBuffer, wipe::wipe,
 };
 
 use super::{

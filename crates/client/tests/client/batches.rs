@@ -111,7 +111,7 @@ fn a_pipelines_requests_fail_together_when_no_hsm_answers() {
     let folder = Folder::new();
     let hsm = FakeHsm::local(folder.path(), |_, _| Action::Cut);
     let mut config = Config::local(folder.path());
-    config.patience = Duration::from_millis(50);
+    config.retry_timeout = Duration::from_millis(50);
     let mut pipeline = Client::open(config, "test").unwrap().pipeline(1).unwrap();
     (0..1000).for_each(|tag| pipeline.push(tag, request(tag)).unwrap());
     for _ in 0..1000 {

@@ -91,7 +91,7 @@ impl Cluster {
         });
         let mut config = Config::cluster(pki().file("ca"), servers.collect());
         // Long, so that the time-out never ends a test's wait.
-        config.patience = Duration::from_secs(120);
+        config.retry_timeout = Duration::from_secs(120);
         config
     }
 
@@ -297,7 +297,7 @@ fn without_a_majority_all_are_asked_and_the_hsms_words_are_the_error() {
         _ => willing(operation),
     });
     let mut config = cluster.config(&[0, 1, 2]);
-    config.patience = Duration::from_millis(200);
+    config.retry_timeout = Duration::from_millis(200);
     let client = Client::open(config, "test").unwrap();
     let error = client.call(0, generate()).unwrap_err();
     assert_eq!(error, Error::Hsm { status: CKR_DEVICE_ERROR, message: "no majority".into() });

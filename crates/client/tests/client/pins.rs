@@ -69,7 +69,7 @@ impl Generations {
 
     fn open(&self) -> Client {
         let mut config = Config::read(&self.file()).unwrap();
-        config.patience = Duration::from_secs(60);
+        config.retry_timeout = Duration::from_secs(60);
         Client::open(config, "test").unwrap()
     }
 

@@ -124,7 +124,7 @@ fn without_an_answer_patience_ends_with_a_device_error_that_says_why() {
     let folder = Folder::new();
     let hsm = FakeHsm::local(folder.path(), |_, _| Action::Cut);
     let mut config = Config::local(folder.path());
-    config.patience = Duration::from_millis(40);
+    config.retry_timeout = Duration::from_millis(40);
     let client = Client::open(config, "test").unwrap();
     let error = client.call(0, generate()).unwrap_err();
     assert_eq!(error.ckr(), CKR_DEVICE_ERROR);
@@ -259,7 +259,7 @@ fn threads_that_come_and_go_share_one_connection() {
     let folder = Folder::new();
     let hsm = FakeHsm::local(folder.path(), |_, _| bytes());
     let mut config = Config::local(folder.path());
-    config.patience = Duration::from_secs(5);
+    config.retry_timeout = Duration::from_secs(5);
     let client = Client::open(config, "test").unwrap();
     for _ in 0..200 {
         thread::scope(|scope| {

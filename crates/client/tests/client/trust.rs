@@ -426,7 +426,7 @@ fn nobody_at_the_address_is_a_connection_error_that_names_it() {
     let pki = Pki::new();
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut config = config(&pki, "ca", address);
-    config.patience = Duration::from_millis(1);
+    config.retry_timeout = Duration::from_millis(1);
     let Err(error) = Client::open(config, "test") else { panic!("opened") };
     assert!(matches!(&error, Error::Connection(why) if why.contains(&address.to_string())));
 }

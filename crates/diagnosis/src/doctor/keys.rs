@@ -25,7 +25,7 @@ pub(crate) fn check(
     report: &mut DoctorReport,
 ) -> Vec<ServerAddress> {
     let mut config = config.clone();
-    config.patience = TIMEOUT;
+    config.retry_timeout = TIMEOUT;
     let opened = Client::open(config, PROGRAM)
         .and_then(|client| Ok((client.session(0).cluster_info()?, client)));
     let (info, client) = match opened {

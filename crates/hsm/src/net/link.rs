@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::ServerConnection;
 use strongroom_wire::CHANNEL_BINDING_LABEL;
-use strongroom_wire::incoming::ReadBuffer;
+use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::wipe::wipe;
 
 use crate::certificates::client_chain::ClientAnchors;

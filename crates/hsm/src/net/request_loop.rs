@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use prost::Message;
 use strongroom_wire::frame::{BYTES_KEPT, FrameError, WriteBuffer};
-use strongroom_wire::incoming::ReadBuffer;
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::Pace;
+use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::spin::SpinBudget;
 
 use crate::net::link::Link;

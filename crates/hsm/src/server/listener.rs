@@ -11,8 +11,8 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use strongroom_engine::{Channel, Engine};
 use strongroom_vault::Replicator as _;
-use strongroom_wire::incoming::ReadBuffer;
 use strongroom_wire::limits::{CONNECTIONS_MAX, HANDSHAKE_MS_MAX};
+use strongroom_wire::read_buffer::ReadBuffer;
 
 use crate::Error;
 use crate::backup::BackupKeys;

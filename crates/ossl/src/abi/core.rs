@@ -110,9 +110,9 @@ unsafe fn version(handle: *const c_void, ask: Option<GetParams>) -> (u32, u32) {
     let mut place: *const c_char = std::ptr::null();
     let mut params = [Param::text_for(c"openssl-version", &raw mut place), Param::END];
     // SAFETY: the handle is OpenSSL's own; it writes the address of a constant string to the place.
-    let said = unsafe { ask.map_or(0, |ask| ask(handle, params.as_mut_ptr())) };
+    let status = unsafe { ask.map_or(0, |ask| ask(handle, params.as_mut_ptr())) };
     // SAFETY: as above, or still null.
-    let name = unsafe { text(place) }.filter(|_| said == 1).unwrap_or_default();
+    let name = unsafe { text(place) }.filter(|_| status == 1).unwrap_or_default();
     let mut numbers = name.split('.').map_while(|part| part.parse().ok());
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }

@@ -129,8 +129,8 @@ fn a_folder_that_others_may_write_to_is_refused_with_the_reason() {
     std::fs::write(dir.join("planted"), "").unwrap();
     std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o777)).unwrap();
     let output = command(&dir, &[]).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && said.contains("others can write"), "{said}");
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && printed.contains("others can write"), "{printed}");
 }
 
 #[test]
@@ -191,8 +191,8 @@ fn a_passphrase_may_come_from_standard_input() {
     assert!(start(b"correct horse\n").status.success());
     stop(hello(&dir.join("hsm.sock")).1);
     let refused = start(b"another\n");
-    let said = String::from_utf8(refused.stderr).unwrap();
-    assert!(!refused.status.success() && said.contains("wrong passphrase"), "{said}");
+    let printed = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success() && printed.contains("wrong passphrase"), "{printed}");
     assert!(start(b"correct horse\n").status.success());
     stop(hello(&dir.join("hsm.sock")).1);
 }

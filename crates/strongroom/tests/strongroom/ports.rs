@@ -89,8 +89,8 @@ fn anything_but_tls_1_3_is_refused_on_both_ports() {
                 "s_client -tls1_2 -connect {address} -cert provisioner.crt -key provisioner.key"
             ),
         );
-        let said = String::from_utf8_lossy(&old.stderr).into_owned();
-        assert!(!old.status.success() && said.contains("alert protocol version"), "{said}");
+        let printed = String::from_utf8_lossy(&old.stderr).into_owned();
+        assert!(!old.status.success() && printed.contains("alert protocol version"), "{printed}");
 
         let mut plain = TcpStream::connect(address).unwrap();
         plain.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
@@ -170,8 +170,8 @@ fn an_orderly_stop_answers_first_and_a_restart_has_everything() {
 #[test]
 fn a_folder_is_served_by_one_process() {
     let hsm = Hsm::start();
-    let said = start(hsm.folder.path(), crate::support::next_address(), &[]).unwrap_err();
-    assert!(said.contains("another HSM already runs"), "{said}");
+    let printed = start(hsm.folder.path(), crate::support::next_address(), &[]).unwrap_err();
+    assert!(printed.contains("another HSM already runs"), "{printed}");
     hsm.status();
 }
 
@@ -186,8 +186,8 @@ fn other_options_than_the_first_starts_are_refused() {
         (["--cluster-id", "cluster-abcdefghijk"], "belongs to cluster-"),
         (["--seal", "passphrase"], "terminal"),
     ] {
-        let said = start(hsm.folder.path(), hsm.address, &options).unwrap_err();
-        assert!(said.contains(part), "{options:?}: {said}");
+        let printed = start(hsm.folder.path(), hsm.address, &options).unwrap_err();
+        assert!(printed.contains(part), "{options:?}: {printed}");
     }
     hsm.restart();
     hsm.status();

@@ -71,6 +71,6 @@ fn a_descriptor_number_is_taken_by_name_only() {
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("passphrase from"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && printed.contains("passphrase from"), "{printed}");
 }

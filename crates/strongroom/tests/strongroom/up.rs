@@ -44,8 +44,8 @@ impl Region {
     /// The output of a command that must succeed.
     fn ok(&self, command: &str) -> String {
         let output = self.run(command);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "strongroom {command}: {said}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "strongroom {command}: {printed}");
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -128,8 +128,8 @@ fn another_pin_than_the_clusters_key_is_not_replaced_but_stops_up() {
     let other = "ab".repeat(32);
     region.edit(|config| drop(config.insert("cluster_key".into(), other.clone().into())));
     let output = region.run("up");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("pinned key"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && printed.contains("pinned key"), "{printed}");
     assert_eq!(region.client_config()["cluster_key"], other);
 }
 
@@ -140,8 +140,8 @@ fn a_region_comes_up_at_once_after_its_hsm_was_killed() {
     let region = Region::up();
     for _ in 0..20 {
         region.kill();
-        let said = region.ok("up");
-        assert!(said.contains("listens on"), "the killed HSM counts as running: {said}");
+        let printed = region.ok("up");
+        assert!(printed.contains("listens on"), "the killed HSM counts as running: {printed}");
     }
 }
 
@@ -149,7 +149,7 @@ fn a_region_comes_up_at_once_after_its_hsm_was_killed() {
 fn down_after_a_kill_finds_nothing_left_to_stop() {
     let region = Region::up();
     region.kill();
-    let said = region.ok("down");
-    assert!(said.contains("is not running") || said.contains("stopped"), "{said}");
+    let printed = region.ok("down");
+    assert!(printed.contains("is not running") || printed.contains("stopped"), "{printed}");
     assert!(region.ok("down").contains("is not running"));
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use prost::Message;
 use strongroom_wire::frame::{self, FrameError};
-use strongroom_wire::incoming::ReadBuffer;
+use strongroom_wire::read_buffer::ReadBuffer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Plaintext of a few TLS records.
