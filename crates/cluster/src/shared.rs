@@ -161,7 +161,7 @@ impl NodeShared {
                     self.end(ExitReason::Fenced { fence: fenced.fence });
                 }
                 Err(TransportError::Unreachable(
-                    "a recovery has separated that HSM from this one".to_owned(),
+                    "that HSM is not part of the recovered cluster".to_owned(),
                 ))
             }
             Some(PeerResult::Removed(_)) => {

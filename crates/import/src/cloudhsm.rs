@@ -130,7 +130,7 @@ fn note_access(object: &mut Object, info: &Value) {
     if quorums.is_some_and(|quorums| quorums.values().any(|quorum| quorum.as_u64() > Some(1))) {
         object
             .notes
-            .push("it needed a quorum at AWS, which is not imported: here it needs none".into());
+            .push("the key's quorum at AWS is not imported: here it needs no approvals".into());
     }
 }
 

@@ -149,9 +149,9 @@ fn record(opener: &RowOpener, row: &Row<'_>) -> Result<Record, Error> {
     let place = RowAddress { table: Table::Audit, key: &sequence.to_be_bytes(), version: 0 };
     let plaintext = opener.open(&place, &sealed)?;
     Record::parse(sequence, plaintext.as_bytes())
-        .ok_or_else(|| Error::tampered("audit", sequence, "the data is malformed"))
+        .ok_or_else(|| Error::tampered("audit", sequence, "the audit record is malformed"))
 }
 
 fn missing(sequence: u64) -> Error {
-    Error::tampered("audit", sequence, "the data is missing")
+    Error::tampered("audit", sequence, "the audit record is missing")
 }

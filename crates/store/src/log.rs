@@ -94,7 +94,7 @@ impl LogRow {
         let key = index.to_be_bytes();
         let plaintext = opener.open(&place(&key), sealed)?;
         Self::parse(index, plaintext.as_bytes())
-            .ok_or_else(|| Error::tampered("log", index, "the data is malformed"))
+            .ok_or_else(|| Error::tampered("log", index, "the row is malformed"))
     }
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn read(
         let (index, sealed) = (unsigned(row.get(0)?), row.get_ref(1)?.as_blob()?);
         if let Some(before) = rows.last() {
             if index != before.index + 1 {
-                return Err(Error::tampered("log", before.index + 1, "the data is missing"));
+                return Err(Error::tampered("log", before.index + 1, "the row is missing"));
             }
             bytes = bytes.saturating_add(sealed.len());
             if bytes > bytes_max {

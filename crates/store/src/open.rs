@@ -170,7 +170,7 @@ pub(crate) fn meta_row(
     let sealed: Vec<u8> = connection
         .query_row("SELECT sealed FROM meta WHERE name = ?1", [name], |row| row.get(0))
         .optional()?
-        .ok_or_else(|| Error::tampered("meta", name, "the data is missing"))?;
+        .ok_or_else(|| Error::tampered("meta", name, "the row is missing"))?;
     opener.open(&RowAddress::meta(name, version), &sealed)
 }
 
@@ -191,7 +191,7 @@ fn check_records(
             counting.add(&place, sealed);
             let id = || format!("version {version}");
             let (key, value) = crate::write::split_record(plaintext.as_bytes())
-                .ok_or_else(|| Error::tampered("records", id(), "the data is malformed"))?;
+                .ok_or_else(|| Error::tampered("records", id(), "the row is malformed"))?;
             // It has opened, so an HSM of this cluster has written it.
             load(key, value).map_err(|_| Error::Newer { table: "records", id: id() })
         })?;
@@ -221,7 +221,7 @@ fn check_log(connection: &Connection, opener: &RowOpener, head: &StoreHead) -> R
     each(connection, "SELECT idx, sealed FROM log ORDER BY idx", |row| {
         let (index, sealed) = (unsigned(row.get(0)?), row.get_ref(1)?.as_blob()?);
         if index != expected {
-            return Err(Error::tampered("log", expected, "the data is missing"));
+            return Err(Error::tampered("log", expected, "the row is missing"));
         }
         let position = LogRow::open(opener, index, sealed)?.position();
         tally.add(&RowHash::of(head.tally_key(), &log::place(&index.to_be_bytes()), sealed));

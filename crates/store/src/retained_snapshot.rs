@@ -123,7 +123,7 @@ pub(crate) fn read(
     let path = folder.join(&name);
     let other = |reason| Error::tampered("file", &name, reason);
     if !path.exists() {
-        return Err(other("the data is missing"));
+        return Err(other("the row is missing"));
     }
     if digest(&path)? != (row.length, row.digest) {
         return Err(other("the snapshot file does not match its recorded length and hash"));

@@ -16,7 +16,7 @@ impl AuditSigner {
     /// Uses the audit key of these secrets.
     pub(crate) fn new(secrets: &RootSecrets, boot: BootInfo) -> Result<Self, Error> {
         let key = SigningKey::from_pkcs8(secrets.audit_key.as_bytes())
-            .map_err(|_| Error::tampered("secrets.sealed", "audit key", "the data is malformed"))?;
+            .map_err(|_| Error::tampered("secrets.sealed", "audit key", "the row is malformed"))?;
         Ok(Self { hsm_id: secrets.hsm_id.clone(), boot: boot.number, key })
     }
 

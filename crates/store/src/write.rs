@@ -151,7 +151,7 @@ impl<'a> TransactionWriter<'a> {
             .prepare_cached("SELECT sealed FROM log WHERE idx = ?1")?
             .query_row([signed(index)?], |row| row.get(0))
             .optional()?
-            .ok_or_else(|| Error::tampered("log", index, "the data is missing"))?;
+            .ok_or_else(|| Error::tampered("log", index, "the row is missing"))?;
         Ok(LogRow::open(self.opener, index, &sealed)?.position())
     }
 

@@ -95,8 +95,7 @@ fn repair(hsm: &Arc<Hsm>, membership: Membership) {
     }
     if !rejoin::is_redundant(hsm) {
         tracing::error!(
-            "cannot rebuild the damaged store now, because the cluster needs this HSM; it keeps serving \
-             all but the damaged record"
+            "cannot rebuild the damaged store now, because the cluster needs this HSM. Only the damaged record is unavailable"
         );
         std::thread::sleep(REDUNDANCY_CHECK_PAUSE);
         return;

@@ -83,7 +83,7 @@ impl Zeroiser {
 
 /// A text that says what happened, and the device key's signature over it.
 fn record(secrets: &RootSecrets, reason: &str, now_ms: u64) -> Result<String, Error> {
-    let key = P256Key::from_pkcs8("signer for the device key", secrets.device_key.as_bytes())?;
+    let key = P256Key::from_pkcs8("device signing key", secrets.device_key.as_bytes())?;
     // One line each, whatever the reason says.
     let reason = reason.replace(char::is_control, " ");
     let text = format!("hsm: {}\ntime-ms: {now_ms}\nreason: {reason}\n", secrets.hsm_id);

@@ -58,7 +58,7 @@ impl Device {
         witness: bool,
     ) -> Result<Self, Error> {
         let pkcs8 = secrets.device_key.as_bytes();
-        let key = P256Key::from_pkcs8("signer for the device key", pkcs8)?;
+        let key = P256Key::from_pkcs8("device signing key", pkcs8)?;
         let path = folder.join(DEVICE_CERTIFICATE_FILE);
         let certificate = match stored_certificate(&path, &key) {
             Some(certificate) => certificate,

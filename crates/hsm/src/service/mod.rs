@@ -33,5 +33,5 @@ pub(crate) fn propose(replicator: &dyn Replicator, command: Command) -> Result<O
 pub(crate) fn cluster_key(secrets: &RootSecrets, generation: u64) -> Result<P256Key, Error> {
     let cluster = secrets.cluster()?;
     let key = cluster.cluster_key(generation).ok_or(Error::Generation(generation))?;
-    Ok(P256Key::from_pkcs8("signer for the cluster key", key)?)
+    Ok(P256Key::from_pkcs8("cluster signing key", key)?)
 }

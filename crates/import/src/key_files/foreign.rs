@@ -63,7 +63,7 @@ const TEXT_FORMS: [(&str, &str); 12] = [
         "<RSAKeyValue>",
         "it is an XML key of .NET: if it is a private one, export it with `ExportPkcs8PrivateKey`",
     ),
-    ("AGE-SECRET-KEY-", "it is a key of age, which can't use an HSM: keep the file"),
+    ("AGE-SECRET-KEY-", "it is a key for the tool `age`, which cannot use an HSM: keep the file"),
     ("\"ciphertext\"", "it is an encrypted key store in JSON: export the key as PKCS#8"),
     ("$ANSIBLE_VAULT", "it is encrypted with Ansible Vault: decrypt it, and import the result"),
     ("-----BEGIN PGP MESSAGE", "it is encrypted with OpenPGP: decrypt it, and import the result"),
@@ -95,7 +95,7 @@ pub(super) fn suspicion(path: &Path, file: &[u8]) -> Option<&'static str> {
         return Some(reason);
     }
     is_bare_value(path, text)
-        .then_some("it is a bare value in hex or Base64, which may be a key: wrap it and use `cloudhsm-cli key unwrap`, or move the file away")
+        .then_some("the file holds raw hex or Base64, which may be a key: wrap it and import it with `cloudhsm-cli key unwrap`, or move the file away")
 }
 
 /// Whether a PEM block with this label is known to hold no secret.

@@ -247,14 +247,15 @@ impl SnapshotDecoder {
             }
             ItemKind::Record => {
                 self.records = self.records.checked_sub(1).ok_or_else(too_many)?;
-                let (key, value) =
-                    split_record(body).ok_or(Error::Snapshot("a record is malformed"))?;
+                let (key, value) = split_record(body)
+                    .ok_or(Error::Snapshot("a record in the snapshot is malformed"))?;
                 Ok(SnapshotItem::Record { key, value })
             }
             ItemKind::Blob => {
                 self.blobs = self.blobs.checked_sub(1).ok_or_else(too_many)?;
-                let (id, blob) =
-                    body.split_first_chunk().ok_or(Error::Snapshot("a blob is malformed"))?;
+                let (id, blob) = body
+                    .split_first_chunk()
+                    .ok_or(Error::Snapshot("an encrypted key in the snapshot is malformed"))?;
                 Ok(SnapshotItem::Blob { id: ObjectId(*id), blob })
             }
             ItemKind::Digest => {

@@ -37,7 +37,9 @@ pub(crate) fn admit(hsm: &Hsm, member: &Member, asked: &AddHsm) -> Result<AddHsm
     let record = match known {
         Some(known) if known.is_device(&newcomer) => known,
         Some(_) => {
-            return Err("a member with other keys or another id has this device key".to_owned());
+            return Err(
+                "cannot admit the HSM: a different member already has its device key".to_owned()
+            );
         }
         None => match add(member, newcomer, &asked.endorsement)? {
             Ok(record) => record,

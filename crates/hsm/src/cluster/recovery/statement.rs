@@ -173,19 +173,17 @@ impl Statement {
         let Some(newest) = self.survivors.first() else { return Vec::new() };
         let next = newest.applied.saturating_add(1);
         let mut lines = vec![format!(
-            "changes from {next} on may be missing, if only the lost HSMs had them; the survivors lost \
-             contact with the majority {} ms before this statement",
+            "changes from number {next} on may be missing, if only the lost HSMs had them. The survivors last reached a majority {} ms ago",
             self.survivors.iter().map(|survivor| survivor.cut_off_ms).min().unwrap_or(0)
         )];
         let seen = self.survivors.iter().map(|survivor| survivor.seen).max().unwrap_or(0);
         lines.push(if seen > newest.applied {
             format!(
-                "clients have seen changes up to {seen}: any of changes {next} to {seen} that are absent \
-                 once {} is the leader are lost",
+                "clients have seen changes up to {seen}: changes {next} to {seen} are lost unless {} has them",
                 newest.hsm_id
             )
         } else {
-            format!("no client has told these HSMs of a change after {}", newest.applied)
+            format!("no client has told these HSMs of a change after number {}", newest.applied)
         });
         lines
     }

@@ -159,7 +159,7 @@ pub(crate) fn leave(
         return Err("it is the last HSM with the keys; add another HSM first".to_owned());
     }
     hand_over(hsm);
-    let key = P256Key::from_pkcs8("signer for the device key", hsm.secrets.device_key.as_bytes());
+    let key = P256Key::from_pkcs8("device signing key", hsm.secrets.device_key.as_bytes());
     let statement = ReceiptStatement {
         cluster_id: message.cluster_id.clone(),
         hsm_id: message.hsm_id.clone(),
