@@ -90,7 +90,7 @@ fn top<T>(handle: &Handle, link: ThreadLink, work: impl FnOnce() -> T, result: &
     let _entered = handle.enter();
     let step = link.step.clone();
     LINK.set(Some(Rc::new(link)));
-    gate::schedule_by(Some(Rc::new(PollingScheduler)));
+    wait::schedule_by(Some(Rc::new(PollingScheduler)));
     let ended = catch_unwind(AssertUnwindSafe(work));
     *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(ended);
     let _ = step.send(ThreadEvent::Ended);

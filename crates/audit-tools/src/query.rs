@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
-use strongroom_audit::{Record, show};
+use strongroom_audit::{Record, json};
 use strongroom_client::Client;
 use strongroom_provisioner::{Error, Result};
 
@@ -69,7 +69,7 @@ pub fn on_hsm(
 impl RecordFilter {
     /// The lines of a record that match, as JSON. A record of key uses has many.
     pub fn matching(&self, record: &Record) -> Vec<Value> {
-        show::of_record(record).into_iter().filter(|value| self.fits(value)).collect()
+        json::of_record(record).into_iter().filter(|value| self.fits(value)).collect()
     }
 
     fn fits(&self, value: &Value) -> bool {

@@ -40,7 +40,7 @@ pub fn run(
             report.changes,
             report.uses,
             report.checkpoints,
-            strongroom_audit::show::time(report.signed_ms),
+            strongroom_audit::json::time(report.signed_ms),
         ));
         for finding in &report.findings {
             progress.line(format_args!("  {finding}"));

@@ -57,7 +57,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use access::RegionAccess;
 pub use backups::{BackupMetadata, BackupOperations};
 pub use control_plane::{Config, ControlPlane};
-pub use csr as request;
 pub use error::Error;
 pub use observer::{HsmObserver, HsmReadings, HsmReport, LatencyBucket, LogPage};
 pub use outbound::outbound_variables;

@@ -10,7 +10,7 @@ pub trait HsmObserver: Send + Sync {
     ///
     /// # Errors
     /// Why the HSM does not answer.
-    fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError>;
+    fn poll(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError>;
 }
 
 /// An HSM's report.

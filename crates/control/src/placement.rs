@@ -29,7 +29,7 @@ pub(crate) fn find(
     let taken: Vec<IpAddr> = hsms.iter().map(|hsm| hsm.address).collect();
     let siblings = hsms.iter().filter(|hsm| hsm.cluster_id == request.cluster.id);
     let siblings: Vec<IpAddr> = siblings.map(|hsm| hsm.address).collect();
-    Ok(provisioner.find_place(&PlacementConstraints {
+    Ok(provisioner.find_address(&PlacementConstraints {
         cluster_id: &request.cluster.id,
         kept: request.kept,
         zone: request.zone,

@@ -198,7 +198,7 @@ impl HsmPoller {
             self.history.read(|db| LogCursor::find(db, cluster_id, hsm_id)).map_err(failed)?;
         let mut cursor = known.clone().unwrap_or_default();
         let report_from = |next: u64| {
-            let report = self.provisioner.hear(cluster_id, hsm_id, next);
+            let report = self.provisioner.poll(cluster_id, hsm_id, next);
             report.map_err(|failure| failure.words().to_owned())
         };
         let report = report_from(cursor.next);

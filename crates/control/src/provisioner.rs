@@ -101,16 +101,16 @@ pub trait Provisioner: BackupOperations + HsmObserver {
     fn delete_cluster(&self, cluster_id: &str) -> Result<(), ProvisionError>;
 
     /// The health of a cluster's HSMs, and whether it is active. An HSM that is not listed is not known.
-    fn look(&self, cluster_id: &str) -> ClusterHealth;
+    fn cluster_health(&self, cluster_id: &str) -> ClusterHealth;
 
     /// Finds an address for a new HSM. It must not block: a request is waiting.
     ///
     /// # Errors
     /// No place is available.
-    fn find_place(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError>;
+    fn find_address(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError>;
 
     /// Clusters that somebody else has made here and keeps running.
-    fn found(&self) -> Vec<ExistingCluster>;
+    fn existing_clusters(&self) -> Vec<ExistingCluster>;
 }
 
 /// The region file's settings for all HSMs.

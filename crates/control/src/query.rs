@@ -144,7 +144,7 @@ fn write(name: &str, document: &Document, out: &mut String) {
         Document::Integer(number) => *out += &number.to_string(),
         Document::Float(number) => *out += &number.to_string(),
         Document::Text(text) => *out += &xml::escaped(text),
-        Document::Time(ms) => *out += &strongroom_audit::show::time(*ms),
+        Document::Time(ms) => *out += &strongroom_audit::json::time(*ms),
         Document::List(items) => items.iter().for_each(|item| element("member", item, out)),
         Document::Map(members) if name == MAP => {
             for (key, value) in members {

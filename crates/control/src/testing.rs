@@ -136,11 +136,11 @@ impl Provisioner for FakeProvisioner {
         self.did(format!("delete {cluster_id}"))
     }
 
-    fn look(&self, _: &str) -> ClusterHealth {
+    fn cluster_health(&self, _: &str) -> ClusterHealth {
         self.look.lock().unwrap().clone()
     }
 
-    fn find_place(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
+    fn find_address(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
         let is_free = |address: &&IpAddr| {
             !search.taken.contains(address) && **address != IpAddr::from([127, 0, 1, 4])
         };
@@ -154,13 +154,13 @@ impl Provisioner for FakeProvisioner {
         Ok(())
     }
 
-    fn found(&self) -> Vec<ExistingCluster> {
+    fn existing_clusters(&self) -> Vec<ExistingCluster> {
         self.found.lock().unwrap().clone()
     }
 }
 
 impl HsmObserver for FakeProvisioner {
-    fn hear(&self, _: &str, _: &str, from: u64) -> Result<HsmReport, ProvisionError> {
+    fn poll(&self, _: &str, _: &str, from: u64) -> Result<HsmReport, ProvisionError> {
         let mut page = self.log.lock().unwrap().clone();
         // A record for each change, from 1 on.
         page.last = page.changes.len() as u64;

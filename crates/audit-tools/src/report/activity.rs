@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use strongroom_audit::records::{ActorKind, ChangeRecord};
-use strongroom_audit::show::time;
+use strongroom_audit::json::time;
 use strongroom_audit::{Finding, compare};
 use strongroom_files::hex;
 use strongroom_provisioner::{Error, Result};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use strongroom_audit::inventory::{KeyEntry, UserEntry};
-use strongroom_audit::show::time;
+use strongroom_audit::json::time;
 use strongroom_vault::Role;
 
 use super::summary::Inventory;

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_audit::TrustAnchors;
-use strongroom_audit::show::time;
+use strongroom_audit::json::time;
 use strongroom_pki::calendar::DAY_SECONDS;
 use strongroom_provisioner::Result;
 

@@ -41,7 +41,7 @@ pub(crate) fn ago(time: u64, now: u64) -> String {
 
 /// `2026-12-18 15:00:00`, in UTC.
 pub(crate) fn time(seconds: u64) -> String {
-    strongroom_audit::show::time(seconds.saturating_mul(1000))
+    strongroom_audit::json::time(seconds.saturating_mul(1000))
         .replace('T', " ")
         .replace(".000Z", "")
 }

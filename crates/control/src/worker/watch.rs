@@ -17,7 +17,7 @@ const RESTARTS_MAX: u32 = 3;
 impl WorkerState {
     /// Looks at everything once.
     pub(crate) fn watch(&self) {
-        for found in self.provisioner.found() {
+        for found in self.provisioner.existing_clusters() {
             if let Err(e) = self.adopt(&found) {
                 tracing::error!(
                     cluster = found.cluster_id,
@@ -81,7 +81,7 @@ impl WorkerState {
         if has_hsms.is_empty() {
             return Ok(());
         }
-        let cluster_health = self.provisioner.look(&cluster.id);
+        let cluster_health = self.provisioner.cluster_health(&cluster.id);
         if cluster_health.active && cluster.state == ClusterState::Initialized {
             tracing::info!(cluster = cluster.id, "the cluster is active");
             self.state.change(|state| match Cluster::find(state, &cluster.id)? {

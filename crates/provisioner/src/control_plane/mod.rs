@@ -367,7 +367,7 @@ impl Provisioner for ProcessProvisioner {
         remove(&region)
     }
 
-    fn look(&self, cluster_id: &str) -> ClusterHealth {
+    fn cluster_health(&self, cluster_id: &str) -> ClusterHealth {
         self.reap();
         let region = self.region.cluster(cluster_id);
         let Ok(description) = region.description() else { return ClusterHealth::default() };
@@ -434,7 +434,7 @@ impl Provisioner for ProcessProvisioner {
         self.impaired.lock().unwrap_or_else(PoisonError::into_inner).get(hsm_id).cloned()
     }
 
-    fn find_place(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
+    fn find_address(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
         let kept = search.kept.and_then(|kept| {
             let description = self.region.api_cluster(search.cluster_id).find().ok().flatten()?;
             description.hsms.into_iter().find(|hsm| hsm.hsm_id == kept)
@@ -460,7 +460,7 @@ impl Provisioner for ProcessProvisioner {
         search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
     }
 
-    fn found(&self) -> Vec<ExistingCluster> {
+    fn existing_clusters(&self) -> Vec<ExistingCluster> {
         let Ok(Some(description)) = self.region.find() else { return Vec::new() };
         let place = |hsm: HsmDescription| HsmPlacement {
             hsm_id: hsm.hsm_id,

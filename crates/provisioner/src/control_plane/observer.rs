@@ -28,7 +28,7 @@ impl ProcessProvisioner {
 }
 
 impl HsmObserver for ProcessProvisioner {
-    fn hear(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError> {
+    fn poll(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError> {
         self.fetch_report(cluster_id, hsm_id, from)
             .map_err(|e| ProvisionError::Later(e.to_string()))
     }
