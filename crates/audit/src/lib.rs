@@ -26,7 +26,6 @@ pub mod inventory;
 pub mod json;
 mod opcodes;
 pub mod records;
-pub use json as show;
 pub mod text;
 pub mod uses;
 mod verify;

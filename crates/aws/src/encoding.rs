@@ -19,14 +19,6 @@ pub fn percent_encode_path(text: &str) -> Cow<'_, str> {
     utf8_percent_encode(text, RESERVED_IN_PATH).into()
 }
 
-/// Encodes like [`percent_encode`], but keeps the ASCII characters in `also`.
-pub fn percent(text: &str, also: &[u8]) -> String {
-    also.iter().fold(percent_encode(text).into(), |encoded: String, byte| {
-        encoded
-            .replace(percent_encoding::percent_encode_byte(*byte), &char::from(*byte).to_string())
-    })
-}
-
 /// Decodes a name or value of a form.
 ///
 /// # Errors
@@ -69,7 +61,6 @@ mod tests {
     fn only_paths_keep_their_slashes() {
         assert_eq!(percent_encode_path("a b/ü+~"), "a%20b/%C3%BC%2B~");
         assert_eq!(percent_encode("a/b"), "a%2Fb");
-        assert_eq!(percent("a: b/%20", b" :/"), "a: b/%2520");
     }
 
     #[test]

@@ -85,9 +85,9 @@ impl ControlPlane {
         let backups = file.backups.as_ref();
         let provisioner = provisioner(HsmSettings {
             port_offset: file.port_offset,
-            fleet: backups.and_then(|backups| backups.fleet.clone()),
-            here_max: file.here_max(),
-            host_lost: Duration::from_secs(file.host_lost_seconds),
+            backup_key_dir: backups.and_then(|backups| backups.fleet.clone()),
+            local_hsms_max: file.here_max(),
+            host_timeout: Duration::from_secs(file.host_lost_seconds),
         });
         let listening = |e| Error::io(format!("cannot listen on {}", config.listen))(e);
         let listener = TcpListener::bind(config.listen).map_err(listening)?;
@@ -125,7 +125,7 @@ impl ControlPlane {
         if let Err(e) = worker.mark_parked() {
             tracing::warn!(
                 "cannot mark the clusters without HSMs, so `strongroom status` may report a deleted HSM as failed: {}",
-                e.words()
+                e.message()
             );
         }
         // Watch once now, so that the first answer knows the clusters of `up`.

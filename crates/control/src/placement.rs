@@ -31,7 +31,7 @@ pub(crate) fn find(
     let siblings: Vec<IpAddr> = siblings.map(|hsm| hsm.address).collect();
     Ok(provisioner.find_address(&PlacementConstraints {
         cluster_id: &request.cluster.id,
-        kept: request.kept,
+        parked_hsm: request.kept,
         zone: request.zone,
         addresses,
         taken: &taken,

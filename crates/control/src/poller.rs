@@ -199,7 +199,7 @@ impl HsmPoller {
         let mut cursor = known.clone().unwrap_or_default();
         let report_from = |next: u64| {
             let report = self.provisioner.poll(cluster_id, hsm_id, next);
-            report.map_err(|failure| failure.words().to_owned())
+            report.map_err(|failure| failure.message().to_owned())
         };
         let report = report_from(cursor.next);
         let readings = report.as_ref().ok().map(|report| &report.readings);

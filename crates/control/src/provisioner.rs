@@ -119,11 +119,11 @@ pub struct HsmSettings {
     /// Added to their ports.
     pub port_offset: u16,
     /// The folder with the key by which they restore one another's backups.
-    pub fleet: Option<PathBuf>,
+    pub backup_key_dir: Option<PathBuf>,
     /// How many may run on the control plane's own machine.
-    pub here_max: usize,
+    pub local_hsms_max: usize,
     /// How long a host may be silent before its HSMs are replaced.
-    pub host_lost: Duration,
+    pub host_timeout: Duration,
 }
 
 /// The requirements for an HSM's place.
@@ -132,7 +132,7 @@ pub struct PlacementConstraints<'a> {
     /// Its cluster.
     pub cluster_id: &'a str,
     /// The id of a parked HSM, which must stay on the host that has its keys.
-    pub kept: Option<&'a str>,
+    pub parked_hsm: Option<&'a str>,
     /// Availability zone.
     pub zone: &'a str,
     /// Addresses that would do, the best first.
@@ -196,7 +196,7 @@ pub struct OwnerCertificates<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovalOutcome {
     /// Its secrets are destroyed.
-    Gone,
+    Erased,
     /// It was the last one: it is stopped, and kept for the next one.
     Parked,
 }
@@ -216,17 +216,17 @@ pub struct ClusterHealth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HsmHealth {
     /// It serves, or catches up, or is cut off for now.
-    Well,
+    Healthy,
     /// It waits for a person, as on a full disk. Neither a restart nor a successor would help.
     Impaired(String),
     /// It does not run, or does not answer.
     Down(String),
     /// Its host does not answer either, but may come back.
-    Away(String),
+    HostUnreachable(String),
     /// It never serves again: it has destroyed its secrets, or lost them.
     Lost(String),
     /// It was lost with its host.
-    Stranded(String),
+    HostLost(String),
 }
 
 /// A cluster that somebody else has made here.
@@ -244,19 +244,21 @@ pub struct ExistingCluster {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProvisionError {
     /// Trying again helps: something does not run or answer yet.
-    Later(String),
+    Transient(String),
     /// It is refused; only another request changes that.
     Refused(String),
     /// The host that would have to do it does not answer.
-    Away(String),
+    HostUnreachable(String),
 }
 
 impl ProvisionError {
     /// The reason.
     #[must_use]
-    pub fn words(&self) -> &str {
+    pub fn message(&self) -> &str {
         match self {
-            Self::Later(message) | Self::Refused(message) | Self::Away(message) => message,
+            Self::Transient(message) | Self::Refused(message) | Self::HostUnreachable(message) => {
+                message
+            }
         }
     }
 }

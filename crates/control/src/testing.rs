@@ -59,7 +59,7 @@ impl FakeProvisioner {
 impl BackupOperations for FakeProvisioner {
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), ProvisionError> {
         self.did(format!("back-up {cluster_id}"))?;
-        std::fs::write(file, cluster_id).map_err(|e| ProvisionError::Later(e.to_string()))
+        std::fs::write(file, cluster_id).map_err(|e| ProvisionError::Transient(e.to_string()))
     }
 
     fn describe(&self, file: &Path) -> Result<BackupMetadata, String> {
@@ -81,7 +81,7 @@ impl BackupOperations for FakeProvisioner {
         let cluster =
             std::fs::read_to_string(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
         self.did(format!("add {} with what {cluster} had", hsm.hsm_id))?;
-        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), HsmHealth::Well));
+        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), HsmHealth::Healthy));
         Ok(())
     }
 }
@@ -93,7 +93,7 @@ impl Provisioner for FakeProvisioner {
 
     fn add_hsm(&self, _: &str, hsm: &HsmPlacement, _: JoinPolicy) -> Result<(), ProvisionError> {
         self.did(format!("add {} at {}", hsm.hsm_id, hsm.address))?;
-        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), HsmHealth::Well));
+        self.look.lock().unwrap().hsms.push((hsm.hsm_id.clone(), HsmHealth::Healthy));
         Ok(())
     }
 
@@ -106,7 +106,8 @@ impl Provisioner for FakeProvisioner {
     }
 
     fn remove_hsm(&self, _: &str, hsm_id: &str) -> Result<RemovalOutcome, ProvisionError> {
-        let removed = if self.hsms() == 1 { RemovalOutcome::Parked } else { RemovalOutcome::Gone };
+        let removed =
+            if self.hsms() == 1 { RemovalOutcome::Parked } else { RemovalOutcome::Erased };
         self.did(format!("remove {hsm_id}"))?;
         self.look.lock().unwrap().hsms.retain(|(id, _)| id != hsm_id);
         Ok(removed)

@@ -16,7 +16,7 @@ use crate::auth::ticket::{LoginClaim, TicketIssuer};
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::{self, MaskedPayload, ObjectMasker};
 use crate::masking::secrets::{EngineSecrets, EpochSecrets};
-use crate::sessions::masked_objects::{self, BlobBinding, SessionObjectSealer};
+use crate::sessions::masked_objects::{self, SessionObjectOwner, SessionObjectSealer};
 use crate::sessions::objects::{ClientCopy, SessionObject};
 
 const DOMAIN: [u8; 16] = [1; 16];
@@ -101,7 +101,7 @@ pub fn read_session_object(bytes: &[u8]) -> Option<Vec<u8>> {
 #[must_use]
 pub fn opens_session_object(blob: &[u8]) -> bool {
     let login = Some(LoginId(7));
-    let holder = BlobBinding { client: ClientId([2; 16]), login, domain: DOMAIN };
+    let holder = SessionObjectOwner { client: ClientId([2; 16]), login, domain: DOMAIN };
     SessionObjectSealer::new(secrets()).open(holder, &given(2, blob.to_vec())).is_ok()
 }
 

@@ -5,9 +5,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// The folder of the shared object's file; the `strongroom` binary is looked for beside it.
-pub fn folder() -> Option<PathBuf> {
+pub fn directory() -> Option<PathBuf> {
     let mut info = std::mem::MaybeUninit::<libc::Dl_info>::zeroed();
-    let here: fn() -> Option<PathBuf> = folder;
+    let here: fn() -> Option<PathBuf> = directory;
     // SAFETY: `info` is a place for the answer; the address is one of our own functions.
     let found = unsafe { libc::dladdr(here as *const libc::c_void, info.as_mut_ptr()) };
     // SAFETY: all zeros is a valid value of this C structure, and dladdr may have filled it.
@@ -26,6 +26,6 @@ mod tests {
     #[test]
     fn the_folder_is_that_of_the_running_file() {
         let exe = std::env::current_exe().unwrap().canonicalize().unwrap();
-        assert_eq!(super::folder().as_deref(), exe.parent());
+        assert_eq!(super::directory().as_deref(), exe.parent());
     }
 }

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 /// The longest note, in bytes.
 const NOTE_BYTES_MAX: usize = 1024;
-/// The bits of [`SharedText::state`] that count the note's holders. Its number is above them.
+/// The bits of [`SharedMemorySlot::state`] that count the note's holders. Its number is above them.
 const HOLDERS: u64 = 0xffff;
 
 /// A flag, lowered, that any of the processes raises for all.
@@ -19,13 +19,13 @@ pub fn flag() -> &'static AtomicBool {
 }
 
 /// A place for one note, which may be secret: it is in no core dump.
-pub fn note() -> &'static SharedText {
+pub fn slot() -> &'static SharedMemorySlot {
     // SAFETY: zeroes are the number 0, no holder and an empty text.
     unsafe { place() }
 }
 
 /// A short text that one process leaves for the others, and how many of them hold it.
-pub struct SharedText {
+pub struct SharedMemorySlot {
     /// The note's number, odd while one is being written, and its holders.
     state: AtomicU64,
     length: AtomicUsize,
@@ -34,12 +34,12 @@ pub struct SharedText {
 
 /// Identifies the note that a process holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SharedTextId(u64);
+pub struct SharedSlotVersion(u64);
 
-impl SharedText {
+impl SharedMemorySlot {
     /// Leaves a note in place of the one before, and holds it. `None` if another process is writing, or was killed
     /// while it did.
-    pub fn write(&self, text: &[u8]) -> Option<SharedTextId> {
+    pub fn write(&self, text: &[u8]) -> Option<SharedSlotVersion> {
         let before = self.state.load(Ordering::Acquire);
         let number = before & !HOLDERS;
         let writing = number + HOLDERS + 1;
@@ -59,11 +59,11 @@ impl SharedText {
         self.length.store(text.len(), Ordering::Relaxed);
         let written = writing + HOLDERS + 1;
         self.state.store(written + 1, Ordering::Release);
-        Some(SharedTextId(written))
+        Some(SharedSlotVersion(written))
     }
 
     /// The note, which the process holds from now on.
-    pub fn take(&self) -> Option<(Zeroizing<Vec<u8>>, SharedTextId)> {
+    pub fn take(&self) -> Option<(Zeroizing<Vec<u8>>, SharedSlotVersion)> {
         let number = self.state.load(Ordering::Acquire) & !HOLDERS;
         let length = self.length.load(Ordering::Relaxed).min(NOTE_BYTES_MAX);
         let bytes = self.bytes[..length].iter();
@@ -71,11 +71,11 @@ impl SharedText {
         let text = Zeroizing::new(text);
         fence(Ordering::Acquire);
         let held = self.count(number, |holders| (holders < HOLDERS).then_some(holders + 1));
-        (held.is_some() && !text.is_empty()).then_some((text, SharedTextId(number)))
+        (held.is_some() && !text.is_empty()).then_some((text, SharedSlotVersion(number)))
     }
 
     /// Releases the note. Returns whether this was the last holder; with `wipe`, the note is then erased.
-    pub fn leave(&self, SharedTextId(number): SharedTextId, wipe: bool) -> bool {
+    pub fn leave(&self, SharedSlotVersion(number): SharedSlotVersion, wipe: bool) -> bool {
         let last = self.count(number, |holders| holders.checked_sub(1)) == Some(1);
         if last && wipe { self.write(&[]).is_some() } else { last }
     }
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_childs_note_is_read_by_its_parent_until_the_last_has_left_it() {
-        let note = note();
+        let note = slot();
         assert!(note.take().is_none());
         in_a_child(|| {
             let _ = note.write(b"from a child");
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn who_leaves_an_old_note_does_not_touch_the_new_one() {
-        let note = note();
+        let note = slot();
         let old = note.write(b"old").unwrap();
         let new = note.write(b"new").unwrap();
         assert!(!note.leave(old, true));
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_note_that_is_being_written_is_none() {
-        let note = note();
+        let note = slot();
         let _ = note.write(b"whole");
         note.state.fetch_add(HOLDERS + 1, Ordering::Relaxed);
         assert!(note.take().is_none() && note.write(b"other").is_none());

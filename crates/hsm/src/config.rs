@@ -38,14 +38,14 @@ pub struct Config {
     pub join_policy: FirstJoinPolicy,
     /// The folder with the region's backup key, if this HSM should restore backups of other clusters and let others
     /// restore its own.
-    pub fleet: Option<PathBuf>,
+    pub backup_key_dir: Option<PathBuf>,
     /// A file, a GPIO's value or a switch that reads `1` when the HSM's case is opened: then it destroys
     /// its secrets.
     pub tamper_input: Option<PathBuf>,
     /// The audit log's size limit. With a full log the HSM serves nobody until you export and prune it.
     pub audit_bytes_max: u64,
     /// The rollback marker, which records its disk's position.
-    pub notes: Option<crate::RollbackMarker>,
+    pub rollback_marker: Option<crate::RollbackMarker>,
     /// Started by [`crate::start_detached`]: own session, and one line on standard output when
     /// ready.
     pub detached: bool,

@@ -105,7 +105,7 @@ fn describe(object: &mut Object, attributes: &Value) -> Result<()> {
                 let digits = text()?.trim_start_matches("0x");
                 object.set(row.kind, from_hex::<Vec<u8>>(digits).ok_or_else(wrong)?);
             }
-            _ if matches!(row.place, AttributeStorage::Flag(_)) => {
+            _ if matches!(row.storage, AttributeStorage::Flag(_)) => {
                 object.set(row.kind, [u8::from(value.as_bool().ok_or_else(wrong)?)])
             }
             _ => {}

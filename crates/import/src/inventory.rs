@@ -46,7 +46,7 @@ impl Inventory {
         }
         if object.wrapped.is_some() || object.refusal.is_some() {
             object.attributes.retain(|&kind, _| {
-                table::find(kind).is_none_or(|row| row.place != AttributeStorage::Secret)
+                table::find(kind).is_none_or(|row| row.storage != AttributeStorage::Secret)
             });
         }
         self.objects.push(object);

@@ -36,7 +36,7 @@ pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attr
                 .push(format!("its attribute {kind:#x} is left out: Strongroom does not know it"));
             continue;
         };
-        let is_on = matches!(row.place, AttributeStorage::Flag(_)) && **value == [CK_TRUE];
+        let is_on = matches!(row.storage, AttributeStorage::Flag(_)) && **value == [CK_TRUE];
         let forced = match (kind, row.rule(personality, origin, sort)) {
             (CKA_TOKEN | CKA_PUBLIC_KEY_INFO, _) | (_, TemplateRule::ByHsm) => continue,
             // Only an admin may set CKA_TRUSTED.

@@ -11,7 +11,7 @@ use std::sync::{Mutex, OnceLock, RwLock};
 use strongroom_client::{Call, Client, ClientOptions, Config, Error};
 use strongroom_ffi_support::fork::{PerProcess, watch};
 use strongroom_ffi_support::lock::{lock, read, write};
-use strongroom_ffi_support::shared::SharedTextId;
+use strongroom_ffi_support::shared::SharedSlotVersion;
 use strongroom_ffi_support::{library, log};
 use strongroom_wire::message::{Attribute, FindObjects, Operation, Outcome, Template};
 
@@ -34,7 +34,7 @@ static LOADED: AtomicUsize = AtomicUsize::new(0);
 struct Connection {
     client: RwLock<Option<Client>>,
     /// One thread at a time connects and logs in. It holds the shared login.
-    turn: Mutex<Option<SharedTextId>>,
+    turn: Mutex<Option<SharedSlotVersion>>,
     /// Whether the name of a key was read.
     prepared: AtomicBool,
 }
@@ -142,7 +142,7 @@ fn connected() -> Result<Client> {
     Ok(client)
 }
 
-fn log_in(how: impl FnOnce(&SharedLogin) -> Result<Option<SharedTextId>>) -> Result<()> {
+fn log_in(how: impl FnOnce(&SharedLogin) -> Result<Option<SharedSlotVersion>>) -> Result<()> {
     let mut held = lock(&CONNECTION.get().turn);
     let login = &settings()?.login;
     if let Some(new) = how(login)?
@@ -162,7 +162,7 @@ fn open() -> Result<Client> {
     if let Some(client) = read(&connection.client).as_ref() {
         return Ok(client.clone());
     }
-    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::folder() };
+    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::directory() };
     let client = Client::open_with(settings()?.config.clone()?, options)?;
     *write(&connection.client) = Some(client.clone());
     Ok(client)

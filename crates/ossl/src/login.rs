@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cryptoki_sys::*;
 use strongroom_client::{Client, Error};
-use strongroom_ffi_support::shared::{self, SharedText, SharedTextId};
+use strongroom_ffi_support::shared::{self, SharedMemorySlot, SharedSlotVersion};
 use zeroize::Zeroizing;
 
 use crate::error::{ErrorReason, ProviderError, Result, not_logged_in};
@@ -30,7 +30,7 @@ pub(crate) struct SharedLogin {
     /// Why, if this process or its parent saw it. Loading a key does not report a failed login.
     refusal: OnceLock<String>,
     /// The login with this PIN.
-    shared: &'static SharedText,
+    shared: &'static SharedMemorySlot,
     /// The process that loaded the provider.
     parent: u32,
 }
@@ -45,7 +45,7 @@ impl SharedLogin {
             pin,
             refused: shared::flag(),
             refusal: OnceLock::new(),
-            shared: shared::note(),
+            shared: shared::slot(),
             parent: std::process::id(),
         }
     }
@@ -57,7 +57,7 @@ impl SharedLogin {
 
     /// Logs in unless another thread has: as another process did, else by the PIN. Pass the result to [`Self::leave`]
     /// when the process ends.
-    pub(crate) fn log_in(&self, client: &Client) -> Result<Option<SharedTextId>> {
+    pub(crate) fn log_in(&self, client: &Client) -> Result<Option<SharedSlotVersion>> {
         if client.logged_in().is_some() {
             return Ok(None);
         }
@@ -102,7 +102,11 @@ impl SharedLogin {
     }
 
     /// Logs in with a PIN that somebody typed, which is the program's if it had none.
-    pub(crate) fn log_in_with(&self, client: &Client, pin: &[u8]) -> Result<Option<SharedTextId>> {
+    pub(crate) fn log_in_with(
+        &self,
+        client: &Client,
+        pin: &[u8],
+    ) -> Result<Option<SharedSlotVersion>> {
         if client.logged_in().is_some() {
             return Ok(None);
         }
@@ -111,7 +115,7 @@ impl SharedLogin {
         Ok(first.then(|| self.share(client)).flatten())
     }
 
-    fn share(&self, client: &Client) -> Option<SharedTextId> {
+    fn share(&self, client: &Client) -> Option<SharedSlotVersion> {
         self.shared.write(&client.login_to_share()?)
     }
 
@@ -120,7 +124,7 @@ impl SharedLogin {
     }
 
     /// The process no longer uses the login.
-    pub(crate) fn leave(&self, client: Option<&Client>, held: Option<SharedTextId>) {
+    pub(crate) fn leave(&self, client: Option<&Client>, held: Option<SharedSlotVersion>) {
         // A child leaves the login for the next child. Without a client there is no connection to log out on.
         let may_end = client.is_some() && !self.is_child();
         let last = held.is_none_or(|held| self.shared.leave(held, may_end) && may_end);

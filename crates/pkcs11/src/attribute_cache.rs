@@ -103,12 +103,12 @@ struct CachedObject {
 
 /// The moment of a request.
 #[derive(Clone, Copy)]
-pub(crate) struct RequestTime {
+pub(crate) struct FetchTimestamp {
     at: Instant,
     changes: u64,
 }
 
-impl RequestTime {
+impl FetchTimestamp {
     /// The request's time.
     pub(crate) fn at(&self) -> Instant {
         self.at
@@ -128,14 +128,14 @@ pub(crate) enum CacheLookup {
 
 impl AttributeCache {
     /// Call this before a request whose reply you will cache.
-    pub(crate) fn begin_request(&self) -> RequestTime {
-        RequestTime { at: Instant::now(), changes: read(&self.cached).changes }
+    pub(crate) fn begin_request(&self) -> FetchTimestamp {
+        FetchTimestamp { at: Instant::now(), changes: read(&self.cached).changes }
     }
 
     /// Caches the reply to the request that followed `asked`.
     pub(crate) fn insert(
         &self,
-        asked: RequestTime,
+        asked: FetchTimestamp,
         objects: impl IntoIterator<Item = (u64, FoundAttributes)>,
     ) {
         let mut cached = write(&self.cached);

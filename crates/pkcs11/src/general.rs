@@ -44,7 +44,7 @@ fn connect_all() -> std::result::Result<Library, strongroom_client::Error> {
 }
 
 fn connect(config: Config) -> std::result::Result<Client, strongroom_client::Error> {
-    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::folder() };
+    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::directory() };
     let client = Client::open_with(config, options)?;
     let info = client.info();
     tracing::info!("connected to {} of cluster {}", info.hsm_id, info.cluster_id);

@@ -66,12 +66,12 @@ random_id! {
 
 impl LoginId {
     /// Set in the numbers of logins that began on an HSM that was cut off.
-    pub const APART_BIT: u64 = 1 << 63;
+    pub const CUT_OFF_BIT: u64 = 1 << 63;
 
     /// Whether the login began on an HSM that was cut off.
     #[must_use]
     pub fn began_cut_off(self) -> bool {
-        self.0 & Self::APART_BIT != 0
+        self.0 & Self::CUT_OFF_BIT != 0
     }
 }
 

@@ -30,8 +30,6 @@ mod authorise;
 pub mod clock;
 pub mod codec;
 mod command;
-pub mod wait;
-pub use wait as gate;
 #[doc(hidden)]
 pub mod guard;
 mod ids;
@@ -52,6 +50,7 @@ mod state;
 mod testing;
 mod user;
 pub mod user_records;
+pub mod wait;
 
 pub use access::KeyPermissions;
 pub use audit::{AuditHead, AuditPolicy};

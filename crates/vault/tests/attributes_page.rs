@@ -75,7 +75,7 @@ fn the_attributes_page_equals_the_table() {
     let mut text = String::from(HEAD);
     for row in TABLE {
         let cli = if row.cli_name.is_empty() { "–" } else { row.cli_name };
-        let secret = if row.place == AttributeStorage::Secret { ", *secret*" } else { "" };
+        let secret = if row.storage == AttributeStorage::Secret { ", *secret*" } else { "" };
         let (value, objects, changes) =
             (form(row.value_type), objects(row), changing(row.mutability));
         let name = row.name;

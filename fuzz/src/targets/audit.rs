@@ -2,7 +2,7 @@
 
 use strongroom_audit::file::FileHeader;
 use strongroom_audit::{
-    ChainHead, Checkpoint, LogVerifier, Record, RecordKind, SigningKey, TrustAnchors, show, text,
+    ChainHead, Checkpoint, LogVerifier, Record, RecordKind, SigningKey, TrustAnchors, json, text,
     uses,
 };
 
@@ -16,7 +16,7 @@ pub(super) fn file(data: &[u8]) -> bool {
     };
     for line in lines {
         let Ok(record) = verifier.line(line) else { return false };
-        let _ = (show::of_record(&record), text::of_record(&record));
+        let _ = (json::of_record(&record), text::of_record(&record));
     }
     verifier.finish().is_ok()
 }

@@ -48,7 +48,7 @@ fn fill_with_logins(path: &Path) {
     let user = state.user_by_name("crypto_user").expect("made by up");
     let (user, epoch, client, actor) = (user.id, user.epoch, ClientId::default(), Actor::System);
     let applied = (state.logins().count()..LOGINS_MAX).map(|number| {
-        let login = LoginId(LoginId::APART_BIT | number as u64);
+        let login = LoginId(LoginId::CUT_OFF_BIT | number as u64);
         let command = Command::AdoptLogin { login, user, epoch, client_key: [1; 32] };
         let entry = Entry { time_ms: 0, client, sequence: 0, lowest_unanswered: 0, actor, command };
         let index = LogIndex(state.applied().0 + 1);

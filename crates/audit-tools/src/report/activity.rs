@@ -1,8 +1,8 @@
 //! The sections on what happened in the period, and on the logs themselves.
 
 use serde_json::{Value, json};
-use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_audit::json::time;
+use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_audit::{Finding, compare};
 use strongroom_files::hex;
 use strongroom_provisioner::{Error, Result};

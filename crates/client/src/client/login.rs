@@ -11,7 +11,7 @@ use crate::{
     lock::lock,
     pin,
     pkcs11::*,
-    state::login::{Login, ProofKey},
+    state::login::{Login, LoginSigningKey},
 };
 
 impl Client {
@@ -67,7 +67,7 @@ impl Client {
         user: &str,
         role: Role,
         password: &[u8],
-        factor: impl FnOnce(&ProofKey) -> Result<Option<message::MfaProof>, E>,
+        factor: impl FnOnce(&LoginSigningKey) -> Result<Option<message::MfaProof>, E>,
     ) -> Result<(), E> {
         pin::check_possible(self.info().personality, password)?;
         let inner = &*self.0;
@@ -84,7 +84,7 @@ impl Client {
             }
             None => {}
         }
-        let key = ProofKey::generate()?;
+        let key = LoginSigningKey::generate()?;
         let factor = factor(&key)?;
         let prove = |only_in_touch| {
             let login = message::Login {
@@ -142,7 +142,7 @@ impl Client {
         let (_, Some(parent)) = inner.logins.current() else {
             return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
         };
-        let key = ProofKey::generate()?;
+        let key = LoginSigningKey::generate()?;
         let ask = Operation::ChildTicket(parent.endorse(&inner.client_id, &key));
         match self.session(0).call_as::<LoginReply>(ask) {
             Ok(reply) => {

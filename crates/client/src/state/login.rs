@@ -23,9 +23,9 @@ use crate::lock::{lock, try_lock};
 const SEED_BYTES: usize = 32;
 
 /// A key that proves a ticket: one for each login.
-pub(crate) struct ProofKey(Ed25519KeyPair);
+pub(crate) struct LoginSigningKey(Ed25519KeyPair);
 
-impl ProofKey {
+impl LoginSigningKey {
     pub(crate) fn generate() -> Result<Self, Error> {
         // Only the machine's random generator can fail here.
         Ed25519KeyPair::generate().map(Self).map_err(|_| {
@@ -43,16 +43,16 @@ impl ProofKey {
 pub(crate) struct Login {
     role: Role,
     ticket: Zeroizing<Vec<u8>>,
-    key: ProofKey,
+    key: LoginSigningKey,
 }
 
 impl Login {
-    pub(crate) fn new(role: Role, ticket: Vec<u8>, key: ProofKey) -> Self {
+    pub(crate) fn new(role: Role, ticket: Vec<u8>, key: LoginSigningKey) -> Self {
         Self { role, ticket: Zeroizing::new(ticket), key }
     }
 
     /// Asks for a ticket under this login that only `client_id` can use, with `key`.
-    pub(crate) fn endorse(&self, client_id: &[u8; 16], key: &ProofKey) -> ChildTicket {
+    pub(crate) fn endorse(&self, client_id: &[u8; 16], key: &LoginSigningKey) -> ChildTicket {
         let public_key = key.public_key();
         let endorsement = self.key.0.sign(&child_statement(client_id, &public_key));
         ChildTicket { public_key, endorsement: endorsement.as_ref().to_vec() }
@@ -74,7 +74,11 @@ impl Login {
         let (role, rest) = bytes.split_first()?;
         let (seed, ticket) = rest.split_at_checked(SEED_BYTES)?;
         let key = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
-        Some(Self::new(Role::try_from(i32::from(*role)).ok()?, ticket.to_vec(), ProofKey(key)))
+        Some(Self::new(
+            Role::try_from(i32::from(*role)).ok()?,
+            ticket.to_vec(),
+            LoginSigningKey(key),
+        ))
     }
 }
 
@@ -149,7 +153,7 @@ mod tests {
     use super::*;
 
     fn login() -> Login {
-        Login::new(Role::CryptoUser, b"ticket".to_vec(), ProofKey::generate().unwrap())
+        Login::new(Role::CryptoUser, b"ticket".to_vec(), LoginSigningKey::generate().unwrap())
     }
 
     #[test]

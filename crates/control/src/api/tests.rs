@@ -543,7 +543,8 @@ fn what_is_asked_while_a_step_is_under_way_is_not_forgotten_at_its_end() {
 fn a_step_that_fails_says_so_and_is_done_later() {
     let world = World::new();
     let cluster = world.cluster();
-    *world.fake.fails.lock().unwrap() = Some(ProvisionError::Later("the port is taken".to_owned()));
+    *world.fake.fails.lock().unwrap() =
+        Some(ProvisionError::Transient("the port is taken".to_owned()));
     world.ok(
         "CreateHsm",
         &format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#),
@@ -575,7 +576,7 @@ fn an_hsm_that_fails_is_started_again_and_one_that_is_lost_replaced_at_its_addre
     let state = |n: usize| text(&world.hsms(&cluster)[n], &["State"]);
     let at = |id: &str| world.hsms(&cluster).iter().position(|hsm| text(hsm, &["HsmId"]) == id);
     assert_eq!(state(at(&second).unwrap()), HsmState::Degraded.name());
-    ill(&second, HsmHealth::Well);
+    ill(&second, HsmHealth::Healthy);
     world.work.finish();
     assert_eq!(state(at(&second).unwrap()), "ACTIVE");
     assert!(world.fake.done.lock().unwrap().contains(&format!("restart {second}")));
@@ -611,12 +612,12 @@ fn an_hsm_whose_host_is_away_waits_for_it_and_one_whose_host_is_lost_goes_elsewh
         hsms.into_iter().find(|hsm| text(hsm, &["HsmId"]) != second).unwrap()
     };
     let before = found();
-    becomes(HsmHealth::Away("its host does not answer".to_owned()));
+    becomes(HsmHealth::HostUnreachable("its host does not answer".to_owned()));
     assert_eq!(text(&found(), &["State"]), "DEGRADED");
-    becomes(HsmHealth::Well);
+    becomes(HsmHealth::Healthy);
     assert_eq!(found(), before, "nothing was done with it");
 
-    becomes(HsmHealth::Stranded("its host does not answer".to_owned()));
+    becomes(HsmHealth::HostLost("its host does not answer".to_owned()));
     let successor = found();
     assert_ne!(text(&successor, &["HsmId"]), first);
     assert_ne!(text(&successor, &["EniIp"]), text(&before, &["EniIp"]));

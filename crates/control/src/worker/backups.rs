@@ -37,7 +37,7 @@ impl WorkerState {
         };
         let made = made.and_then(|()| {
             stop_point("back-up:made");
-            store.keep(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))
+            store.keep(&backup.id).map_err(|e| ProvisionError::Transient(e.to_string()))
         });
         stop_point("back-up:kept");
         match made.and_then(|()| self.provisioner.describe(&file).map_err(ProvisionError::Refused))
@@ -52,15 +52,15 @@ impl WorkerState {
                 }
                 .put(state)
             }),
-            Err(ProvisionError::Later(message)) if task.attempts + 1 < ATTEMPTS_MAX => {
+            Err(ProvisionError::Transient(message)) if task.attempts + 1 < ATTEMPTS_MAX => {
                 tracing::warn!(cluster = cluster.id, "backup failed, will retry: {message}");
                 let due_ms = (self.clock)() + BACKOFF_MS * u64::from(task.attempts + 1);
                 Ok(self.state.change(|state| task.postpone(state, due_ms))?)
             }
             Err(failure) => {
-                tracing::error!(cluster = cluster.id, "backup failed: {}", failure.words());
+                tracing::error!(cluster = cluster.id, "backup failed: {}", failure.message());
                 self.pause(&cluster.id);
-                store.remove(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
+                store.remove(&backup.id).map_err(|e| ProvisionError::Transient(e.to_string()))?;
                 self.end(task, |state| backup.delete(state))
             }
         }

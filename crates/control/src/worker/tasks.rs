@@ -23,7 +23,7 @@ type Result<T> = std::result::Result<T, ProvisionError>;
 
 impl From<DatabaseError> for ProvisionError {
     fn from(error: DatabaseError) -> Self {
-        Self::Later(format!("the region's state: {error}"))
+        Self::Transient(format!("the region's state: {error}"))
     }
 }
 
@@ -35,10 +35,10 @@ impl WorkerState {
         match self.attempt(task) {
             Ok(()) => tracing::info!(cluster = task.cluster_id, hsm = task.hsm_id, "{kind}: done"),
             Err(failure) => {
-                let message = failure.words();
+                let message = failure.message();
                 tracing::warn!(cluster = task.cluster_id, hsm = task.hsm_id, "{kind}: {message}");
                 if let Err(e) = self.postpone(task, &failure) {
-                    tracing::error!("cannot reschedule the task {kind}: {}", e.words());
+                    tracing::error!("cannot reschedule the task {kind}: {}", e.message());
                 }
             }
         }
@@ -108,8 +108,9 @@ impl WorkerState {
         let place = self.place(&hsm, &hsm.id);
         let restores = match (self.to_restore(cluster)?, &self.store) {
             (Some(backup), Some(store)) => {
-                let file =
-                    store.fetch(&backup.id).map_err(|e| ProvisionError::Later(e.to_string()))?;
+                let file = store
+                    .fetch(&backup.id)
+                    .map_err(|e| ProvisionError::Transient(e.to_string()))?;
                 let policy = self.file.join_policy;
                 self.provisioner.restore_hsm(&cluster.id, &place, policy, &file)?;
                 true
@@ -128,7 +129,7 @@ impl WorkerState {
         let request = if is_first {
             let request = self.provisioner.cluster_request(&cluster.id)?;
             let attested = self.identity.attest(&hsm.id, &request);
-            Some((request, attested.map_err(|e| ProvisionError::Later(e.to_string()))?))
+            Some((request, attested.map_err(|e| ProvisionError::Transient(e.to_string()))?))
         } else {
             None
         };
@@ -179,7 +180,7 @@ impl WorkerState {
         let (Some(request), Some(signed_certificate), Some(trust_anchor)) =
             (&cluster.csr, &cluster.cluster_certificate, &cluster.trust_anchor)
         else {
-            return Err(ProvisionError::Later(
+            return Err(ProvisionError::Transient(
                 "cannot initialize the cluster: its CSR or certificates are \
                 missing from the state database"
                     .to_owned(),
@@ -222,7 +223,7 @@ impl WorkerState {
         let (now, message) = match self.provisioner.restart_hsm(&cluster.id, &hsm.id) {
             Ok(()) => (HsmState::Active, None),
             // The watch says whether its host comes back.
-            Err(ProvisionError::Away(message)) => {
+            Err(ProvisionError::HostUnreachable(message)) => {
                 (HsmState::Degraded, Some(state_message(&message)))
             }
             Err(other) => return Err(other),
@@ -260,7 +261,7 @@ impl WorkerState {
     fn postpone(&self, task: &Task, failure: &ProvisionError) -> Result<()> {
         let pause = BACKOFF_MS.saturating_mul(u64::from(task.attempts) + 1).min(BACKOFF_MS_MAX);
         let due_ms = (self.clock)() + pause;
-        let message = Some(state_message(failure.words()));
+        let message = Some(state_message(failure.message()));
         Ok(self.state.change(|state| {
             task.postpone(state, due_ms)?;
             let hsms = Hsm::of_cluster(state, &task.cluster_id)?;

@@ -94,15 +94,15 @@ impl WorkerState {
         for (hsm_id, health) in &cluster_health.hsms {
             let row = has_hsms.iter().find(|hsm| &hsm.id == hsm_id);
             match health {
-                HsmHealth::Well if row.is_some_and(|hsm| hsm.state == HsmState::Degraded) => {
+                HsmHealth::Healthy if row.is_some_and(|hsm| hsm.state == HsmState::Degraded) => {
                     self.is_back(hsm_id, &cluster.id)?;
                 }
-                HsmHealth::Well => {}
+                HsmHealth::Healthy => {}
                 HsmHealth::Down(message)
                 | HsmHealth::Impaired(message)
-                | HsmHealth::Away(message)
+                | HsmHealth::HostUnreachable(message)
                 | HsmHealth::Lost(message)
-                | HsmHealth::Stranded(message) => self.heal(cluster, hsm_id, message, health)?,
+                | HsmHealth::HostLost(message) => self.heal(cluster, hsm_id, message, health)?,
             }
         }
         self.give_up_restarting(cluster)?;
@@ -170,14 +170,16 @@ impl WorkerState {
                 return Ok(());
             }
             match health {
-                HsmHealth::Well | HsmHealth::Impaired(_) | HsmHealth::Away(_) => Ok(()),
+                HsmHealth::Healthy | HsmHealth::Impaired(_) | HsmHealth::HostUnreachable(_) => {
+                    Ok(())
+                }
                 HsmHealth::Down(_) => {
                     Task::add(state, &cluster.id, TaskKind::RestartHsm, Some(hsm_id), None)
                 }
                 // Nobody else has the keys.
-                HsmHealth::Lost(_) | HsmHealth::Stranded(_) if is_alone => Ok(()),
+                HsmHealth::Lost(_) | HsmHealth::HostLost(_) if is_alone => Ok(()),
                 HsmHealth::Lost(_) => replace(state, &cluster.id, hsm_id),
-                HsmHealth::Stranded(_) => {
+                HsmHealth::HostLost(_) => {
                     let provisioner = &*self.provisioner;
                     let moved =
                         placement::elsewhere(state, provisioner, &self.file, cluster, &failed)?;

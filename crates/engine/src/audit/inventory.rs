@@ -47,7 +47,7 @@ impl Connection {
             self.record_page(InventoryPage { id, cluster: None, keys, is_last: next.is_none() });
             pages += 1;
             if pages.is_multiple_of(QUEUED_PAGES_MAX) {
-                self.engine.host.audit_standing(true).map_err(refused)?;
+                self.engine.host.audit_log_status(true).map_err(refused)?;
             }
         }
         Ok(())
@@ -141,7 +141,7 @@ fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<Key
     let name = |id: &UserId| state.user(*id).map(|user| user.name.clone());
     let flags = TABLE.iter().filter(|row| {
         !row.cli_name.is_empty()
-            && matches!(row.place, AttributeStorage::Flag(flag) if meta.flags.contains(flag))
+            && matches!(row.storage, AttributeStorage::Flag(flag) if meta.flags.contains(flag))
     });
     let (access, rules) =
         (state.access(*handle).cloned().unwrap_or_default(), state.rules(*handle));

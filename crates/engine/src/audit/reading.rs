@@ -24,7 +24,7 @@ impl Connection {
         if inventory {
             self.record_inventory(request.inventory_keys)?;
         }
-        let status = self.engine.host.audit_standing(request.sign).map_err(refused)?;
+        let status = self.engine.host.audit_log_status(request.sign).map_err(refused)?;
         let hsm_id = self.engine.identity.hsm_id.clone();
         let reply = self.read_state(|state| AuditStatusReply {
             hsm_id,
@@ -82,7 +82,7 @@ impl Connection {
             bail!("name the HSM whose audit log you want to prune");
         }
         self.may_audit(&request.hsm_id)?;
-        let status = self.engine.host.audit_standing(false).map_err(refused)?;
+        let status = self.engine.host.audit_log_status(false).map_err(refused)?;
         if status.chain_id[..] != request.chain_id {
             bail!("the file is not from this HSM's current audit log: export the log again");
         }

@@ -124,7 +124,7 @@ impl PartitionLogins {
     }
 
     fn open(&self, login: PartitionLogin) -> Result<LoginId, Error> {
-        let id = LoginId(u64::from_le_bytes(crate::random()?) | LoginId::APART_BIT);
+        let id = LoginId(u64::from_le_bytes(crate::random()?) | LoginId::CUT_OFF_BIT);
         let mut logins = lock(&self.logins);
         if logins.len() >= LOGINS_MAX {
             bail!(

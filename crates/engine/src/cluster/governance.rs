@@ -54,11 +54,11 @@ impl Connection {
 
     /// Members, policies and warnings.
     pub(crate) fn cluster_info(&mut self) -> Outcome {
-        let standings = self.engine.host.standings();
+        let raft_statuses = self.engine.host.raft_statuses();
         let contact = self.engine.replicator.contact();
         let lost = self.engine.lost_entries();
         let reply = self.read_state(|state| ClusterInfoReply {
-            members: state.members().map(|member| member_info(member, &standings)).collect(),
+            members: state.members().map(|member| member_info(member, &raft_statuses)).collect(),
             join_policy: Some(wire_policy(state.join_policy())),
             waiting: state
                 .join_requests()
@@ -77,7 +77,7 @@ impl Connection {
             security_group: Some(SetSecurityGroup {
                 networks: state.security_group().map(rules::shown_network).collect(),
             }),
-            warnings: warnings(state, contact, &standings, lost),
+            warnings: warnings(state, contact, &raft_statuses, lost),
             generation: state.generation(),
             recovery_keys: Some({
                 let (keys, threshold) = state.recovery_keys();
@@ -188,8 +188,8 @@ pub(crate) fn hsms_and_zone(state: &State, hsm_id: &str) -> (u32, String) {
     (hsms.max(1), own.map(|member| member.zone.clone()).unwrap_or_default())
 }
 
-fn member_info(member: &Member, standings: &[RaftStatus]) -> MemberInfo {
-    let status = standings.iter().find(|status| status.node == member.node);
+fn member_info(member: &Member, raft_statuses: &[RaftStatus]) -> MemberInfo {
+    let status = raft_statuses.iter().find(|status| status.node == member.node);
     MemberInfo {
         hsm_id: member.hsm_id.clone(),
         node: member.node.0,
@@ -216,7 +216,7 @@ fn wire_policy(policy: JoinPolicy) -> SetJoinPolicy {
 fn warnings(
     state: &State,
     contact: MajorityContact,
-    standings: &[RaftStatus],
+    raft_statuses: &[RaftStatus],
     lost: bool,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -256,8 +256,8 @@ fn warnings(
         }
         _ => {}
     }
-    let known = |node: NodeId| standings.iter().any(|status| status.node == node);
-    if !standings.is_empty() {
+    let known = |node: NodeId| raft_statuses.iter().any(|status| status.node == node);
+    if !raft_statuses.is_empty() {
         for member in state.members().filter(|member| !known(member.node)) {
             warn(&format!("{} is not taking part in replication", member.hsm_id));
         }

@@ -34,7 +34,7 @@ pub trait EngineEnvironment: Send + Sync {
     fn check_trust_anchor(&self, pem: &str) -> Result<(), String>;
 
     /// Each member's Raft role, as this HSM knows it.
-    fn standings(&self) -> Vec<RaftStatus>;
+    fn raft_statuses(&self) -> Vec<RaftStatus>;
 
     /// The name of the seal that keeps this HSM's secrets on disk.
     fn seal(&self) -> &'static str {
@@ -53,7 +53,7 @@ pub trait EngineEnvironment: Send + Sync {
     ///
     /// # Errors
     /// A message for the admin.
-    fn audit_standing(&self, sign: bool) -> Result<AuditLogStatus, String> {
+    fn audit_log_status(&self, sign: bool) -> Result<AuditLogStatus, String> {
         let _ = sign;
         Err(NO_LOG.to_owned())
     }
@@ -139,7 +139,7 @@ impl EngineEnvironment for StandaloneEnvironment {
         Err(ALONE.to_owned())
     }
 
-    fn standings(&self) -> Vec<RaftStatus> {
+    fn raft_statuses(&self) -> Vec<RaftStatus> {
         Vec::new()
     }
 }

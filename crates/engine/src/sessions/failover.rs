@@ -7,7 +7,7 @@ use strongroom_wire::message::{Outcome, RestoreObjects};
 
 use crate::connection::Connection;
 use crate::error::{Error, bail};
-use crate::sessions::masked_objects::{BlobBinding, epoch_of};
+use crate::sessions::masked_objects::{SessionObjectOwner, epoch_of};
 use crate::sessions::objects::ClientCopy;
 
 /// The most objects that one reply resends.
@@ -92,7 +92,7 @@ impl Connection {
         let login = self.login_id();
         // Refused if the login has ended.
         let domain = self.view(|state, _| Ok(state.masking_domain()))?;
-        let holder = BlobBinding { client: self.client()?.id, login, domain };
+        let holder = SessionObjectOwner { client: self.client()?.id, login, domain };
         let mut restored = Vec::with_capacity(request.objects.len());
         let object_sealer = &self.engine.object_sealer;
         for object in request.objects.iter().filter(|object| !object_sealer.is_lost(object)) {

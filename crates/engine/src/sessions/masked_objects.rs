@@ -52,7 +52,7 @@ mask::opaque!(SessionObjectPayload);
 
 /// The client, login and domain that a blob is bound to.
 #[derive(Clone, Copy)]
-pub(crate) struct BlobBinding {
+pub(crate) struct SessionObjectOwner {
     pub(crate) client: ClientId,
     /// The login that the connection has.
     pub(crate) login: Option<LoginId>,
@@ -96,7 +96,7 @@ impl SessionObjectSealer {
         };
         let (handle, version) = (kept.handle(), kept.version());
         let epoch = self.0.epoch();
-        let holder = BlobBinding { client, login: needs, domain };
+        let holder = SessionObjectOwner { client, login: needs, domain };
         let key = self.key(epoch, holder, handle, version)?;
         let key = key.ok_or(Error::Bug("the current ticket key is missing"))?;
         let nonce: [u8; NONCE_BYTES] = crate::random()?;
@@ -115,7 +115,7 @@ impl SessionObjectSealer {
     /// CKR_OBJECT_HANDLE_INVALID if it is not this client's and login's, or was altered.
     pub(crate) fn open(
         &self,
-        holder: BlobBinding,
+        holder: SessionObjectOwner,
         given: &message::SessionObject,
     ) -> Result<ClientCopy, Error> {
         let foreign = || {
@@ -134,7 +134,7 @@ impl SessionObjectSealer {
         if given.blob.len() > limits::SESSION_OBJECT_BLOBS_BYTES_MAX {
             return Err(foreign());
         }
-        let (epoch, holder) = (u64::from_be_bytes(*epoch), BlobBinding { login, ..holder });
+        let (epoch, holder) = (u64::from_be_bytes(*epoch), SessionObjectOwner { login, ..holder });
         let key =
             self.key(epoch, holder, Handle(given.handle), given.version)?.ok_or_else(foreign)?;
         let body =
@@ -146,7 +146,7 @@ impl SessionObjectSealer {
     fn key(
         &self,
         epoch: u64,
-        holder: BlobBinding,
+        holder: SessionObjectOwner,
         handle: Handle,
         version: u64,
     ) -> Result<Option<AeadKey>, Error> {
@@ -238,8 +238,8 @@ mod tests {
     use strongroom_vault::ObjectMetadata;
     use strongroom_vault::attributes::Attribute;
 
-    const HOLDER: BlobBinding =
-        BlobBinding { client: ClientId([1; 16]), login: Some(LoginId(7)), domain: [2; 16] };
+    const HOLDER: SessionObjectOwner =
+        SessionObjectOwner { client: ClientId([1; 16]), login: Some(LoginId(7)), domain: [2; 16] };
 
     fn object_sealer(ticket: u8) -> SessionObjectSealer {
         SessionObjectSealer::new(Arc::new(EngineSecrets {
@@ -277,7 +277,7 @@ mod tests {
         object_sealer(1).seal(HOLDER.client, HOLDER.domain, kept).unwrap()
     }
 
-    fn opens(holder: BlobBinding, given: &message::SessionObject) -> bool {
+    fn opens(holder: SessionObjectOwner, given: &message::SessionObject) -> bool {
         match object_sealer(1).open(holder, given) {
             Ok(_) => true,
             Err(error) => {
@@ -316,10 +316,10 @@ mod tests {
     fn a_private_object_opens_for_its_client_and_login_only() {
         let given = seal(&object(AttributeFlags::PRIVATE));
         assert!(opens(HOLDER, &given));
-        assert!(!opens(BlobBinding { client: ClientId([3; 16]), ..HOLDER }, &given));
-        assert!(!opens(BlobBinding { login: Some(LoginId(8)), ..HOLDER }, &given));
-        assert!(!opens(BlobBinding { login: None, ..HOLDER }, &given));
-        assert!(!opens(BlobBinding { domain: [3; 16], ..HOLDER }, &given));
+        assert!(!opens(SessionObjectOwner { client: ClientId([3; 16]), ..HOLDER }, &given));
+        assert!(!opens(SessionObjectOwner { login: Some(LoginId(8)), ..HOLDER }, &given));
+        assert!(!opens(SessionObjectOwner { login: None, ..HOLDER }, &given));
+        assert!(!opens(SessionObjectOwner { domain: [3; 16], ..HOLDER }, &given));
         assert!(object_sealer(2).open(HOLDER, &given).is_err());
     }
 
@@ -327,8 +327,11 @@ mod tests {
     fn a_public_object_opens_for_its_client_with_any_login() {
         let given = seal(&object(AttributeFlags(0)));
         for login in [None, Some(LoginId(8))] {
-            assert!(opens(BlobBinding { login, ..HOLDER }, &given));
-            assert!(!opens(BlobBinding { client: ClientId([3; 16]), login, ..HOLDER }, &given));
+            assert!(opens(SessionObjectOwner { login, ..HOLDER }, &given));
+            assert!(!opens(
+                SessionObjectOwner { client: ClientId([3; 16]), login, ..HOLDER },
+                &given
+            ));
         }
     }
 

@@ -125,7 +125,7 @@ impl EngineEnvironment for FakeHost {
         (pem != "bad").then_some(()).ok_or_else(|| "no certificate".to_owned())
     }
 
-    fn standings(&self) -> Vec<RaftStatus> {
+    fn raft_statuses(&self) -> Vec<RaftStatus> {
         vec![RaftStatus { node: NodeId(1), role: MemberRole::Leader, lag: 0 }]
     }
 }

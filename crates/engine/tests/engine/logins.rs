@@ -212,7 +212,7 @@ fn idle_logins_of_killed_programs_make_room_and_cost_no_other_login() {
     resting.connection = hsm.client().connection;
     pass_hours(1, &[&hsm]);
     let alice = hsm.memory.user("alice");
-    let killed = |number: usize| LoginId(LoginId::APART_BIT | number as u64);
+    let killed = |number: usize| LoginId(LoginId::CUT_OFF_BIT | number as u64);
     let first = hsm.memory.shared_logins();
     for login in (first..LOGINS_MAX).map(killed) {
         let (user, epoch) = (alice.id, alice.epoch);

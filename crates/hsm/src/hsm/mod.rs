@@ -33,7 +33,7 @@ use crate::service::client_tls::ClientTrust;
 use crate::service::engine_host::EngineHost;
 use crate::service::engine_keys::EngineKeys;
 use crate::service::failed_logins::FailedLoginStore;
-use crate::service::ownership::Ownership;
+use crate::service::ownership::OwnerCertificateHandler;
 use crate::{Config, Error, RollbackMarker, lock};
 
 /// An HSM's components at its start.
@@ -109,7 +109,7 @@ pub(crate) struct ClientComponents {
     /// `None` for a local HSM: a UNIX socket has no certificates.
     pub(crate) trust: Option<ClientTrust>,
     pub(crate) rotator: SecretRotator,
-    pub(crate) ownership: Ownership,
+    pub(crate) ownership: OwnerCertificateHandler,
     pub(crate) audit: Arc<AuditLog>,
 }
 
@@ -154,7 +154,7 @@ impl Hsm {
             fips_mode: config.fips_mode,
             new_observer: components.new_observer,
             audit_bytes_max: config.audit_bytes_max,
-            rollback_marker: Mutex::new(config.notes.clone()),
+            rollback_marker: Mutex::new(config.rollback_marker.clone()),
             transport,
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
@@ -359,7 +359,8 @@ impl Hsm {
 
     fn service(&self, node: &Arc<Node>) -> Result<ClientComponents, Error> {
         let replicator = Arc::clone(node) as Arc<dyn Replicator>;
-        let ownership = Ownership::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
+        let ownership =
+            OwnerCertificateHandler::new(Arc::clone(&replicator), Arc::clone(&self.secrets));
         let audit =
             AuditLog::new(Arc::clone(node), Arc::clone(&self.secrets), self.audit_bytes_max);
         let audit = Arc::new(audit?);

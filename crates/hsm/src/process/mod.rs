@@ -118,7 +118,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     };
     let path = folder.path().to_owned();
     refuse_zeroised(&path)?;
-    if let Some(marker) = &config.notes {
+    if let Some(marker) = &config.rollback_marker {
         crate::hold_process_lock(&marker.process_lock())?;
     }
     let reserve = DiskReserve::of(&path);
@@ -134,13 +134,13 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let (stop, stop_request) = stop::install()?;
     let resources = StartupResources::prepare(config, &path)?;
     let device = device(config, &path, &secrets, membership.as_ref())?;
-    let backup_keys = backup::BackupKeys::load(config.fleet.as_deref())?;
+    let backup_keys = backup::BackupKeys::load(config.backup_key_dir.as_deref())?;
     if secrets.cluster().is_err() && membership.is_none() {
         backup::discard_interrupted_restore(&folder)?;
     }
     // Its folder, so that a file put in the place of another is seen.
     let watched = config.tamper_input.as_deref().and_then(Path::parent);
-    let marker = config.notes.as_ref().map(crate::RollbackMarker::folder);
+    let marker = config.rollback_marker.as_ref().map(crate::RollbackMarker::folder);
     let folders: Vec<&Path> =
         [Some(&*path), resources.socket_folder(), marker].into_iter().flatten().collect();
     std::sync::LazyLock::force(&crate::server::clients::CORES);

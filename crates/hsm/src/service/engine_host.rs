@@ -9,12 +9,12 @@ use strongroom_wire::message::MemberRole as WireRole;
 
 use crate::certificates::client_chain::check_trust_anchor;
 use crate::service::audit::AuditLog;
-use crate::service::ownership::Ownership;
+use crate::service::ownership::OwnerCertificateHandler;
 
 /// Implements the engine's [`EngineEnvironment`].
 pub(crate) struct EngineHost {
     pub(crate) node: Arc<Node>,
-    pub(crate) ownership: Ownership,
+    pub(crate) ownership: OwnerCertificateHandler,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) seal: &'static str,
 }
@@ -37,7 +37,7 @@ impl EngineEnvironment for EngineHost {
         check_trust_anchor(pem, std::time::SystemTime::now())
     }
 
-    fn standings(&self) -> Vec<RaftStatus> {
+    fn raft_statuses(&self) -> Vec<RaftStatus> {
         let members = self.node.status().members;
         let standing = |member: &strongroom_cluster::MemberStatus| RaftStatus {
             node: member.node,
@@ -55,7 +55,7 @@ impl EngineEnvironment for EngineHost {
         self.ownership.attest(claims).map_err(|e| e.to_string())
     }
 
-    fn audit_standing(&self, sign: bool) -> Result<AuditLogStatus, String> {
+    fn audit_log_status(&self, sign: bool) -> Result<AuditLogStatus, String> {
         self.audit.standing(sign).map_err(|e| e.to_string())
     }
 

@@ -14,7 +14,7 @@ use crate::service::{cluster_key, propose};
 
 /// Handles the owner's certificates.
 #[derive(Clone)]
-pub(crate) struct Ownership {
+pub(crate) struct OwnerCertificateHandler {
     replicator: Arc<dyn Replicator>,
     secrets: Arc<RootSecrets>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct ClusterRequest {
     pub(crate) generation: u64,
 }
 
-impl Ownership {
+impl OwnerCertificateHandler {
     pub(crate) fn new(replicator: Arc<dyn Replicator>, secrets: Arc<RootSecrets>) -> Self {
         Self { replicator, secrets }
     }
@@ -61,7 +61,7 @@ impl Ownership {
     /// A request for the newest cluster key.
     ///
     /// # Errors
-    /// As [`Ownership::newest_key`].
+    /// As [`OwnerCertificateHandler::newest_key`].
     pub(crate) fn request(&self) -> Result<ClusterRequest, Error> {
         let (generation, cluster_id) = {
             let state = self.replicator.state().read();
@@ -94,7 +94,7 @@ impl Ownership {
     /// can't connect after the expiry; it can't bring an older certificate back.
     ///
     /// # Errors
-    /// As [`Ownership::install`], or the certificate expires no later.
+    /// As [`OwnerCertificateHandler::install`], or the certificate expires no later.
     pub(crate) fn extend(&self, pem: &str) -> Result<(), Error> {
         let expires = |der: &[u8]| Some(Certificate::from_der(der).ok()?.expires());
         let given =
@@ -109,7 +109,7 @@ impl Ownership {
     /// Commits the owner's certificate for the newest key: all HSMs show it from then on.
     ///
     /// # Errors
-    /// As [`Ownership::check_certificate`], or if it was not committed.
+    /// As [`OwnerCertificateHandler::check_certificate`], or if it was not committed.
     pub(crate) fn install(&self, pem: &str) -> Result<(), Error> {
         let (cluster_certificate, generation) = self.check_certificate(pem)?;
         let command = Command::InstallClusterCertificate { generation, cluster_certificate };

@@ -20,7 +20,8 @@ impl BackupOperations for ProcessProvisioner {
         let region = self.region.cluster(cluster_id);
         let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
         // The cluster of `up` has a backup key of its own, even if the region file names none.
-        let is_allowed = self.settings.fleet.is_some() || !clusters::is_api_managed(&region);
+        let is_allowed =
+            self.settings.backup_key_dir.is_some() || !clusters::is_api_managed(&region);
         let fleet = is_allowed && region.description()?.backup_key_dir.is_some();
         hsm.back_up(file, fleet).map_err(final_if_refused)
     }
@@ -53,7 +54,9 @@ impl BackupOperations for ProcessProvisioner {
 
         let Some(hsm) = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id).cloned()
         else {
-            return Err(ProvisionError::Later("the HSM was removed in the meantime".to_owned()));
+            return Err(ProvisionError::Transient(
+                "the HSM was removed in the meantime".to_owned(),
+            ));
         };
         self.start(&region, &description, &hsm)?;
         let mut admin = driver::connect(&region, &hsm)?;
@@ -70,7 +73,7 @@ impl BackupOperations for ProcessProvisioner {
         }
         match status.state() {
             HsmState::Serving => Ok(()),
-            state => Err(ProvisionError::Later(state_text(state).to_owned())),
+            state => Err(ProvisionError::Transient(state_text(state).to_owned())),
         }
     }
 }

@@ -167,7 +167,7 @@ mod tests {
         let place = |zone, taken: &[IpAddr], siblings: &[IpAddr], only| {
             let search = PlacementConstraints {
                 cluster_id: "cluster-1",
-                kept: None,
+                parked_hsm: None,
                 zone,
                 addresses: &addresses,
                 taken,

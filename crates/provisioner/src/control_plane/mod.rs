@@ -57,8 +57,8 @@ type TaskResult<T> = Result<T, ProvisionError>;
 impl From<Error> for ProvisionError {
     fn from(error: Error) -> Self {
         match error {
-            Error::HostUnreachable { .. } => Self::Away(error.to_string()),
-            other => Self::Later(other.to_string()),
+            Error::HostUnreachable { .. } => Self::HostUnreachable(error.to_string()),
+            other => Self::Transient(other.to_string()),
         }
     }
 }
@@ -67,7 +67,7 @@ impl From<Error> for ProvisionError {
 fn final_if_refused(error: Error) -> ProvisionError {
     match error {
         Error::Refused(message) => ProvisionError::Refused(message),
-        other => ProvisionError::Later(other.to_string()),
+        other => ProvisionError::Transient(other.to_string()),
     }
 }
 
@@ -86,7 +86,7 @@ fn apply_seal(region: &Region, seal: &SealSetting) -> Result {
 impl ProcessProvisioner {
     /// Starts watching the region's hosts.
     pub fn new(region: &Region, settings: HsmSettings, seal: SealSetting) -> Self {
-        let hosts = HostWatch::start(HostRegistry::of(region), settings.host_lost);
+        let hosts = HostWatch::start(HostRegistry::of(region), settings.host_timeout);
         if let Err(e) = apply_seal(region, &seal) {
             tracing::error!("cannot change the seal of existing HSMs: {e}");
         }
@@ -122,7 +122,7 @@ impl ProcessProvisioner {
         }
         let before = description.clone();
         description.owner_admits = policy == JoinPolicy::Owner;
-        description.backup_key_dir.clone_from(&self.settings.fleet);
+        description.backup_key_dir.clone_from(&self.settings.backup_key_dir);
         match description.hsms.iter_mut().find(|hsm| hsm.hsm_id == place.hsm_id) {
             // A parked HSM comes back, perhaps elsewhere; or an attempt is repeated.
             Some(hsm) => {
@@ -140,8 +140,8 @@ impl ProcessProvisioner {
 
     fn new_hsm(&self, place: &HsmPlacement, joins: bool) -> TaskResult<HsmDescription> {
         let host = self.hosts.of(place.address)?;
-        if host.is_none() && self.settings.here_max == 0 {
-            return Err(ProvisionError::Later(format!(
+        if host.is_none() && self.settings.local_hsms_max == 0 {
+            return Err(ProvisionError::Transient(format!(
                 "no enrolled host has the address {}",
                 place.address
             )));
@@ -182,7 +182,7 @@ impl ProcessProvisioner {
     /// An HSM of the cluster that answers.
     fn connect_to_serving_hsm(&self, region: &Region) -> TaskResult<(AdminClient, StatusReply)> {
         let hsms = region.description()?.serving();
-        let mut why = ProvisionError::Later("the cluster has no HSM".to_owned());
+        let mut why = ProvisionError::Transient("the cluster has no HSM".to_owned());
         for hsm in &hsms {
             let answers = driver::connect(region, hsm).and_then(|mut admin| {
                 let status = admin.status()?;
@@ -193,7 +193,7 @@ impl ProcessProvisioner {
                     return Ok((admin, status));
                 }
                 Ok((_, status)) => {
-                    why = ProvisionError::Later(format!(
+                    why = ProvisionError::Transient(format!(
                         "{} is {}",
                         hsm.hsm_id,
                         state_text(status.state())
@@ -237,9 +237,13 @@ impl Provisioner for ProcessProvisioner {
         let status = added.map(|hsm| driver::status(&region, hsm));
         match status {
             Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
-            Some(Ok(status)) => Err(ProvisionError::Later(state_text(status.state()).to_owned())),
+            Some(Ok(status)) => {
+                Err(ProvisionError::Transient(state_text(status.state()).to_owned()))
+            }
             Some(Err(e)) => Err(e.into()),
-            None => Err(ProvisionError::Later("the HSM was removed in the meantime".to_owned())),
+            None => {
+                Err(ProvisionError::Transient("the HSM was removed in the meantime".to_owned()))
+            }
         }
     }
 
@@ -272,7 +276,7 @@ impl Provisioner for ProcessProvisioner {
         let mut description = region.description()?;
         let staying = description.staying();
         let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) else {
-            return Ok(RemovalOutcome::Gone);
+            return Ok(RemovalOutcome::Erased);
         };
         if staying.iter().all(|other| other.hsm_id == hsm_id) {
             driver::of(&region, hsm).stop()?;
@@ -288,18 +292,20 @@ impl Provisioner for ProcessProvisioner {
                 state => {
                     // After `down`, the tasks that restart the others wait behind this one.
                     let _ = self.restart_all(&region, cluster_id);
-                    return Err(ProvisionError::Later(state_text(state).to_owned()));
+                    return Err(ProvisionError::Transient(state_text(state).to_owned()));
                 }
             },
             // Force the removal only if it does not start again.
             Err(_) => match self.restart_hsm(cluster_id, hsm_id) {
                 Ok(()) => {
-                    return Err(ProvisionError::Later(
+                    return Err(ProvisionError::Transient(
                         "the HSM was restarted so that it can leave the cluster cleanly".to_owned(),
                     ));
                 }
-                Err(ProvisionError::Away(message)) if !self.hosts.has_lost(hsm.host.as_deref()) => {
-                    return Err(ProvisionError::Later(message));
+                Err(ProvisionError::HostUnreachable(message))
+                    if !self.hosts.has_lost(hsm.host.as_deref()) =>
+                {
+                    return Err(ProvisionError::Transient(message));
                 }
                 Err(_) => true,
             },
@@ -309,7 +315,7 @@ impl Provisioner for ProcessProvisioner {
         stop_point("remove-hsm:described");
         self.reconcile(&region, &mut description)?;
         self.reap();
-        Ok(RemovalOutcome::Gone)
+        Ok(RemovalOutcome::Erased)
     }
 
     fn mark_parked(&self, cluster_id: &str) -> TaskResult<()> {
@@ -386,9 +392,9 @@ impl Provisioner for ProcessProvisioner {
                     let is_lost = self.hosts.has_lost(hsm.host.as_deref());
                     // If the others hear it, only our route to it is broken.
                     if is_lost && !in_contact.contains(&hsm.hsm_id) {
-                        HsmHealth::Stranded(message)
+                        HsmHealth::HostLost(message)
                     } else {
-                        HsmHealth::Away(message)
+                        HsmHealth::HostUnreachable(message)
                     }
                 }
                 Ok(status) => {
@@ -404,7 +410,7 @@ impl Provisioner for ProcessProvisioner {
                             state_text(status.state())
                         )),
                         _ => impairment(&region, &status)
-                            .map_or(HsmHealth::Well, HsmHealth::Impaired),
+                            .map_or(HsmHealth::Healthy, HsmHealth::Impaired),
                     }
                 }
                 Err(_) if region.zeroised_record(hsm).exists() => {
@@ -435,7 +441,7 @@ impl Provisioner for ProcessProvisioner {
     }
 
     fn find_address(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError> {
-        let kept = search.kept.and_then(|kept| {
+        let kept = search.parked_hsm.and_then(|kept| {
             let description = self.region.api_cluster(search.cluster_id).find().ok().flatten()?;
             description.hsms.into_iter().find(|hsm| hsm.hsm_id == kept)
         });
@@ -449,7 +455,7 @@ impl Provisioner for ProcessProvisioner {
         }
         let is_elsewhere = |address: &IpAddr| hosts.iter().any(|host| host.has(*address));
         let here = search.taken.iter().filter(|address| !is_elsewhere(address)).count();
-        if here >= self.settings.here_max {
+        if here >= self.settings.local_hsms_max {
             return Err(PlacementError::Full);
         }
         let is_free = |address: &&IpAddr| {
@@ -486,7 +492,7 @@ fn in_contact(statuses: &[Result<StatusReply>]) -> BTreeSet<String> {
 fn remove(region: &Region) -> TaskResult<()> {
     match fs::remove_dir_all(region.dir()) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(ProvisionError::Later(format!("{}: {e}", region.dir().display())))
+            Err(ProvisionError::Transient(format!("{}: {e}", region.dir().display())))
         }
         _ => Ok(()),
     }

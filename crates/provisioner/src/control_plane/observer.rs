@@ -30,7 +30,7 @@ impl ProcessProvisioner {
 impl HsmObserver for ProcessProvisioner {
     fn poll(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport, ProvisionError> {
         self.fetch_report(cluster_id, hsm_id, from)
-            .map_err(|e| ProvisionError::Later(e.to_string()))
+            .map_err(|e| ProvisionError::Transient(e.to_string()))
     }
 }
 

@@ -158,10 +158,10 @@ fn config(options: &HsmOptions) -> Result<Config> {
             JoinPolicyArgument::Automatic => FirstJoinPolicy::Automatic,
             JoinPolicyArgument::Owner => FirstJoinPolicy::Owner,
         },
-        fleet: options.backup_key_dir.clone(),
+        backup_key_dir: options.backup_key_dir.clone(),
         tamper_input: options.tamper_input.clone(),
         audit_bytes_max: options.audit_bytes_max,
-        notes: options
+        rollback_marker: options
             .marker_dir
             .as_deref()
             .map(RollbackMarker::at)

@@ -315,7 +315,7 @@ mod tests {
         let mut vault = TestVault::cloudhsm();
         let alice = vault.crypto_user("alice");
         let user = vault.state.user_by_name("alice").expect("alice").clone();
-        let id = LoginId(LoginId::APART_BIT | 5);
+        let id = LoginId(LoginId::CUT_OFF_BIT | 5);
         let adopt =
             |login, epoch| Command::AdoptLogin { login, user: user.id, epoch, client_key: [7; 32] };
         assert!(charge(&mut vault, "alice").is_ok());

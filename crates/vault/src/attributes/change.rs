@@ -37,7 +37,7 @@ pub fn change(
     for attribute in template {
         let row = table::find(attribute.kind).ok_or_else(unknown)?;
         row.value_type.check(attribute, row.name)?;
-        match row.place {
+        match row.storage {
             // A boolean that such an object does not have is false: saying so changes nothing.
             AttributeStorage::Flag(_)
                 if !row.is_of(object_kind) && attribute.as_boolean() == Some(false) => {}
@@ -109,13 +109,13 @@ pub(crate) fn check_change(
         if let Some(value) = new.more.get(&row.kind) {
             row.value_type.check(&Attribute::new(row.kind, value.clone()), row.name)?;
         }
-        let now = matches!(row.place, AttributeStorage::Flag(flag) if new.flags.contains(flag));
+        let now = matches!(row.storage, AttributeStorage::Flag(flag) if new.flags.contains(flag));
         may_change(row, now, old, personality, who)?;
     }
     if new
         .more
         .keys()
-        .any(|&kind| table::find(kind).is_none_or(|row| row.place != AttributeStorage::More))
+        .any(|&kind| table::find(kind).is_none_or(|row| row.storage != AttributeStorage::More))
     {
         return Err(unknown());
     }
@@ -160,7 +160,7 @@ fn may_change(
 }
 
 fn differs(row: &AttributeSpec, old: &ObjectMetadata, new: &ObjectMetadata) -> bool {
-    match row.place {
+    match row.storage {
         AttributeStorage::Flag(flag) => old.flags.contains(flag) != new.flags.contains(flag),
         AttributeStorage::Label => old.label != new.label,
         AttributeStorage::Id => old.cka_id != new.cka_id,

@@ -131,7 +131,7 @@ impl ObjectDraft {
     /// Puts one attribute where it belongs.
     fn put(&mut self, row: &AttributeSpec, attribute: &Attribute) -> Result<(), Refusal> {
         let value = &attribute.value;
-        match row.place {
+        match row.storage {
             AttributeStorage::Class | AttributeStorage::Type => {}
             AttributeStorage::Flag(flag) => {
                 self.meta.flags.set(flag, attribute.as_boolean().unwrap_or(false));
@@ -161,7 +161,7 @@ impl ObjectDraft {
     }
 
     fn set_flag(&mut self, row: &AttributeSpec, on: bool) {
-        if let AttributeStorage::Flag(flag) = row.place {
+        if let AttributeStorage::Flag(flag) = row.storage {
             self.meta.flags.set(flag, on);
         }
     }
@@ -257,7 +257,7 @@ fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Resu
 }
 
 fn is_flag(row: &AttributeSpec) -> bool {
-    matches!(row.place, AttributeStorage::Flag(_))
+    matches!(row.storage, AttributeStorage::Flag(_))
 }
 
 /// The template with each attribute once.
@@ -323,7 +323,7 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
         ));
     }
     for row in table::TABLE {
-        if let AttributeStorage::Flag(flag) = row.place
+        if let AttributeStorage::Flag(flag) = row.storage
             && meta.flags.contains(flag)
             && !row.is_of(object_kind)
         {
@@ -332,7 +332,7 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
     }
     for (&kind, value) in &meta.more {
         let row = table::find(kind)
-            .filter(|row| row.place == AttributeStorage::More && row.is_of(object_kind))
+            .filter(|row| row.storage == AttributeStorage::More && row.is_of(object_kind))
             .ok_or_else(|| {
                 inconsistent(format!("attribute {kind:#x} is not valid for this object"))
             })?;

@@ -77,7 +77,7 @@ pub(crate) fn known<T>(
 /// Whether an attribute is key material, which only the owner may read even on a readable key.
 pub(crate) fn is_material(meta: &ObjectMetadata, kind: u64) -> bool {
     let secret = ObjectKind::of(meta.class, meta.key_type).is_some_and(ObjectKind::is_secret);
-    secret && table::find(kind).is_some_and(|row| row.place == AttributeStorage::Secret)
+    secret && table::find(kind).is_some_and(|row| row.storage == AttributeStorage::Secret)
 }
 
 /// Whether a key may be used with a mechanism (CKM_…): CKA_ALLOWED_MECHANISMS names it, or names
@@ -97,7 +97,7 @@ fn view(meta: &ObjectMetadata, kind: u64) -> AttributeView<'_> {
     if !row.is_of(object_kind) {
         return AttributeView::Invalid;
     }
-    match row.place {
+    match row.storage {
         AttributeStorage::Class => AttributeView::Number(meta.class),
         // Every object of a typed sort has a type.
         AttributeStorage::Type => {

@@ -85,7 +85,7 @@ pub struct AttributeSpec {
     /// Its value's type.
     pub value_type: ValueType,
     /// Where it is kept.
-    pub place: AttributeStorage,
+    pub storage: AttributeStorage,
     /// How it changes.
     pub mutability: Mutability,
     /// Its source in personality `cloudhsm`.
@@ -181,7 +181,7 @@ macro_rules! table {
                 name: stringify!($kind),
                 cli_name: $cli,
                 value_type: ValueType::$value_type,
-                place: $place,
+                storage: $place,
                 mutability: Mutability::$mutability,
                 cloudhsm,
                 token,
@@ -384,7 +384,7 @@ mod tests {
     fn each_flag_has_one_row_and_none_is_without() {
         let mut seen = 0;
         for row in TABLE {
-            if let AttributeStorage::Flag(flag) = row.place {
+            if let AttributeStorage::Flag(flag) = row.storage {
                 assert_eq!(seen & flag.0, 0, "{}", row.name);
                 assert_eq!(row.value_type, ValueType::Boolean, "{}", row.name);
                 seen |= flag.0;
@@ -395,7 +395,7 @@ mod tests {
 
     #[test]
     fn key_material_is_never_optional_to_protect() {
-        for row in TABLE.iter().filter(|row| row.place == AttributeStorage::Secret) {
+        for row in TABLE.iter().filter(|row| row.storage == AttributeStorage::Secret) {
             assert_eq!(row.mutability, Mutability::Never, "{}", row.name);
             for object_kind in [ObjectKind::EcPublic, ObjectKind::RsaPublic] {
                 assert!(!row.is_of(object_kind), "{}", row.name);

@@ -62,7 +62,7 @@ pub fn decode_template(value: &[u8]) -> Result<Vec<Attribute>, Refusal> {
         let attribute = Attribute { kind, value };
         let row = table::find(kind)
             .filter(|row| {
-                row.value_type != ValueType::Template && row.place != AttributeStorage::Secret
+                row.value_type != ValueType::Template && row.storage != AttributeStorage::Secret
             })
             .ok_or_else(|| invalid("the nested template has an unsupported attribute"))?;
         row.value_type.check(&attribute, row.name)?;

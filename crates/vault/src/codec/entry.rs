@@ -192,12 +192,14 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::ChangeSigner { name, role, verifier, change } => To::ChangeSigner(
             quorum::change_signer_to(named(name, *role, verifier.as_ref()), change),
         ),
-        Command::CreateShared { objects, access } => To::CreateShared(quorum::CreateShared {
-            create: Some(messages::CreateObjects {
-                objects: objects.iter().map(new_object_to).collect(),
-            }),
-            access: Some(quorum::access_to(access)),
-        }),
+        Command::CreateShared { objects, access } => {
+            To::CreateShared(quorum::CreateSharedObjects {
+                create: Some(messages::CreateObjects {
+                    objects: objects.iter().map(new_object_to).collect(),
+                }),
+                access: Some(quorum::access_to(access)),
+            })
+        }
         Command::ShareObject { handle, name, role, share } => {
             To::ShareObject(quorum::share_to(*handle, name, *role, *share))
         }

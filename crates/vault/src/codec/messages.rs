@@ -105,19 +105,19 @@ pub(super) enum Command {
     #[prost(message, tag = "50")]
     Approved(quorum::ApprovedCommand),
     #[prost(message, tag = "51")]
-    UseKey(quorum::ServiceNumber),
+    UseKey(quorum::QuorumServiceValue),
     #[prost(message, tag = "52")]
-    GenerateToken(quorum::ServiceNumber),
+    GenerateToken(quorum::QuorumServiceValue),
     #[prost(bool, tag = "53")]
     DeleteTokens(bool),
     #[prost(message, tag = "54")]
-    SetQuorumValue(quorum::ServiceNumber),
+    SetQuorumValue(quorum::QuorumServiceValue),
     #[prost(message, tag = "55")]
     ChangeSigner(quorum::ChangeSigner),
     #[prost(message, tag = "56")]
     SetTokenTimeouts(quorum::TokenTimeoutsMessage),
     #[prost(message, tag = "60")]
-    CreateShared(quorum::CreateShared),
+    CreateShared(quorum::CreateSharedObjects),
     #[prost(message, tag = "61")]
     ShareObject(quorum::ShareObject),
     #[prost(message, tag = "62")]

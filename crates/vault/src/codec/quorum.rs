@@ -33,7 +33,7 @@ pub(super) struct NamedBytes {
 
 /// A service and a number, for several commands.
 #[derive(PartialEq, Message)]
-pub(super) struct ServiceNumber {
+pub(super) struct QuorumServiceValue {
     #[prost(uint32, tag = "1")]
     pub(super) service: u32,
     #[prost(uint64, tag = "2")]
@@ -80,7 +80,7 @@ pub(super) struct SignerKeyMessage {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct CreateShared {
+pub(super) struct CreateSharedObjects {
     #[prost(message, optional, tag = "1")]
     pub(super) create: Option<messages::CreateObjects>,
     #[prost(message, optional, tag = "2")]
@@ -186,24 +186,24 @@ pub(super) fn approved_from(message: ApprovedCommand) -> Result<Command, Error> 
     })
 }
 
-pub(super) fn service_to(service: Service, number: u64) -> ServiceNumber {
-    ServiceNumber { service: service as u32, number, nonce: Vec::new() }
+pub(super) fn service_to(service: Service, number: u64) -> QuorumServiceValue {
+    QuorumServiceValue { service: service as u32, number, nonce: Vec::new() }
 }
 
-pub(super) fn generate_to(service: Service, key: Handle, nonce: [u8; 16]) -> ServiceNumber {
-    ServiceNumber { nonce: nonce.to_vec(), ..service_to(service, key.0) }
+pub(super) fn generate_to(service: Service, key: Handle, nonce: [u8; 16]) -> QuorumServiceValue {
+    QuorumServiceValue { nonce: nonce.to_vec(), ..service_to(service, key.0) }
 }
 
 fn service_from(service: u32) -> Result<Service, Error> {
     Service::of(service).ok_or(Error::Invalid("service"))
 }
 
-pub(super) fn use_key_from(message: &ServiceNumber) -> Result<Command, Error> {
+pub(super) fn use_key_from(message: &QuorumServiceValue) -> Result<Command, Error> {
     let handle = Handle(message.number);
     Ok(Command::UseKey { handle, service: service_from(message.service)? })
 }
 
-pub(super) fn generate_from(message: &ServiceNumber) -> Result<Command, Error> {
+pub(super) fn generate_from(message: &QuorumServiceValue) -> Result<Command, Error> {
     Ok(Command::GenerateToken {
         service: service_from(message.service)?,
         key: Handle(message.number),
@@ -211,7 +211,7 @@ pub(super) fn generate_from(message: &ServiceNumber) -> Result<Command, Error> {
     })
 }
 
-pub(super) fn set_value_from(message: &ServiceNumber) -> Result<Command, Error> {
+pub(super) fn set_value_from(message: &QuorumServiceValue) -> Result<Command, Error> {
     Ok(Command::SetQuorumValue {
         service: service_from(message.service)?,
         value: message.number.try_into().map_err(|_| Error::Invalid("quorum value"))?,

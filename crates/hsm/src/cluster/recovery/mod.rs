@@ -25,7 +25,7 @@ use strongroom_wire::peer::{
 };
 
 pub(crate) use self::statement::RecoveryError;
-use self::statement::{RecoveryAuthority, Statement, SurvivorReport};
+use self::statement::{RecoveryAuthority, RecoveryPlan, SurvivorReport};
 use crate::Error;
 use crate::cluster::{UNEXPECTED_REPLY, call_member, cut_off_ms};
 use crate::hsm::{Hsm, Member};
@@ -103,7 +103,7 @@ pub(crate) fn prepare(
             cut_off_ms: reply.cut_off_ms,
         })
     });
-    let mut statement = Statement {
+    let mut statement = RecoveryPlan {
         cluster_id,
         fence: fence.saturating_add(1),
         survivors: surveyed.collect::<Result<_, _>>()?,
@@ -155,7 +155,7 @@ fn check_majority_lost(status: &NodeStatus, survivors: &[NodeId]) -> Result<(), 
 
 /// Only the most advanced survivor may recover, or its entries would be lost. It can't be a witness, which can't read
 /// its log.
-fn check_newest(member: &Member, statement: &Statement) -> Result<(), RecoveryError> {
+fn check_newest(member: &Member, statement: &RecoveryPlan) -> Result<(), RecoveryError> {
     let newest = statement.survivors.first().ok_or(RecoveryError::NoStatement)?;
     let own = survey(member);
     if newest.node != member.membership.node().0 || member.membership.witness {
@@ -175,7 +175,7 @@ fn check_newest(member: &Member, statement: &Statement) -> Result<(), RecoveryEr
 /// # Errors
 /// An error changes nothing.
 pub(crate) fn recover(hsm: &Arc<Hsm>, member: Arc<Member>, asked: &Recover) -> Result<(), String> {
-    let statement = Statement::parse(&asked.statement).map_err(|e| e.to_string())?;
+    let statement = RecoveryPlan::parse(&asked.statement).map_err(|e| e.to_string())?;
     {
         let state = member.node.state().read();
         let check = statement.check_state(&state).and_then(|()| RecoveryAuthority::of(&state));
@@ -244,7 +244,7 @@ fn file(folder: &Path) -> PathBuf {
     folder.join(FILE)
 }
 
-fn kept(path: &Path) -> Result<Option<Statement>, Error> {
+fn kept(path: &Path) -> Result<Option<RecoveryPlan>, Error> {
     let metadata = match path.metadata() {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         metadata => metadata.map_err(Error::io(path.display().to_string()))?,
@@ -254,5 +254,5 @@ fn kept(path: &Path) -> Result<Option<Statement>, Error> {
     } else {
         std::fs::read(path).map_err(Error::io(path.display().to_string()))?
     };
-    Statement::parse(&bytes).map(Some).map_err(|e| Error::Configuration(e.to_string()))
+    RecoveryPlan::parse(&bytes).map(Some).map_err(|e| Error::Configuration(e.to_string()))
 }

@@ -67,7 +67,7 @@ pub(crate) struct SurvivorReport {
 
 /// The decision that the signers approve.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Statement {
+pub(crate) struct RecoveryPlan {
     /// `cluster-…`.
     #[prost(string, tag = "1")]
     pub(crate) cluster_id: String,
@@ -85,7 +85,7 @@ pub(crate) struct Statement {
     pub(crate) made_ms: u64,
 }
 
-impl Statement {
+impl RecoveryPlan {
     /// The bytes to sign.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         [CONTEXT, &self.encode_to_vec()].concat()
@@ -300,8 +300,8 @@ mod tests {
         }
     }
 
-    fn statement() -> Statement {
-        Statement {
+    fn statement() -> RecoveryPlan {
+        RecoveryPlan {
             cluster_id: CLUSTER.to_owned(),
             fence: 1,
             survivors: vec![survivor(1, 3, 10)],
@@ -313,18 +313,18 @@ mod tests {
     #[test]
     fn a_statement_is_read_as_it_was_written_and_nothing_else_is_one() {
         let bytes = statement().to_bytes();
-        assert_eq!(Statement::parse(&bytes).unwrap(), statement());
-        assert_eq!(Statement::parse(&bytes[1..]), Err(RecoveryError::NoStatement));
-        let nobody = Statement { survivors: Vec::new(), ..statement() };
-        assert_eq!(Statement::parse(&nobody.to_bytes()), Err(RecoveryError::NoStatement));
+        assert_eq!(RecoveryPlan::parse(&bytes).unwrap(), statement());
+        assert_eq!(RecoveryPlan::parse(&bytes[1..]), Err(RecoveryError::NoStatement));
+        let nobody = RecoveryPlan { survivors: Vec::new(), ..statement() };
+        assert_eq!(RecoveryPlan::parse(&nobody.to_bytes()), Err(RecoveryError::NoStatement));
         let long = [CONTEXT, &vec![0; RECOVERY_STATEMENT_BYTES_MAX + 1]].concat();
-        assert_eq!(Statement::parse(&long), Err(RecoveryError::NoStatement));
+        assert_eq!(RecoveryPlan::parse(&long), Err(RecoveryError::NoStatement));
     }
 
     #[test]
     fn the_survivor_with_the_newest_log_goes_first_and_a_later_term_counts_above_length() {
         let survivors = vec![survivor(1, 3, 10), survivor(2, 4, 8), survivor(3, 4, 7)];
-        let mut statement = Statement { survivors, given_up: Vec::new(), ..statement() };
+        let mut statement = RecoveryPlan { survivors, given_up: Vec::new(), ..statement() };
         statement.put_newest_first();
         let order: Vec<_> = statement.survivors.iter().map(|survivor| survivor.node).collect();
         assert_eq!(order, [2, 3, 1]);
@@ -338,13 +338,13 @@ mod tests {
         stranger.device_key = vec![9; 32];
         let twice = vec![survivor(1, 3, 10), survivor(1, 3, 10)];
         let wrong = [
-            Statement { cluster_id: "cluster-bbbbbbbbbbb".to_owned(), ..statement() },
-            Statement { fence: 2, ..statement() },
-            Statement { fence: 0, ..statement() },
-            Statement { survivors: vec![stranger], ..statement() },
-            Statement { survivors: twice, ..statement() },
-            Statement { given_up: vec!["hsm-2".to_owned()], ..statement() },
-            Statement { given_up: vec!["hsm-2".to_owned(), "hsm-4".to_owned()], ..statement() },
+            RecoveryPlan { cluster_id: "cluster-bbbbbbbbbbb".to_owned(), ..statement() },
+            RecoveryPlan { fence: 2, ..statement() },
+            RecoveryPlan { fence: 0, ..statement() },
+            RecoveryPlan { survivors: vec![stranger], ..statement() },
+            RecoveryPlan { survivors: twice, ..statement() },
+            RecoveryPlan { given_up: vec!["hsm-2".to_owned()], ..statement() },
+            RecoveryPlan { given_up: vec!["hsm-2".to_owned(), "hsm-4".to_owned()], ..statement() },
         ];
         for (number, wrong) in wrong.iter().enumerate() {
             let result = wrong.check_state(&state);
@@ -406,7 +406,7 @@ mod tests {
         assert_eq!(check(&[]), short(0));
         assert_eq!(check(&[one.clone(), one.clone()]), short(1));
         assert_eq!(check(&[one.clone(), sign(&stranger, &bytes)]), short(1));
-        let of_another = sign(&keys[1], &Statement { fence: 2, ..statement() }.to_bytes());
+        let of_another = sign(&keys[1], &RecoveryPlan { fence: 2, ..statement() }.to_bytes());
         assert_eq!(check(&[one.clone(), of_another]), short(1));
         // Naming a key does not make it the signer.
         let renamed = RecoverySignature { key: two.key, ..one.clone() };
