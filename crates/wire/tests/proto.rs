@@ -9,6 +9,7 @@ use std::path::Path;
 const SOURCES: &[&str] = &[
     "message/mod.rs",
     "message/audit.rs",
+    "message/batch.rs",
     "message/cluster.rs",
     "message/connection.rs",
     "message/object.rs",
