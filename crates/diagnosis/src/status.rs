@@ -341,7 +341,7 @@ fn phase(status: &StatusReply) -> &'static str {
 
 fn condition(state: HsmState) -> &'static str {
     match state {
-        HsmState::Serving => "cannot serve",
+        HsmState::Serving => "serving",
         HsmState::Waiting => "waiting",
         HsmState::CatchingUp => "catching-up",
         HsmState::CutOff => "cut-off",

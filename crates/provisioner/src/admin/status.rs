@@ -45,7 +45,7 @@ pub fn impairment_warning(region: &Region, hsm: &StatusReply) -> Option<String> 
 /// Completes "the HSM is …".
 pub fn state_text(state: HsmState) -> &'static str {
     match state {
-        HsmState::Serving => "cannot serve",
+        HsmState::Serving => "serving",
         HsmState::Waiting => "waiting to join a cluster",
         HsmState::CatchingUp => "catching up",
         HsmState::CutOff => "cut off from the majority",

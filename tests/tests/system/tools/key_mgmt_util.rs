@@ -127,7 +127,7 @@ fn made_and_found(kmu: &Kmu) -> u64 {
     let text = kmu.good("findKey -l kmu-gone");
     assert!(text.contains("start index 0::0\n"), "{text}");
     kmu.bad("genSymKey -t 31 -s 16 -l x -min_srv 4", "there are 3 servers");
-    kmu.bad("genSymKey -t 18 -s 16 -l x", "-t 18: 16, 21 or 31");
+    kmu.bad("genSymKey -t 18 -s 16 -l x", "-t 18: expected 16 (generic secret)");
     kmu.bad("genSymKey -t 31 -s 16", "-l is missing");
     kmu.bad("genSymKey -t 31 -s 17 -l x", "Cfm3GenerateSymmetricKey returned: 0x");
     key
@@ -452,8 +452,8 @@ fn signatures(kmu: &Kmu) {
         .arg(kmu.file("message"));
     assert!(verified.text().contains("Verified OK"));
     by_modulus(kmu, rsa);
-    kmu.bad("sign -f {F}/message -k 1 -m 11 -out {F}/x", "-m 11: 0 to 9, or 15 to 19");
-    kmu.bad("genECCKeyPair -i 3 -l x", "-i 3: 2, 13, 14, 15 or 16");
+    kmu.bad("sign -f {F}/message -k 1 -m 11 -out {F}/x", "-m 11: expected 0 to 9 or 15 to 19");
+    kmu.bad("genECCKeyPair -i 3 -l x", "-i 3: expected 2, 13, 14, 15 or 16");
 }
 
 /// An RSA pair is found by any file with its modulus.
