@@ -79,7 +79,7 @@ try:
     # The type's capacity, and one key more.
     assert make("two").returncode == 0
     full = make("three")
-    assert full.returncode == 1 and "holds 2 keys" in full.stdout, full
+    assert full.returncode == 1 and "at its limit of 2 keys" in full.stdout, full
     control.kill()
     control, changed = ended(
         "change-type:set",

@@ -17,7 +17,7 @@ try:
         api.create_hsm(ClusterId=made, AvailabilityZone=ZONES[1])
         raise AssertionError("another HSM before there is an owner")
     except api.exceptions.CloudHsmInvalidRequestException as error:
-        assert "owner" in str(error), error
+        assert "Initialize the cluster first" in str(error), error
     api.initialize_cluster(ClusterId=made, **owner_signs(describe(api, made)["Certificates"]["ClusterCsr"]))
     until_state(api, made, "INITIALIZED")
 
