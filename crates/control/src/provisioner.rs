@@ -34,7 +34,7 @@ pub trait Provisioner: BackupOperations + HsmObserver {
     /// Restarts a stopped member.
     ///
     /// # Errors
-    /// If it does not start; [`ProvisionError::Away`] if its host does not answer.
+    /// If it does not start; [`ProvisionError::HostUnreachable`] if its host does not answer.
     fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<(), ProvisionError>;
 
     /// Replaces a member with a new HSM, at its address or elsewhere. The member need not answer any more.

@@ -142,7 +142,7 @@ mod tests {
                 br#"{"private_key": "-----BEGIN PRIVATE KEY-----\nMII"}"#,
                 Some("of its own"),
             ),
-            ("secret", b"000102030405060708090a0b0c0d0e0f\n", Some("bare value")),
+            ("secret", b"000102030405060708090a0b0c0d0e0f\n", Some("raw hex or Base64")),
             ("aes.bin", b"\x01\x8f\x00\xfe\x13\x02\x99\x07", Some("unknown")),
         ] {
             let found = suspicion(Path::new(name), content);

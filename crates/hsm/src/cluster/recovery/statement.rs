@@ -356,12 +356,12 @@ mod tests {
     fn it_says_which_changes_could_be_missing() {
         let mut statement = statement();
         let text = statement.explanation().join("\n");
-        assert!(text.contains("changes from 6 on may be missing"), "{text}");
+        assert!(text.contains("changes from number 6 on may be missing"), "{text}");
         assert!(text.contains("no client has told"), "{text}");
         statement.survivors[0].seen = 9;
         let text = statement.explanation().join("\n");
         assert!(
-            text.contains("clients have seen changes up to 9: any of changes 6 to 9"),
+            text.contains("clients have seen changes up to 9: changes 6 to 9 are lost unless"),
             "{text}"
         );
     }
