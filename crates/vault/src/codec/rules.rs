@@ -143,7 +143,7 @@ struct VersionMessage {
 }
 
 #[derive(PartialEq, Message)]
-struct LedgerMessage {
+struct KeyUseCountMessage {
     #[prost(uint64, tag = "1")]
     since: u64,
     #[prost(uint64, tag = "2")]
@@ -341,7 +341,7 @@ pub(crate) fn encode_ledger(ledger: &UseLedger) -> Vec<u8> {
         uses: lease.uses,
         period_ms: lease.period_ms,
     };
-    seal_format(&LedgerMessage {
+    seal_format(&KeyUseCountMessage {
         since: ledger.since.0,
         leased: ledger.leased,
         period_ms: ledger.period_ms,
@@ -351,7 +351,7 @@ pub(crate) fn encode_ledger(ledger: &UseLedger) -> Vec<u8> {
 }
 
 pub(super) fn ledger_from(value: &[u8]) -> Result<UseLedger, Error> {
-    let message: LedgerMessage = open_format(value, RECORD_BYTES_MAX)?;
+    let message: KeyUseCountMessage = open_format(value, RECORD_BYTES_MAX)?;
     if message.leases.len() > LEASES_MAX {
         return Err(Error::Invalid("leases"));
     }

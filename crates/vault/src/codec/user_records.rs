@@ -46,7 +46,7 @@ struct PutMessage {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(message, optional, tag = "2")]
-    content: Option<ContentMessage>,
+    content: Option<UserRecordContentMessage>,
     #[prost(uint32, repeated, tag = "3")]
     destroy: Vec<u32>,
     #[prost(message, repeated, tag = "4")]
@@ -72,7 +72,7 @@ struct RecordMessage {
     #[prost(uint64, tag = "3")]
     version: u64,
     #[prost(message, optional, tag = "4")]
-    content: Option<ContentMessage>,
+    content: Option<UserRecordContentMessage>,
     #[prost(message, repeated, tag = "5")]
     keys: Vec<HeldKeyMessage>,
     #[prost(uint64, tag = "6")]
@@ -80,7 +80,7 @@ struct RecordMessage {
 }
 
 #[derive(PartialEq, Message)]
-struct ContentMessage {
+struct UserRecordContentMessage {
     #[prost(string, tag = "1")]
     parent: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -192,14 +192,20 @@ pub(super) fn user_record_from(id: Handle, bytes: &[u8]) -> Result<UserRecord, E
     })
 }
 
-fn content_to(content: &UserRecordContent) -> ContentMessage {
+fn content_to(content: &UserRecordContent) -> UserRecordContentMessage {
     let UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
         content.clone();
-    ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled }
+    UserRecordContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled }
 }
 
-fn content_from(message: Option<ContentMessage>) -> Result<UserRecordContent, Error> {
-    let ContentMessage { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled } =
-        message.ok_or(Error::Invalid("content"))?;
+fn content_from(message: Option<UserRecordContentMessage>) -> Result<UserRecordContent, Error> {
+    let UserRecordContentMessage {
+        parent,
+        value,
+        ends_ms,
+        rotate_at_ms,
+        rotate_every_ms,
+        disabled,
+    } = message.ok_or(Error::Invalid("content"))?;
     Ok(UserRecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled })
 }

@@ -28,11 +28,11 @@ pub(crate) struct PeerTransport {
     identity: DeviceIdentity,
     versions: Arc<PeerVersions>,
     source: IpAddr,
-    lanes: Mutex<LaneTable>,
+    lanes: Mutex<PeerConnectionTable>,
 }
 
 #[derive(Default)]
-struct LaneTable {
+struct PeerConnectionTable {
     /// One task for each peer and lane. It holds a connection while in use.
     tasks: HashMap<(DeviceKeyHash, Lane), (SocketAddr, mpsc::Sender<PeerCall>)>,
     /// The operator's address overrides: see [`PeerTransport::moved`].
