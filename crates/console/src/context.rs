@@ -13,7 +13,7 @@ use crate::Console;
 use crate::api::{AccountResources, Service};
 use crate::form::Form;
 use crate::health::ClusterView;
-use crate::inspector::{AuditExport, ClusterFolder, Diagnostics, VerifiedRange};
+use crate::inspector::{AuditExport, ClusterFolder, HsmDiagnostics, VerifiedRange};
 use crate::model::{BackupList, Cluster, ClusterList, Hsm};
 use crate::reply::{PageError, Result};
 use crate::sessions::Session;
@@ -86,7 +86,7 @@ impl RequestContext<'_> {
     }
 
     /// The latest check-up with its time; `None` while the first one runs.
-    pub(crate) fn checkup(&self, cluster: &Cluster, hsm: &Hsm) -> Option<(Diagnostics, u64)> {
+    pub(crate) fn checkup(&self, cluster: &Cluster, hsm: &Hsm) -> Option<(HsmDiagnostics, u64)> {
         let (inspector, cluster_id, hsm_id) =
             (Arc::clone(&self.console.inspector), cluster.id.clone(), hsm.id.clone());
         let (key, time) = (format!("{cluster_id}/{hsm_id}"), self.now - self.now % CHECKUP_SECONDS);

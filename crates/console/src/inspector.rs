@@ -12,7 +12,7 @@ pub trait ClusterInspector: Send + Sync {
     fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn HsmSampler>;
 
     /// Runs doctor's checks on one HSM, and asks its host. This may take long.
-    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Diagnostics;
+    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> HsmDiagnostics;
 
     /// Reads the cluster's folder on the control plane's machine.
     fn folder(&self, cluster_id: &str) -> ClusterFolder;
@@ -61,7 +61,7 @@ pub enum SampleError {
 
 /// The slow part of an HSM's page.
 #[derive(Clone, Debug)]
-pub struct Diagnostics {
+pub struct HsmDiagnostics {
     /// Doctor's findings.
     pub findings: Vec<Finding>,
     /// The enrolled host that runs the HSM; `None` for the control plane's machine.

@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use api::{AccountResources, Api, Service, SignedInUser, Subnet};
 pub use inspector::{
-    AuditExport, ClusterFolder, ClusterInspector, Diagnostics, DrillResult, Finding, HostReport,
+    AuditExport, ClusterFolder, ClusterInspector, DrillResult, Finding, HostReport, HsmDiagnostics,
     HsmSample, HsmSampler, SampleError, StatusLevel, VerifiedRange,
 };
 pub use server::ConsoleListener;
@@ -55,7 +55,7 @@ pub struct Console {
     sessions: Arc<SessionStore>,
     monitor: HsmMonitor,
     /// By HSM.
-    checkups: Cache<Diagnostics>,
+    checkups: Cache<HsmDiagnostics>,
     /// By exported file.
     verifications: Cache<Result<VerifiedRange, String>>,
 }

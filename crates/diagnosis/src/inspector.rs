@@ -7,8 +7,8 @@ use std::path::Path;
 
 use strongroom_audit_tools::verify;
 use strongroom_console::{
-    AuditExport, ClusterFolder, ClusterInspector, Diagnostics, HsmSample, HsmSampler, SampleError,
-    VerifiedRange,
+    AuditExport, ClusterFolder, ClusterInspector, HsmDiagnostics, HsmSample, HsmSampler,
+    SampleError, VerifiedRange,
 };
 use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::{HsmDescription, Region, clusters, read_json, shell_quote};
@@ -30,12 +30,12 @@ impl ClusterInspector for RegionInspector {
         })
     }
 
-    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> Diagnostics {
+    fn check_up(&self, cluster_id: &str, hsm_id: &str) -> HsmDiagnostics {
         let region = self.0.cluster(cluster_id);
         let hsm = match find(&region, hsm_id) {
             Ok(hsm) => hsm,
             Err(e) => {
-                return Diagnostics {
+                return HsmDiagnostics {
                     findings: Vec::new(),
                     host: None,
                     report: Err(e.to_string()),
@@ -43,7 +43,7 @@ impl ClusterInspector for RegionInspector {
             }
         };
         let report = driver::of(&region, &hsm).report();
-        Diagnostics {
+        HsmDiagnostics {
             findings: doctor::check_hsm(&region, &hsm),
             host: hsm.host,
             report: report.map_err(|e| e.to_string()),

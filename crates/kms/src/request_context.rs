@@ -12,7 +12,7 @@ use crate::events::RequestEvent;
 use crate::grant::Grant;
 use crate::key::{ALIASES, Alias, KEYS, Key};
 use crate::operations;
-use crate::policy::{AccessRequest, Decision, Policy};
+use crate::policy::{AccessRequest, Policy, PolicyDecision};
 use crate::spec::{Algorithm, KeyUsage, SYMMETRIC_DEFAULT};
 
 /// A principal of the account.
@@ -166,12 +166,12 @@ impl<'a> RequestContext<'a> {
         suffices: impl Fn(&Grant) -> bool,
     ) -> Result<()> {
         match self.decide(key.policy()?, key, context)? {
-            Decision::Allow => return Ok(()),
-            Decision::Deny => {
+            PolicyDecision::Allow => return Ok(()),
+            PolicyDecision::Deny => {
                 let reason = "with an explicit deny in a resource-based policy";
                 return Err(self.denied(&key.arn, reason));
             }
-            Decision::Silent => {}
+            PolicyDecision::Silent => {}
         }
         for grantee in self.principals() {
             let fits = |grant: &Grant| {
@@ -197,7 +197,7 @@ impl<'a> RequestContext<'a> {
         policy: &Policy,
         key: &Key,
         context: Option<&EncryptionContext<'_>>,
-    ) -> Result<Decision> {
+    ) -> Result<PolicyDecision> {
         let mut aliases = Vec::new();
         if policy.needs_aliases() {
             let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };

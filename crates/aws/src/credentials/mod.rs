@@ -1,7 +1,7 @@
 //! The credential chain: finds the access key for a client's requests, as AWS's own tools would.
 //!
 //! The first of these wins: a configured key; `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; the client's
-//! [`Fallback`]. `role` fetches a role's temporary credentials, which are renewed before they expire.
+//! [`FallbackSource`]. `role` fetches a role's temporary credentials, which are renewed before they expire.
 
 mod role;
 
@@ -73,7 +73,7 @@ impl Credentials {
 
 /// Where a client looks if neither its settings nor the environment have an access key.
 #[derive(Clone, Copy)]
-pub enum Fallback<'a> {
+pub enum FallbackSource<'a> {
     /// The profile in `~/.aws/credentials`, for tools that a person runs.
     SharedFile,
     /// For services: a role by web identity, as Kubernetes gives it; else the container's; else the machine's (IMDSv2).
@@ -95,7 +95,7 @@ impl CredentialProvider {
     /// Chooses the source. It sends no request yet.
     pub fn new(
         configured: Option<Credentials>,
-        fallback: Fallback<'_>,
+        fallback: FallbackSource<'_>,
         env: Environment<'_>,
     ) -> Self {
         let fixed = configured.or_else(|| {
@@ -107,8 +107,8 @@ impl CredentialProvider {
         });
         let (fixed, role) = match (fixed, fallback) {
             (Some(fixed), _) => (Some(fixed), None),
-            (None, Fallback::SharedFile) => (profile::credentials(env), None),
-            (None, Fallback::Role { region }) => (None, Some(RoleSource::find(region, env))),
+            (None, FallbackSource::SharedFile) => (profile::credentials(env), None),
+            (None, FallbackSource::Role { region }) => (None, Some(RoleSource::find(region, env))),
         };
         Self { role, cached: Mutex::new(fixed.map(|fixed| (Arc::new(fixed), u64::MAX))) }
     }

@@ -7,7 +7,7 @@ use crate::mock_server::{MockServer, ok};
 
 fn provider(variables: &[(&str, &str)]) -> CredentialProvider {
     let variables: BTreeMap<_, _> = variables.iter().copied().collect();
-    CredentialProvider::new(None, Fallback::Role { region: "eu-central-1" }, &|name| {
+    CredentialProvider::new(None, FallbackSource::Role { region: "eu-central-1" }, &|name| {
         variables.get(name).map(|it| (*it).to_owned())
     })
 }
@@ -98,11 +98,11 @@ fn each_fallback_uses_only_its_own_source() {
         credentials.map(|it| it.id.clone()).unwrap_or_default()
     };
     let names = ["AWS_SHARED_CREDENTIALS_FILE", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
-    assert_eq!(id(Fallback::SharedFile, &names), "ENV");
-    assert_eq!(id(Fallback::SharedFile, &names[..2]), "FILE");
-    assert_eq!(id(Fallback::SharedFile, &[]), "");
+    assert_eq!(id(FallbackSource::SharedFile, &names), "ENV");
+    assert_eq!(id(FallbackSource::SharedFile, &names[..2]), "FILE");
+    assert_eq!(id(FallbackSource::SharedFile, &[]), "");
     assert!(server.requests().is_empty());
-    assert_eq!(id(Fallback::Role { region: "eu-central-1" }, &names[..1]), "ASIAROLE");
+    assert_eq!(id(FallbackSource::Role { region: "eu-central-1" }, &names[..1]), "ASIAROLE");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::credentials::{CredentialProvider, Credentials, Fallback};
+use crate::credentials::{CredentialProvider, Credentials, FallbackSource};
 use crate::profile::DEFAULT_REGION;
 use crate::sigv4::SecretAccessKey;
 use crate::{Environment, xml};
@@ -115,7 +115,7 @@ impl Bucket {
             .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let provider = CredentialProvider::new(
             settings.credentials()?,
-            Fallback::Role { region: &region },
+            FallbackSource::Role { region: &region },
             env,
         );
         let prefix = settings.prefix.trim_matches('/').to_owned();

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use strongroom_aws::credentials::{CredentialProvider, Credentials, Fallback};
+use strongroom_aws::credentials::{CredentialProvider, Credentials, FallbackSource};
 use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_aws::{env_var, http_client, profile};
 use strongroom_client::config::ServerAddress;
@@ -66,7 +66,7 @@ pub(super) fn find_cluster(
             "No control plane endpoint is set. Pass --endpoint, or set AWS_ENDPOINT_URL_CLOUDHSM_V2",
         )
     })?;
-    let provider = CredentialProvider::new(None, Fallback::SharedFile, &env_var);
+    let provider = CredentialProvider::new(None, FallbackSource::SharedFile, &env_var);
     // The message is that of CloudHSM's tools.
     let credentials = provider.credentials().map_err(|_| {
         Error::usage(

@@ -33,7 +33,7 @@ use crate::{
             check_status, unsent,
         },
         endpoint::ConnectTimeout,
-        pool::{Checkout, PooledConnection},
+        pool::{AcquireResult, PooledConnection},
         socket::{IoDirection, Socket},
         target::{HsmTarget, PING_IDLE_MAX},
     },
@@ -167,8 +167,8 @@ impl ClientState {
     /// An idle connection to an HSM, or a new one.
     pub(crate) fn lease(&self, key: HsmKey) -> Result<PooledConnection<'_>, RequestFailure> {
         match self.pool.take(key) {
-            Checkout::Idle(lease) => Ok(lease),
-            Checkout::Permit(permit) => {
+            AcquireResult::Idle(lease) => Ok(lease),
+            AcquireResult::Permit(permit) => {
                 let alternative = self.balancer().has_alternative(key, self.now());
                 let timeout =
                     if alternative { ConnectTimeout::Short } else { ConnectTimeout::Full };

@@ -50,7 +50,7 @@ struct PoolShard(Mutex<Vec<Connection>>);
 
 /// The result of [`ConnectionPool::take`].
 #[allow(clippy::large_enum_variant)] // It is matched at once, and never stored.
-pub(crate) enum Checkout<'a> {
+pub(crate) enum AcquireResult<'a> {
     /// A connection that was idle.
     Idle(PooledConnection<'a>),
     /// The right to open one.
@@ -99,38 +99,38 @@ impl ConnectionPool {
     }
 
     /// An idle connection to one HSM, or the right to open one; waits if all are in use.
-    pub(crate) fn take(&self, key: HsmKey) -> Checkout<'_> {
+    pub(crate) fn take(&self, key: HsmKey) -> AcquireResult<'_> {
         let mut taken = self.take_any(key);
-        if let Checkout::Idle(lease) = &mut taken {
+        if let AcquireResult::Idle(lease) = &mut taken {
             lease.chosen();
         }
         taken
     }
 
-    fn take_any(&self, key: HsmKey) -> Checkout<'_> {
+    fn take_any(&self, key: HsmKey) -> AcquireResult<'_> {
         let shard = own_shard();
         loop {
             while let Some(connection) = take_to(key, &mut lock(&self.shards[shard].0)) {
                 let stale = connection.is_long_idle();
                 if !stale || connection.is_alive() {
-                    return Checkout::Idle(self.lease(connection));
+                    return AcquireResult::Idle(self.lease(connection));
                 }
                 drop(self.lease(connection));
             }
             if let Some(connection) = self.take_from_others(shard, Some(key), LEFT_ALONE) {
-                return Checkout::Idle(self.lease(connection));
+                return AcquireResult::Idle(self.lease(connection));
             }
             if let Some(permit) = self.permit() {
-                return Checkout::Permit(permit);
+                return AcquireResult::Permit(permit);
             }
             if let Some(connection) = self.take_from_others(shard, Some(key), Duration::ZERO) {
-                return Checkout::Idle(self.lease(connection));
+                return AcquireResult::Idle(self.lease(connection));
             }
             // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
             let own = lock(&self.shards[shard].0).pop();
             if let Some(idle) = own.or_else(|| self.take_from_others(shard, None, Duration::ZERO)) {
                 if idle.target.key == key && idle.is_alive() {
-                    return Checkout::Idle(self.lease(idle));
+                    return AcquireResult::Idle(self.lease(idle));
                 }
                 self.gone(1);
                 idle.close();

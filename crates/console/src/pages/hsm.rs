@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::context::RequestContext;
 use crate::health::NodeView;
-use crate::inspector::{Diagnostics, HostReport, HsmSample};
+use crate::inspector::{HostReport, HsmDiagnostics, HsmSample};
 use crate::model::Cluster;
 use crate::reply::{PageError, Result};
 use crate::view::chart::{ERRORS, LATENCY, OPERATIONS, PROCESSOR};
@@ -99,7 +99,7 @@ fn share(used: u64, all: u64) -> String {
     format!("{} of {} used", text::bytes(used), text::bytes(all))
 }
 
-fn findings(checkup: &Diagnostics, when: &str) -> Markup {
+fn findings(checkup: &HsmDiagnostics, when: &str) -> Markup {
     html! {
         @for finding in &checkup.findings {
             div.finding {

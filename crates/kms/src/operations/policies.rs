@@ -5,7 +5,7 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use super::nothing;
 use crate::error::{ApiError, ErrorCode, MALFORMED_POLICY, Result, bail};
 use crate::key::Key;
-use crate::policy::{self, Decision, KnownPrincipals, Policy};
+use crate::policy::{self, KnownPrincipals, Policy, PolicyDecision};
 use crate::request_context::RequestContext;
 
 const NAME: &str = "default";
@@ -48,7 +48,7 @@ pub(super) fn check(ctx: &RequestContext<'_>, key: &Key, text: &str) -> Result<(
         return Err(policy::malformed(fault));
     }
     let decision = ctx.as_action("PutKeyPolicy").decide(&policy, key, None)?;
-    if decision != Decision::Allow
+    if decision != PolicyDecision::Allow
         && ctx.input.truth("BypassPolicyLockoutSafetyCheck")? != Some(true)
     {
         bail!(

@@ -72,7 +72,7 @@ pub(crate) struct AccessRequest<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum PolicyDecision {
     Allow,
     Deny,
     /// No statement applies. A grant may still allow it.
@@ -113,16 +113,16 @@ impl Policy {
             .any(|it| it.key == ConditionKey::ResourceAliases)
     }
 
-    pub(crate) fn decide(&self, request: &AccessRequest<'_>) -> Decision {
+    pub(crate) fn decide(&self, request: &AccessRequest<'_>) -> PolicyDecision {
         let action = ["kms:", request.action].concat().to_ascii_lowercase();
-        let mut decision = Decision::Silent;
+        let mut decision = PolicyDecision::Silent;
         for statement in
             self.statements.iter().filter(|statement| statement.applies(&action, request))
         {
             if statement.denies {
-                return Decision::Deny;
+                return PolicyDecision::Deny;
             }
-            decision = Decision::Allow;
+            decision = PolicyDecision::Allow;
         }
         decision
     }

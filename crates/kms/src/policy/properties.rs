@@ -6,9 +6,9 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
-use super::Decision::{Allow, Deny, Silent};
+use super::PolicyDecision::{Allow, Deny, Silent};
 use super::tests::{ALICE, faults, request};
-use super::{AccessRequest, Decision, PENDING_WINDOW, Policy};
+use super::{AccessRequest, PENDING_WINDOW, Policy, PolicyDecision};
 use crate::ciphertext::EncryptionContext;
 use crate::key::KeyValue;
 
@@ -87,7 +87,7 @@ fn policy(statements: &[Value]) -> Policy {
 
 /// The verdicts for every request that the vocabulary can tell apart. With `ambiguous`, also for contexts that have a
 /// name in two spellings, on which every condition denies.
-fn decisions(statements: &[Value], ambiguous: bool) -> Vec<Decision> {
+fn decisions(statements: &[Value], ambiguous: bool) -> Vec<PolicyDecision> {
     let (policy, key) = (policy(statements), KeyValue::default());
     let mut contexts: Vec<EncryptionContext<'_>> =
         ["alice", "bob", "carol"].map(|name| [("tenant", name)].into()).into();

@@ -1,4 +1,4 @@
-use super::Decision::{Allow, Deny, Silent};
+use super::PolicyDecision::{Allow, Deny, Silent};
 use super::*;
 
 const ROOT: &str = "arn:aws:iam::111122223333:root";
@@ -42,7 +42,7 @@ pub(super) fn request<'a>(
 }
 
 /// The context has one name in two spellings.
-fn decision(statements: &[Value], has_right: bool) -> Decision {
+fn decision(statements: &[Value], has_right: bool) -> PolicyDecision {
     let context = [
         ("App", "shop"),
         ("tenant", "other"),
