@@ -423,6 +423,9 @@ pub struct LoadReply {
     /// The size at which it is full.
     #[prost(uint64, tag = "10")]
     pub audit_bytes_max: u64,
+    /// Users that failed logins have locked.
+    #[prost(uint64, tag = "11")]
+    pub locked_users: u64,
 }
 
 /// Requests that took less than a bound, and not less than the bound before.

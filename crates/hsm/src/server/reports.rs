@@ -41,7 +41,9 @@ pub(crate) fn load(member: &Member) -> Result<LoadReply, String> {
         .as_ref()
         .ok_or("this HSM is a witness, so it has no client load to report")?;
     let done = metrics::sum();
+    let locked_users = member.node.state().read().users().filter(|user| user.is_locked()).count();
     Ok(LoadReply {
+        locked_users: locked_users as u64,
         cpu_ms: cpu_ms().unwrap_or(0),
         requests: done.requests,
         refused: done.refused,
