@@ -6,6 +6,7 @@
 //! partition TCP would go on waiting long after the network is whole again.
 
 use std::collections::VecDeque;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -21,25 +22,28 @@ use strongroom_wire::peer::PeerReply;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::PeerVersions;
+use super::alternatives::AlternativeAddresses;
 use super::frames::{FrameReader, send};
 use crate::lock;
 
-/// The connect time-out. A local network needs milliseconds, and TCP repeats its SYN only after a second.
-const DIAL_TIMEOUT: Duration = Duration::from_millis(800);
+/// The time-out of each round trip that opens a connection: TCP's, TLS's and the greeting's. TCP repeats its SYN only
+/// after a second.
+const DIAL_STEP_TIMEOUT: Duration = Duration::from_millis(800);
 /// The pause after a failed connect. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
-/// Replies that are overdue by this much end the connection.
+/// An address that failed is tried again this often while the peer's other address stays silent.
+const REDIAL_PAUSE: Duration = Duration::from_millis(100);
+/// Replies that are overdue by this much end the connection, even if their request is still being written.
 const OVERDUE: Duration = Duration::from_secs(1);
 /// The interval of checks for that.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// An HSM that takes no request for this long is stopped or gone.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Without a request for this long the connection is closed, and the task ends.
 const IDLE: Duration = Duration::from_secs(30);
 
@@ -65,12 +69,31 @@ impl PeerCall {
 /// A lane's destination.
 pub(super) struct Destination {
     pub(super) device: DeviceKeyHash,
-    /// The source address.
+    /// The preferred source address.
     pub(super) source: IpAddr,
-    pub(super) address: SocketAddr,
+    pub(super) addresses: Arc<Mutex<LaneAddresses>>,
+    pub(super) alternatives: Arc<AlternativeAddresses>,
     pub(super) lane: Lane,
     pub(super) tls: Arc<ClientConfig>,
     pub(super) versions: Arc<PeerVersions>,
+}
+
+/// Where a lane leads.
+pub(super) struct LaneAddresses {
+    /// The peer's address in the membership.
+    pub(super) listed: SocketAddr,
+    /// The address of the lane's newest connection.
+    pub(super) connected: Option<SocketAddr>,
+}
+
+impl LaneAddresses {
+    /// Takes the address that the membership lists now. Returns whether the lane can go on.
+    pub(super) fn follow(&mut self, listed: SocketAddr) -> bool {
+        if self.connected == Some(listed) {
+            self.listed = listed;
+        }
+        self.listed == listed
+    }
 }
 
 type Stream = TlsStream<TcpStream>;
@@ -93,13 +116,12 @@ pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Peer
             continue;
         }
         match destination.dial().await {
-            Ok(dialled) => {
+            Ok((address, dialled)) => {
                 pause = PAUSE_MIN;
                 let ended = destination.carry(dialled, first, &mut queue).await;
-                tracing::debug!(address = %destination.address, lane = ?destination.lane, "{ended}");
+                tracing::debug!(%address, lane = ?destination.lane, "{ended}");
             }
-            Err(e) => {
-                let error = TransportError::Unreachable(format!("{}: {e}", destination.address));
+            Err(error) => {
                 first.fail(error.clone());
                 let end = Instant::now() + pause;
                 pause = (pause * 2).min(PAUSE_MAX);
@@ -114,29 +136,57 @@ pub(super) async fn run(destination: Destination, mut queue: mpsc::Receiver<Peer
 }
 
 impl Destination {
-    async fn dial(&self) -> Result<PeerConnection, FrameError> {
-        let slow = |_| FrameError::from(std::io::Error::from(std::io::ErrorKind::TimedOut));
-        timeout(DIAL_TIMEOUT, self.greet()).await.map_err(slow)?
+    async fn dial(&self) -> Result<(SocketAddr, PeerConnection), TransportError> {
+        // Only the winner is greeted: both addresses may lead to the peer, which keeps the connection greeted last.
+        let (address, stream) = self.connect_to_either().await?;
+        let connection = dial_step(self.greet(stream))
+            .await
+            .map_err(|e| TransportError::Unreachable(format!("{address}: {e}")))?;
+        lock(&self.addresses).connected = Some(address);
+        self.alternatives.connected(&self.device, address);
+        Ok((address, connection))
     }
 
-    async fn greet(&self) -> Result<PeerConnection, FrameError> {
-        let socket = match self.source {
-            IpAddr::V4(_) => TcpSocket::new_v4()?,
-            IpAddr::V6(_) => TcpSocket::new_v6()?,
+    /// Connects to the listed and the alternative address at once. The first to prove the peer's key wins.
+    async fn connect_to_either(&self) -> Result<(SocketAddr, Stream), TransportError> {
+        let attempt = |address, pause: Duration| {
+            let (source, tls) = (self.source, Arc::clone(&self.tls));
+            async move {
+                if !pause.is_zero() {
+                    tokio::time::sleep(pause).await;
+                }
+                (address, connect(source, address, tls).await)
+            }
         };
-        socket.bind(SocketAddr::new(self.source, 0))?;
-        let stream = socket.connect(self.address).await?;
-        stream.set_nodelay(true)?;
-        let name = ServerName::IpAddress(self.address.ip().into());
-        let connector = TlsConnector::from(Arc::clone(&self.tls));
-        let stream = connector.connect(name, stream).await?;
+        let listed = lock(&self.addresses).listed;
+        let mut untried: Vec<SocketAddr> =
+            self.alternatives.get(&self.device).into_iter().chain([listed]).collect();
+        let mut attempts: JoinSet<_> =
+            untried.iter().map(|address| attempt(*address, Duration::ZERO)).collect();
+        let mut failures = Vec::new();
+        while let Some(Ok((address, outcome))) = attempts.join_next().await {
+            match outcome {
+                Ok(stream) => return Ok((address, stream)),
+                Err(e) if untried.contains(&address) => failures.push(format!("{address}: {e}")),
+                Err(_) => {}
+            }
+            untried.retain(|other| *other != address);
+            if untried.is_empty() {
+                break;
+            }
+            attempts.spawn(attempt(address, REDIAL_PAUSE));
+        }
+        Err(TransportError::Unreachable(failures.join("; ")))
+    }
+
+    async fn greet(&self, stream: Stream) -> Result<PeerConnection, FrameError> {
         let (reader, mut writer) = tokio::io::split(stream);
         let greeting = Greeting::new(env!("CARGO_PKG_VERSION"), self.lane);
         send(&mut writer, &greeting, PEER_SMALL_FRAME_BYTES_MAX).await?;
         let mut reader = FrameReader::new(reader);
         let answer = reader.next(PEER_SMALL_FRAME_BYTES_MAX, Greeting::parse).await?;
         if negotiate(answer.api_level_min, answer.api_level_max).is_none() {
-            return Err(std::io::Error::other(
+            return Err(io::Error::other(
                 "the two HSMs have no protocol version in common; upgrade the older one",
             )
             .into());
@@ -181,19 +231,42 @@ impl Destination {
                     };
                     let answer = lock(waiting).pop_front();
                     let Some((_, answer)) = answer else {
-                        return std::io::Error::other("the peer sent an unrequested reply").into();
+                        return io::Error::other("the peer sent an unrequested reply").into();
                     };
                     let _ = answer.send(Ok(reply));
                 }
                 _ = ticks.tick() => {
                     let oldest = lock(waiting).front().map(|(deadline, _)| *deadline);
                     if oldest.is_some_and(|deadline| deadline + OVERDUE <= Instant::now()) {
-                        return std::io::Error::from(std::io::ErrorKind::TimedOut).into();
+                        return io::Error::from(io::ErrorKind::TimedOut).into();
                     }
                 }
             }
         }
     }
+}
+
+/// Opens a connection to `address`, on which the peer has proved its key.
+async fn connect(
+    source: IpAddr,
+    address: SocketAddr,
+    tls: Arc<ClientConfig>,
+) -> io::Result<Stream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if !source.is_unspecified() && source.is_ipv4() == address.is_ipv4() {
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+    let stream = dial_step(socket.connect(address)).await?;
+    stream.set_nodelay(true)?;
+    let name = ServerName::IpAddress(address.ip().into());
+    dial_step(TlsConnector::from(tls).connect(name, stream)).await
+}
+
+async fn dial_step<T, E: From<io::Error>>(
+    step: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let outcome = timeout(DIAL_STEP_TIMEOUT, step).await;
+    outcome.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }
 
 async fn write(
@@ -220,14 +293,12 @@ async fn write(
             continue;
         }
         lock(waiting).push_back((job.deadline, job.answer));
-        let written = timeout(WRITE_TIMEOUT, async {
+        let written = async {
             writer.write_all(&job.frame).await?;
             writer.flush().await
-        });
-        match written.await {
-            Ok(Ok(())) => {}
-            Ok(Err(e)) => return e.into(),
-            Err(_) => return std::io::Error::from(std::io::ErrorKind::TimedOut).into(),
+        };
+        if let Err(e) = written.await {
+            return e.into();
         }
     }
 }

@@ -6,6 +6,7 @@
 //! All of this runs on the process's tokio runtime: nothing here may block a thread. A [`Responder`] checks on every
 //! request that the caller is still admitted, so a removed HSM gains nothing from its open connections.
 
+mod alternatives;
 mod frames;
 mod lane;
 mod no_transport;

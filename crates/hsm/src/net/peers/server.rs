@@ -151,7 +151,7 @@ async fn accept(listener: tokio::net::TcpListener, shared: Arc<ServerState>) {
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
-                Ok((_, peer)) if !shared.responder.lets_in(peer.ip()) => {
+                Ok((_, peer)) if !shared.responder.lets_in(peer.ip().to_canonical()) => {
                     tracing::debug!(%peer, "refused a peer: the security group blocks its address");
                 }
                 Ok((stream, peer)) => {

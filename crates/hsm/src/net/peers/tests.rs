@@ -1,15 +1,15 @@
 //! Port 2225 and its callers against one another, over real sockets.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_cluster::{DeviceKeyHash, Peer, Transport, TransportError};
 use strongroom_vault::NodeId;
 use strongroom_wire::greeting::Lane;
 use strongroom_wire::peer::{
-    AppendEntries, LogEntry, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote,
+    AppendEntries, LogEntry, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, ReadIndex,
     SnapshotAck, SnapshotEnd,
 };
 use tokio::io::AsyncReadExt;
@@ -20,6 +20,7 @@ use super::*;
 use crate::certificates::{
     CertificateRole, P256Key, certified, device_certificate, pem_certificate,
 };
+use crate::lock;
 
 /// Long enough for a busy machine; no test waits for it unless it fails.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,17 +41,25 @@ struct Echo {
     member: DeviceKeyHash,
     is_member: AtomicBool,
     gate: Arc<Notify>,
+    /// The source of each connection.
+    callers: Mutex<Vec<IpAddr>>,
 }
 
 impl Echo {
     fn for_member(member: &DeviceIdentity) -> Arc<Self> {
         let gate = Arc::new(Notify::new());
-        Arc::new(Self { member: *member.key(), is_member: AtomicBool::new(true), gate })
+        Arc::new(Self {
+            member: *member.key(),
+            is_member: AtomicBool::new(true),
+            gate,
+            callers: Mutex::default(),
+        })
     }
 }
 
 impl Responder for Echo {
-    fn lets_in(&self, _: std::net::IpAddr) -> bool {
+    fn lets_in(&self, from: IpAddr) -> bool {
+        lock(&self.callers).push(from);
         true
     }
 
@@ -261,14 +270,66 @@ async fn a_lost_connection_is_made_anew() {
 #[tokio::test]
 async fn a_moved_member_is_found_where_the_operator_says() {
     let (a, b) = (identity(), identity());
-    let (_server, at) = serve(&b, Echo::for_member(&a));
+    let responder = Echo::for_member(&a);
+    let (_server, at) = serve(&b, Arc::clone(&responder));
     let (_taken, elsewhere) = listener();
     drop(_taken);
     let transport = transport(&a);
     let old = peer(&b, elsewhere);
     assert!(ask(&transport, &old, heartbeat(1)).await.is_err());
-    transport.moved(*b.key(), at.address.parse().unwrap());
+    let new = at.address.parse().unwrap();
+    transport.moved(*b.key(), new);
+    assert_eq!(transport.address_override(b.key()), None, "it is not confirmed yet");
     ask_until_answered(&transport, &old, 2).await;
+    transport.moved(*b.key(), new);
+    assert_eq!(transport.address_override(b.key()), Some(new));
+    // The membership follows, and the connection stays.
+    assert_eq!(ask(&transport, &at, heartbeat(3)).await, Ok(3));
+    assert_eq!(lock(&responder.callers).len(), 1);
+    assert!(!transport.is_alternative_address(new.ip()));
+}
+
+#[tokio::test]
+async fn a_wrong_alternative_address_disturbs_neither_old_nor_new_connections() {
+    let (a, b) = (identity(), identity());
+    let responder = Echo::for_member(&a);
+    let (_server, at) = serve(&b, Arc::clone(&responder));
+    let (_impostor, impostor) = serve(&identity(), Echo::for_member(&a));
+    let (_silent, silent) = listener();
+    for wrong in [impostor.address.parse().unwrap(), silent] {
+        lock(&responder.callers).clear();
+        let transport = transport(&a);
+        assert_eq!(ask(&transport, &at, heartbeat(1)).await, Ok(1));
+        transport.moved(*b.key(), wrong);
+        assert_eq!(ask(&transport, &at, heartbeat(2)).await, Ok(2));
+        assert_eq!(lock(&responder.callers).len(), 1);
+        let on_another_lane = asks(3, PeerOperation::ReadIndex(ReadIndex {}));
+        assert_eq!(ask(&transport, &at, on_another_lane).await, Ok(3));
+        assert_eq!(transport.address_override(b.key()), None);
+        assert!(transport.is_alternative_address("::ffff:127.0.0.1".parse().unwrap()));
+        assert!(!transport.is_alternative_address("127.0.0.2".parse().unwrap()));
+    }
+}
+
+#[tokio::test]
+async fn wildcard_and_other_family_sources_reach_a_dual_stack_listener() {
+    let (a, b) = (identity(), identity());
+    // An IPv6 socket that takes IPv4 connections, as a wildcard's does.
+    let Ok(listener) = TcpListener::bind("[::ffff:127.0.0.1]:0") else {
+        return println!("SKIPPED: this machine has no IPv6 sockets");
+    };
+    listener.set_nonblocking(true).unwrap();
+    let at = peer(&b, SocketAddr::new(LOOPBACK, listener.local_addr().unwrap().port()));
+    let (runtime, responder) = (Handle::current(), Echo::for_member(&a));
+    let echo = Arc::clone(&responder);
+    let _server =
+        PeerServer::start(&runtime, listener, &b, Arc::default(), echo, IDLE_TIMEOUT).unwrap();
+    for source in ["0.0.0.0", "::", "::1"] {
+        let source = source.parse().unwrap();
+        let transport = PeerTransport::new(runtime.clone(), a.clone(), Arc::default(), source);
+        assert_eq!(ask(&transport, &at, heartbeat(1)).await, Ok(1));
+    }
+    assert_eq!(*lock(&responder.callers), [LOOPBACK; 3]);
 }
 
 #[tokio::test]

@@ -9,13 +9,13 @@ use strongroom_cluster::{CallFuture, DeviceKeyHash, Peer, Transport, TransportEr
 use strongroom_vault::NodeId;
 use strongroom_wire::frame;
 use strongroom_wire::greeting::Lane;
-use strongroom_wire::limits::MEMBERS_MAX;
 use strongroom_wire::peer::PeerRequest;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::lane::{Destination, PeerCall, run};
+use super::alternatives::{AlternativeAddresses, canonical};
+use super::lane::{Destination, LaneAddresses, PeerCall, run};
 use super::{DeviceIdentity, PeerVersions};
 use crate::lock;
 
@@ -28,77 +28,79 @@ pub(crate) struct PeerTransport {
     identity: DeviceIdentity,
     versions: Arc<PeerVersions>,
     source: IpAddr,
-    lanes: Mutex<PeerConnectionTable>,
+    alternatives: Arc<AlternativeAddresses>,
+    /// One task for each peer and lane. It holds a connection while in use.
+    lanes: Mutex<HashMap<(DeviceKeyHash, Lane), LaneTask>>,
 }
 
-#[derive(Default)]
-struct PeerConnectionTable {
-    /// One task for each peer and lane. It holds a connection while in use.
-    tasks: HashMap<(DeviceKeyHash, Lane), (SocketAddr, mpsc::Sender<PeerCall>)>,
-    /// The operator's address overrides: see [`PeerTransport::moved`].
-    moved: HashMap<DeviceKeyHash, SocketAddr>,
+struct LaneTask {
+    addresses: Arc<Mutex<LaneAddresses>>,
+    jobs: mpsc::Sender<PeerCall>,
 }
 
 impl PeerTransport {
-    /// Calls as this HSM, from tasks of `runtime` and from the address that it listens on, so a firewall sees which HSM
-    /// talks.
+    /// Calls as this HSM, from tasks of `runtime` and from `source`, the address that it listens on, so a firewall sees
+    /// which HSM talks. The system chooses the source if that is a wildcard, or of another family than the peer.
     pub(crate) fn new(
         runtime: Handle,
         identity: DeviceIdentity,
         versions: Arc<PeerVersions>,
         source: IpAddr,
     ) -> Arc<Self> {
-        Arc::new(Self { runtime, identity, versions, source, lanes: Mutex::default() })
+        let (alternatives, lanes) = Default::default();
+        let source = source.to_canonical();
+        Arc::new(Self { runtime, identity, versions, source, alternatives, lanes })
     }
 
-    /// Overrides an HSM's address, until the process ends or the membership agrees.
+    /// Gives an HSM an alternative address, until the next one, the end of the process, or the membership agrees.
+    /// Working connections stay.
     pub(crate) fn moved(&self, device: DeviceKeyHash, address: SocketAddr) {
-        let mut lanes = lock(&self.lanes);
-        if lanes.moved.len() < 2 * MEMBERS_MAX || lanes.moved.contains_key(&device) {
-            lanes.moved.insert(device, address);
-        }
+        self.alternatives.set(device, canonical(address));
     }
 
-    /// An HSM's overridden address, if any.
+    /// An HSM's alternative address, once the HSM has proved its key there.
     pub(crate) fn address_override(&self, device: &DeviceKeyHash) -> Option<SocketAddr> {
-        lock(&self.lanes).moved.get(device).copied()
+        self.alternatives.confirmed(device)
+    }
+
+    /// Whether `address` is some HSM's alternative address.
+    pub(crate) fn is_alternative_address(&self, address: IpAddr) -> bool {
+        self.alternatives.contains(address)
     }
 
     /// The queue for requests to a peer.
     fn lane(&self, peer: &Peer, lane: Lane) -> Result<mpsc::Sender<PeerCall>, TransportError> {
-        let mut lanes = lock(&self.lanes);
-        let listed: SocketAddr = peer.address.parse().map_err(|_| {
+        let listed = peer.address.parse().map(canonical).map_err(|_| {
             TransportError::Unreachable(format!("invalid peer address {}", peer.address))
         })?;
-        let moved = lanes.moved.get(&peer.device_key).copied();
-        if moved == Some(listed) {
-            lanes.moved.remove(&peer.device_key);
-        }
-        let address = moved.unwrap_or(listed);
-        if let Some((at, jobs)) = lanes.tasks.get(&(peer.device_key, lane))
-            && *at == address
-            && !jobs.is_closed()
+        self.alternatives.forget_if_listed(&peer.device_key, listed);
+        let mut lanes = lock(&self.lanes);
+        if let Some(task) = lanes.get(&(peer.device_key, lane))
+            && !task.jobs.is_closed()
+            && lock(&task.addresses).follow(listed)
         {
-            return Ok(jobs.clone());
+            return Ok(task.jobs.clone());
         }
         // Drop the tasks that ended when idle.
-        lanes.tasks.retain(|_, (_, jobs)| !jobs.is_closed());
+        lanes.retain(|_, task| !task.jobs.is_closed());
         let tls = self
             .identity
             .client(peer.device_key)
             .map_err(|e| TransportError::Unreachable(e.to_string()))?;
+        let addresses = Arc::new(Mutex::new(LaneAddresses { listed, connected: None }));
         let destination = Destination {
             device: peer.device_key,
             source: self.source,
-            address,
+            addresses: Arc::clone(&addresses),
+            alternatives: Arc::clone(&self.alternatives),
             lane,
             tls,
             versions: Arc::clone(&self.versions),
         };
         let (jobs, queue) = mpsc::channel(WAITING_MAX);
-        // The task ends when its sender goes: here, if the address has changed.
+        // The task ends when its sender goes: here, if the listed address has changed.
         self.runtime.spawn(run(destination, queue));
-        lanes.tasks.insert((peer.device_key, lane), (address, jobs.clone()));
+        lanes.insert((peer.device_key, lane), LaneTask { addresses, jobs: jobs.clone() });
         Ok(jobs)
     }
 
