@@ -58,7 +58,8 @@ pub use access::RegionAccess;
 pub use backups::{BackupMetadata, BackupOperations};
 pub use control_plane::{Config, ControlPlane};
 pub use error::Error;
-pub use observer::{HsmObserver, HsmReadings, HsmReport, LatencyBucket, LogPage};
+pub use metrics::{DiskSpace, HsmMetricsInput, hsm_metrics};
+pub use observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 pub use outbound::outbound_variables;
 pub use provisioner::{
     ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings,

@@ -1,7 +1,9 @@
 //! The control plane's view into HSMs: management records and load. It never sees a key or an individual key use.
 
 use strongroom_audit::records::ChangeRecord;
+use strongroom_wire::admin::{LoadReply, StatusReply};
 
+use crate::metrics::DiskSpace;
 use crate::provisioner::ProvisionError;
 
 /// Asks HSMs.
@@ -36,45 +38,14 @@ pub struct LogPage {
 }
 
 /// An HSM's gauges, and counters since it started.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct HsmReadings {
-    /// Open connections of clients.
-    pub connections: u64,
-    /// Session objects of all clients.
-    pub session_objects: u64,
-    /// Token objects of the cluster.
-    pub token_objects: u64,
-    /// Users of the cluster.
-    pub users: u64,
-    /// How many it can have.
-    pub users_max: u64,
-    /// Memory of the process that is in RAM.
-    pub memory_bytes: u64,
-    /// Bytes of the audit log.
-    pub audit_bytes: u64,
-    /// The size at which it is full.
-    pub audit_bytes_max: u64,
-    /// Processor time.
-    pub cpu_ms: u64,
-    /// Requests that were answered.
-    pub requests: u64,
-    /// The requests that failed.
-    pub refused: u64,
-    /// Their total time.
-    pub microseconds: u64,
-    /// The latency histogram, by rising bound.
-    pub latencies: Vec<LatencyBucket>,
-    /// Uses of keys.
-    pub key_uses: u64,
-    /// The time until the first of the cluster's certificates expires; `None` before initialisation.
-    pub certificate_seconds_left: Option<u64>,
-}
-
-/// Requests that took less than a bound, and not less than the bound before.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LatencyBucket {
-    /// The bound, in microseconds.
-    pub below_us: u64,
-    /// The number of requests.
-    pub count: u64,
+    /// Its status.
+    pub status: StatusReply,
+    /// Its load.
+    pub load: LoadReply,
+    /// The file system with its data, if its host has answered.
+    pub disk: Option<DiskSpace>,
+    /// The certificates that its status lacks: each one's name, and its expiry in seconds since 1970.
+    pub certificates: Vec<(&'static str, u64)>,
 }

@@ -20,7 +20,7 @@ use crate::observer::HsmReadings;
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
-use crate::state::{self, Cluster, Hsm, HsmState, StateDatabase};
+use crate::state::{self, Backup, Cluster, Hsm, HsmState, StateDatabase};
 use crate::trail::{RecordOrigin, TrailDelivery, of_change};
 
 /// How often HSMs are asked.
@@ -181,7 +181,12 @@ impl HsmPoller {
         readings: Option<&HsmReadings>,
     ) -> rusqlite::Result<()> {
         let now_ms = (self.clock)();
-        let before = self.latest.note(hsm.0, hsm.1, readings.cloned(), now_ms);
+        let last_backup = self.state.read(|state| Backup::newest_ready_ms(state, hsm.0));
+        let last_backup_ms = last_backup.unwrap_or_else(|e| {
+            tracing::error!("cannot look up the newest backup: {e}");
+            None
+        });
+        let before = self.latest.note(hsm, readings.cloned(), last_backup_ms, now_ms);
         let passed_ms = before.as_ref().map_or(0, |before| now_ms.saturating_sub(before.at_ms));
         let before = before.and_then(|before| before.readings);
         self.history.change_lazily(|db| {

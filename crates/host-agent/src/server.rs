@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Child;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use strongroom_hsm::LogDestination;
@@ -17,6 +17,7 @@ use strongroom_provisioner::directory::{
 use strongroom_provisioner::driver::agent_protocol::{
     AgentReply, AgentRequest, HostCapacity, HsmFiles, LINE_BYTES_MAX,
 };
+use strongroom_provisioner::driver::deadline_stream::DeadlineStream;
 use strongroom_provisioner::driver::{Driver as _, Process, Supervisor};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
@@ -95,7 +96,7 @@ struct Agent {
 impl Agent {
     fn serve(&self, socket: TcpStream, tls: Arc<ServerConfig>) -> std::io::Result<()> {
         let connection = ServerConnection::new(tls).map_err(std::io::Error::other)?;
-        let mut stream = StreamOwned::new(connection, DeadlineStream::new(socket));
+        let mut stream = StreamOwned::new(connection, DeadlineStream::new(socket, IO_TIMEOUT));
         let mut line = String::new();
         BufReader::new((&mut stream).take(LINE_BYTES_MAX)).read_line(&mut line)?;
         let caller = stream.conn.peer_certificates().and_then(<[_]>::first);
@@ -243,45 +244,6 @@ fn check_id(hsm: &HsmDescription) -> Result {
         false => {
             Err(usage!("invalid HSM id {:?}: expected hsm- and letters or digits", hsm.hsm_id))
         }
-    }
-}
-
-/// A socket with one deadline for the whole message.
-struct DeadlineStream {
-    socket: TcpStream,
-    until: Instant,
-}
-
-impl DeadlineStream {
-    fn new(socket: TcpStream) -> Self {
-        Self { socket, until: Instant::now() + IO_TIMEOUT }
-    }
-
-    fn restart_timer(&mut self) {
-        self.until = Instant::now() + IO_TIMEOUT;
-    }
-
-    fn left(&self) -> std::io::Result<Option<Duration>> {
-        let left = self.until.checked_duration_since(Instant::now());
-        left.filter(|left| !left.is_zero()).map(Some).ok_or(std::io::ErrorKind::TimedOut.into())
-    }
-}
-
-impl Read for DeadlineStream {
-    fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-        self.socket.set_read_timeout(self.left()?)?;
-        self.socket.read(into)
-    }
-}
-
-impl Write for DeadlineStream {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.socket.set_write_timeout(self.left()?)?;
-        self.socket.write(bytes)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        self.socket.flush()
     }
 }
 

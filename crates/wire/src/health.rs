@@ -3,6 +3,10 @@
 
 use prost::{Enumeration, Message};
 
+/// How an HSM's warning begins while the cluster's new key waits for the owner's signature. Released HSMs send the
+/// same words.
+pub const UNSIGNED_KEY_WARNING: &str = "the cluster's certificate must be renewed";
+
 /// Something that an operator should know.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Problem {

@@ -1,10 +1,10 @@
 //! Rows of metrics: one for each minute of an HSM.
 
 use rusqlite::{Connection, OptionalExtension};
+use strongroom_wire::admin::LatencyCount;
 
 use super::clamped;
 use crate::metrics::{METRICS, MinuteStatistics, StatisticSet};
-use crate::observer::LatencyBucket;
 
 pub(super) const SCHEMA: &str = "
 CREATE TABLE metered (
@@ -116,7 +116,7 @@ fn encode(minute: &MinuteStatistics) -> Vec<u8> {
         [count, sum, min, max].iter().for_each(|value| bytes.extend(value.to_le_bytes()));
     }
     for latency in &minute.latencies {
-        bytes.extend(latency.below_us.to_le_bytes());
+        bytes.extend(latency.below_microseconds.to_le_bytes());
         bytes.extend(latency.count.to_le_bytes());
     }
     bytes
@@ -132,8 +132,8 @@ fn decode(bytes: &[u8]) -> Option<MinuteStatistics> {
         let value = |at: usize| f64::from_le_bytes(values[at]);
         *statistics = StatisticSet { count: value(0), sum: value(1), min: value(2), max: value(3) };
     }
-    let latency = |pair: &[[u8; 8]]| LatencyBucket {
-        below_us: u64::from_le_bytes(pair[0]),
+    let latency = |pair: &[[u8; 8]]| LatencyCount {
+        below_microseconds: u64::from_le_bytes(pair[0]),
         count: u64::from_le_bytes(pair[1]),
     };
     minute.latencies = latencies.chunks_exact(2).map(latency).collect();
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn minutes_are_kept_for_a_time_and_found_by_cluster_and_hsm() {
         let history = HistoryDatabase::in_memory();
-        let latency = LatencyBucket { below_us: 16, count: 2 };
+        let latency = LatencyCount { below_microseconds: 16, count: 2 };
         history
             .change(|db| {
                 for (hsm, minute) in [(HSM, 5), (HSM, 5), (HSM, 6), ((HSM.0, "hsm-b"), 6)] {

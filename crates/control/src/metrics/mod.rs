@@ -3,15 +3,21 @@
 //! In: an HSM's readings every few seconds. Out: statistics of each minute, kept in the history, and the newest
 //! readings, for Prometheus and for collectors of OTLP.
 //!
-//! Modules: `latest` has the newest readings, and `otlp` exports them.
+//! Modules: `latest` has the newest readings, and `families` the table of what is exported of them. `prometheus` and
+//! `otlp` are the two formats.
 
+mod families;
 mod latest;
 mod otlp;
+mod prometheus;
 
+pub use families::{DiskSpace, HsmMetricsInput};
 pub(crate) use latest::LatestReadings;
 pub(crate) use otlp::{OtlpExporter, OtlpSettings};
+pub use prometheus::hsm_metrics;
+use strongroom_wire::admin::LatencyCount;
 
-use crate::observer::{HsmReadings, LatencyBucket};
+use crate::observer::HsmReadings;
 
 /// One metric.
 pub(crate) struct Metric {
@@ -42,26 +48,26 @@ enum MetricKind {
 /// HsmTemperature and InterfaceEth2Octets… have no meaning here; AWS gives none for hsm2m.medium either.
 pub(crate) const METRICS: [Metric; 14] = [
     metric("HsmUnhealthy", "Count", MetricKind::Unhealthy),
-    metric("HsmSessionCount", "Count", MetricKind::Level(|now| now.connections)),
-    metric("HsmSslCtxsOccupied", "Count", MetricKind::Level(|now| now.connections)),
-    metric("HsmKeysSessionOccupied", "Count", MetricKind::Level(|now| now.session_objects)),
-    metric("HsmKeysTokenOccupied", "Count", MetricKind::Level(|now| now.token_objects)),
+    metric("HsmSessionCount", "Count", MetricKind::Level(|now| now.status.connections)),
+    metric("HsmSslCtxsOccupied", "Count", MetricKind::Level(|now| now.status.connections)),
+    metric("HsmKeysSessionOccupied", "Count", MetricKind::Level(|now| now.load.session_objects)),
+    metric("HsmKeysTokenOccupied", "Count", MetricKind::Level(|now| now.status.objects)),
     metric(
         "HsmUsersAvailable",
         "Count",
-        MetricKind::Level(|now| now.users_max.saturating_sub(now.users)),
+        MetricKind::Level(|now| now.load.users_max.saturating_sub(now.status.users)),
     ),
-    metric("HsmUsersMax", "Count", MetricKind::Level(|now| now.users_max)),
+    metric("HsmUsersMax", "Count", MetricKind::Level(|now| now.load.users_max)),
     metric("HsmCpuUtilization", "Percent", MetricKind::Processor),
-    metric("HsmMemoryUsed", "Bytes", MetricKind::Level(|now| now.memory_bytes)),
-    metric("HsmOperations", "Count", MetricKind::PerMinute(|now| now.requests)),
-    metric("HsmOperationErrors", "Count", MetricKind::PerMinute(|now| now.refused)),
+    metric("HsmMemoryUsed", "Bytes", MetricKind::Level(|now| now.status.memory_bytes)),
+    metric("HsmOperations", "Count", MetricKind::PerMinute(|now| now.load.requests)),
+    metric("HsmOperationErrors", "Count", MetricKind::PerMinute(|now| now.load.refused)),
     metric("HsmOperationLatency", "Microseconds", MetricKind::Latency),
-    metric("HsmAuditLogUsed", "Bytes", MetricKind::Level(|now| now.audit_bytes)),
+    metric("HsmAuditLogUsed", "Bytes", MetricKind::Level(|now| now.load.audit_bytes)),
     metric(
         "HsmCertificateTimeLeft",
         "Seconds",
-        MetricKind::Optional(|now| now.certificate_seconds_left),
+        MetricKind::Optional(|now| families::seconds_left(&now.status, &now.certificates)),
     ),
 ];
 
@@ -111,7 +117,7 @@ pub(crate) struct MinuteStatistics {
     /// In the order of [`METRICS`].
     pub(crate) statistics: [StatisticSet; METRICS.len()],
     /// In the order of their bounds.
-    pub(crate) latencies: Vec<LatencyBucket>,
+    pub(crate) latencies: Vec<LatencyCount>,
 }
 
 impl MinuteStatistics {
@@ -145,7 +151,8 @@ impl MinuteStatistics {
                     *statistics = StatisticSet::of(statistics.sum + more as f64);
                 }
                 MetricKind::Processor => {
-                    let worked = before.and_then(|before| now.cpu_ms.checked_sub(before.cpu_ms));
+                    let worked =
+                        before.and_then(|before| now.load.cpu_ms.checked_sub(before.load.cpu_ms));
                     if let Some(worked) = worked.filter(|_| passed_ms > 0) {
                         let percent = worked as f64 * 100.0 / passed_ms as f64;
                         statistics.add(&StatisticSet::of(percent));
@@ -153,7 +160,7 @@ impl MinuteStatistics {
                 }
                 MetricKind::Latency => {
                     let Some(before) = before else { continue };
-                    latencies = since(&before.latencies, &now.latencies);
+                    latencies = since(&before.load.latencies, &now.load.latencies);
                     statistics.add(&of_latencies(&latencies, before, now));
                 }
             }
@@ -179,28 +186,29 @@ impl MinuteStatistics {
             seen += latency.count;
             seen as f64 >= wanted
         });
-        found.map(|latency| latency.below_us as f64)
+        found.map(|latency| latency.below_microseconds as f64)
     }
 }
 
 /// The difference between two readings; all of the second if the HSM has restarted.
-fn since(before: &[LatencyBucket], now: &[LatencyBucket]) -> Vec<LatencyBucket> {
-    let count = |latencies: &[LatencyBucket], bound: u64| {
-        let found = latencies.iter().find(|latency| latency.below_us == bound);
+fn since(before: &[LatencyCount], now: &[LatencyCount]) -> Vec<LatencyCount> {
+    let count = |latencies: &[LatencyCount], bound: u64| {
+        let found = latencies.iter().find(|latency| latency.below_microseconds == bound);
         found.map_or(0, |latency| latency.count)
     };
-    let restarted = before.iter().any(|latency| count(now, latency.below_us) < latency.count);
+    let restarted =
+        before.iter().any(|latency| count(now, latency.below_microseconds) < latency.count);
     let before = if restarted { &[] } else { before };
-    let more = now.iter().map(|latency| LatencyBucket {
-        below_us: latency.below_us,
-        count: latency.count - count(before, latency.below_us),
+    let more = now.iter().map(|latency| LatencyCount {
+        below_microseconds: latency.below_microseconds,
+        count: latency.count - count(before, latency.below_microseconds),
     });
     more.filter(|latency| latency.count > 0).collect()
 }
 
 /// The sum is exact; the least and the greatest are bounds of their buckets.
 fn of_latencies(
-    latencies: &[LatencyBucket],
+    latencies: &[LatencyCount],
     before: &HsmReadings,
     now: &HsmReadings,
 ) -> StatisticSet {
@@ -209,15 +217,21 @@ fn of_latencies(
     };
     StatisticSet {
         count: latencies.iter().map(|latency| latency.count).sum::<u64>() as f64,
-        sum: now.microseconds.checked_sub(before.microseconds).unwrap_or(now.microseconds) as f64,
-        min: first.below_us as f64,
-        max: last.below_us as f64,
+        sum: now
+            .load
+            .microseconds
+            .checked_sub(before.load.microseconds)
+            .unwrap_or(now.load.microseconds) as f64,
+        min: first.below_microseconds as f64,
+        max: last.below_microseconds as f64,
     }
 }
 
-fn add(into: &mut Vec<LatencyBucket>, more: &[LatencyBucket]) {
+fn add(into: &mut Vec<LatencyCount>, more: &[LatencyCount]) {
     for latency in more {
-        match into.binary_search_by_key(&latency.below_us, |known| known.below_us) {
+        match into
+            .binary_search_by_key(&latency.below_microseconds, |known| known.below_microseconds)
+        {
             Ok(at) => into[at].count += latency.count,
             Err(at) => into.insert(at, *latency),
         }
@@ -229,16 +243,16 @@ mod tests {
     use super::*;
 
     fn readings(requests: u64, cpu_ms: u64, latencies: &[(u64, u64)]) -> HsmReadings {
-        let latencies =
-            latencies.iter().map(|&(below_us, count)| LatencyBucket { below_us, count });
-        HsmReadings {
-            requests,
-            cpu_ms,
-            microseconds: requests * 10,
-            connections: 3,
-            latencies: latencies.collect(),
-            ..HsmReadings::default()
-        }
+        let latencies = latencies
+            .iter()
+            .map(|&(below_microseconds, count)| LatencyCount { below_microseconds, count });
+        let mut readings = HsmReadings::default();
+        readings.status.connections = 3;
+        readings.load.requests = requests;
+        readings.load.cpu_ms = cpu_ms;
+        readings.load.microseconds = requests * 10;
+        readings.load.latencies = latencies.collect();
+        readings
     }
 
     fn of(minute: &MinuteStatistics, name: &str) -> StatisticSet {

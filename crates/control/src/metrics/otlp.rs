@@ -8,13 +8,14 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use strongroom_aws::http_client;
+use strongroom_wire::admin::LoadReply;
 use tokio::runtime::Handle;
 use ureq::Agent;
 use ureq::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use ureq::http::{Request, Uri};
 
 use super::LatestReadings;
-use super::latest::{BOUNDS, FAMILIES, HsmKey, PollResult};
+use super::families::{BOUNDS, FAMILIES, HsmMetricsInput, Series};
 use crate::region_file::SecretAccessKey;
 
 /// A collector that does not answer misses no more than some readings.
@@ -80,7 +81,7 @@ impl OtlpExporter {
 
     /// Sends the newest readings without waiting for an answer.
     pub(crate) fn export(&self, now_ms: u64) {
-        let Some(request) = self.latest.with_results(now_ms, request) else { return };
+        let Some(request) = self.latest.with_samples(now_ms, request) else { return };
         let mut builder = Request::post(&self.url);
         if let Some(headers) = builder.headers_mut() {
             headers.clone_from(&self.headers);
@@ -120,71 +121,73 @@ fn partial_success(response: &[u8]) -> Option<(u64, String)> {
 }
 
 /// An ExportMetricsServiceRequest; none if there is nothing to tell.
-fn request(all: &BTreeMap<HsmKey, PollResult>) -> Option<Value> {
-    let resources: Vec<Value> = all.iter().map(|(name, poll)| resource(name, poll)).collect();
-    (!resources.is_empty()).then(|| json!({ "resourceMetrics": resources }))
+fn request(samples: &[HsmMetricsInput<'_>], times_ms: &[u64]) -> Option<Value> {
+    let resources = samples.iter().zip(times_ms).map(|(sample, at_ms)| resource(sample, *at_ms));
+    (!samples.is_empty()).then(|| json!({ "resourceMetrics": resources.collect::<Vec<_>>() }))
 }
 
 /// One HSM.
-fn resource((cluster_id, hsm_id): &HsmKey, poll: &PollResult) -> Value {
-    let time = (poll.at_ms * 1_000_000).to_string();
-    let number = |value: f64| json!([{ "timeUnixNano": time, "asDouble": value }]);
-    let mut metrics = vec![json!({
-        "name": "strongroom.hsm.up",
-        "description": "1 if the HSM responds, else 0.",
-        "gauge": { "dataPoints": number(f64::from(u8::from(poll.answers))) },
-    })];
-    if let Some(readings) = &poll.readings {
-        for (name, kind, help, value) in FAMILIES {
-            if value(readings).is_nan() {
-                continue;
-            }
-            let points = number(value(readings));
-            let name = format!("strongroom.hsm.{}", name.trim_end_matches("_total"));
-            let mut metric = json!({ "name": name, "description": help });
-            if kind == "counter" {
-                metric["sum"] = json!({
-                    "aggregationTemporality": CUMULATIVE, "isMonotonic": true, "dataPoints": points,
-                });
-            } else {
-                metric["gauge"] = json!({ "dataPoints": points });
-            }
-            metrics.push(metric);
+fn resource(sample: &HsmMetricsInput<'_>, at_ms: u64) -> Value {
+    let time = (at_ms * 1_000_000).to_string();
+    let attribute =
+        |key: &str, value: &str| json!({ "key": key, "value": { "stringValue": value } });
+    let point = |series: Series<'_>| {
+        let mut point = json!({ "timeUnixNano": time, "asDouble": series.value });
+        if let Some((key, value)) = series.label {
+            point["attributes"] = json!([attribute(key, value)]);
         }
+        point
+    };
+    let mut metrics = Vec::new();
+    for family in FAMILIES {
+        let points: Vec<Value> = family.series(sample).into_iter().map(&point).collect();
+        if points.is_empty() {
+            continue;
+        }
+        let name = format!("strongroom.hsm.{}", family.name.trim_end_matches("_total"));
+        let mut metric = json!({ "name": name, "description": family.help });
+        if family.is_counter() {
+            metric["sum"] = json!({
+                "aggregationTemporality": CUMULATIVE, "isMonotonic": true, "dataPoints": points,
+            });
+        } else {
+            metric["gauge"] = json!({ "dataPoints": points });
+        }
+        metrics.push(metric);
+    }
+    if let Some(load) = sample.load {
         metrics.push(json!({
             "name": "strongroom.hsm.request.duration",
             "description": "How long requests took in the HSM.",
             "unit": "us",
             "histogram": {
                 "aggregationTemporality": CUMULATIVE,
-                "dataPoints": [latencies(readings, &time)],
+                "dataPoints": [latencies(load, &time)],
             },
         }));
     }
-    let attribute =
-        |key: &str, value: &str| json!({ "key": key, "value": { "stringValue": value } });
     json!({
         "resource": { "attributes": [
             attribute("service.name", "strongroom"),
-            attribute("service.instance.id", hsm_id),
-            attribute("cluster_id", cluster_id),
-            attribute("hsm_id", hsm_id),
+            attribute("service.instance.id", sample.hsm_id),
+            attribute("cluster_id", sample.cluster_id),
+            attribute("hsm_id", sample.hsm_id),
         ] },
         "scopeMetrics": [{ "scope": { "name": "strongroom" }, "metrics": metrics }],
     })
 }
 
 /// Numbers of 64 bits are texts in this form.
-fn latencies(readings: &crate::observer::HsmReadings, time: &str) -> Value {
+fn latencies(load: &LoadReply, time: &str) -> Value {
     let mut counts = vec![0_u64; BOUNDS.count() + 1];
-    for latency in &readings.latencies {
-        let at = BOUNDS.into_iter().position(|power| latency.below_us <= 1 << power);
+    for latency in &load.latencies {
+        let at = BOUNDS.into_iter().position(|power| latency.below_microseconds <= 1 << power);
         counts[at.unwrap_or(BOUNDS.count())] += latency.count;
     }
     json!({
         "timeUnixNano": time,
         "count": counts.iter().sum::<u64>().to_string(),
-        "sum": readings.microseconds as f64,
+        "sum": load.microseconds as f64,
         "bucketCounts": counts.iter().map(u64::to_string).collect::<Vec<_>>(),
         "explicitBounds": BOUNDS.map(|power| f64::from(1_u32 << power)).collect::<Vec<_>>(),
     })

@@ -42,9 +42,9 @@ fn api_server(file: &str) -> Arc<ApiServer> {
     };
     let latest = Arc::new(LatestReadings::default());
     latest.note(
-        "cluster-abcdefghijk",
-        "hsm-abcdefghijk",
+        ("cluster-abcdefghijk", "hsm-abcdefghijk"),
         Some(HsmReadings::default()),
+        None,
         NOW * 1_000,
     );
     let metrics_endpoint = MetricsEndpoint::open(&folder.path().join("token"), latest).unwrap();

@@ -193,6 +193,13 @@ impl Backup {
         db.first(query, values![cluster_id, until_ms], |row| row.get(0))
     }
 
+    /// When a cluster's newest restorable backup was asked for.
+    pub(crate) fn newest_ready_ms(db: &Transaction<'_>, cluster_id: &str) -> Result<Option<u64>> {
+        let query = "SELECT created_ms FROM backups WHERE cluster_id = ?1 AND state = 'READY' \
+            ORDER BY created_ms DESC LIMIT 1";
+        db.first(query, values![cluster_id], |row| row.get(0))
+    }
+
     /// When the newest backup of any cluster was asked for.
     pub(crate) fn last_created_ms(db: &Transaction<'_>) -> Result<Option<u64>> {
         let query = "SELECT created_ms FROM backups ORDER BY created_ms DESC LIMIT 1";

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use strongroom_pki::Certificate;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Replicator, State};
+use strongroom_wire::health::UNSIGNED_KEY_WARNING;
 
 use crate::Error;
 use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
@@ -121,7 +122,7 @@ impl OwnerCertificateHandler {
 pub(crate) fn warning(state: &State) -> Option<String> {
     state.cluster_key_compromised().then(|| {
         format!(
-            "the cluster's certificate must be renewed: an HSM was removed without a receipt, and may \
+            "{UNSIGNED_KEY_WARNING}: an HSM was removed without a receipt, and may \
              still have the key of generation {}; sign the request of generation {} with customerCA, \
              install it, and run `configure -a` on the clients",
             state.certified_generation(),

@@ -45,11 +45,13 @@ pub fn admission_warnings(
     })
 }
 
-/// Seconds until the first certificate expires; 0 afterwards.
-pub(crate) fn seconds_left(region: &Region, status: &StatusReply) -> Option<u64> {
-    let own = owner_certificates(region, status).map(|(_, certificate)| certificate);
-    let all = own.chain(admission_certificates(region, status).map(|(_, certificate)| certificate));
-    all.map(|certificate| certificate.expires().saturating_sub(calendar::now())).min()
+/// The certificates in a cluster's directory: each one's name in metrics, and its expiry in seconds since 1970.
+pub fn of_directory(region: &Region) -> Vec<(&'static str, u64)> {
+    let files = [("customer-ca", region.customer_ca()), ("join", region.host())];
+    let chains = files.into_iter().flat_map(|(name, files)| {
+        read_chain(&files.certificate).into_iter().map(move |it| (name, it.expires()))
+    });
+    chains.collect()
 }
 
 /// The certificates in a file; none if it can't be read.

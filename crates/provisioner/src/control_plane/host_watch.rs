@@ -111,6 +111,11 @@ impl HostWatch {
         Ok(self.all().into_iter().find(|host| host.has(address)).map(|host| host.name))
     }
 
+    /// Whether a host did not answer its last poll.
+    pub(super) fn is_silent(&self, name: Option<&str>) -> bool {
+        name.is_some_and(|name| self.state(name).silent.is_some())
+    }
+
     /// Whether a host is given up: it is not enrolled any more, or has been silent for long.
     pub(crate) fn has_lost(&self, name: Option<&str>) -> bool {
         name.is_some_and(|name| {

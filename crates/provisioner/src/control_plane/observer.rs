@@ -2,14 +2,12 @@
 
 use prost::Message as _;
 use strongroom_audit::records::ChangeRecord;
-use strongroom_control::{
-    HsmObserver, HsmReadings, HsmReport, LatencyBucket, LogPage, ProvisionError,
-};
-use strongroom_wire::admin::{LoadReply, ManagementLogReply, StatusReply};
+use strongroom_control::{DiskSpace, HsmObserver, HsmReadings, HsmReport, LogPage, ProvisionError};
+use strongroom_pki::calendar;
+use strongroom_wire::admin::ManagementLogReply;
 
 use super::ProcessProvisioner;
 use crate::certificates::expiry;
-use crate::directory::Region;
 use crate::{Error, Result, driver};
 
 impl ProcessProvisioner {
@@ -18,11 +16,21 @@ impl ProcessProvisioner {
         let hsms = region.description()?.serving();
         let hsm = hsms.iter().find(|hsm| hsm.hsm_id == hsm_id);
         let hsm = hsm.ok_or_else(|| Error::NotRunning(hsm_id.to_owned()))?;
-        let mut hsm = driver::connect(&region, hsm)?;
-        let (status, load) = hsm.load()?;
+        let driver = driver::of(&region, hsm);
+        // A silent agent would hold up every poll until its time-out.
+        let report = (!self.hosts.is_silent(hsm.host.as_deref())).then(|| driver.report().ok());
+        let disk = report.flatten().map(|report| DiskSpace {
+            bytes: report.disk_bytes,
+            free_bytes: report.disk_free_bytes,
+        });
+        let mut admin = driver.connect()?;
+        let (mut status, load) = admin.load()?;
+        // An HSM of 0.1.0 does not report its clock.
+        status.time_seconds.get_or_insert_with(calendar::now);
+        let certificates = expiry::of_directory(&region);
         Ok(HsmReport {
-            log: page(hsm.management_log(from)?)?,
-            readings: readings(&region, &status, &load),
+            log: page(admin.management_log(from)?)?,
+            readings: HsmReadings { status, load, disk, certificates },
         })
     }
 }
@@ -39,28 +47,4 @@ fn page(log: ManagementLogReply) -> Result<LogPage> {
     let changes = changes.collect::<Result<_, _>>();
     let changes = changes.map_err(|e| strongroom_client::Error::Protocol(e.to_string()))?;
     Ok(LogPage { chain_id: log.chain_id, changes, next: log.next, last: log.last })
-}
-
-fn readings(region: &Region, status: &StatusReply, load: &LoadReply) -> HsmReadings {
-    let latencies = load.latencies.iter().map(|latency| LatencyBucket {
-        below_us: latency.below_microseconds,
-        count: latency.count,
-    });
-    HsmReadings {
-        connections: status.connections,
-        session_objects: load.session_objects,
-        token_objects: status.objects,
-        users: status.users,
-        users_max: load.users_max,
-        memory_bytes: status.memory_bytes,
-        audit_bytes: load.audit_bytes,
-        audit_bytes_max: load.audit_bytes_max,
-        cpu_ms: load.cpu_ms,
-        requests: load.requests,
-        refused: load.refused,
-        microseconds: load.microseconds,
-        latencies: latencies.collect(),
-        key_uses: load.key_uses,
-        certificate_seconds_left: expiry::seconds_left(region, status),
-    }
 }

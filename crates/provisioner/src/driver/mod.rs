@@ -5,6 +5,7 @@
 
 mod agent_client;
 pub mod agent_protocol;
+pub mod deadline_stream;
 mod hosts;
 mod process;
 pub mod supervisor;
