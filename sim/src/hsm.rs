@@ -168,6 +168,7 @@ impl Hsm {
             device_key: self.device_key(),
             sealing_key: self.secrets.sealing_key.public_key().to_vec(),
             level: self.software(),
+            name: String::new(),
         }
     }
 
@@ -435,14 +436,14 @@ impl Housekeeper {
 
     /// Reports its log level, because its software may have changed.
     fn say_what_it_knows(&self) {
-        let Member { address, address_v6, port_offset, zone, level, .. } = self.hsm.member();
+        let Member { address, address_v6, port_offset, zone, level, name, .. } = self.hsm.member();
         let node = self.hsm.node_id();
         let known = self.node.state().read().member(node).map(|member| member.level);
         if known.is_some_and(|known| known != level)
             && self.node.contact() == MajorityContact::Connected
         {
             let update =
-                Command::UpdateMember { node, address, address_v6, port_offset, zone, level };
+                Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name };
             let _ = cluster::propose(&self.node, update);
         }
     }

@@ -55,6 +55,8 @@ pub(crate) struct RequestHeader {
 pub struct Connection {
     pub(crate) engine: Arc<Engine>,
     pub(crate) channel: Channel,
+    /// It carries one request of [`Engine::audit_for_supervisor`].
+    pub(crate) is_supervisor: bool,
     pub(crate) level: Option<u32>,
     /// Does not change once a cluster is created.
     pub(crate) personality: Personality,
@@ -93,6 +95,7 @@ impl Connection {
         Self {
             engine,
             channel,
+            is_supervisor: false,
             level: None,
             personality: Personality::CloudHsm,
             client: None,
@@ -153,6 +156,12 @@ impl Connection {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
             None => Err(Error::arguments("this HSM does not know the operation: upgrade it")),
         };
+        self.reply(result)
+    }
+
+    /// The reply to the running request.
+    pub(crate) fn reply(&mut self, result: Result<Option<Outcome>, Error>) -> Reply {
+        let RequestHeader { sequence, seen, .. } = self.header;
         // The state behind the answer must be on disk first, or a crash could take it back.
         let result = self.engine.wait(self.saw).and(result);
         if let Ok(outcome) = &result {
@@ -524,7 +533,11 @@ impl Connection {
             user.map(|user| (user.name.clone(), user.role as u32))
         };
         let (user_name, user_role) = named.unwrap_or_default();
-        let actor = if login.is_some() { ActorKind::Login } else { ActorKind::Anonymous };
+        let actor = match login {
+            Some(_) => ActorKind::Login,
+            None if self.is_supervisor => ActorKind::System,
+            None => ActorKind::Anonymous,
+        };
         self.engine.uses.log().event(ChangeRecord {
             time_ms: (self.engine.clock)(),
             actor: actor.into(),

@@ -21,6 +21,7 @@
 //! | `masking` | The contents of objects, sealed for storage and cached in the clear. |
 //! | `cluster` | This HSM among the others: topology, policies, and contact with the majority. |
 //! | `audit` | The audit log: recording uses of keys, and reading and pruning it. |
+//! | `supervisor` | The few requests that a server makes of its own HSM without a login. |
 
 #![forbid(unsafe_code)]
 
@@ -37,6 +38,7 @@ mod masking;
 mod mechanisms;
 mod options;
 mod sessions;
+mod supervisor;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -225,6 +225,8 @@ pub enum Command {
         zone: String,
         /// As in [`Member`]: it runs another version now.
         level: u32,
+        /// As in [`Member`].
+        name: String,
     },
     /// Raises the log's level (`System`). Refused if an HSM does not know it.
     RaiseLevel {

@@ -14,7 +14,7 @@ use crate::{Member, Refusal, State};
 /// |---|---|
 /// | 0 | version 0.1.0 |
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
-/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals |
+/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals; members' names |
 pub const LEVEL: u32 = 2;
 
 /// The first level at which the state holds the token's serial number.
@@ -33,6 +33,9 @@ pub(crate) const OWNER_UNLOCKS_ADMINS: u32 = 2;
 pub const RECORDS_DISABLE_KEYS: u32 = 2;
 /// The first level at which the state remembers refusals in today's wording.
 pub(crate) const NEW_REFUSAL_TEXTS: u32 = 2;
+/// The first level at which a member has a [`Member::name`]. An older HSM would ignore the field and accept the entry,
+/// so propose none below it.
+pub const MEMBERS_HAVE_NAMES: u32 = 2;
 
 impl State {
     /// The log's level. It never falls.
@@ -100,9 +103,9 @@ mod tests {
     use crate::{Actor, Command, NodeId, Outcome};
 
     fn update(node: u64, level: u32) -> Command {
-        let Member { address, address_v6, port_offset, zone, .. } = member(node as u8);
+        let Member { address, address_v6, port_offset, zone, name, .. } = member(node as u8);
         let node = NodeId(node);
-        Command::UpdateMember { node, address, address_v6, port_offset, zone, level }
+        Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name }
     }
 
     #[test]
@@ -166,5 +169,30 @@ mod tests {
         assert_eq!(vault.add(newer), Ok(Outcome::MemberAdded(NodeId(2))));
         assert!(vault.add(witness(3)).is_ok(), "it reads nothing");
         vault.check();
+    }
+
+    #[test]
+    fn member_name_needs_level_2() {
+        let named =
+            |number| Member { level: 2, name: format!("hsm{number}.example"), ..member(number) };
+        let rename = |name: &str| {
+            let Member { address, address_v6, port_offset, zone, level, .. } = named(1);
+            let (node, name) = (NodeId(1), name.to_owned());
+            Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name }
+        };
+        let mut raised = TestVault::cluster(1);
+        assert_eq!(ckr(raised.add(named(2))), CKR_ACTION_PROHIBITED);
+        assert_eq!(ckr(raised.apply(Actor::System, rename("::1"))), CKR_ACTION_PROHIBITED);
+        raised.must(Actor::System, rename(""));
+        raised.must(Actor::System, Command::RaiseLevel { level: 2 });
+        let mut founded = TestVault::cloudhsm();
+        assert!(founded.add(named(1)).is_ok());
+        for mut vault in [raised, founded] {
+            assert!(vault.add(named(2)).is_ok());
+            vault.must(Actor::System, rename("2001:db8::1"));
+            let names: Vec<_> = vault.state.members().map(|member| member.name.as_str()).collect();
+            assert_eq!(names, ["2001:db8::1", "hsm2.example"]);
+            vault.check();
+        }
     }
 }

@@ -63,7 +63,7 @@ pub use object::{AttributeFlags, Object, ObjectMetadata};
 pub use quota::Quota;
 pub use refusal::Refusal;
 pub use replicator::{CommittedEntry, MajorityContact, ReplicationError, Replicator, SharedState};
-pub use restore::RestoreDifference;
+pub use restore::{RestoreDifference, SuccessorChanges};
 pub use salvage::{SalvageError, SalvageLoss};
 pub use security_domain::{SecurityDomain, ShareHolder};
 pub use state::{Personality, Phase, State};

@@ -79,6 +79,8 @@ pub const HSM_ID_CHARS_MAX: usize = 64;
 pub const ADDRESS_CHARS_MAX: usize = 45;
 /// An availability zone's name, in characters.
 pub const ZONE_CHARS_MAX: usize = 64;
+/// The name of a member's machine, in characters (RFC 1035).
+pub const MEMBER_NAME_CHARS_MAX: usize = 253;
 /// The largest offset that fits port 2225.
 pub const PORT_OFFSET_MAX: u16 = u16::MAX - 2225;
 /// A device key's SubjectPublicKeyInfo, in bytes.

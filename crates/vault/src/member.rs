@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use aws_lc_rs::digest;
 
 use crate::limits::{
-    ADDRESS_CHARS_MAX, DEVICE_KEY_BYTES_MAX, HSM_ID_CHARS_MAX, PORT_OFFSET_MAX,
-    SEALING_KEY_BYTES_MAX, ZONE_CHARS_MAX,
+    ADDRESS_CHARS_MAX, DEVICE_KEY_BYTES_MAX, HSM_ID_CHARS_MAX, MEMBER_NAME_CHARS_MAX,
+    PORT_OFFSET_MAX, SEALING_KEY_BYTES_MAX, ZONE_CHARS_MAX,
 };
 use crate::{NodeId, UserId};
 
@@ -38,6 +38,8 @@ pub struct Member {
     pub sealing_key: Vec<u8>,
     /// The newest level that its software knows ([`crate::LEVEL`]).
     pub level: u32,
+    /// The DNS name or IP literal by which the owner knows its machine. Empty unless it is a server's HSM.
+    pub name: String,
 }
 
 impl Member {
@@ -70,6 +72,8 @@ impl Member {
             Some("port offset")
         } else if self.zone.len() > ZONE_CHARS_MAX || !printable(&self.zone) {
             Some("zone")
+        } else if !is_name(&self.name) {
+            Some("name")
         } else if !within(self.device_key.len(), DEVICE_KEY_BYTES_MAX) {
             Some("device key")
         } else if (self.sealing_key.is_empty() && !self.witness)
@@ -86,6 +90,11 @@ impl Member {
 fn is_address(text: &str) -> bool {
     text.len() <= ADDRESS_CHARS_MAX
         && text.parse::<IpAddr>().is_ok_and(|address| address.to_string() == text)
+}
+
+fn is_name(text: &str) -> bool {
+    text.len() <= MEMBER_NAME_CHARS_MAX
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte))
 }
 
 /// The approval that an HSM needs to join.
@@ -153,6 +162,8 @@ mod tests {
             Member { address: "nowhere".to_owned(), ..right.clone() },
             Member { port_offset: PORT_OFFSET_MAX + 1, ..right.clone() },
             Member { zone: "a zone".to_owned(), ..right.clone() },
+            Member { name: "hsm1.example/x".to_owned(), ..right.clone() },
+            Member { name: "x".repeat(MEMBER_NAME_CHARS_MAX + 1), ..right.clone() },
             Member { device_key: Vec::new(), ..right.clone() },
             Member { device_key: vec![1; DEVICE_KEY_BYTES_MAX + 1], ..right.clone() },
             Member { sealing_key: Vec::new(), ..right.clone() },

@@ -4,7 +4,7 @@
 
 use crate::codec::RecordKey;
 use crate::state::{AuditState, MemberTable, ReplyCache, digest_of};
-use crate::{Handle, Member, NodeId, Object, Role, State};
+use crate::{Handle, JoinPolicy, Member, NodeId, Object, Role, State};
 
 /// A restored cluster gives no handle that a later key of its source may have had: a program that remembers one finds
 /// nothing rather than another key. A cluster has at most this many keys.
@@ -23,6 +23,16 @@ pub struct RestoreDifference {
     pub keys_back: Vec<(Handle, String)>,
     /// Objects that have come since, with their owner's name.
     pub keys_lost: Vec<(Handle, String)>,
+}
+
+/// What the owner changes in a cluster that is restored onto new servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SuccessorChanges {
+    /// The owner's new CA certificate, DER. The caller has parsed it, and it is at most
+    /// [`CERTIFICATE_BYTES_MAX`](crate::limits::CERTIFICATE_BYTES_MAX) long.
+    pub trust_anchor: Option<Vec<u8>>,
+    /// Admits all networks again: the backup's security group may shut out the new site.
+    pub clear_security_group: bool,
 }
 
 impl State {
@@ -52,6 +62,29 @@ impl State {
             topology.level = topology.level.max(level);
         }
         self.resume_restored(had_running_time, now_ms);
+    }
+
+    /// Call it right after [`State::restore_to`] if the backup's machines are lost. They had the cluster's key and
+    /// secrets, so both are due for renewal, as after a removal without a receipt.
+    ///
+    /// The backup's cluster certificate stays until the owner signs the new key, even under a new trust anchor: it
+    /// tells which key is in use. Recovery keys, key holders and CAs of client certificates stay too, because admins
+    /// set them.
+    pub fn prepare_successor(&mut self, changes: SuccessorChanges) {
+        let (Some(cluster), Some(topology)) = (&mut self.cluster, &mut self.topology) else {
+            return;
+        };
+        topology.note_departure(false);
+        if changes.clear_security_group {
+            topology.security_group.clear();
+        }
+        if let Some(trust_anchor) = changes.trust_anchor {
+            cluster.trust_anchor = Some(trust_anchor);
+            // Otherwise each server could add an HSM without the new owner, and so read the keys.
+            if topology.join_policy == JoinPolicy::Automatic {
+                topology.join_policy = JoinPolicy::Owner;
+            }
+        }
     }
 
     /// Skips the handles that lost entries may have assigned.
@@ -107,9 +140,9 @@ mod tests {
     use crate::{Actor, Command, Personality};
 
     /// The state as a store has it.
-    fn copy(vault: &TestVault) -> State {
+    fn copy(state: &State) -> State {
         let mut copy = State::new();
-        vault.state.records().for_each(|(key, value)| copy.load(&key, &value).unwrap());
+        state.records().for_each(|(key, value)| copy.load(&key, &value).unwrap());
         copy.finish_load().unwrap();
         copy
     }
@@ -125,7 +158,7 @@ mod tests {
     #[test]
     fn users_and_keys_go_on_and_logins_and_members_do_not() {
         let (vault, admin, alice, key) = filled();
-        let mut restored = copy(&vault);
+        let mut restored = copy(&vault.state);
         restored.restore_to(Member { level: 1, ..member(9) }, 4, vault.time_ms);
         assert_eq!(restored.lasting_digest(), vault.state.lasting_digest());
         assert_eq!(restored.object(key), vault.state.object(key));
@@ -139,16 +172,13 @@ mod tests {
             "it is one token"
         );
         // A store that has it opens again.
-        let mut again = State::new();
-        restored.records().for_each(|(key, value)| again.load(&key, &value).unwrap());
-        again.finish_load().unwrap();
-        assert_eq!(again.digest(), restored.digest());
+        assert_eq!(copy(&restored).digest(), restored.digest());
     }
 
     #[test]
     fn no_new_key_has_the_handle_of_one_that_was_lost() {
         let (mut vault, _, alice, _) = filled();
-        let mut restored = copy(&vault);
+        let mut restored = copy(&vault.state);
         restored.restore_to(member(9), 1, vault.time_ms);
         let lost = vault.object(alice, aes(Personality::CloudHsm));
         assert!(restored.progress.next_handle > lost);
@@ -158,7 +188,7 @@ mod tests {
     #[test]
     fn what_would_come_back_is_told() {
         let (mut vault, admin, alice, key) = filled();
-        let old = copy(&vault);
+        let old = copy(&vault.state);
         assert_eq!(vault.state.if_restored(&old), RestoreDifference::default());
         vault.must(alice, Command::DestroyObject { handle: key });
         let new = vault.object(alice, aes(Personality::CloudHsm));
@@ -175,5 +205,35 @@ mod tests {
         let (name, role) = ("bob".to_owned(), Role::CryptoUser);
         vault.must(admin, Command::DeleteUser { name, role });
         assert!(vault.state.if_restored(&old).users_lost.is_empty());
+    }
+
+    #[test]
+    fn successor_needs_a_new_key_and_takes_the_owners_changes() {
+        let quorum = JoinPolicy::Quorum { approvals: 1 };
+        let moved = SuccessorChanges { trust_anchor: Some(vec![7]), clear_security_group: true };
+        for (policy, changes, expected) in [
+            (JoinPolicy::Automatic, SuccessorChanges::default(), JoinPolicy::Automatic),
+            (JoinPolicy::Automatic, moved.clone(), JoinPolicy::Owner),
+            (quorum, moved, quorum),
+        ] {
+            let (mut vault, admin, ..) = filled();
+            vault.must(admin, Command::SetJoinPolicy { policy });
+            let networks = [crate::rules::Network::new([10, 0, 0, 0].into(), 8).unwrap()].into();
+            vault.must(admin, Command::SetSecurityGroup { networks });
+            let mut restored = copy(&vault.state);
+            restored.restore_to(member(9), 1, vault.time_ms);
+            assert!(!restored.rotation_due() && !restored.cluster_key_compromised());
+            restored.prepare_successor(changes.clone());
+
+            let loaded = copy(&restored);
+            assert!(loaded.rotation_due() && loaded.cluster_key_compromised());
+            assert_eq!(loaded.generation(), vault.state.generation() + 1);
+            assert_eq!(loaded.join_policy(), expected);
+            assert_eq!(
+                loaded.trust_anchor(),
+                changes.trust_anchor.as_deref().or(vault.state.trust_anchor())
+            );
+            assert_eq!(loaded.lets_in([192, 0, 2, 1].into()), changes.clear_security_group);
+        }
     }
 }

@@ -162,8 +162,15 @@ impl History {
         self.must(Actor::System, Command::RemoveMember { node: NodeId(2), receipt: false });
         let (address, zone) = ("::1".to_owned(), "b".to_owned());
         let (node, address_v6) = (NodeId(1), Some(std::net::Ipv6Addr::LOCALHOST));
-        let update =
-            Command::UpdateMember { node, address, address_v6, port_offset: 9, zone, level: 1 };
+        let update = Command::UpdateMember {
+            node,
+            address,
+            address_v6,
+            port_offset: 9,
+            zone,
+            level: 1,
+            name: String::new(),
+        };
         self.must(Actor::System, update);
         self.must(Actor::System, Command::RaiseLevel { level: 1 });
         let keys = vec![vec![1], vec![2]];
@@ -212,6 +219,7 @@ fn member(number: u8) -> Member {
         device_key: vec![number; 91],
         sealing_key: vec![number; 32],
         level: 1,
+        name: String::new(),
     }
 }
 

@@ -12,6 +12,7 @@ use strongroom_wire::message::{
 use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
+use crate::supervisor::SUPERVISOR_NAME;
 
 /// Bodies of records in one reply, in bytes; a single block of uses is shorter.
 const PAGE_BYTES_MAX: usize = 512 * 1024;
@@ -99,8 +100,10 @@ impl Connection {
                 "cannot prune: the file must end in a checkpoint of this audit log; export it again"
             );
         }
-        let user = self.login().map(|login| login.user);
-        let name = self.read_state(|state| user_name(state, user?));
+        let name = match self.login().map(|login| login.user) {
+            Some(user) => self.read_state(|state| user_name(state, user)),
+            None => self.is_supervisor.then(|| SUPERVISOR_NAME.to_owned()),
+        };
         let up_to = ChainHead { sequence: record.sequence, hash: record.hash };
         self.engine.host.prune_audit(up_to, name.unwrap_or_default()).map_err(refused)
     }
@@ -118,7 +121,9 @@ impl Connection {
     }
 
     fn may_audit(&mut self, hsm_id: &str) -> Result<(), Error> {
-        self.may(&Action::ReadAudit)?;
+        if !self.is_supervisor {
+            self.may(&Action::ReadAudit)?;
+        }
         let own = &self.engine.identity.hsm_id;
         if hsm_id.is_empty() || hsm_id == own {
             return Ok(());

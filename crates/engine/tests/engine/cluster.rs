@@ -22,6 +22,7 @@ pub(crate) fn member(number: u8, witness: bool) -> Member {
         device_key: vec![number; 91],
         sealing_key: vec![number; 64],
         level: 0,
+        name: String::new(),
     }
 }
 

@@ -4,7 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_engine::{EngineEnvironment, LocalCounters, LocalFailures, Options, RaftStatus};
+use strongroom_audit::{ChainHead, Record, RecordKind};
+use strongroom_engine::{
+    AuditLogStatus, EngineEnvironment, LocalCounters, LocalFailures, Options, RaftStatus,
+};
 use strongroom_vault::{
     CommittedEntry, Entry, LogIndex, MajorityContact, NodeId, ObjectId, ReplicationError,
     Replicator, SharedState, State, codec,
@@ -105,8 +108,11 @@ impl LocalCounters for Counters {
     }
 }
 
-/// An HSM's part in the cluster that knows one certificate and one key.
-pub(crate) struct FakeHost;
+/// An HSM's part in the cluster that knows one certificate and one key. Its audit log is one checkpoint.
+#[derive(Default)]
+pub(crate) struct FakeHost {
+    pub(crate) pruned_by: Mutex<Vec<String>>,
+}
 
 impl EngineEnvironment for FakeHost {
     fn csr(&self) -> Result<(String, u64), String> {
@@ -127,6 +133,25 @@ impl EngineEnvironment for FakeHost {
 
     fn raft_statuses(&self) -> Vec<RaftStatus> {
         vec![RaftStatus { node: NodeId(1), role: MemberRole::Leader, lag: 0 }]
+    }
+
+    fn audit_log_status(&self, _sign: bool) -> Result<AuditLogStatus, String> {
+        let end = ChainHead { sequence: 1, hash: [1; 32] };
+        Ok(AuditLogStatus { end, ..AuditLogStatus::default() })
+    }
+
+    fn audit_records(&self, _from: u64, _bytes_max: usize) -> Result<Vec<Record>, String> {
+        Ok(vec![Record {
+            sequence: 1,
+            kind: RecordKind::Checkpoint,
+            hash: [1; 32],
+            body: Vec::new(),
+        }])
+    }
+
+    fn prune_audit(&self, _up_to: ChainHead, user_name: String) -> Result<(), String> {
+        self.pruned_by.lock().unwrap().push(user_name);
+        Ok(())
     }
 }
 
@@ -149,7 +174,7 @@ pub(crate) fn restarted(
     counters: Option<&Arc<Counters>>,
 ) -> Hsm {
     let options = Options {
-        host: Arc::new(FakeHost),
+        host: Arc::new(FakeHost::default()),
         local_counters: counters.cloned().map(|counters| counters as Arc<dyn LocalCounters>),
         ..Options::default()
     };

@@ -27,6 +27,7 @@ mod retries;
 mod rules;
 mod search;
 mod sessions;
+mod supervisor;
 mod support;
 mod token;
 mod users;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::SecretBytes;
 use strongroom_engine::{EpochSecrets, UseLog};
 use strongroom_vault::{
@@ -198,12 +199,19 @@ impl Replicator for Memory {
     }
 }
 
-/// Keeps blocks of use records.
+/// Keeps blocks of use records, and events.
 #[derive(Default)]
-pub(crate) struct Uses(pub(crate) Mutex<Vec<Vec<u8>>>);
+pub(crate) struct Uses {
+    pub(crate) blocks: Mutex<Vec<Vec<u8>>>,
+    pub(crate) events: Mutex<Vec<ChangeRecord>>,
+}
 
 impl UseLog for Uses {
     fn append(&self, block: Vec<u8>) {
-        self.0.lock().unwrap().push(block);
+        self.blocks.lock().unwrap().push(block);
+    }
+
+    fn event(&self, event: ChangeRecord) {
+        self.events.lock().unwrap().push(event);
     }
 }

@@ -249,7 +249,7 @@ fn every_use_is_recorded_the_refused_ones_too() {
     // A connection that ends leaves nothing behind.
     alice.refused(sign(7, mechanism(CKM_ECDSA_SHA256), b"data"));
     drop((alice, another));
-    let blocks = hsm.uses.0.lock().unwrap();
+    let blocks = hsm.uses.blocks.lock().unwrap();
     let records: Vec<&[u8]> = blocks
         .iter()
         .flat_map(|block| {
@@ -288,5 +288,5 @@ fn a_stranger_who_is_refused_does_not_fill_the_audit_log() {
     }
     drop(stranger);
     hsm.engine.housekeeping();
-    assert!(hsm.uses.0.lock().unwrap().is_empty());
+    assert!(hsm.uses.blocks.lock().unwrap().is_empty());
 }

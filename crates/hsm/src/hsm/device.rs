@@ -109,6 +109,7 @@ impl Device {
             device_key: self.key.public_key(),
             sealing_key: self.sealing_key.clone(),
             level: LEVEL,
+            name: String::new(),
         }
     }
 }

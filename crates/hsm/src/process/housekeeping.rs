@@ -101,9 +101,10 @@ fn witnesses_moved(hsm: &Hsm, member: &Member) -> Vec<Command> {
         let (address, port_offset) =
             (address_override.ip().to_string(), address_override.port().checked_sub(PORT_PEERS)?);
         let same = witness.address == address && witness.port_offset == port_offset;
-        let (node, zone) = (witness.node, witness.zone.clone());
+        let (node, zone, name) = (witness.node, witness.zone.clone(), witness.name.clone());
         let (address_v6, level) = (witness.address_v6, witness.level);
-        let update = Command::UpdateMember { node, address, address_v6, port_offset, zone, level };
+        let update =
+            Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name };
         (!same).then_some(update)
     });
     moved.collect()
@@ -128,5 +129,6 @@ fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
         port_offset: location.port_offset,
         zone: location.zone.clone(),
         level: LEVEL,
+        name: known.name.clone(),
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::cluster::check_certificate;
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
-use crate::level::{ALLOWS_FOR_LOST_ENTRIES, check_knows};
+use crate::level::{ALLOWS_FOR_LOST_ENTRIES, MEMBERS_HAVE_NAMES, check_knows};
 use crate::limits::{HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
 use crate::refusal::{failed, prohibited};
 use crate::{
@@ -22,7 +22,7 @@ impl State {
         replaces: Option<NodeId>,
     ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
-        check_member(&member)?;
+        self.check_member(&member)?;
         check_knows(&member, self.level())?;
         match replaces {
             Some(old) => {
@@ -62,7 +62,7 @@ impl State {
 
     pub(super) fn request_join(&mut self, who: &Principal, member: Member) -> Reply {
         self.authorise(who, &Action::Maintain)?;
-        check_member(&member)?;
+        self.check_member(&member)?;
         if !matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
             return Err(prohibited("cannot request approval: the join policy is not `quorum`"));
         }
@@ -131,7 +131,7 @@ impl State {
     ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let member = moved(self.present(node)?.clone());
-        check_member(&member)?;
+        self.check_member(&member)?;
         check_knows(&member, self.level())?;
         // Another member may still be listed there: if two swap places, one reports first.
         if self.member(node) != Some(&member) {
@@ -196,6 +196,18 @@ impl State {
         for fingerprint in std::mem::take(&mut self.members.waiting).into_keys() {
             self.changes.delete(RecordKey::Waiting(fingerprint));
         }
+    }
+
+    fn check_member(&self, member: &Member) -> Result<(), Refusal> {
+        if let Some(what) = member.invalid() {
+            return Err(bad(format!("the HSM's {what} is invalid")));
+        }
+        // The first member brings the cluster's level with it.
+        let founds = self.members.present.is_empty() && member.level >= MEMBERS_HAVE_NAMES;
+        if member.name.is_empty() || founds {
+            return Ok(());
+        }
+        self.require_level(MEMBERS_HAVE_NAMES)
     }
 
     /// Whether the device was never a member.
@@ -287,10 +299,7 @@ impl State {
         if let Some(topology) = &mut self.topology
             && !member.witness
         {
-            topology.rotation_due = true;
-            if !receipt {
-                topology.generation = topology.generation.saturating_add(1);
-            }
+            topology.note_departure(receipt);
         }
     }
 
@@ -332,13 +341,6 @@ impl State {
     fn changed_members(&mut self) {
         let applied = self.applied();
         self.change_topology(|topology| topology.version = applied);
-    }
-}
-
-fn check_member(member: &Member) -> Result<(), Refusal> {
-    match member.invalid() {
-        None => Ok(()),
-        Some(what) => Err(bad(format!("the HSM's {what} is invalid"))),
     }
 }
 

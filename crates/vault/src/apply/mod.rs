@@ -186,9 +186,16 @@ impl State {
             Command::RequestJoin { member } => self.request_join(&who, member),
             Command::ApproveJoin { fingerprint } => self.approve_join(&who, &fingerprint),
             Command::RemoveMember { node, receipt } => self.remove_member(&who, node, receipt),
-            Command::UpdateMember { node, address, address_v6, port_offset, zone, level } => {
-                let move_it =
-                    |member| Member { address, address_v6, port_offset, zone, level, ..member };
+            Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name } => {
+                let move_it = |member| Member {
+                    address,
+                    address_v6,
+                    port_offset,
+                    zone,
+                    level,
+                    name,
+                    ..member
+                };
                 self.update_member(&who, node, move_it)
             }
             Command::SetJoinPolicy { policy } => self.set_join_policy(&who, policy),

@@ -68,11 +68,12 @@ pub(super) fn add_member_from(message: messages::AddMember) -> Result<Command, E
 }
 
 pub(super) fn update_from(message: messages::UpdateMember) -> Result<Command, Error> {
-    let messages::UpdateMember { node, address, address_v6, port_offset, zone, level } = message;
+    let messages::UpdateMember { node, address, address_v6, port_offset, zone, level, name } =
+        message;
     let address_v6 = address_v6_from(&address_v6)?;
     let port_offset = port_offset_from(port_offset)?;
     let node = NodeId(node);
-    Ok(Command::UpdateMember { node, address, address_v6, port_offset, zone, level })
+    Ok(Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name })
 }
 
 pub(super) fn quota_to(quota: Quota) -> messages::Quota {
@@ -147,6 +148,7 @@ pub(super) fn member_to(member: &Member) -> messages::Member {
         device_key: member.device_key.clone(),
         sealing_key: member.sealing_key.clone(),
         level: member.level,
+        name: member.name.clone(),
     }
 }
 
@@ -162,6 +164,7 @@ pub(super) fn member_from(message: messages::Member) -> Result<Member, Error> {
         device_key: message.device_key,
         sealing_key: message.sealing_key,
         level: message.level,
+        name: message.name,
     })
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Member {
     pub(super) address_v6: String,
     #[prost(uint32, tag = "10")]
     pub(super) level: u32,
+    #[prost(string, tag = "11")]
+    pub(super) name: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -80,6 +82,8 @@ pub(super) struct UpdateMember {
     pub(super) address_v6: String,
     #[prost(uint32, tag = "6")]
     pub(super) level: u32,
+    #[prost(string, tag = "7")]
+    pub(super) name: String,
 }
 
 #[derive(PartialEq, Message)]

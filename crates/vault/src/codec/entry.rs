@@ -133,7 +133,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::RemoveMember { node, receipt } => {
             To::RemoveMember(cluster_messages::RemoveMember { node: node.0, receipt: *receipt })
         }
-        Command::UpdateMember { node, address, address_v6, port_offset, zone, level } => {
+        Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name } => {
             To::UpdateMember(cluster_messages::UpdateMember {
                 node: node.0,
                 address: address.clone(),
@@ -141,6 +141,7 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
                 port_offset: (*port_offset).into(),
                 zone: zone.clone(),
                 level: *level,
+                name: name.clone(),
             })
         }
         Command::SetJoinPolicy { policy } => To::SetJoinPolicy(cluster::policy_to(*policy)),

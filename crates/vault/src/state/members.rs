@@ -47,6 +47,16 @@ impl MemberTable {
     }
 }
 
+impl TopologyRecord {
+    /// An HSM that knew the secrets has gone. Without its receipt, the cluster needs a new key as well.
+    pub(crate) fn note_departure(&mut self, receipt: bool) {
+        self.rotation_due = true;
+        if !receipt {
+            self.generation = self.generation.saturating_add(1);
+        }
+    }
+}
+
 impl Default for TopologyRecord {
     /// A new cluster's values.
     fn default() -> Self {

@@ -172,6 +172,7 @@ fn cluster_command() -> impl Strategy<Value = Command> {
                     address_v6: address_v6.map(Into::into),
                     port_offset,
                     zone,
+                    name: if number % 2 == 0 { format!("hsm{number}.example") } else { String::new() },
                     ..member(number)
                 }
             ),
@@ -202,8 +203,8 @@ fn cluster_command() -> impl Strategy<Value = Command> {
         2 => (node(), any::<bool>())
             .prop_map(|(node, receipt)| Command::RemoveMember { node, receipt }),
         2 => (node(), device()).prop_map(|(node, member)| {
-            let Member { address, address_v6, port_offset, zone, level, .. } = member;
-            Command::UpdateMember { node, address, address_v6, port_offset, zone, level }
+            let Member { address, address_v6, port_offset, zone, level, name, .. } = member;
+            Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name }
         }),
         2 => policy.prop_map(|policy| Command::SetJoinPolicy { policy }),
         1 => any::<u64>().prop_map(|seconds| Command::SetCutOffPolicy { seconds }),

@@ -16,6 +16,7 @@ pub(crate) fn member(number: u8) -> Member {
         device_key: vec![number, 1],
         sealing_key: vec![number, 2],
         level: 0,
+        name: String::new(),
     }
 }
 

@@ -21,11 +21,11 @@ fn vault(level: u32) -> (TestVault, Actor) {
     let mut vault = TestVault::cloudhsm();
     vault.time_ms = TODAY_MS;
     vault.add(Member { level, ..member(1) }).unwrap();
-    let Member { address, address_v6, port_offset, zone, .. } = member(1);
+    let Member { address, address_v6, port_offset, zone, name, .. } = member(1);
     let (node, level) = (NodeId(1), 2);
     vault.must(
         Actor::System,
-        Command::UpdateMember { node, address, address_v6, port_offset, zone, level },
+        Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name },
     );
     let alice = vault.crypto_user("alice");
     (vault, alice)

@@ -149,6 +149,7 @@ fn a_new_member_has_its_own_name_address_and_key() {
         port_offset,
         zone: "b".to_owned(),
         level: 0,
+        name: String::new(),
     };
     let nobody = Command::UpdateMember {
         node: NodeId(2),
@@ -157,6 +158,7 @@ fn a_new_member_has_its_own_name_address_and_key() {
         port_offset: 0,
         zone: String::new(),
         level: 0,
+        name: String::new(),
     };
     assert_eq!(ckr(vault.apply(Actor::System, nobody)), CKR_ARGUMENTS_BAD);
     let before = vault.state.topology_version();
