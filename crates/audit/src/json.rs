@@ -122,6 +122,12 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("target_hsms", !change.target_hsms.is_empty(), json!(change.target_hsms));
     put("peer", !change.peer.is_empty(), json!(change.peer));
     put("approvers", !change.approvers.is_empty(), json!(change.approvers));
+    put("previous_password", change.previous_password, json!(true));
+    put(
+        "keep_previous_seconds",
+        change.keep_previous_seconds.is_some(),
+        json!(change.keep_previous_seconds),
+    );
     put("inventory", change.inventory.is_some(), json!(change.inventory));
     let opcode = json!(text::opcode(change).name);
     put("opcode", change.management.is_some(), opcode);

@@ -37,6 +37,7 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("create-user", "CN_CREATE_USER", 0x3),
     ("delete-user", "CN_DELETE_USER", 0xa1),
     ("change-password", "CN_CHANGE_PSWD", 0x9),
+    ("rotate-password", "CN_CHANGE_PSWD", 0x9),
     ("open-login", "CN_LOGIN", 0xd),
     ("adopt-login", "CN_LOGIN", 0xd),
     ("login", "CN_LOGIN", 0xd),

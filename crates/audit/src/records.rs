@@ -73,6 +73,12 @@ pub struct ChangeRecord {
     /// Handles of the keys that ended with a user's record, or by its schedule.
     #[prost(uint64, repeated, tag = "30")]
     pub destroyed: Vec<u64>,
+    /// A login, or a failed one, gave the password that a rotation had replaced.
+    #[prost(bool, tag = "31")]
+    pub previous_password: bool,
+    /// For `rotate-password`: how long the replaced password stays valid.
+    #[prost(uint64, optional, tag = "32")]
+    pub keep_previous_seconds: Option<u64>,
 }
 
 /// The head of an HSM's chain, from its signed checkpoint.

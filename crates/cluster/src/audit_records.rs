@@ -41,6 +41,8 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         generated,
         head: head(&entry.command),
         approvers: approvers(&entry.command),
+        previous_password: proves_previous_password(state, &entry.command),
+        keep_previous_seconds: keep_previous_seconds(&entry.command),
         ..ChangeRecord::default()
     }
 }
@@ -76,15 +78,34 @@ fn target_role(state: &State, command: &Command) -> u32 {
         | Command::InsertUser { role, .. }
         | Command::ShareObject { role, .. }
         | Command::ChangePassword { role, .. }
+        | Command::RotatePassword { role, .. }
         | Command::ChargeLogin { role, .. } => Some(*role),
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
         | Command::UnlockAdmin { user, .. }
+        | Command::RefundCharge { user, .. }
         | Command::RefundLogin { user, .. } => state.user(*user).map(|user| user.role),
         Command::ActivateCluster { .. } => Some(Role::UnactivatedAdmin),
         _ => None,
     };
     role.map_or(0, |role| role as u32)
+}
+
+fn proves_previous_password(state: &State, command: &Command) -> bool {
+    let (Command::OpenLogin { user, epoch, .. } | Command::AdoptLogin { user, epoch, .. }) =
+        command
+    else {
+        return false;
+    };
+    state.user(*user).is_some_and(|user| *epoch < user.epoch && user.keeps_login_of(*epoch))
+}
+
+fn keep_previous_seconds(command: &Command) -> Option<u64> {
+    match command {
+        Command::Approved { command, .. } => keep_previous_seconds(command),
+        Command::RotatePassword { keep_previous_seconds, .. } => Some(*keep_previous_seconds),
+        _ => None,
+    }
 }
 
 fn approvers(command: &Command) -> Vec<String> {
@@ -138,7 +159,8 @@ fn name(command: &Command) -> &'static str {
         Command::OpenLogin { .. } => "open-login",
         Command::AdoptLogin { .. } => "adopt-login",
         Command::SeeLogins { .. } => "see-logins",
-        Command::RefundLogin { .. } => "refund-login",
+        Command::RefundLogin { .. } | Command::RefundCharge { .. } => "refund-login",
+        Command::RotatePassword { .. } => "rotate-password",
         Command::CloseLogins { .. } => "close-logins",
         Command::CreateObjects { .. } => "create-objects",
         Command::DestroyObject { .. } => "destroy-object",
@@ -202,12 +224,14 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         Command::CreateUser { name, .. }
         | Command::DeleteUser { name, .. }
         | Command::ChangePassword { name, .. }
+        | Command::RotatePassword { name, .. }
         | Command::ChangeSigner { name, .. }
         | Command::InsertUser { name, .. }
         | Command::ChargeLogin { name, .. } => (Vec::new(), cut(name)),
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
         | Command::UnlockAdmin { user, .. }
+        | Command::RefundCharge { user, .. }
         | Command::RefundLogin { user, .. } => {
             (Vec::new(), state.user(*user).map(|user| user.name.clone()).unwrap_or_default())
         }

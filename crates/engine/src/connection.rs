@@ -295,6 +295,7 @@ impl Connection {
             Operation::CreateUser(mut m) => self.create_user(&mut m).map(|()| None),
             Operation::DeleteUser(m) => self.delete_user(&m).map(|()| None),
             Operation::ChangePassword(m) => self.once(|this| this.change_password(&m)),
+            Operation::RotatePassword(m) => self.once(|this| this.rotate_password(&m)),
             Operation::ActivateCluster(m) => self.activate_cluster(&m).map(|()| None),
             Operation::InitToken(m) => self.init_token(&m).map(|()| None),
             Operation::InitPin(m) => self.init_pin(&m).map(|()| None),

@@ -118,6 +118,17 @@ pub enum Command {
         /// The new password's verifier.
         verifier: PasswordVerifier,
     },
+    /// A new password that ends no login and keeps the present one valid for a while. It also unlocks the user.
+    RotatePassword {
+        /// Name.
+        name: String,
+        /// Role.
+        role: Role,
+        /// The new password's verifier. If it is the present one, only the previous password's time changes.
+        verifier: PasswordVerifier,
+        /// At most [`crate::limits::KEEP_PREVIOUS_SECONDS_MAX`].
+        keep_previous_seconds: u64,
+    },
     /// Counts one failed login in advance, before the hash is computed. An unknown name changes
     /// nothing and gives `Outcome::LoginCharged { user: None }`, so that it costs as much.
     ChargeLogin {
@@ -130,7 +141,8 @@ pub enum Command {
     OpenLogin {
         /// The user.
         user: UserId,
-        /// The user's epoch when the verifier was read: refused if it has changed.
+        /// The user's epoch when the verifier was read: refused if it has changed. With [`User::previous_epoch`] the
+        /// login is one of the previous password, and no charge is given back.
         epoch: u64,
         /// The client's public key; see [`crate::Login`].
         client_key: [u8; 32],
@@ -158,6 +170,13 @@ pub enum Command {
         user: UserId,
         /// As in `OpenLogin`.
         epoch: u64,
+    },
+    /// The hash was the previous password's, valid or expired: gives this attempt's charge back, if it still counts.
+    RefundCharge {
+        /// The user.
+        user: UserId,
+        /// The attempt's [`crate::LoginCharge::index`].
+        charge: LogIndex,
     },
     /// Ends logins: logout, or those whose clients are gone for long (`System`).
     CloseLogins {

@@ -67,5 +67,5 @@ pub use restore::{RestoreDifference, SuccessorChanges};
 pub use salvage::{SalvageError, SalvageLoss};
 pub use security_domain::{SecurityDomain, ShareHolder};
 pub use state::{Personality, Phase, State};
-pub use user::{Login, PasswordVerifier, Role, Signer, User};
+pub use user::{Login, LoginCharge, PasswordVerifier, PreviousPassword, Role, Signer, User};
 pub use wait::WaitCondition;

@@ -25,6 +25,8 @@ pub const USER_NAME_CHARS_MAX: usize = 31;
 pub const VERIFIER_BYTES_MAX: usize = 1024;
 /// Failed logins before a user is locked, counted over the cluster.
 pub const LOGIN_FAILURES_MAX: u32 = 5;
+/// How long the previous password may stay valid after a rotation, in seconds: 90 days.
+pub const KEEP_PREVIOUS_SECONDS_MAX: u64 = 90 * 24 * 3600;
 /// Users of a cluster.
 pub const USERS_MAX: usize = 1024;
 /// Open logins (tickets) of a cluster.

@@ -2,7 +2,7 @@
 
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-use crate::{LoginId, UserId};
+use crate::{LogIndex, LoginId, UserId};
 
 /// A user's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,13 +41,32 @@ pub struct User {
     pub verifier: Option<PasswordVerifier>,
     /// Logins charged and not refunded since the last good one.
     pub failures: u32,
-    /// Rises when the password, the role, the lock or the second factor changes: older tickets end.
+    /// Rises when the password, the role, the lock or the second factor changes: older tickets end, except after a
+    /// rotation of the password.
     pub epoch: u64,
     /// The user's registered key.
     pub signer: Option<Signer>,
+    /// The password before the last rotation. A plain change of the password drops it.
+    pub previous: Option<Box<PreviousPassword>>,
 }
 
 impl User {
+    /// Whether a login that began at `epoch` goes on.
+    #[must_use]
+    pub fn keeps_login_of(&self, epoch: u64) -> bool {
+        let oldest =
+            self.previous.as_ref().map_or(self.epoch, |previous| previous.oldest_login_epoch);
+        (oldest..=self.epoch).contains(&epoch)
+    }
+
+    /// The epoch for a login with the previous password, if that is valid at the wall time `now_ms`.
+    #[must_use]
+    pub fn previous_epoch(&self, now_ms: u64) -> Option<u64> {
+        let is_valid =
+            self.previous.as_ref().is_some_and(|previous| now_ms < previous.valid_until_ms);
+        self.epoch.checked_sub(1).filter(|epoch| is_valid && self.keeps_login_of(*epoch))
+    }
+
     /// Whether too many failed logins have locked the user.
     #[must_use]
     pub fn is_locked(&self) -> bool {
@@ -60,11 +79,53 @@ impl User {
         self.signer.as_ref().is_some_and(|signer| signer.mfa)
     }
 
+    /// The user with a new password, unlocked, and without a previous password.
+    pub(crate) fn with_password(self, verifier: PasswordVerifier) -> Self {
+        // "Changing an MFA user's password drops the quorum registration."
+        let signer =
+            self.signer.map(|signer| Signer { quorum: signer.quorum && !signer.mfa, ..signer });
+        Self { verifier: Some(verifier), failures: 0, signer, previous: None, ..self }
+    }
+
+    /// The user with all failed logins forgotten.
+    pub(crate) fn without_failures(mut self) -> Self {
+        if let Some(previous) = &mut self.previous {
+            previous.charges.clear();
+        }
+        Self { failures: 0, ..self }
+    }
+
     /// The key by which the user approves.
     #[must_use]
     pub fn approver(&self) -> Option<&[u8]> {
         self.signer.as_ref().filter(|signer| signer.quorum).map(|signer| &*signer.public_key)
     }
+}
+
+/// The password that a rotation has replaced. It stays after it has expired, so that attempts with it don't count
+/// towards the lock-out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PreviousPassword {
+    /// Its verifier.
+    pub verifier: PasswordVerifier,
+    /// The wall time of the rotation.
+    pub rotated_ms: u64,
+    /// It opens no login from this wall time on.
+    pub valid_until_ms: u64,
+    /// Logins from this epoch on go on. Those below the user's epoch were made with an earlier password.
+    pub oldest_login_epoch: u64,
+    /// The charges among the user's failures, oldest first. An attempt with this password takes back its own and no
+    /// other, even if the count was reset in between.
+    pub charges: Vec<LoginCharge>,
+}
+
+/// A failure that `ChargeLogin` has counted in advance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LoginCharge {
+    /// The entry that counted it.
+    pub index: LogIndex,
+    /// The state's wall time then.
+    pub time_ms: u64,
 }
 
 /// A user's registered key. One key serves both purposes, as in CloudHSM.
@@ -85,7 +146,7 @@ pub struct Login {
     pub id: LoginId,
     /// The user.
     pub user: UserId,
-    /// The user's epoch when it began: the login ends when the user's is higher.
+    /// The user's epoch when it began: see [`User::keeps_login_of`].
     pub epoch: u64,
     /// The client's Ed25519 public key, which proves the login on each connection. It is here too, so that a removed
     /// HSM can't forge a login with its old ticket key.

@@ -183,6 +183,7 @@ fn password(operation: &Operation) -> Option<&[u8]> {
         Operation::Login(m) => Some(&m.password),
         Operation::CreateUser(m) => Some(&m.password),
         Operation::ChangePassword(m) => Some(&m.password),
+        Operation::RotatePassword(m) => Some(&m.password),
         Operation::ActivateCluster(m) => Some(&m.password),
         Operation::InitToken(m) => Some(&m.so_pin),
         Operation::InitPin(m) => Some(&m.pin),

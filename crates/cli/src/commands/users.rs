@@ -2,11 +2,12 @@
 
 use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
-use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role};
+use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role, RotatePassword};
 
 use super::{PasswordPrompt, Session, asked, quorum};
 use crate::error::{Result, usage};
 use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
+use crate::times;
 
 /// `user …`
 pub(super) fn run(
@@ -20,6 +21,16 @@ pub(super) fn run(
             let password = asked(password, prompt, true)?.as_bytes().to_vec();
             let (name, role) = (user.username.clone(), user.role.wire().into());
             session.create_user(CreateUser { user: name, role, password, key: None })?;
+            Ok(shown(user))
+        }
+        UserCommand::ChangePassword { credentials, keep_previous: Some(seconds), .. } => {
+            let Credentials { user, password } = credentials;
+            session.rotate_password(RotatePassword {
+                user: user.username.clone(),
+                role: user.role.wire().into(),
+                password: asked(password, prompt, true)?.as_bytes().to_vec(),
+                keep_previous_seconds: *seconds,
+            })?;
             Ok(shown(user))
         }
         UserCommand::ChangePassword { credentials, deregister_mfa, deregister_quorum, .. } => {
@@ -87,6 +98,10 @@ fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>> {
         shown.insert("mfa".into(), if user.mfa { enabled() } else { json!([]) });
         if user.quorum || quorum {
             shown.insert("quorum".into(), if user.quorum { enabled() } else { json!([]) });
+        }
+        if user.previous_password_until_ms != 0 {
+            let until = times::shown(user.previous_password_until_ms);
+            shown.insert("previous-password-valid-until".into(), json!(until));
         }
         shown.insert("cluster-coverage".into(), json!("full"));
         Value::Object(shown)

@@ -188,6 +188,9 @@ pub(crate) enum UserCommand {
         /// Remove your key for approvals.
         #[arg(long)]
         deregister_quorum: bool,
+        /// Keep the present password valid for this long, such as 30m, 24h or 7d (at most 90d), and end no login.
+        #[arg(long, value_name = "DURATION", value_parser = crate::times::period, conflicts_with_all = ["deregister_mfa", "deregister_quorum"])]
+        keep_previous: Option<u64>,
     },
     /// Change a user's second factor.
     #[command(subcommand)]
@@ -389,6 +392,8 @@ mod tests {
             "cloudhsm-cli quit",
             "cloudhsm-cli login --username a",
             "cloudhsm-cli login --username a --role root",
+            "cloudhsm-cli user change-password --username a --role admin --keep-previous 24",
+            "cloudhsm-cli user change-password --username a --role admin --keep-previous 1h --deregister-mfa",
             "cloudhsm-cli key delete",
             "cloudhsm-cli cluster join-policy set --policy quorum",
             "cloudhsm-cli cluster join approve --fingerprint abcd",

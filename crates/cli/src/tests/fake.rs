@@ -281,6 +281,7 @@ impl State {
                     failures: 0,
                     mfa: false,
                     quorum: user == "approver",
+                    previous_password_until_ms: 0,
                 };
                 let users = self.users.iter().enumerate().map(reply).collect();
                 Some(Outcome::Users(UsersReply { users }))

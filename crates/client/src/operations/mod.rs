@@ -131,6 +131,7 @@ operations! {
         create_user(CreateUser) -> ();
         delete_user(DeleteUser) -> ();
         change_password(ChangePassword) -> ();
+        rotate_password(RotatePassword) -> ();
         change_mfa(ChangeMfa) -> ();
         mfa_challenge(MfaChallenge) -> QuorumTokenReply;
         register_quorum_key(RegisterQuorumKey) -> ();

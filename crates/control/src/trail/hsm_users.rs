@@ -12,7 +12,7 @@ use crate::history::TrailEvent;
 const SOURCE: &str = "cloudhsm.amazonaws.com";
 
 /// Commands of the audit log that are about users, and their events' names.
-const COMMANDS: [(&str, &str); 8] = [
+const COMMANDS: [(&str, &str); 9] = [
     ("activate-cluster", "ActivateCluster"),
     ("change-password", "ChangePassword"),
     ("change-signer", "ChangeUserKey"),
@@ -20,6 +20,7 @@ const COMMANDS: [(&str, &str); 8] = [
     ("delete-user", "DeleteUser"),
     ("init-pin", "InitPin"),
     ("init-token", "InitToken"),
+    ("rotate-password", "ChangePassword"),
     ("set-quorum-value", "SetQuorumValue"),
 ];
 

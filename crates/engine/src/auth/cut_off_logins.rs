@@ -3,7 +3,7 @@
 //! Applications must be able to start then, too. An attempt is charged on this HSM, durably, on top of the cluster's
 //! count: no HSM gives more guesses than were left. The login that it gives is known here alone. When contact is back,
 //! the failures are added to the cluster's and the login becomes the cluster's, under its number, so that its ticket
-//! counts on every HSM; it ends if the user's epoch has changed meanwhile.
+//! counts on every HSM; it ends if its password is no longer valid by then.
 //!
 //! Such a login never survives a restart, but the count always does.
 
@@ -19,6 +19,7 @@ use strongroom_vault::{
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, Login};
 
+use crate::auth::password::PasswordMatch;
 use crate::cluster::host::{LocalCounters, LocalFailures};
 use crate::connection::Connection;
 use crate::engine::Engine;
@@ -97,7 +98,7 @@ impl PartitionLogins {
             return state.principal(actor);
         }
         let login = self.login(id).ok_or_else(Refusal::login_ended)?;
-        let user = state.user(login.user).filter(|user| user.epoch == login.epoch);
+        let user = state.user(login.user).filter(|user| user.keeps_login_of(login.epoch));
         let user = user.ok_or_else(Refusal::login_ended)?;
         Ok(Principal::User { login: id, user: user.id, role: user.role })
     }
@@ -150,10 +151,10 @@ impl PartitionLogins {
         })
     }
 
-    /// Subtracts the failures that the cluster has now counted.
-    fn merged(&self, merged: &[(UserId, u64, u32)]) -> Result<(), Error> {
+    /// Subtracts failures: those that the cluster has now counted, or the charge of an attempt with the previous password.
+    fn subtract(&self, settled: &[(UserId, u64, u32)]) -> Result<(), Error> {
         let mut failures = lock(&self.failures);
-        for (user, epoch, count) in merged {
+        for (user, epoch, count) in settled {
             let left = failures.get(user).map_or(0, |(_, counted)| counted.saturating_sub(*count));
             let same = failures.get(user).is_some_and(|(counted, _)| counted == epoch);
             if same && left == 0 {
@@ -214,7 +215,7 @@ impl Engine {
         // lock: never less than there were.
         if !failures.is_empty() {
             self.propose_own(Command::MergeFailures { failures: failures.clone() })?;
-            self.partition_logins.merged(&failures)?;
+            self.partition_logins.subtract(&failures)?;
         }
         let logins: Vec<_> =
             lock(&self.partition_logins.logins).iter().map(|(id, login)| (*id, *login)).collect();
@@ -257,19 +258,25 @@ impl Connection {
         if let Some(user) = &user {
             engine.partition_logins.charge(user)?;
         }
-        let verifier = user.as_ref().and_then(|user| user.verifier.as_ref());
-        let right = permit.check(&login.password, verifier)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &client_key));
-        let factor = match &user {
-            Some(user) => self.has_factor(user, proof)?,
-            None => true,
+        let matched = self.check_factors(&permit, user.as_ref(), &login.password, proof)?;
+        let epoch = match (&user, matched) {
+            (Some(user), PasswordMatch::Current) => {
+                engine.partition_logins.refund(user.id)?;
+                Some(user.epoch)
+            }
+            (Some(user), PasswordMatch::Previous) => {
+                engine.partition_logins.subtract(&[(user.id, user.epoch, 1)])?;
+                // The state's time stands still without a leader.
+                user.previous_epoch(self.read_state(State::time_ms).max((engine.clock)()))
+            }
+            _ => None,
         };
-        let Some(user) = user.filter(|_| right && factor) else {
-            return Err(self.login_failed(&login.user, role));
-        };
-        engine.partition_logins.refund(user.id)?;
         drop(permit);
-        let partition_logins = PartitionLogin { user: user.id, epoch: user.epoch, client_key };
+        let Some((user, epoch)) = user.zip(epoch) else {
+            return Err(self.login_failed(&login.user, role, matched));
+        };
+        let partition_logins = PartitionLogin { user: user.id, epoch, client_key };
         let id = engine.partition_logins.open(partition_logins)?;
         self.give_ticket(id, &user, client_key)
     }

@@ -2,16 +2,21 @@
 //!
 //! An attempt is charged, durably and for the whole cluster, before its hash is computed, and given
 //! back when the hash was right: a crash, or many HSMs asked at once, win no guesses. An unknown user,
-//! a wrong role and a wrong password cost the same work and give the same error.
+//! a wrong role and a wrong password cost the same work and give the same error. An attempt with the password
+//! that a rotation has replaced gets back its own charge and no other.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
-use strongroom_vault::{Actor, Command, LoginId, Outcome, Personality, Phase, Role, User};
+use strongroom_vault::{
+    Actor, Command, LogIndex, LoginId, Outcome, Personality, Phase, Role, State, User,
+};
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
+use crate::auth::password::{HashPermit, PasswordHasher, PasswordMatch};
 use crate::auth::ticket::{ChildKey, LoginClaim};
 use crate::connection::Connection;
 use crate::error::{Error, bail};
@@ -20,6 +25,18 @@ use crate::error::{Error, bail};
 const WRONG: &str = "user name, role or password is wrong";
 /// The first level at which every HSM accepts a child's ticket.
 const CHILD_TICKETS: u32 = 1;
+/// An attempt that was charged this long ago and not refunded has failed.
+const REFUND_MS_MAX: u64 = 5_000;
+/// How long a login waits for other attempts' refunds in all.
+const CHARGE_TIMEOUT_MS: u64 = 20_000;
+
+/// A user whose password was right.
+pub(crate) struct ProvenUser {
+    /// The user as charged.
+    pub(crate) user: User,
+    /// The epoch of that password: below the user's for the previous password, whose charge is refunded already.
+    pub(crate) epoch: u64,
+}
 
 impl Connection {
     /// C_Login: proves a password, gives a ticket. The connection itself does not change: the client attaches with the
@@ -32,19 +49,20 @@ impl Connection {
         self.check_pin_is_set(role)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &public_key));
         self.check_factor_is_given(&login.user, role, proof.is_some())?;
-        let user = match self.prove(&login.user, role, &login.password, proof) {
-            // Applications start then, too.
-            Err(Error::CutOff(_)) if !login.only_in_touch => {
-                return self.log_in_while_cut_off(login, role, public_key);
-            }
-            user => user?,
-        };
-        let open = Command::OpenLogin { user: user.id, epoch: user.epoch, client_key: public_key };
+        let ProvenUser { user, epoch } =
+            match self.check_password(&login.user, role, &login.password, proof) {
+                // Applications start then, too.
+                Err(Error::CutOff(_)) if !login.only_in_touch => {
+                    return self.log_in_while_cut_off(login, role, public_key);
+                }
+                proven => proven?,
+            };
+        let open = Command::OpenLogin { user: user.id, epoch, client_key: public_key };
         match self.step(Actor::Anonymous, open) {
             Ok(Outcome::LoginOpened(id)) => self.give_ticket(id, &user, public_key),
             Ok(_) => Err(Error::Bug("login")),
             // The password was right, so a full table of logins must not lock the user.
-            Err(refused @ Error::Refused(_)) => {
+            Err(refused @ Error::Refused(_)) if epoch == user.epoch => {
                 self.refund_login(&user)?;
                 Err(refused)
             }
@@ -65,7 +83,7 @@ impl Connection {
     /// Gives a client that has proved its parent's ticket one of its own. Nothing is written.
     pub(crate) fn child_ticket(&mut self, asked: &ChildTicket) -> Result<message::Outcome, Error> {
         let parent = self.login().and(self.claim).ok_or_else(Error::not_logged_in)?;
-        if self.read_state(strongroom_vault::State::level) < CHILD_TICKETS {
+        if self.read_state(State::level) < CHILD_TICKETS {
             bail!(
                 "cannot share a login with child processes: run `strongroom upgrade --raise` first"
             );
@@ -76,7 +94,7 @@ impl Connection {
     }
 
     fn issue(&mut self, claim: LoginClaim) -> Result<message::Outcome, Error> {
-        let domain = self.read_state(strongroom_vault::State::masking_domain);
+        let domain = self.read_state(State::masking_domain);
         let ticket = self.engine.tickets.issue(claim, &domain)?;
         let role = wire_role(claim.role).into();
         Ok(message::Outcome::Login(LoginReply { ticket, user_id: claim.user.0, role }))
@@ -112,43 +130,120 @@ impl Connection {
         Ok(())
     }
 
-    /// Charges an attempt and checks the password. Returns the charged user. The caller follows with `OpenLogin` or
-    /// `RefundLogin`, which refund the charge.
+    /// Charges an attempt and checks that it has the current password. Returns the charged user. The caller follows with
+    /// `OpenLogin` or `RefundLogin`, which refund the charge.
     ///
     /// # Errors
     /// CKR_PIN_INCORRECT, CKR_PIN_LOCKED.
-    pub(crate) fn prove(
+    pub(crate) fn prove(&mut self, name: &str, role: Role, password: &[u8]) -> Result<User, Error> {
+        match self.check_password(name, role, password, None)? {
+            ProvenUser { user, epoch } if epoch == user.epoch => Ok(user),
+            _ => Err(self.login_failed(name, role, PasswordMatch::Previous)),
+        }
+    }
+
+    /// As [`Self::prove`], with a second factor. It also accepts the previous password until that expires.
+    fn check_password(
         &mut self,
         name: &str,
         role: Role,
         password: &[u8],
         factor: Option<(&MfaProof, &[u8; 32])>,
-    ) -> Result<User, Error> {
+    ) -> Result<ProvenUser, Error> {
         let engine = Arc::clone(&self.engine);
         // Failures that were counted here while this HSM was cut off count.
         engine.merge_partition_logins()?;
-        let permit = engine.passwords.permit()?;
-        let user = if name.chars().count() > limits::USER_NAME_CHARS_MAX {
-            None
-        } else {
-            let charge = Command::ChargeLogin { name: name.to_owned(), role };
-            match self.step(Actor::Anonymous, charge)? {
-                Outcome::LoginCharged { user } => user,
-                _ => return Err(Error::Bug("charge")),
+        let (permit, user) = self.charge(&engine.passwords, name, role)?;
+        let matched = self.check_factors(&permit, user.as_ref(), password, factor)?;
+        let epoch = match (&user, matched) {
+            (Some(user), PasswordMatch::Current) => Some(user.epoch),
+            (Some(user), PasswordMatch::Previous) => {
+                // Under the permit, so that each HSM has at most one such charge open.
+                let charge = user.previous.as_ref().and_then(|previous| previous.charges.last());
+                let charge = charge.ok_or(Error::Bug("charge"))?;
+                self.step(
+                    Actor::Anonymous,
+                    Command::RefundCharge { user: user.id, charge: charge.index },
+                )?;
+                user.previous_epoch(charge.time_ms)
             }
+            _ => None,
         };
-        let verifier = user.as_ref().and_then(|user| user.verifier.as_ref());
-        let right = permit.check(password, verifier)?;
         drop(permit);
-        // Check both factors before reporting either.
-        let factor = match &user {
-            Some(user) => self.has_factor(user, factor)?,
-            None => true,
-        };
-        let right = right && factor;
+        match user.zip(epoch) {
+            Some((user, epoch)) => Ok(ProvenUser { user, epoch }),
+            None => Err(self.login_failed(name, role, matched)),
+        }
+    }
+
+    /// Checks both factors before it reports either: without the second one, no password matches.
+    pub(crate) fn check_factors(
+        &mut self,
+        permit: &HashPermit<'_>,
+        user: Option<&User>,
+        password: &[u8],
+        factor: Option<(&MfaProof, &[u8; 32])>,
+    ) -> Result<PasswordMatch, Error> {
+        let matched = permit.check(password, user)?;
         match user {
-            Some(user) if right && user.role == role => Ok(user),
-            _ => Err(self.login_failed(name, role)),
+            Some(user) if self.has_factor(user, factor)? => Ok(matched),
+            _ => Ok(PasswordMatch::Neither),
+        }
+    }
+
+    /// Waits for a turn to hash, and counts a failure in advance. The user is `None` for an unknown name.
+    fn charge<'a>(
+        &mut self,
+        passwords: &'a PasswordHasher,
+        name: &str,
+        role: Role,
+    ) -> Result<(HashPermit<'a>, Option<User>), Error> {
+        let until_ms = self.engine.running_clock.monotonic_ms().saturating_add(CHARGE_TIMEOUT_MS);
+        while self.engine.running_clock.monotonic_ms() < until_ms {
+            let permit = passwords.permit()?;
+            if name.chars().count() > limits::USER_NAME_CHARS_MAX {
+                return Ok((permit, None));
+            }
+            let locked = match self
+                .step(Actor::Anonymous, Command::ChargeLogin { name: name.to_owned(), role })
+            {
+                Ok(Outcome::LoginCharged { user }) => return Ok((permit, user)),
+                Ok(_) => return Err(Error::Bug("charge")),
+                Err(error) if error.ckr() == CKR_PIN_LOCKED => error,
+                Err(error) => return Err(error),
+            };
+            drop(permit);
+            if !self.await_refund(name) {
+                return Err(locked);
+            }
+        }
+        Err(Error::Busy)
+    }
+
+    /// Waits for the attempts that other HSMs are checking, and returns whether one of them has unlocked the user.
+    ///
+    /// Attempts with a previous password never reset the count, so a few at once can fill it for a moment. Programs take
+    /// CKR_PIN_LOCKED as final.
+    fn await_refund(&self, name: &str) -> bool {
+        let shared = self.engine.replicator.state();
+        loop {
+            let state = shared.read();
+            let Some(user) = state.user_by_name(name) else { return false };
+            let Some(previous) = &user.previous else { return false };
+            if !user.is_locked() {
+                return true;
+            }
+            let waited_ms = previous
+                .charges
+                .last()
+                .map_or(u64::MAX, |charge| state.time_ms().abs_diff(charge.time_ms));
+            let next = LogIndex(state.applied().0 + 1);
+            drop(state);
+            if waited_ms >= REFUND_MS_MAX
+                || !shared.wait(next, Duration::from_millis(REFUND_MS_MAX - waited_ms))
+            {
+                return false;
+            }
         }
     }
 
@@ -159,7 +254,7 @@ impl Connection {
     }
 
     /// Puts a login that failed into the audit log, and returns the error for the caller.
-    pub(crate) fn login_failed(&mut self, name: &str, role: Role) -> Error {
+    pub(crate) fn login_failed(&mut self, name: &str, role: Role, matched: PasswordMatch) -> Error {
         tracing::info!(role = ?role, "a login failed");
         self.event(ChangeRecord {
             command: "login".to_owned(),
@@ -167,6 +262,7 @@ impl Connection {
             target_user: name.chars().take(limits::USER_NAME_CHARS_MAX + 1).collect(),
             target_role: role as u32,
             result: CKR_PIN_INCORRECT,
+            previous_password: matched == PasswordMatch::Previous,
             ..ChangeRecord::default()
         });
         Error::caller(CKR_PIN_INCORRECT, WRONG)

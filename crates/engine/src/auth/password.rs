@@ -11,7 +11,7 @@ use argon2::password_hash::{Ident, Output, ParamsString, PasswordHash, Salt, Sal
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use cryptoki_sys::*;
 use strongroom_crypto::{Hash, pbkdf2};
-use strongroom_vault::{PasswordVerifier, Personality, WaitCondition};
+use strongroom_vault::{PasswordVerifier, Personality, User, WaitCondition};
 use strongroom_wire::limits;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -75,6 +75,15 @@ pub(crate) struct PasswordHasher {
     freed: WaitCondition,
 }
 
+/// Which of a user's passwords an attempt gave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PasswordMatch {
+    Current,
+    /// The one that a rotation has replaced, valid or expired.
+    Previous,
+    Neither,
+}
+
 /// The right to compute one hash.
 pub(crate) struct HashPermit<'a>(&'a PasswordHasher);
 
@@ -116,7 +125,23 @@ impl HashPermit<'_> {
     /// # Errors
     /// If the random generator or the hash fails.
     pub(crate) fn verifier(&self, password: &[u8]) -> Result<PasswordVerifier, Error> {
-        let salt: [u8; SALT_BYTES] = crate::random()?;
+        self.salted_verifier(password, &crate::random::<SALT_BYTES>()?)
+    }
+
+    /// A verifier for the password that follows `present` in a rotation. It has the same salt, so that one hash checks
+    /// both passwords: a wrong password then takes as long as an unknown user.
+    ///
+    /// # Errors
+    /// If `present` can't be read, or the hash fails.
+    pub(crate) fn next_verifier(
+        &self,
+        password: &[u8],
+        present: &PasswordVerifier,
+    ) -> Result<PasswordVerifier, Error> {
+        self.salted_verifier(password, &ParsedVerifier::parse(present)?.salt)
+    }
+
+    fn salted_verifier(&self, password: &[u8], salt: &[u8]) -> Result<PasswordVerifier, Error> {
         let PasswordHasher { cost, fips_mode, .. } = *self.0;
         let function = match fips_mode {
             true => HashAlgorithm::Pbkdf2 { iterations: cost.iterations },
@@ -124,8 +149,8 @@ impl HashPermit<'_> {
                 .map(HashAlgorithm::Argon2id)
                 .map_err(|_| Error::Bug("argon2 parameters"))?,
         };
-        let hash = function.hash(password, &salt)?;
-        let salt = SaltString::encode_b64(&salt).map_err(|_| Error::Bug("salt"))?;
+        let hash = function.hash(password, salt)?;
+        let salt = SaltString::encode_b64(salt).map_err(|_| Error::Bug("salt"))?;
         let (algorithm, version, params) = function.described()?;
         let text = PasswordHash {
             algorithm,
@@ -138,27 +163,46 @@ impl HashPermit<'_> {
         Ok(PasswordVerifier(text.into_bytes()))
     }
 
-    /// Whether `password` is the verifier's. Without a verifier (an unknown user, one without a
-    /// password) it does the same work and is `false`.
+    /// Compares `password` with a user's. Without a user, or for one without a password, it does the same work.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if the verifier can't be read.
+    /// [`Error::Damaged`] if a verifier can't be read.
     pub(crate) fn check(
         &self,
         password: &[u8],
-        verifier: Option<&PasswordVerifier>,
-    ) -> Result<bool, Error> {
-        let Some(verifier) = verifier else {
-            self.verifier(password)?;
-            return Ok(false);
-        };
-        let stored = ParsedVerifier::parse(verifier)?;
-        let found = stored.function.hash(password, &stored.salt)?;
-        Ok(found[..].ct_eq(stored.hash.as_bytes()).into())
+        user: Option<&User>,
+    ) -> Result<PasswordMatch, Error> {
+        let previous =
+            user.and_then(|user| user.previous.as_ref()).map(|previous| &previous.verifier);
+        match user.and_then(|user| user.verifier.as_ref()) {
+            Some(current) => compare(password, current, previous),
+            None => self.verifier(password).map(|_| PasswordMatch::Neither),
+        }
     }
 }
 
+fn compare(
+    password: &[u8],
+    current: &PasswordVerifier,
+    previous: Option<&PasswordVerifier>,
+) -> Result<PasswordMatch, Error> {
+    let current = ParsedVerifier::parse(current)?;
+    let mut found = current.function.hash(password, &current.salt)?;
+    if current.has_hash(&found) {
+        return Ok(PasswordMatch::Current);
+    }
+    let Some(previous) = previous.map(ParsedVerifier::parse).transpose()? else {
+        return Ok(PasswordMatch::Neither);
+    };
+    // They differ if the cost has changed since the previous password was set.
+    if (&previous.function, &previous.salt) != (&current.function, &current.salt) {
+        found = previous.function.hash(password, &previous.salt)?;
+    }
+    Ok(if previous.has_hash(&found) { PasswordMatch::Previous } else { PasswordMatch::Neither })
+}
+
 /// A password hash function with its cost.
+#[derive(PartialEq)]
 enum HashAlgorithm {
     Argon2id(Params),
     /// PBKDF2 with HMAC-SHA-512.
@@ -255,6 +299,10 @@ impl ParsedVerifier {
         Ok(Self { function, salt, hash })
     }
 
+    fn has_hash(&self, hash: &[u8; HASH_BYTES]) -> bool {
+        hash[..].ct_eq(self.hash.as_bytes()).into()
+    }
+
     /// A check's cost: KiB of memory times passes over them, or iterations.
     pub(crate) fn cost(&self) -> u64 {
         match &self.function {
@@ -296,10 +344,22 @@ mod tests {
         let permit = passwords.permit().unwrap();
         let verifier = permit.verifier(b"correct horse").unwrap();
         assert!(verifier.0.starts_with(b"$argon2id$v=19$m=19456,t=2,p=1$"));
-        assert!(permit.check(b"correct horse", Some(&verifier)).unwrap());
-        assert!(!permit.check(b"correct horsf", Some(&verifier)).unwrap());
-        assert!(!permit.check(b"", Some(&verifier)).unwrap());
-        assert!(!permit.check(b"correct horse", None).unwrap());
+        let check = |password: &[u8]| compare(password, &verifier, None).unwrap();
+        assert_eq!(check(b"correct horse"), PasswordMatch::Current);
+        assert_eq!([check(b"correct horsf"), check(b"")], [PasswordMatch::Neither; 2]);
+        assert_eq!(permit.check(b"correct horse", None).unwrap(), PasswordMatch::Neither);
+    }
+
+    #[test]
+    fn one_hash_checks_both_passwords_of_a_rotation() {
+        let passwords = PasswordHasher::new(PasswordCost::CHEAPEST, false);
+        let permit = passwords.permit().unwrap();
+        let first = permit.verifier(b"correct horse").unwrap();
+        let next = permit.next_verifier(b"battery staple", &first).unwrap();
+        let [first, next] = [first, next].map(|verifier| ParsedVerifier::parse(&verifier).unwrap());
+        assert!(
+            first.function == next.function && first.salt == next.salt && first.hash != next.hash
+        );
     }
 
     #[test]
@@ -310,16 +370,16 @@ mod tests {
             let verifier = maker.permit().unwrap().verifier(b"correct horse").unwrap();
             let is_pbkdf2 = verifier.0.starts_with(b"$pbkdf2-sha512$i=210000$");
             assert_eq!(is_pbkdf2, maker.fips_mode);
-            let permit = checker.permit().unwrap();
-            assert!(permit.check(b"correct horse", Some(&verifier)).unwrap());
-            assert!(!permit.check(b"correct horsf", Some(&verifier)).unwrap());
+            let next =
+                checker.permit().unwrap().next_verifier(b"battery staple", &verifier).unwrap();
+            let check = |password| compare(password, &next, Some(&verifier)).unwrap();
+            assert_eq!(check(b"correct horse"), PasswordMatch::Previous);
+            assert_eq!(check(b"correct horsf"), PasswordMatch::Neither);
         }
     }
 
     #[test]
     fn a_verifier_that_is_no_phc_string_is_damage() {
-        let passwords = PasswordHasher::new(PasswordCost::default(), false);
-        let permit = passwords.permit().unwrap();
         for text in [
             &b"\xff"[..],
             b"",
@@ -333,7 +393,7 @@ mod tests {
             b"$argon2id$v=19$m=4294967295,t=2,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
         ] {
             let verifier = PasswordVerifier(text.to_vec());
-            assert!(matches!(permit.check(b"x", Some(&verifier)), Err(Error::Damaged(_))));
+            assert!(matches!(compare(b"x", &verifier, None), Err(Error::Damaged(_))));
         }
     }
 

@@ -38,7 +38,7 @@ impl Connection {
             let so_verifier = self.new_verifier(&request.so_pin)?;
             Command::InitToken { label, so_verifier, so_epoch: 0 }
         } else {
-            let so = self.prove(SO, Role::Admin, &request.so_pin, None)?;
+            let so = self.prove(SO, Role::Admin, &request.so_pin)?;
             self.refund_login(&so)?;
             let so_verifier = so.verifier.clone().ok_or(Error::Bug("no SO PIN"))?;
             Command::InitToken { label, so_verifier, so_epoch: so.epoch }

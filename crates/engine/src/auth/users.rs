@@ -1,14 +1,15 @@
 //! User management, and the HSM's description.
 
 use cryptoki_sys::*;
+use strongroom_vault::level::PASSWORDS_ROTATE;
 use strongroom_vault::quorum::SignerChange;
 use strongroom_vault::{
-    Action, Actor, Command, Outcome, PasswordVerifier, Personality, Role, State, UserId,
+    Action, Actor, Command, LEVEL, Outcome, PasswordVerifier, Personality, Role, State, UserId,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     self, ActivateCluster, ChangePassword, CreateUser, DeleteUser, HsmInfoReply, MechanismReply,
-    MechanismsReply, UserReply, UsersReply,
+    MechanismsReply, RotatePassword, UserReply, UsersReply,
 };
 
 use crate::auth::login::{requested_role, wire_role};
@@ -86,9 +87,12 @@ impl Connection {
             self.change(command)?;
             return Ok(());
         };
-        let user = self.prove(&name, role, old, None)?;
+        let user = self.prove(&name, role, old)?;
         let verifier = self.new_verifier(&request.password)?;
-        let own = self.view(|_, who| Ok(who.user() == Some(user.id)))?;
+        let own = self.view(|state, who| {
+            Ok(who.user() == Some(user.id)
+                && state.authorise(who, &Action::ChangePassword(&user)).is_ok())
+        })?;
         let command = Command::ChangePassword { name, role, verifier };
         if own {
             // The vault decides whether the login survives.
@@ -108,11 +112,36 @@ impl Connection {
         changed.and(closed)
     }
 
+    /// A new password that keeps the present one valid for a while: by an admin, or by the user.
+    pub(crate) fn rotate_password(&mut self, request: &RotatePassword) -> Result<(), Error> {
+        self.require_cloudhsm("a plain token cannot keep a previous PIN: call C_SetPIN")?;
+        let role = requested_role(request.role)?;
+        check_name(&request.user)?;
+        let name = request.user.to_ascii_lowercase();
+        password::check_rules(self.personality(), &request.password)?;
+        // The new verifier takes its salt from the newest one.
+        self.engine.read_barrier(self.header.seen)?;
+        self.may_change_credentials(&name, role)?;
+        self.require_level(PASSWORDS_ROTATE)?;
+        let verifier = match self.read_state(|state| state.user_by_name(&name)?.verifier.clone()) {
+            Some(present) => {
+                self.engine.passwords.permit()?.next_verifier(&request.password, &present)?
+            }
+            // The vault's refusal says what is wrong with the user.
+            None => self.new_verifier(&request.password)?,
+        };
+        let keep_previous_seconds = request.keep_previous_seconds;
+        self.change(Command::RotatePassword { name, role, verifier, keep_previous_seconds })
+            .map(drop)
+    }
+
     /// Everybody may know the users (cloudhsm-cli `user list` needs no login).
     pub(crate) fn list_users(&mut self) -> Result<message::Outcome, Error> {
         // The list must miss no user.
         self.engine.read_barrier(self.header.seen)?;
+        let now_ms = (self.engine.clock)();
         let users = self.read_state(|state| {
+            let now_ms = now_ms.max(state.time_ms());
             state
                 .users()
                 .map(|user| UserReply {
@@ -123,6 +152,11 @@ impl Connection {
                     failures: user.failures,
                     mfa: user.has_mfa(),
                     quorum: user.approver().is_some(),
+                    previous_password_until_ms: match (&user.previous, user.previous_epoch(now_ms))
+                    {
+                        (Some(previous), Some(_)) => previous.valid_until_ms,
+                        _ => 0,
+                    },
                 })
                 .collect()
         });
@@ -173,6 +207,19 @@ impl Connection {
     /// Whether the vault allows an action, before work is done for it.
     pub(crate) fn may(&mut self, action: &Action<'_>) -> Result<(), Error> {
         self.view(|state, who| Ok(state.authorise(who, action)?))
+    }
+
+    /// Call this before proposing something that came with `level`: an older HSM would stop at the entry.
+    pub(crate) fn require_level(&mut self, level: u32) -> Result<(), Error> {
+        if self.read_state(State::level) >= level {
+            return Ok(());
+        }
+        if self.channel.local && self.login().is_some() {
+            // A local HSM has no operator who could raise its level, and no older peer.
+            self.engine.propose_own(Command::RaiseLevel { level: LEVEL })?;
+        }
+        self.engine.read_barrier(self.header.seen)?;
+        Ok(self.read_state(|state| state.require_level(level))?)
     }
 
     /// Fails with `why` on a plain token.

@@ -44,7 +44,7 @@ impl Connection {
     fn raise_local_level(&mut self) -> Result<(), Error> {
         if self.channel.local && self.read_state(State::level) < LEVEL {
             self.may(&Action::KeepRecords)?;
-            self.engine.propose_own(Command::RaiseLevel { level: LEVEL })?;
+            self.require_level(LEVEL)?;
         }
         Ok(())
     }

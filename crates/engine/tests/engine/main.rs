@@ -18,6 +18,7 @@ mod malformed;
 mod memory;
 mod operations;
 mod origins;
+mod password_rotation;
 mod permissions;
 mod quorum;
 mod remask;

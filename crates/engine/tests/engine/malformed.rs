@@ -88,6 +88,7 @@ fn decoded() -> impl Strategy<Value = Request> {
                         | Operation::ActivateCluster(_)
                         | Operation::CreateUser(_)
                         | Operation::ChangePassword(_)
+                        | Operation::RotatePassword(_)
                         | Operation::InitToken(_)
                         | Operation::InitPin(_)
                 )

@@ -114,6 +114,13 @@ impl Hsm {
         hsm
     }
 
+    /// The same at the newest level.
+    pub(crate) fn raised() -> Self {
+        let hsm = Self::active();
+        hsm.memory.system(Command::RaiseLevel { level: strongroom_vault::LEVEL });
+        hsm
+    }
+
     /// A token on which C_InitToken has not run.
     pub(crate) fn blank_token() -> Self {
         Self::created(Personality::Token)
@@ -500,6 +507,21 @@ pub(crate) fn change_password(user: &str, role: Role, old: Option<&[u8]>, new: &
     change.old_password = old.map(<[u8]>::to_vec);
     change.password = new.to_vec();
     Operation::ChangePassword(change)
+}
+
+pub(crate) fn rotate_password(
+    user: &str,
+    role: Role,
+    new: &[u8],
+    keep_previous_seconds: u64,
+) -> Operation {
+    let (user, role, password) = (user.to_owned(), role.into(), new.to_vec());
+    Operation::RotatePassword(message::RotatePassword {
+        user,
+        role,
+        password,
+        keep_previous_seconds,
+    })
 }
 
 pub(crate) fn init_token(so_pin: &[u8]) -> Operation {

@@ -75,6 +75,7 @@ impl State {
 
     /// Nothing that was stamped by the wrong clock may wait for that time to come again.
     fn set_time_back(&mut self, now_ms: u64) {
+        self.set_previous_passwords_back(now_ms);
         self.progress.time_ms = now_ms;
         // Every token would be younger than it is, and an expired one valid again.
         self.remove_tokens(|_| true);

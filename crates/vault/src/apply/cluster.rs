@@ -161,7 +161,16 @@ impl State {
 
 /// A user without a password.
 fn fixed_user(id: UserId, name: &str, role: Role) -> User {
-    User { id, name: name.to_owned(), role, verifier: None, failures: 0, epoch: 1, signer: None }
+    User {
+        id,
+        name: name.to_owned(),
+        role,
+        verifier: None,
+        failures: 0,
+        epoch: 1,
+        signer: None,
+        previous: None,
+    }
 }
 
 fn no_cluster() -> Refusal {

@@ -9,8 +9,8 @@ use crate::level::OWNER_UNLOCKS_ADMINS;
 use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
 use crate::refusal::failed;
 use crate::{
-    Action, JoinPolicy, Login, LoginId, Outcome, Personality, Principal, Refusal, Role, State,
-    User, UserId,
+    Action, JoinPolicy, Login, LoginCharge, LoginId, Outcome, Personality, Principal, Refusal,
+    Role, State, User, UserId,
 };
 
 impl State {
@@ -36,7 +36,10 @@ impl State {
                  The cluster's owner can unlock an admin with `strongroom unlock`",
             ));
         }
-        let user = User { failures: user.failures + 1, ..user };
+        let mut user = User { failures: user.failures + 1, ..user };
+        if let Some(previous) = &mut user.previous {
+            previous.charges.push(LoginCharge { index: self.applied(), time_ms: self.time_ms() });
+        }
         self.put_user(user.clone());
         Ok(Outcome::LoginCharged { user: Some(user) })
     }
@@ -57,11 +60,11 @@ impl State {
             logins.find(|login| (login.user, login.epoch, login.client_key) == asked)
         {
             let id = login.id;
-            self.refund(user, epoch)?;
+            self.accept_password(user, epoch)?;
             return Ok(Outcome::LoginOpened(id));
         }
         self.room_for_a_login()?;
-        self.refund(user, epoch)?;
+        self.accept_password(user, epoch)?;
         let id = LoginId::from(self.progress.applied);
         let seen_ms = self.progress.time_ms;
         self.put_login(Login { id, user, epoch, client_key, seen_ms });
@@ -98,7 +101,7 @@ impl State {
             return Ok(Outcome::Done);
         }
         self.room_for_a_login()?;
-        self.refund(user, epoch)?;
+        self.accept_password(user, epoch)?;
         let seen_ms = self.progress.time_ms;
         self.put_login(Login { id, user, epoch, client_key, seen_ms });
         Ok(Outcome::Done)
@@ -122,6 +125,14 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    /// Checks that the password of `epoch` still opens logins. Only the current one resets the count of failures.
+    fn accept_password(&mut self, id: UserId, epoch: u64) -> Result<(), Refusal> {
+        match self.user(id).and_then(|user| user.previous_epoch(self.time_ms())) {
+            Some(previous) if previous == epoch => Ok(()),
+            _ => self.refund(id, epoch),
+        }
+    }
+
     /// The password was right: earlier failures are forgotten.
     fn refund(&mut self, id: UserId, epoch: u64) -> Result<(), Refusal> {
         let user = self.user(id).filter(|user| user.epoch == epoch && user.verifier.is_some());
@@ -131,7 +142,7 @@ impl State {
                 "the user or password was changed during the login: try again",
             )
         })?;
-        self.put_user(User { failures: 0, ..user });
+        self.put_user(user.without_failures());
         Ok(())
     }
 
@@ -162,7 +173,7 @@ impl State {
     pub(super) fn unlock_admin(&mut self, who: &Principal, id: UserId, epoch: u64) -> Reply {
         self.authorise(who, &Action::Maintain)?;
         let user = self.unlockable_admin(id, epoch)?.clone();
-        self.put_user(User { failures: 0, ..user });
+        self.put_user(user.without_failures());
         self.end_logins(id, None);
         Ok(Outcome::Done)
     }

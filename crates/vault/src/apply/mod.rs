@@ -10,6 +10,7 @@ mod logins;
 mod members;
 mod mtls;
 mod objects;
+mod password_rotation;
 mod policies;
 mod quorum;
 mod replicate;
@@ -165,6 +166,10 @@ impl State {
             Command::ChangePassword { name, role, verifier } => {
                 self.change_password(&who, &name, role, verifier)
             }
+            Command::RotatePassword { name, role, verifier, keep_previous_seconds } => {
+                self.rotate_password(&who, (&name, role), verifier, keep_previous_seconds)
+            }
+            Command::RefundCharge { user, charge } => self.refund_charge(&who, user, charge),
             Command::ChargeLogin { name, role } => self.charge_login(&who, &name, role),
             Command::OpenLogin { user, epoch, client_key } => {
                 self.open_login(&who, user, epoch, client_key)
@@ -325,6 +330,7 @@ fn is_remembered(command: &Command) -> bool {
             | Command::AdoptLogin { .. }
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
+            | Command::RefundCharge { .. }
             | Command::CloseLogins { .. }
     )
 }

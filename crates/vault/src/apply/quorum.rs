@@ -53,7 +53,9 @@ impl State {
             Command::CreateUser { .. }
             | Command::DeleteUser { .. }
             | Command::InsertUser { .. } => Service::User,
-            Command::ChangePassword { name, .. } | Command::ChangeSigner { name, .. }
+            Command::ChangePassword { name, .. }
+            | Command::RotatePassword { name, .. }
+            | Command::ChangeSigner { name, .. }
                 if of_another(name) =>
             {
                 Service::User
@@ -84,6 +86,7 @@ impl State {
             Command::UseKey { handle, service } => return Some((*service, *handle)),
             // The cases that the guards above leave over.
             Command::ChangePassword { .. }
+            | Command::RotatePassword { .. }
             | Command::ChangeSigner { .. }
             | Command::SetAuditPolicy { .. }
             | Command::ShareObject { .. }
@@ -107,6 +110,7 @@ impl State {
             | Command::AdoptLogin { .. }
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
+            | Command::RefundCharge { .. }
             | Command::CloseLogins { .. }
             | Command::CreateObjects { .. }
             | Command::DestroyObject { .. }

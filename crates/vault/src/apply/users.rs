@@ -25,6 +25,10 @@ impl State {
         if !matches!(role, Role::Admin | Role::CryptoUser) {
             return Err(bad("the role must be admin or crypto-user"));
         }
+        if role == Role::Admin {
+            // The new admin could change the old one's password.
+            self.require_current_password(who)?;
+        }
         if self.user_by_name(&name).is_some() {
             return Err(bad(format!("a user named {name} already exists")));
         }
@@ -45,7 +49,16 @@ impl State {
             quorum: true,
         });
         let verifier = Some(verifier);
-        self.put_user(User { id, name, role, verifier, failures: 0, epoch: 1, signer });
+        self.put_user(User {
+            id,
+            name,
+            role,
+            verifier,
+            failures: 0,
+            epoch: 1,
+            signer,
+            previous: None,
+        });
         Ok(Outcome::UserCreated(id))
     }
 
@@ -108,17 +121,16 @@ impl State {
     ) {
         self.end_logins(id, keep);
         let Some(user) = self.user(id).cloned() else { return };
-        // "Changing an MFA user's password drops the quorum registration."
-        let signer = user
-            .signer
-            .map(|signer| crate::Signer { quorum: signer.quorum && !signer.mfa, ..signer });
-        self.put_user(User { verifier: Some(verifier), failures: 0, signer, ..user });
+        self.put_user(user.with_password(verifier));
     }
 
-    /// Ends a user's logins except `keep`, and voids earlier password checks.
+    /// Ends a user's logins except `keep`, and voids earlier password checks. The previous password expires.
     pub(super) fn end_logins(&mut self, id: UserId, keep: Option<LoginId>) {
-        let Some(user) = self.user(id).cloned() else { return };
+        let Some(mut user) = self.user(id).cloned() else { return };
         let epoch = user.epoch + 1;
+        if let Some(previous) = &mut user.previous {
+            previous.oldest_login_epoch = epoch;
+        }
         let logins = self.logins().filter(|login| login.user == id);
         let logins: Vec<_> = logins.cloned().collect();
         for login in logins {

@@ -135,7 +135,7 @@ impl State {
             Actor::Login(id) => id,
         };
         let login = self.login(id).ok_or_else(Refusal::login_ended)?;
-        let user = self.user(login.user).filter(|user| user.epoch == login.epoch);
+        let user = self.user(login.user).filter(|user| user.keeps_login_of(login.epoch));
         let user = user.ok_or_else(Refusal::login_ended)?;
         Ok(Principal::User { login: id, user: user.id, role: user.role })
     }
@@ -176,7 +176,13 @@ impl State {
                 Some(_) => Err(prohibited("only crypto users may read or write records")),
                 None => Err(Refusal::not_logged_in()),
             },
-            Action::ChangePassword(user) if who.user() == Some(user.id) => Ok(()),
+            Action::ChangePassword(user) if who.user() == Some(user.id) => {
+                self.require_current_password(who)
+            }
+            Action::ChangePassword(user) if user.role == Role::Admin => {
+                self.authorise(who, &Action::ManageUsers)?;
+                self.require_current_password(who)
+            }
             Action::ManageUsers | Action::ChangePassword(_) => {
                 self.in_personality(Personality::CloudHsm)?;
                 needs_role(who, Role::Admin)
@@ -223,6 +229,23 @@ impl State {
                     Err(prohibited("you cannot log out another user"))
                 }
             }
+        }
+    }
+
+    /// Whether a login was made with a password that a rotation has replaced since.
+    #[must_use]
+    pub fn has_previous_password(&self, login: LoginId) -> bool {
+        self.login(login)
+            .is_some_and(|login| self.user(login.user).is_some_and(|user| login.epoch < user.epoch))
+    }
+
+    /// Knowing the previous password must not be enough to keep the account.
+    pub(crate) fn require_current_password(&self, who: &Principal) -> Result<(), Refusal> {
+        match who {
+            Principal::User { login, .. } if self.has_previous_password(*login) => Err(prohibited(
+                "you logged in with your previous password: log in with the current one to do this",
+            )),
+            _ => Ok(()),
         }
     }
 

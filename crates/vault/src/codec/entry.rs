@@ -8,10 +8,10 @@ use super::{
     Error, audit, cluster, cluster_messages, messages, meta, open_format, quorum, rules,
     seal_format, security_domain, user_records,
 };
-use crate::limits::ENTRY_BYTES_MAX;
+use crate::limits::{ENTRY_BYTES_MAX, LOGIN_FAILURES_MAX};
 use crate::{
-    Actor, ClientId, Command, Entry, Handle, LogIndex, LoginId, NewObject, NodeId, ObjectId,
-    PasswordVerifier, Personality, Role, User, UserId,
+    Actor, ClientId, Command, Entry, Handle, LogIndex, LoginCharge, LoginId, NewObject, NodeId,
+    ObjectId, PasswordVerifier, Personality, PreviousPassword, Role, User, UserId,
 };
 
 /// An entry as bytes.
@@ -88,6 +88,16 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::DeleteUser { name, role } => To::DeleteUser(named(name, *role, None)),
         Command::ChangePassword { name, role, verifier } => {
             To::ChangePassword(named(name, *role, Some(verifier)))
+        }
+        Command::RotatePassword { name, role, verifier, keep_previous_seconds } => {
+            let user = Some(named(name, *role, Some(verifier)));
+            To::RotatePassword(messages::RotatePassword {
+                user,
+                keep_previous_seconds: *keep_previous_seconds,
+            })
+        }
+        Command::RefundCharge { user, charge } => {
+            To::RefundCharge(messages::RefundCharge { user: user.0, charge: charge.0 })
         }
         Command::ChargeLogin { name, role } => To::ChargeLogin(named(name, *role, None)),
         Command::OpenLogin { user, epoch, client_key } => To::OpenLogin(messages::Login {
@@ -281,6 +291,18 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
             role: role_from(user.role)?,
             verifier: given_verifier(user.verifier)?,
         },
+        From::RotatePassword(rotate) => {
+            let user = rotate.user.ok_or(Error::Malformed)?;
+            Command::RotatePassword {
+                name: user.name,
+                role: role_from(user.role)?,
+                verifier: given_verifier(user.verifier)?,
+                keep_previous_seconds: rotate.keep_previous_seconds,
+            }
+        }
+        From::RefundCharge(refund) => {
+            Command::RefundCharge { user: UserId(refund.user), charge: LogIndex(refund.charge) }
+        }
         From::ChargeLogin(user) => {
             Command::ChargeLogin { name: user.name, role: role_from(user.role)? }
         }
@@ -436,6 +458,7 @@ pub(super) fn user_to(user: &User) -> messages::User {
         failures: user.failures,
         epoch: user.epoch,
         signer: user.signer.as_ref().map(quorum::signer_to),
+        previous: user.previous.as_deref().map(previous_to).map(Box::new),
     }
 }
 
@@ -448,6 +471,41 @@ pub(super) fn user_from(message: messages::User) -> Result<User, Error> {
         failures: message.failures,
         epoch: message.epoch,
         signer: message.signer.map(quorum::signer_from),
+        previous: message
+            .previous
+            .map(|previous| previous_from(*previous).map(Box::new))
+            .transpose()?,
+    })
+}
+
+fn previous_to(previous: &PreviousPassword) -> messages::PreviousPassword {
+    let charge_to = |charge: &LoginCharge| messages::LoginCharge {
+        index: charge.index.0,
+        time_ms: charge.time_ms,
+    };
+    messages::PreviousPassword {
+        verifier: Some(verifier_to(&previous.verifier)),
+        rotated_ms: previous.rotated_ms,
+        valid_until_ms: previous.valid_until_ms,
+        oldest_login_epoch: previous.oldest_login_epoch,
+        charges: previous.charges.iter().map(charge_to).collect(),
+    }
+}
+
+fn previous_from(message: messages::PreviousPassword) -> Result<PreviousPassword, Error> {
+    if message.charges.len() > LOGIN_FAILURES_MAX as usize {
+        return Err(Error::Invalid("login charges"));
+    }
+    let charge_from = |charge: &messages::LoginCharge| LoginCharge {
+        index: LogIndex(charge.index),
+        time_ms: charge.time_ms,
+    };
+    Ok(PreviousPassword {
+        verifier: given_verifier(message.verifier)?,
+        rotated_ms: message.rotated_ms,
+        valid_until_ms: message.valid_until_ms,
+        oldest_login_epoch: message.oldest_login_epoch,
+        charges: message.charges.iter().map(charge_from).collect(),
     })
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211"
     )]
     pub(super) command: Option<Command>,
 }
@@ -150,6 +150,10 @@ pub(super) enum Command {
     AcceptLoss(EmptyReply),
     #[prost(message, tag = "203")]
     UnlockAdmin(UserEpoch),
+    #[prost(message, tag = "210")]
+    RotatePassword(RotatePassword),
+    #[prost(message, tag = "211")]
+    RefundCharge(RefundCharge),
 }
 
 #[derive(PartialEq, Message)]
@@ -213,6 +217,22 @@ pub(super) struct NamedUser {
     /// Only in `CreateUser`.
     #[prost(message, optional, tag = "4")]
     pub(super) factor: Option<quorum::SignerKeyMessage>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct RotatePassword {
+    #[prost(message, optional, tag = "1")]
+    pub(super) user: Option<NamedUser>,
+    #[prost(uint64, tag = "2")]
+    pub(super) keep_previous_seconds: u64,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct RefundCharge {
+    #[prost(uint32, tag = "1")]
+    pub(super) user: u32,
+    #[prost(uint64, tag = "2")]
+    pub(super) charge: u64,
 }
 
 #[derive(PartialEq, Message)]
@@ -374,6 +394,30 @@ pub(super) struct User {
     pub(super) epoch: u64,
     #[prost(message, optional, tag = "7")]
     pub(super) signer: Option<quorum::SignerMessage>,
+    #[prost(message, optional, boxed, tag = "8")]
+    pub(super) previous: Option<Box<PreviousPassword>>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct PreviousPassword {
+    #[prost(message, optional, tag = "1")]
+    pub(super) verifier: Option<Verifier>,
+    #[prost(uint64, tag = "2")]
+    pub(super) rotated_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) valid_until_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub(super) oldest_login_epoch: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub(super) charges: Vec<LoginCharge>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct LoginCharge {
+    #[prost(uint64, tag = "1")]
+    pub(super) index: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) time_ms: u64,
 }
 
 #[derive(PartialEq, Message)]

@@ -96,7 +96,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 210"
     )]
     pub operation: Option<Operation>,
 }
@@ -185,6 +185,9 @@ pub enum Operation {
     /// A new password.
     #[prost(message, tag = "41")]
     ChangePassword(ChangePassword),
+    /// A new password that keeps the previous one valid for a while.
+    #[prost(message, tag = "210")]
+    RotatePassword(RotatePassword),
     /// The first admin's password.
     #[prost(message, tag = "42")]
     ActivateCluster(ActivateCluster),
@@ -362,6 +365,7 @@ impl Operation {
             | Self::CreateUser(_)
             | Self::DeleteUser(_)
             | Self::ChangePassword(_)
+            | Self::RotatePassword(_)
             | Self::ActivateCluster(_)
             | Self::InitToken(_)
             | Self::InitPin(_)

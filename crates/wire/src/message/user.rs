@@ -62,6 +62,9 @@ pub struct UserReply {
     /// Whether a key for approvals is registered.
     #[prost(bool, tag = "7")]
     pub quorum: bool,
+    /// When the previous password expires, in milliseconds since 1970; 0 if none is valid.
+    #[prost(uint64, tag = "8")]
+    pub previous_password_until_ms: u64,
 }
 
 /// Answer to [`ListUsers`].
@@ -123,6 +126,25 @@ pub struct ChangePassword {
     /// Removes the key for approvals.
     #[prost(bool, tag = "6")]
     pub deregister_quorum: bool,
+}
+
+/// As [`ChangePassword`], but the user's logins go on, and the present password stays valid for a while. It needs cluster
+/// level 2.
+#[derive(PartialEq, Message)]
+#[prost(skip_debug)]
+pub struct RotatePassword {
+    /// Name.
+    #[prost(string, tag = "1")]
+    pub user: String,
+    /// Role.
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    /// The new password; wiped when dropped. If it is the present one, only the previous password's time changes.
+    #[prost(bytes = "vec", tag = "3")]
+    pub password: Vec<u8>,
+    /// How long the replaced password opens logins: 0 seconds to 90 days.
+    #[prost(uint64, tag = "4")]
+    pub keep_previous_seconds: u64,
 }
 
 /// The first admin's password: `admin` becomes an admin, the cluster active.
@@ -191,6 +213,7 @@ pub struct TokenInfoReply {
 secret_messages! {
     CreateUser: password;
     ChangePassword: password, old_password;
+    RotatePassword: password;
     ActivateCluster: password;
     InitToken: so_pin;
     InitPin: pin;

@@ -4,10 +4,12 @@
 //! - `quorum`: approvals by admins, and by the users of a shared key.
 //! - `mfa`: a second factor at login, and an admin's reset.
 //! - `mtls`: trust anchors, certificates of clients, enforcement.
+//! - `password_rotation`: a new password while programs use the previous one.
 //! - `users`: kills and cuts while users change, and a thousand wrong logins at once.
 
 mod mfa;
 mod mtls;
+mod password_rotation;
 mod quorum;
 mod users;
 
