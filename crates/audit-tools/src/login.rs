@@ -24,6 +24,7 @@ pub fn connect(region: &Region) -> Result<Client> {
     let pin = std::env::var("CLOUDHSM_PIN").ok().map(Zeroizing::new);
     let role = match role.as_deref() {
         Some("admin") => Some(Role::Admin),
+        Some("auditor") => Some(Role::Auditor),
         Some("appliance-user") => Some(Role::ApplianceUser),
         // A crypto user may not; `strongroom env` sets one for programs.
         _ => None,
@@ -37,7 +38,7 @@ pub fn connect(region: &Region) -> Result<Client> {
         _ => {
             let credentials = region.credentials()?.ok_or_else(|| {
                 usage!(
-                    "only admins can read the audit log: set CLOUDHSM_ROLE=admin and \
+                    "only admins and auditors can read the audit log: set CLOUDHSM_ROLE=admin or auditor, and \
                      CLOUDHSM_PIN=user:password"
                 )
             })?;

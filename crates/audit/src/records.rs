@@ -39,8 +39,8 @@ pub struct ChangeRecord {
     /// The name of `user`.
     #[prost(string, tag = "11")]
     pub user_name: String,
-    /// The role of the user that it was about: 1 unactivated admin, 2 admin, 3 crypto user, 4 appliance user; 0 if
-    /// there is none.
+    /// The role of the user that it was about: 1 unactivated admin, 2 admin, 3 crypto user, 4 appliance user, 5
+    /// auditor; 0 if there is none.
     #[prost(uint32, tag = "12")]
     pub target_role: u32,
     /// The role of `user`, as `target_role`.

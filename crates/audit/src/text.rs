@@ -111,6 +111,8 @@ pub fn user_type(role: u32) -> (&'static str, u32) {
         2 => ("CN_CRYPTO_OFFICER", 2),
         3 => ("CN_CRYPTO_USER", 1),
         4 => ("CN_APPLIANCE_USER", 5),
+        // CloudHSM has no such role.
+        5 => ("SR_AUDITOR", 0x90),
         _ => ("CN_UNKNOWN_USER", 0),
     }
 }

@@ -128,7 +128,7 @@ fn credentials(
         _ => bail!("Set both {prefix}_ROLE and {prefix}_PIN, or neither"),
     };
     let role = Role::from_str(role, true)
-        .map_err(|_| usage!("{prefix}_ROLE must be crypto-user or admin"))?;
+        .map_err(|_| usage!("{prefix}_ROLE must be crypto-user, admin or auditor"))?;
     // The first colon separates: user names have none.
     let unclear = || usage!("{prefix}_PIN must be user:password");
     let (user, password) = pin.split_once(':').ok_or_else(unclear)?;

@@ -10,7 +10,7 @@ use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_vault::limits::TRANSACTION_RECORDS_MAX;
 use strongroom_vault::quorum::Approval;
 use strongroom_vault::{
-    Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, State,
+    Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, Role, State,
 };
 use strongroom_wire::message::{
     KeyAccess, Operation, Outcome, Pace, RecordVersion, Reply, Request, Retry, SessionObject,
@@ -253,6 +253,14 @@ impl Connection {
     }
 
     fn run_attached(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
+        // The vault refuses an auditor too, but a search would just find nothing.
+        let is_auditor = self.claim.as_ref().is_some_and(|claim| claim.role == Role::Auditor);
+        if is_auditor && self.login().is_some() && !is_open_to_auditors(&operation) {
+            bail!(
+                CKR_ACTION_PROHIBITED,
+                "an auditor may only read audit logs and change its own password"
+            );
+        }
         if self.conditions.len() > TRANSACTION_RECORDS_MAX {
             bail!("a request may have at most 16 conditions");
         }
@@ -590,6 +598,19 @@ fn is_answered_with_a_full_log(operation: &Operation) -> bool {
             | Operation::AuditStatus(_)
             | Operation::ReadAudit(_)
             | Operation::PruneAudit(_)
+    )
+}
+
+/// The operations of an attached connection that an auditor needs.
+fn is_open_to_auditors(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::AuditStatus(_)
+            | Operation::ReadAudit(_)
+            | Operation::ChangePassword(_)
+            | Operation::RotatePassword(_)
+            | Operation::CloseSession(_)
+            | Operation::Logout(_)
     )
 }
 

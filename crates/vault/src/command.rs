@@ -95,7 +95,7 @@ pub enum Command {
     CreateUser {
         /// Any case; stored lower.
         name: String,
-        /// `Admin` or `CryptoUser`.
+        /// `Admin`, `CryptoUser` or `Auditor`.
         role: Role,
         /// The password's verifier.
         verifier: PasswordVerifier,

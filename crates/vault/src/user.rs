@@ -15,6 +15,18 @@ pub enum Role {
     CryptoUser = 3,
     /// The service's own (CloudHSM's AU).
     ApplianceUser = 4,
+    /// Reads audit logs, and nothing else.
+    Auditor = 5,
+}
+
+impl Role {
+    /// The role with this number in records and tickets.
+    #[must_use]
+    pub fn from_number(number: u32) -> Option<Self> {
+        [Self::UnactivatedAdmin, Self::Admin, Self::CryptoUser, Self::ApplianceUser, Self::Auditor]
+            .into_iter()
+            .find(|role| *role as u32 == number)
+    }
 }
 
 /// A password's memory-hard hash with its salt and parameters, as a PHC string. It allows offline guessing: never

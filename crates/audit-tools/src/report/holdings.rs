@@ -134,6 +134,7 @@ fn users(summary: &LogSummary, inventory: &Inventory) -> ReportSection {
             role if role == Role::ApplianceUser as u32 => {
                 ("appliance-user", "read and prune the audit log")
             }
+            role if role == Role::Auditor as u32 => ("auditor", "read the audit log"),
             _ => ("admin", "manage users and policies; read and prune the audit log"),
         };
         let (owned, shared) = counts.get(user.name.as_str()).copied().unwrap_or_default();

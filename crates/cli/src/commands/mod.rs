@@ -205,6 +205,7 @@ fn role_of(role: wire::Role) -> Result<Role> {
     match role {
         wire::Role::CryptoUser => Ok(Role::CryptoUser),
         wire::Role::Admin => Ok(Role::Admin),
+        wire::Role::Auditor => Ok(Role::Auditor),
         _ => Err(usage!(
             "Cannot log in with this role: log in as an admin (CO) or a crypto user (CU)"
         )),

@@ -68,6 +68,7 @@ pub(super) fn role_name(role: Role) -> &'static str {
     match role {
         Role::CryptoUser => "crypto-user",
         Role::Admin => "admin",
+        Role::Auditor => "auditor",
         Role::UnactivatedAdmin => "unactivated-admin",
         Role::ApplianceUser => "internal(APPLIANCE_USER)",
         Role::Unspecified => "unknown",

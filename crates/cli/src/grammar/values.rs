@@ -34,6 +34,8 @@ pub(crate) enum Role {
     CryptoUser,
     /// An admin manages users.
     Admin,
+    /// An auditor reads audit logs.
+    Auditor,
 }
 
 impl Role {
@@ -42,6 +44,7 @@ impl Role {
         match self {
             Self::CryptoUser => wire::Role::CryptoUser,
             Self::Admin => wire::Role::Admin,
+            Self::Auditor => wire::Role::Auditor,
         }
     }
 }

@@ -14,7 +14,8 @@ pub(crate) fn type_name(user: &UserReply) -> &'static str {
         Role::Admin => "CO",
         Role::CryptoUser => "CU",
         Role::ApplianceUser => "AU",
-        Role::Unspecified => "-",
+        // The older tools have no name for an auditor.
+        Role::Auditor | Role::Unspecified => "-",
     }
 }
 

@@ -15,7 +15,7 @@ impl Client {
     }
 
     /// The status of an HSM's log. With `sign`, the HSM first signs the log to its end. An empty `hsm_id` means any
-    /// HSM. This call and those below need an admin's or the appliance user's login.
+    /// HSM. This call and those below need an admin's login or, except for pruning, an auditor's.
     ///
     /// # Errors
     /// If the HSM refuses or does not answer.

@@ -20,7 +20,7 @@ const PAGE_BYTES_MAX: usize = 512 * 1024;
 impl Connection {
     /// The log's status.
     pub(crate) fn audit_status(&mut self, request: &AuditStatus) -> Result<Outcome, Error> {
-        self.may_audit(&request.hsm_id)?;
+        self.may_audit(&Action::ReadAudit, &request.hsm_id)?;
         let inventory = request.inventory && !self.engine.log_is_full();
         if inventory {
             self.record_inventory(request.inventory_keys)?;
@@ -66,7 +66,7 @@ impl Connection {
 
     /// Records of the log.
     pub(crate) fn read_audit(&mut self, request: &ReadAudit) -> Result<Outcome, Error> {
-        self.may_audit(&request.hsm_id)?;
+        self.may_audit(&Action::ReadAudit, &request.hsm_id)?;
         let records = self.engine.host.audit_records(request.from, PAGE_BYTES_MAX);
         let records = records.map_err(refused)?.into_iter().map(|record| AuditRecord {
             sequence: record.sequence,
@@ -82,7 +82,7 @@ impl Connection {
         if request.hsm_id.is_empty() {
             bail!("name the HSM whose audit log you want to prune");
         }
-        self.may_audit(&request.hsm_id)?;
+        self.may_audit(&Action::PruneAudit, &request.hsm_id)?;
         let status = self.engine.host.audit_log_status(false).map_err(refused)?;
         if status.chain_id[..] != request.chain_id {
             bail!("the file is not from this HSM's current audit log: export the log again");
@@ -120,9 +120,9 @@ impl Connection {
         Ok(())
     }
 
-    fn may_audit(&mut self, hsm_id: &str) -> Result<(), Error> {
+    fn may_audit(&mut self, action: &Action<'_>, hsm_id: &str) -> Result<(), Error> {
         if !self.is_supervisor {
-            self.may(&Action::ReadAudit)?;
+            self.may(action)?;
         }
         let own = &self.engine.identity.hsm_id;
         if hsm_id.is_empty() || hsm_id == own {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
+use strongroom_vault::level::HAS_AUDITORS;
 use strongroom_vault::{
     Actor, Command, LogIndex, LoginId, Outcome, Personality, Phase, Role, State, User,
 };
@@ -45,7 +46,7 @@ impl Connection {
         let public_key: [u8; 32] = login.client_public_key.as_slice().try_into().map_err(|_| {
             Error::arguments("the client's Ed25519 public key must be 32 bytes long")
         })?;
-        let role = requested_role(login.role)?;
+        let role = self.requested_role(login.role)?;
         self.check_pin_is_set(role)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &public_key));
         self.check_factor_is_given(&login.user, role, proof.is_some())?;
@@ -297,17 +298,18 @@ impl Connection {
             result => result.map(drop),
         }
     }
-}
 
-/// A role that one can have a password for.
-pub(crate) fn requested_role(role: i32) -> Result<Role, Error> {
-    match message::Role::try_from(role) {
-        Ok(message::Role::Admin) => Ok(Role::Admin),
-        Ok(message::Role::CryptoUser) => Ok(Role::CryptoUser),
-        Ok(message::Role::UnactivatedAdmin) => Ok(Role::UnactivatedAdmin),
-        Ok(message::Role::ApplianceUser) => Ok(Role::ApplianceUser),
-        Ok(message::Role::Unspecified) | Err(_) => {
-            Err(Error::caller(CKR_USER_TYPE_INVALID, format!("unknown role {role}")))
+    /// The role that a request names. Every role passes through here before it enters the log.
+    pub(crate) fn requested_role(&mut self, role: i32) -> Result<Role, Error> {
+        match message::Role::try_from(role) {
+            Ok(message::Role::Admin) => Ok(Role::Admin),
+            Ok(message::Role::CryptoUser) => Ok(Role::CryptoUser),
+            Ok(message::Role::UnactivatedAdmin) => Ok(Role::UnactivatedAdmin),
+            Ok(message::Role::ApplianceUser) => Ok(Role::ApplianceUser),
+            Ok(message::Role::Auditor) => self.require_level(HAS_AUDITORS).map(|()| Role::Auditor),
+            Ok(message::Role::Unspecified) | Err(_) => {
+                Err(Error::caller(CKR_USER_TYPE_INVALID, format!("unknown role {role}")))
+            }
         }
     }
 }
@@ -319,5 +321,6 @@ pub(crate) fn wire_role(role: Role) -> message::Role {
         Role::Admin => message::Role::Admin,
         Role::CryptoUser => message::Role::CryptoUser,
         Role::ApplianceUser => message::Role::ApplianceUser,
+        Role::Auditor => message::Role::Auditor,
     }
 }

@@ -12,7 +12,6 @@ use strongroom_wire::message::{
     ShareKey, TrustAnchor, TrustAnchorsReply,
 };
 
-use crate::auth::login::requested_role;
 use crate::auth::users::user_name;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
@@ -109,7 +108,7 @@ impl Connection {
         if self.already_done()? {
             return Ok(());
         }
-        let role = requested_role(request.role)?;
+        let role = self.requested_role(request.role)?;
         let handle = self.token_key(request.handle)?;
         let name = checked_name(&request.user)?;
         self.change(Command::ShareObject { handle, name, role, share: request.share })?;
@@ -221,7 +220,7 @@ impl Connection {
     }
 
     pub(crate) fn change_mfa(&mut self, request: &mut ChangeMfa) -> Result<(), Error> {
-        let role = requested_role(request.role)?;
+        let role = self.requested_role(request.role)?;
         let name = checked_name(&request.user)?;
         self.may_change_credentials(&name, role)?;
         let change = match request.key.take() {

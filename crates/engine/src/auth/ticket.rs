@@ -155,7 +155,7 @@ impl TicketIssuer {
     ) -> Result<LoginClaim, TicketError> {
         let claims = self.open(ticket, domain).ok_or(TicketError::Forged)?;
         let key: [u8; 32] = claims.client_public_key.try_into().map_err(|_| TicketError::Forged)?;
-        let role = role(claims.role).ok_or(TicketError::Forged)?;
+        let role = Role::from_number(claims.role).ok_or(TicketError::Forged)?;
         let statement = strongroom_wire::attach_statement(binding, &client.0);
         let child =
             claims.child.map(|child| ChildKey::endorsed(&child, &key, client)).transpose()?;
@@ -182,12 +182,6 @@ impl TicketIssuer {
         let claims = TicketClaims::decode(encoded).ok()?;
         (claims.domain == domain).then_some(claims)
     }
-}
-
-fn role(number: u32) -> Option<Role> {
-    [Role::UnactivatedAdmin, Role::Admin, Role::CryptoUser, Role::ApplianceUser]
-        .into_iter()
-        .find(|role| *role as u32 == number)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use strongroom_wire::message::{
     MechanismsReply, RotatePassword, UserReply, UsersReply,
 };
 
-use crate::auth::login::{requested_role, wire_role};
+use crate::auth::login::wire_role;
 use crate::auth::password;
 use crate::auth::quorum::signer_key;
 use crate::connection::Connection;
@@ -35,9 +35,9 @@ impl Connection {
         if self.already_done()? {
             return Ok(());
         }
-        let role = requested_role(request.role)?;
-        if !matches!(role, Role::Admin | Role::CryptoUser) {
-            bail!(CKR_USER_TYPE_INVALID, "the role must be admin or crypto-user");
+        let role = self.requested_role(request.role)?;
+        if !matches!(role, Role::Admin | Role::CryptoUser | Role::Auditor) {
+            bail!(CKR_USER_TYPE_INVALID, "the role must be admin, crypto-user or auditor");
         }
         check_name(&request.user)?;
         self.may(&Action::ManageUsers)?;
@@ -53,7 +53,7 @@ impl Connection {
         if self.already_done()? {
             return Ok(());
         }
-        let role = requested_role(request.role)?;
+        let role = self.requested_role(request.role)?;
         check_name(&request.user)?;
         self.may(&Action::ManageUsers)?;
         let name = request.user.to_ascii_lowercase();
@@ -63,7 +63,7 @@ impl Connection {
 
     /// A new password: by an admin, by the user, or (C_SetPIN) by anyone who knows the old one.
     pub(crate) fn change_password(&mut self, request: &ChangePassword) -> Result<(), Error> {
-        let role = requested_role(request.role)?;
+        let role = self.requested_role(request.role)?;
         let name = request.user.to_ascii_lowercase();
         password::check_rules(self.personality(), &request.password)?;
         let Some(old) = &request.old_password else {
@@ -115,7 +115,7 @@ impl Connection {
     /// A new password that keeps the present one valid for a while: by an admin, or by the user.
     pub(crate) fn rotate_password(&mut self, request: &RotatePassword) -> Result<(), Error> {
         self.require_cloudhsm("a plain token cannot keep a previous PIN: call C_SetPIN")?;
-        let role = requested_role(request.role)?;
+        let role = self.requested_role(request.role)?;
         check_name(&request.user)?;
         let name = request.user.to_ascii_lowercase();
         password::check_rules(self.personality(), &request.password)?;

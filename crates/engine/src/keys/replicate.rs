@@ -24,7 +24,7 @@ use strongroom_wire::message::{
 };
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::auth::login::{requested_role, wire_role};
+use crate::auth::login::wire_role;
 use crate::auth::quorum::key_access;
 use crate::auth::users::user_name;
 use crate::connection::Connection;
@@ -174,7 +174,7 @@ impl Connection {
     }
 
     fn user_body(&mut self, request: &ExtractMasked) -> Result<UserBody, Error> {
-        let role = requested_role(request.role)?;
+        let role = self.requested_role(request.role)?;
         self.view(|state, who| {
             state.authorise(who, &Action::ManageUsers)?;
             let user = state.user_by_name(&request.user).filter(|user| user.role == role);
@@ -272,7 +272,7 @@ impl Connection {
     }
 
     fn insert_user(&mut self, body: &UserBody) -> Result<(), Error> {
-        let role = requested_role(body.role)?;
+        let role = self.requested_role(body.role)?;
         let signer = (!body.signer.is_empty()).then(|| Signer {
             public_key: body.signer.clone(),
             mfa: body.mfa,

@@ -118,3 +118,22 @@ fn a_token_operation_is_not_for_a_cloudhsm() {
     assert_eq!(admin.refused(init_token(b"so-pin")), CKR_FUNCTION_NOT_SUPPORTED);
     assert_eq!(admin.refused(init_pin(b"1234")), CKR_FUNCTION_NOT_SUPPORTED);
 }
+
+#[test]
+fn auditor_role_is_not_proposed_below_level_2() {
+    let hsm = Hsm::active();
+    let mut admin = hsm.admin();
+    let entries = hsm.memory.durable();
+    assert_eq!(
+        hsm.client().log_in("carol", Role::Auditor, PASSWORD).unwrap_err().status,
+        CKR_ACTION_PROHIBITED
+    );
+    for operation in [
+        create_user("carol", Role::Auditor),
+        change_password("carol", Role::Auditor, None, PASSWORD),
+        change_password("carol", Role::Auditor, Some(PASSWORD), PASSWORD),
+    ] {
+        assert!(admin.call(operation).unwrap_err().message.contains("upgrade --raise"));
+    }
+    assert_eq!(hsm.memory.durable(), entries, "an HSM of 0.2.0 would stop at such an entry");
+}

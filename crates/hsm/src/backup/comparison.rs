@@ -40,8 +40,10 @@ fn lines(difference: &RestoreDifference) -> Vec<String> {
     let RestoreDifference { users_back, passwords_back, users_lost, keys_back, keys_lost } =
         difference;
     let mut lines = Vec::new();
-    let user = |(name, role): &(String, Role)| {
-        format!("{} {name}", if *role == Role::CryptoUser { "crypto user" } else { "admin" })
+    let user = |(name, role): &(String, Role)| match role {
+        Role::CryptoUser => format!("crypto user {name}"),
+        Role::Auditor => format!("auditor {name}"),
+        _ => format!("admin {name}"),
     };
     let key = |(handle, owner): &(Handle, String)| format!("key 0x{:016x} of {owner}", handle.0);
     list(&mut lines, "comes back", users_back, user);

@@ -43,6 +43,7 @@ pub(crate) fn problems(
         hsm.unlocked_memory.get().cloned(),
         locked_users(state, Role::Admin),
         locked_users(state, Role::CryptoUser),
+        locked_users(state, Role::Auditor),
         time_ahead(state, now),
         held_destructions(state, now),
     ];
@@ -69,7 +70,7 @@ fn locked_users(state: &State, role: Role) -> Option<Problem> {
     let (kind, cure) = match role {
         Role::Admin => ("admin", "run `strongroom unlock NAME --sign-with customerCA.key`"),
         _ => (
-            "crypto user",
+            if role == Role::Auditor { "auditor" } else { "crypto user" },
             "have an admin set a new password with `cloudhsm-cli user change-password`",
         ),
     };

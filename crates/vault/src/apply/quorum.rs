@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::users::check_verifier;
+use super::users::{auditor_has_no_key, check_verifier};
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::level::AUDIT_POLICY_HAS_QUORUM;
@@ -365,6 +365,9 @@ impl State {
         let own = user.id == asks;
         let old = user.signer.clone();
         let (signer, used) = match change {
+            SignerChange::Register { .. } if role == Role::Auditor => {
+                return Err(auditor_has_no_key());
+            }
             SignerChange::Register { key, mfa } => {
                 if !mfa && !own {
                     return Err(prohibited("you cannot register a quorum key for another user"));

@@ -3,6 +3,7 @@
 use cryptoki_sys::CKR_PIN_INVALID;
 
 use super::{Reply, bad};
+use crate::level::HAS_AUDITORS;
 use crate::limits::{USER_NAME_CHARS_MAX, VERIFIER_BYTES_MAX};
 use crate::quorum::SignerKey;
 use crate::refusal::{failed, prohibited};
@@ -22,12 +23,15 @@ impl State {
         self.authorise(who, &Action::ManageUsers)?;
         check_verifier(&verifier)?;
         let name = canonical_name(name)?;
-        if !matches!(role, Role::Admin | Role::CryptoUser) {
-            return Err(bad("the role must be admin or crypto-user"));
-        }
-        if role == Role::Admin {
+        match role {
+            Role::CryptoUser => {}
             // The new admin could change the old one's password.
-            self.require_current_password(who)?;
+            Role::Admin => self.require_current_password(who)?,
+            Role::Auditor if factor.is_some() => return Err(auditor_has_no_key()),
+            Role::Auditor => self.require_level(HAS_AUDITORS)?,
+            Role::UnactivatedAdmin | Role::ApplianceUser => {
+                return Err(bad("the role must be admin, crypto-user or auditor"));
+            }
         }
         if self.user_by_name(&name).is_some() {
             return Err(bad(format!("a user named {name} already exists")));
@@ -157,11 +161,16 @@ impl State {
         let user =
             user.ok_or_else(|| bad(format!("there is no user '{name:.32}' with this role")))?;
         match role {
-            Role::Admin | Role::CryptoUser => Ok(user),
+            Role::Admin | Role::CryptoUser | Role::Auditor => Ok(user),
             Role::UnactivatedAdmin => Err(bad("activate the cluster first: `cluster activate`")),
             Role::ApplianceUser => Err(bad("the appliance user is built in and cannot be changed")),
         }
     }
+}
+
+/// An auditor approves nothing, and the audit commands can't log in with a second factor.
+pub(super) fn auditor_has_no_key() -> Refusal {
+    prohibited("an auditor cannot have an MFA or quorum key")
 }
 
 /// A name's stored form.
@@ -251,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_admin_makes_users_and_of_two_roles_only() {
+    fn only_an_admin_makes_users_and_of_no_built_in_role() {
         let mut vault = TestVault::cloudhsm();
         let alice = vault.crypto_user("alice");
         let admin = vault.admin();
@@ -318,5 +327,53 @@ mod tests {
         // The SO sets the user's PIN by C_InitPIN only.
         assert!(vault.apply(so, new_password("user", Role::CryptoUser)).is_err());
         vault.check();
+    }
+
+    #[test]
+    fn auditor_reads_audit_logs_and_nothing_else() {
+        use crate::quorum::Service;
+        use crate::{AttributeFlags, Handle};
+
+        let mut vault = TestVault::cloudhsm();
+        let (admin, alice) = (vault.admin(), vault.crypto_user("alice"));
+        let create = create_user("carol", Role::Auditor);
+        assert_eq!(ckr(vault.apply(admin, create.clone())), CKR_ACTION_PROHIBITED);
+        vault.must(Actor::System, Command::RaiseLevel { level: HAS_AUDITORS });
+        vault.must(admin, create);
+        let mut meta = aes(Personality::CloudHsm);
+        meta.flags.set(AttributeFlags::PRIVATE, false);
+        let handle = vault.object(alice, meta.clone());
+
+        let carol = vault.login("carol", Role::Auditor);
+        let (who, object) =
+            (vault.state.principal(carol).unwrap(), vault.state.object(handle).unwrap());
+        assert_eq!(vault.state.authorise(&who, &Action::ReadAudit), Ok(()));
+        for action in [
+            Action::PruneAudit,
+            Action::See(object),
+            Action::Use { object, flag: AttributeFlags::ENCRYPT },
+            Action::Create { meta: &meta },
+            Action::ManageUsers,
+            Action::KeepRecords,
+            Action::Govern,
+        ] {
+            assert!(vault.state.authorise(&who, &action).is_err(), "{action:?}");
+        }
+        let token = Command::GenerateToken {
+            service: Service::Registration,
+            key: Handle(0),
+            nonce: [0; 16],
+        };
+        assert_eq!(ckr(vault.apply(carol, token)), CKR_ACTION_PROHIBITED);
+        let share = Command::ShareObject {
+            handle,
+            name: "carol".to_owned(),
+            role: Role::Auditor,
+            share: true,
+        };
+        assert!(vault.apply(alice, share).is_err());
+        vault.must(carol, new_password("carol", Role::Auditor));
+        vault.check();
+        vault.must(admin, delete("carol", Role::Auditor));
     }
 }

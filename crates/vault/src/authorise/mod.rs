@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | crypto user | owns, sees and uses its objects; sees and uses what is shared with it, and all public keys | all objects |
 //! | admin | sees all keys' metadata, uses none; users; CKA_TRUSTED | (SO) public objects; PINs |
+//! | auditor | reads audit logs; sees no object | |
 //! | no login | sees and uses objects with CKA_PRIVATE false | the same, and makes and changes them |
 
 mod objects;
@@ -109,8 +110,10 @@ pub enum Action<'a> {
     SetUp,
     /// Decide for the cluster: join and cut-off policy, recovery keys, approval, its certificate.
     Govern,
-    /// Read and prune the audit logs.
+    /// Read the audit logs.
     ReadAudit,
+    /// Prune the audit logs.
+    PruneAudit,
     /// Keep the cluster going: members, secrets, failures counted during a cut-off.
     Maintain,
     /// Give the first admin its password.
@@ -204,9 +207,12 @@ impl State {
                 self.in_phase(Phase::Active)?;
                 needs_role(who, Role::Admin)
             }
-            Action::ReadAudit => match who.role() {
+            Action::ReadAudit if who.role() == Some(Role::Auditor) => Ok(()),
+            Action::ReadAudit | Action::PruneAudit => match who.role() {
                 Some(Role::Admin | Role::ApplianceUser) => Ok(()),
-                Some(_) => Err(prohibited("only an admin or the appliance user may do this")),
+                Some(_) => Err(prohibited(
+                    "only an admin may prune audit logs, and only an admin or an auditor may read them",
+                )),
                 None => Err(Refusal::not_logged_in()),
             },
             Action::Maintain if *who != Principal::System => {

@@ -60,6 +60,9 @@ impl State {
 
     /// Whether `who` may see an object at all.
     pub(crate) fn sees(&self, who: &Principal, object: &Object) -> bool {
+        if who.role() == Some(Role::Auditor) {
+            return false;
+        }
         if !object.meta.flags.contains(AttributeFlags::PRIVATE)
             || !is_enforced(AttackGuard::Ownership)
         {
@@ -98,6 +101,9 @@ impl State {
         let private = meta.flags.contains(AttributeFlags::PRIVATE);
         match (self.personality(), who.role()) {
             (_, Some(Role::CryptoUser)) => Ok(()),
+            (_, Some(Role::Auditor)) => {
+                Err(prohibited("an auditor cannot create keys: log in as a crypto user"))
+            }
             (Personality::CloudHsm, Some(_)) => {
                 Err(prohibited("an admin cannot create keys: log in as a crypto user"))
             }

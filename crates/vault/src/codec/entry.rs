@@ -523,10 +523,7 @@ pub(super) fn named(
 }
 
 pub(super) fn role_from(role: u32) -> Result<Role, Error> {
-    [Role::UnactivatedAdmin, Role::Admin, Role::CryptoUser, Role::ApplianceUser]
-        .into_iter()
-        .find(|&known| known as u32 == role)
-        .ok_or(Error::Invalid("role"))
+    Role::from_number(role).ok_or(Error::Invalid("role"))
 }
 
 pub(super) fn personality_to(personality: Personality) -> u32 {

@@ -43,6 +43,7 @@ pub(crate) fn role() -> impl Strategy<Value = Role> {
         3 => Just(Role::Admin),
         3 => Just(Role::CryptoUser),
         1 => Just(Role::ApplianceUser),
+        1 => Just(Role::Auditor),
     ]
 }
 

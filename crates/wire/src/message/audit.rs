@@ -1,4 +1,4 @@
-//! Status, reading and pruning of one HSM's audit log, for an admin or the appliance user.
+//! Status, reading and pruning of one HSM's audit log, for an admin. An auditor may do all but prune.
 
 use prost::{Enumeration, Message};
 

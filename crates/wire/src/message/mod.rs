@@ -617,6 +617,8 @@ pub enum Role {
     CryptoUser = 3,
     /// The service's own (CloudHSM's AU).
     ApplianceUser = 4,
+    /// Reads audit logs, and nothing else. It needs cluster level 2.
+    Auditor = 5,
 }
 
 #[cfg(test)]

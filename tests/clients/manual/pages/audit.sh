@@ -9,3 +9,5 @@ lost=$(hsm 2)
 mv old/$lost.audit old/hsm-lost.audit
 aes_key later
 await 'strongroom audit export --out audit && rm audit/$lost.audit && { run 2>&1 || true; } | grep "are missing"'
+@ --role auditor
+as_admin run

@@ -5,8 +5,10 @@
 //! - `mfa`: a second factor at login, and an admin's reset.
 //! - `mtls`: trust anchors, certificates of clients, enforcement.
 //! - `password_rotation`: a new password while programs use the previous one.
+//! - `auditor`: the role that only reads audit logs.
 //! - `users`: kills and cuts while users change, and a thousand wrong logins at once.
 
+mod auditor;
 mod mfa;
 mod mtls;
 mod password_rotation;
