@@ -5,7 +5,7 @@
 //! checks need, whether an issuer's key signed it with an allowed algorithm, and the name of an HSM
 //! in it. [`chain`] is the one verifier of chains; the client and the HSM hand it to
 //! [`tls::TlsVerifier`]. Also here: [`KeyReference`], a private
-//! key file that names a key in the HSM, and the two forms of an ECDSA signature.
+//! key file that names a key in the HSM, the owner's [`ClusterClaims`], and the two forms of an ECDSA signature.
 //!
 //! It must never panic on any input, and never check a signature over anything but the bytes that
 //! came in.
@@ -15,6 +15,7 @@
 pub mod calendar;
 mod certificate;
 pub mod chain;
+mod cluster_claims;
 mod ecdsa;
 mod hsm_name;
 pub mod reference;
@@ -23,6 +24,7 @@ mod signature;
 pub mod tls;
 
 pub use certificate::{Certificate, MalformedCertificate, ValidityError};
+pub use cluster_claims::ClusterClaims;
 pub use der::Tag;
 pub use der::asn1::ObjectIdentifier;
 pub use ecdsa::{ecdsa_from_der, ecdsa_to_der};

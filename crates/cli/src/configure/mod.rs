@@ -155,17 +155,29 @@ fn configure_cluster(
         }
         (given, _) => given.to_vec(),
     };
+    // A file that follows successor keys goes on doing so, and gets a pin only if it had one.
+    let (had_sequence, had_pin) = match document.config().map(|config| config.target) {
+        Ok(ConnectTarget::Cluster(old)) => {
+            (old.cluster_key_sequence.is_some(), !old.cluster_keys.is_empty())
+        }
+        _ => (false, false),
+    };
     document.set_certified_id(certified_id.as_deref());
     let Some(identity) = bootstrap(options, (&servers, expected), document, probe, report)? else {
         return Ok(());
     };
-    if options.cluster_key.is_empty() {
+    let sequence = identity.claims.sequence.filter(|_| had_sequence);
+    document.set_cluster_key_sequence(sequence);
+    if options.cluster_key.is_empty() && (had_pin || sequence.is_none()) {
         document.set_cluster_keys(&[identity.cluster_key]);
     }
     // A restored cluster goes by its own id, whatever its certificate says.
     let id = expected.unwrap_or(&identity.cluster_id);
     document.set_cluster_id(Some(id));
     *report += &format!("Cluster:     {id}\nCluster key: {}\n", identity.cluster_key_hex());
+    if let Some(sequence) = sequence {
+        *report += &format!("Sequence:    {sequence}\n");
+    }
     Ok(())
 }
 
@@ -210,8 +222,8 @@ fn apply(options: &Options, document: &mut ConfigDocument) -> Result<(), Error> 
     Ok(())
 }
 
-/// Names the HSMs and asks each who it is. It drops an earlier cluster's pin. With `--cluster-key` it requires that
-/// key, and only reports a silent HSM.
+/// Names the HSMs and asks each who it is. It drops an earlier cluster's pin and sequence. With `--cluster-key` it
+/// requires that key, and only reports a silent HSM.
 fn bootstrap(
     options: &ClusterOptions,
     (servers, expected): (&[ServerAddress], Option<&str>),
@@ -224,6 +236,7 @@ fn bootstrap(
     if !pinned {
         document.set_cluster_keys(&[]);
     }
+    document.set_cluster_key_sequence(None);
     // The certificate check refuses an HSM of another cluster.
     document.set_cluster_id(expected);
     let mut known: Option<PeerIdentity> = None;
@@ -261,6 +274,7 @@ fn absolute(path: &Path) -> Result<std::path::PathBuf, Error> {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
+    use strongroom_pki::ClusterClaims;
 
     use super::*;
 
@@ -269,6 +283,7 @@ mod tests {
             cluster_id: format!("cluster-{key}"),
             hsm_id: "hsm-1".into(),
             cluster_key: [key; 32],
+            claims: ClusterClaims { sequence: Some(key.into()), ..ClusterClaims::default() },
             cluster_certificate: Vec::new(),
         }
     }
@@ -329,6 +344,31 @@ mod tests {
         assert_eq!(cluster["servers"][0]["port"], 2223);
         assert_eq!(cluster["servers"][1]["port"], 3223);
         assert!(cluster["hsm_ca_file"].as_str().unwrap().ends_with("customerCA.crt"));
+    }
+
+    #[test]
+    fn a_self_contained_file_keeps_its_ca_and_goes_on_following_the_sequence() {
+        let folder = Folder::new("self-contained");
+        let mut document = ConfigDocument::new(folder.0.join("client.json"));
+        document.set_hsm_ca("PEM");
+        document.set_servers(&[ServerAddress::new("hsm1.example", 2223)]);
+        document.set_cluster_key_sequence(Some(5));
+        document.save().unwrap();
+
+        folder.configure("-a 127.0.1.10", &|_, _| Ok(identity(7))).ok().unwrap();
+        let json = folder.json();
+        assert_eq!(json["clusters"][0]["cluster"]["hsm_ca"], "PEM");
+        assert_eq!(json["cluster_key_sequence"], 7);
+        assert!(json["cluster_key"].is_null());
+
+        let without_claims = PeerIdentity { claims: ClusterClaims::default(), ..identity(8) };
+        let probe = |_: &ConfigDocument, _: &ServerAddress| Ok(without_claims.clone());
+        folder.configure("-a 127.0.2.10 --hsm-ca-cert CA", &probe).ok().unwrap();
+        let json = folder.json();
+        let cluster = &json["clusters"][0]["cluster"];
+        assert!(cluster["hsm_ca"].is_null() && cluster["hsm_ca_file"].is_string());
+        assert!(json["cluster_key_sequence"].is_null());
+        assert_eq!(json["cluster_key"], "08".repeat(32));
     }
 
     #[test]

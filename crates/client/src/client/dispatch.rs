@@ -145,7 +145,8 @@ impl ClientState {
         lease.begin();
         let result = self.make_ready(&mut lease).and_then(|()| attempt(&mut lease));
         let connection_is_good = match &result {
-            Ok(_) | Err(RequestFailure::Refused { .. }) => true,
+            // Only a new connection can be outdated, never the leased one.
+            Ok(_) | Err(RequestFailure::Refused { .. } | RequestFailure::Outdated(_)) => true,
             Err(RequestFailure::Final(error)) => {
                 matches!(error, Error::Caller { .. } | Error::Hsm { .. })
             }
@@ -480,6 +481,7 @@ impl ClientState {
             Err(RequestFailure::Untrusted(_) | RequestFailure::Final(_)) => {
                 self.mark_failed(key, AttemptError::Untrusted);
             }
+            Err(RequestFailure::Outdated(_)) => self.mark_failed(key, AttemptError::Elsewhere),
             Err(_) => self.mark_failed(key, AttemptError::NotConnected),
         }
     }
@@ -509,6 +511,8 @@ impl ClientState {
         }
         match self.connect(target.key, ConnectTimeout::Ping(self.config.ping_timeout)) {
             Ok(connection) => *slot = Some(connection),
+            // It is there, which is all that a ping asks.
+            Err(RequestFailure::Outdated(_)) => self.mark_alive(target.key),
             Err(_) => self.mark_failed(target.key, AttemptError::Silent),
         }
     }
@@ -536,6 +540,7 @@ pub(crate) fn outcome(reply: Reply) -> Result<Option<Outcome>, Error> {
 struct AttemptErrors {
     refused: Option<(u64, String)>,
     untrusted: Option<Error>,
+    outdated: Option<Error>,
     lost: BTreeMap<HsmKey, String>,
 }
 
@@ -565,6 +570,10 @@ impl AttemptErrors {
                 self.untrusted.get_or_insert(error);
                 Ok((AttemptError::Untrusted, false))
             }
+            RequestFailure::Outdated(error) => {
+                self.outdated = Some(error);
+                Ok((AttemptError::Elsewhere, false))
+            }
         }
     }
 
@@ -573,7 +582,9 @@ impl AttemptErrors {
         let unreachable = Error::Connection(lost.join("; "));
         let refused = |(status, message)| Error::Hsm { status, message };
         match reason {
-            GiveUpReason::Refused => self.refused.map_or(unreachable, refused),
+            GiveUpReason::Refused => {
+                self.refused.map(refused).or(self.outdated).unwrap_or(unreachable)
+            }
             GiveUpReason::Untrusted => self.untrusted.unwrap_or(unreachable),
             GiveUpReason::NotAgain if lost.is_empty() => self.refused.map_or(unreachable, refused),
             GiveUpReason::NotAgain | GiveUpReason::Unreachable => unreachable,

@@ -357,7 +357,7 @@ impl Pipeline {
         let kind = match failure {
             RequestFailure::Lost { kind, .. } | RequestFailure::Refused { kind, .. } => *kind,
             RequestFailure::Untrusted(_) => AttemptError::Untrusted,
-            RequestFailure::Final(_) => return self.call_first(),
+            RequestFailure::Outdated(_) | RequestFailure::Final(_) => return self.call_first(),
         };
         client.mark_failed(key, kind);
         client.pool.close_dead(key);

@@ -116,10 +116,11 @@ impl ConfigDocument {
 
     /// Moves the top-level pins into the only cluster's entry.
     fn own_pins(&mut self) {
-        let pins = ["cluster_id", "certified_id", "cluster_key"].map(|key| {
-            let value = root(&mut self.root).remove(key);
-            (key, value)
-        });
+        let pins =
+            ["cluster_id", "certified_id", "cluster_key", "cluster_key_sequence"].map(|key| {
+                let value = root(&mut self.root).remove(key);
+                (key, value)
+            });
         for (key, value) in pins {
             if let Some(value) = value {
                 self.cluster().entry(key).or_insert(value);
@@ -168,9 +169,16 @@ impl ConfigDocument {
         remove_from(self.cluster().get_mut("servers"), same)
     }
 
-    /// The customer's CA (`--hsm-ca-cert`).
+    /// The customer's CA (`--hsm-ca-cert`), in place of one in the document itself.
     pub fn set_hsm_ca_file(&mut self, path: &Path) {
+        self.cluster().remove("hsm_ca");
         self.cluster().insert("hsm_ca_file".into(), path.to_string_lossy().into());
+    }
+
+    /// Puts the customer's CA into the document itself, in place of a file's name.
+    pub fn set_hsm_ca(&mut self, pem: &str) {
+        self.cluster().remove("hsm_ca_file");
+        self.cluster().insert("hsm_ca".into(), pem.into());
     }
 
     /// This client's certificate and private key, for mTLS (`--client-cert-hsm-tls-file`,
@@ -228,6 +236,11 @@ impl ConfigDocument {
             Err(pins) => (!pins.is_empty()).then_some(Value::Array(pins)),
         };
         self.set_pin("cluster_key", pins);
+    }
+
+    /// The lowest sequence that the cluster's certificate may have. `None` asks for no sequence.
+    pub fn set_cluster_key_sequence(&mut self, sequence: Option<u64>) {
+        self.set_pin("cluster_key_sequence", sequence.map(Into::into));
     }
 
     /// The id that the cluster's certificate must carry. `None` allows any.

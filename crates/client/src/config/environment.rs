@@ -133,17 +133,6 @@ impl Config {
         Ok((0..config.slots).map(one).collect())
     }
 
-    /// Reads the files that the configuration names, for a program that connects later: a server may have
-    /// another root folder and another user by then. Errors show when it connects.
-    pub fn read_ahead(&self) {
-        let ConnectTarget::Cluster(cluster) = &self.target else { return };
-        let _ = read_trusted_bytes(&cluster.hsm_ca_file);
-        if let Some(own) = &cluster.client_certificate {
-            let _ = read_secret(&own.certificate_file);
-            let _ = read_secret(&own.key_file);
-        }
-    }
-
     /// The configuration in one file.
     ///
     /// # Errors
@@ -158,7 +147,11 @@ impl Config {
     /// As [`Config::read`].
     pub fn read_for(path: &Path, cluster: Option<&str>) -> Result<Self, Error> {
         let text = read_trusted(path).map_err(|reason| Error::in_file(path, reason))?;
-        Self::parse_for(&text, path, cluster)
+        let mut config = Self::parse_for(&text, path, cluster)?;
+        if let ConnectTarget::Cluster(cluster) = &mut config.target {
+            cluster.state_dir = state_dir();
+        }
+        Ok(config)
     }
 }
 
@@ -203,6 +196,12 @@ fn locate(environment: &Environment) -> Result<ConfigLocation, Error> {
                 .into(),
         )),
     }
+}
+
+/// `$XDG_STATE_HOME/strongroom`. A set-user-ID process has none.
+fn state_dir() -> Option<PathBuf> {
+    let home = path_variable("XDG_STATE_HOME").or_else(system::state_home)?;
+    (home.is_absolute() && !system::is_setuid()).then(|| home.join("strongroom"))
 }
 
 /// Whether a file exists. An inaccessible file is an error.

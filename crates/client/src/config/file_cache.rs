@@ -33,18 +33,18 @@ pub(crate) static ADDRESSES: FileCache<String, Vec<SocketAddr>> = FileCache::new
 pub(crate) struct FileCache<K, V>(Mutex<BTreeMap<K, (ProcessIdentity, V)>>);
 
 impl<K: Ord, V: Clone> FileCache<K, V> {
-    const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    fn keep(&self, key: K, value: V) {
+    pub(crate) fn keep(&self, key: K, value: V) {
         if let Some(mut cache) = self.lock() {
             cache.insert(key, (ProcessIdentity::now(), value));
         }
     }
 
     /// The cached value, if the root folder or user has changed since.
-    fn known(&self, key: &K) -> Option<V> {
+    pub(crate) fn known(&self, key: &K) -> Option<V> {
         let cache = self.lock()?;
         let (identity, value) = cache.get(key)?;
         (*identity != ProcessIdentity::now()).then(|| value.clone())
@@ -133,10 +133,12 @@ fn is_out_of_reach(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    /// As if the process had changed its root folder since.
-    fn move_away<K: Ord, V: Clone>(cache: &FileCache<K, V>) {
-        for (identity, _) in cache.lock().unwrap().values_mut() {
-            *identity = ProcessIdentity::without_root();
+    impl<K: Ord, V: Clone> FileCache<K, V> {
+        /// As if the process had changed its root folder since.
+        pub(crate) fn move_away(&self) {
+            for (identity, _) in self.lock().unwrap().values_mut() {
+                *identity = ProcessIdentity::without_root();
+            }
         }
     }
 
@@ -148,7 +150,7 @@ mod tests {
         let cache = FileCache::<String, Vec<SocketAddr>>::new();
         assert_eq!(cache.of(&server, |_| Ok(vec![address])).unwrap(), [address]);
         assert!(cache.of(&server, fails).is_err(), "it has its rights");
-        move_away(&cache);
+        cache.move_away();
         assert_eq!(cache.of(&server, fails).unwrap(), [address]);
     }
 
@@ -163,7 +165,7 @@ mod tests {
             cache.content(there, gone).is_err(),
             "a process with its rights sees that a file is gone"
         );
-        move_away(&cache);
+        cache.move_away();
         assert_eq!(cache.content(there, gone).unwrap().as_slice(), b"text");
         assert!(cache.exists(there).unwrap() && !cache.exists(absent).unwrap());
         let refused = |_: &Path| Err(io::Error::other("anyone may write to this file"));

@@ -14,6 +14,7 @@ const KNOWN: &[(&str, &[&str])] = &[
             "personality",
             "zone",
             "cluster_key",
+            "cluster_key_sequence",
             "cluster_id",
             "certified_id",
             "retry_timeout_ms",
@@ -26,10 +27,12 @@ const KNOWN: &[(&str, &[&str])] = &[
     (
         "cluster",
         &[
+            "hsm_ca",
             "hsm_ca_file",
             "servers",
             "options",
             "cluster_key",
+            "cluster_key_sequence",
             "cluster_id",
             "certified_id",
             "client_cert_hsm_tls_file",
@@ -71,10 +74,8 @@ fn walk(value: &Value, name: &str, path: &str, warnings: &mut Vec<String>) -> Re
         let path = json::child(path, name);
         if known.contains(&name.as_str()) {
             walk(member, name, &path, warnings)?;
-        } else if json::resembled(name, &["cluster_key"]).is_some() {
-            return Err(format!(
-                "{path}: has no effect here: move \"cluster_key\" next to \"servers\""
-            ));
+        } else if let Some(pin) = json::resembled(name, &["cluster_key", "cluster_key_sequence"]) {
+            return Err(format!("{path}: has no effect here: move \"{pin}\" next to \"servers\""));
         }
     }
     Ok(())

@@ -25,10 +25,12 @@
 //! }
 //! ```
 //! The file may list several `clusters`, each with its own `cluster_id` and `cluster_key`; the program then picks one.
+//! A self-contained file has the CA's PEM text as `hsm_ca`, and `cluster_key_sequence` in place of the pin.
 //! A local HSM is `{"local": {"dir": "/home/me/.local/share/strongroom", "slots": 1}, "personality": "token"}`.
 //!
 //! - `environment`: finds and reads the file.
 //! - `parse`, `members`: from JSON to a [`Config`], and warnings about unknown members.
+//! - `hsm_ca`: the customer's CA, from a file or from the configuration itself.
 //! - `document`, `replace`: editing the file.
 //! - `file_cache`: keeps files for a server that later drops its privileges.
 //! - [`named_keys`]: files beside the configuration that name keys.
@@ -36,6 +38,7 @@
 mod document;
 mod environment;
 pub(crate) mod file_cache;
+mod hsm_ca;
 mod members;
 pub mod named_keys;
 mod parse;
@@ -54,6 +57,7 @@ pub(crate) use document::personality_name;
 pub use document::{ClusterFlag, ConfigDocument};
 pub use environment::Environment;
 pub(crate) use environment::{read_secret, read_trusted_bytes};
+pub use hsm_ca::HsmCa;
 pub use replace::copy_aside;
 
 use crate::Error;
@@ -133,14 +137,20 @@ pub enum ConnectTarget {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterConfig {
-    /// The customer's self-signed CA, PEM: `customerCA.crt`.
-    pub hsm_ca_file: PathBuf,
+    /// The customer's self-signed CA.
+    pub hsm_ca: HsmCa,
     /// Its HSMs that are enabled; at least one.
     pub servers: Vec<ServerAddress>,
     /// Pins: the SHA-256 of the cluster key's SubjectPublicKeyInfo. During a key change there are several, the newest
     /// last. The client accepts any of them, but refuses older ones once an HSM has shown a newer key. New pins in
     /// [`Config::source`] apply from the next connection.
     pub cluster_keys: Vec<[u8; 32]>,
+    /// The lowest sequence that the cluster's certificate may have ([`strongroom_pki::ClusterClaims`]). The client also
+    /// refuses any below the highest that an HSM has proved. A higher value in [`Config::source`] applies from the next
+    /// connection.
+    pub cluster_key_sequence: Option<u64>,
+    /// Where that highest sequence is saved for later processes. [`Config::read`] sets the user's state directory.
+    pub state_dir: Option<PathBuf>,
     /// The id that the cluster is known by, which its certificate must carry.
     pub cluster_id: Option<String>,
     /// For a restored cluster: the id of the original cluster, which the certificate must carry instead.
@@ -261,9 +271,11 @@ impl Config {
     #[must_use]
     pub fn cluster(hsm_ca_file: impl Into<PathBuf>, servers: Vec<ServerAddress>) -> Self {
         Self::with_target(ConnectTarget::Cluster(ClusterConfig {
-            hsm_ca_file: hsm_ca_file.into(),
+            hsm_ca: HsmCa::File(hsm_ca_file.into()),
             servers,
             cluster_keys: Vec::new(),
+            cluster_key_sequence: None,
+            state_dir: None,
             cluster_id: None,
             certified_id: None,
             client_certificate: None,

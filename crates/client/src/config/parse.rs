@@ -9,9 +9,9 @@ use serde_json::Value;
 use strongroom_wire::{PORT_CLIENTS, message::Personality};
 
 use super::{
-    ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmOptions,
-    LOG_LEVELS, LOG_ROTATIONS, LogConfig, PING_TIMEOUT_DEFAULT, RETRY_MODES, RETRY_TIMEOUT_DEFAULT,
-    SLOTS_MAX, ServerAddress,
+    ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmCa,
+    HsmOptions, LOG_LEVELS, LOG_ROTATIONS, LogConfig, PING_TIMEOUT_DEFAULT, RETRY_MODES,
+    RETRY_TIMEOUT_DEFAULT, SLOTS_MAX, ServerAddress,
 };
 use crate::Error;
 
@@ -167,13 +167,25 @@ fn one_cluster(root: &JsonNode, cluster: &JsonNode) -> Result<ClusterConfig, Err
     let pin = |key| cluster.get(key).or_else(|| root.get(key));
     let id = |key| pin(key).map(|id| id.string().map(str::to_owned)).transpose();
     Ok(ClusterConfig {
-        hsm_ca_file: cluster.required("hsm_ca_file")?.path()?,
+        hsm_ca: hsm_ca(cluster)?,
         servers,
         cluster_keys: pin("cluster_key").map_or(Ok(Vec::new()), |keys| keys.sha256_or_list())?,
+        cluster_key_sequence: pin("cluster_key_sequence").map(|node| node.number()).transpose()?,
+        state_dir: None,
         cluster_id: id("cluster_id")?,
         certified_id: id("certified_id")?,
         client_certificate: client_certificate(cluster)?,
     })
+}
+
+fn hsm_ca(cluster: &JsonNode) -> Result<HsmCa, Error> {
+    match (cluster.get("hsm_ca"), cluster.get("hsm_ca_file")) {
+        (Some(text), Some(_)) => {
+            Err(text.error("cannot be combined with \"hsm_ca_file\": remove one of them"))
+        }
+        (Some(text), None) => Ok(HsmCa::Inline(text.string()?.to_owned())),
+        (None, _) => Ok(HsmCa::File(cluster.required("hsm_ca_file")?.path()?)),
+    }
 }
 
 fn client_certificate(cluster: &JsonNode) -> Result<Option<ClientCertificate>, Error> {
@@ -293,6 +305,10 @@ impl<'a> JsonNode<'a> {
 
     fn boolean(&self) -> Result<bool, Error> {
         self.value.as_bool().ok_or_else(|| self.error("must be true or false"))
+    }
+
+    fn number(&self) -> Result<u64, Error> {
+        self.value.as_u64().ok_or_else(|| self.error("must be a whole number, 0 or more"))
     }
 
     fn personality(&self) -> Result<Personality, Error> {

@@ -74,7 +74,7 @@ fn fault(text: &str) -> String {
 fn a_file_of_cloudhsm_is_understood() {
     let config = parse(CLOUDHSM).unwrap();
     let ConnectTarget::Cluster(cluster) = &config.target else { panic!("no cluster") };
-    assert_eq!(cluster.hsm_ca_file, Path::new("/opt/cloudhsm/etc/customerCA.crt"));
+    assert_eq!(cluster.hsm_ca, HsmCa::File("/opt/cloudhsm/etc/customerCA.crt".into()));
     assert_eq!(cluster.servers, [ServerAddress::new("10.0.1.10", 2223)]);
     assert!(config.options.disable_key_availability_check);
     assert!(config.options.validate_key_at_init);
@@ -98,7 +98,7 @@ fn our_own_keys_are_understood() {
     ))
     .unwrap();
     let ConnectTarget::Cluster(cluster) = &config.target else { panic!("no cluster") };
-    assert_eq!(cluster.hsm_ca_file, Path::new("/somewhere/ca.crt"));
+    assert_eq!(cluster.hsm_ca, HsmCa::File("/somewhere/ca.crt".into()));
     assert_eq!(cluster.servers, [ServerAddress::new("h", 2223)]);
     assert_eq!(cluster.cluster_keys, [[0xab; 32]]);
     assert_eq!(cluster.cluster_id.as_deref(), Some("cluster-1"));
@@ -347,6 +347,13 @@ fn no_member_is_ignored_in_silence() {
         ),
         (r#""cluster-key": "00""#, "servers", "clusters[0].cluster.cluster-key: is not known"),
         (r#""cluster_key": "00""#, "type", "clusters[0].cluster_key: has no effect here"),
+        (r#""cluster_key_sequence": 1"#, "type", "move \"cluster_key_sequence\" next to"),
+        (
+            r#""cluster_key_sequence": -1"#,
+            "servers",
+            "cluster_key_sequence: must be a whole number",
+        ),
+        (r#""hsm_ca": "PEM""#, "servers", "hsm_ca: cannot be combined with \"hsm_ca_file\""),
         (r#""enabled": false"#, "hostname", "servers[0].enabled: is not known"),
     ] {
         let error = with(member, before).unwrap_err().to_string();
@@ -399,7 +406,7 @@ fn editing_keeps_what_it_does_not_touch() {
         cluster.servers,
         [ServerAddress::new("10.0.3.10", 2223), ServerAddress::new("10.0.2.10", 2223)]
     );
-    assert_eq!(cluster.hsm_ca_file, Path::new("/ca.crt"));
+    assert_eq!(cluster.hsm_ca, HsmCa::File("/ca.crt".into()));
     assert_eq!(cluster.cluster_keys, [[0xab; 32]]);
     assert_eq!(cluster.cluster_id.as_deref(), Some("cluster-1"));
     assert!(!config.options.disable_key_availability_check);

@@ -1,9 +1,9 @@
 //! Files and processes on Linux.
 
 use std::{
-    env, fs,
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
-    path::PathBuf,
+    env, fs, io,
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
 };
 
 /// A world-writable file can't be trusted.
@@ -16,9 +16,25 @@ pub(crate) fn configuration() -> PathBuf {
 
 /// A user's configuration and data folders, unless the XDG variables say otherwise.
 pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
-    let home = env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
-    let under = |folder: &str| home.as_ref().map(|home| home.join(folder));
-    (under(".config"), under(".local/share"))
+    (in_home(".config"), in_home(".local/share"))
+}
+
+/// A user's state folder, unless `XDG_STATE_HOME` says otherwise. A missing home is not created.
+pub(crate) fn state_home() -> Option<PathBuf> {
+    in_home(".local/state").filter(|_| in_home("").is_some_and(|home| home.is_dir()))
+}
+
+fn in_home(folder: &str) -> Option<PathBuf> {
+    env::var_os("HOME").filter(|home| !home.is_empty()).map(|home| Path::new(&home).join(folder))
+}
+
+/// Creates a private folder and its parents. Root under `sudo -E` must leave nothing in its caller's home.
+pub(crate) fn create_own_dir(dir: &Path) -> io::Result<()> {
+    let owner = dir.ancestors().find_map(|folder| Some(fs::metadata(folder).ok()?.uid()));
+    if owner.is_some_and(|owner| owner != 0 && owner != rustix::process::geteuid().as_raw()) {
+        return Err(io::Error::other(format!("{} is in another user's folder", dir.display())));
+    }
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// Whether the process runs with more rights than its caller (set-user-ID).

@@ -1,6 +1,10 @@
 //! Files and processes on Windows.
 
-use std::{env, fs, os::windows::fs::MetadataExt, path::PathBuf};
+use std::{
+    env, fs, io,
+    os::windows::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 /// The configuration of all users. The folder's access list, which `configure-ksp` sets, keeps others from
 /// writing there.
@@ -13,6 +17,16 @@ pub(crate) fn configuration() -> PathBuf {
 pub(crate) fn homes() -> (Option<PathBuf>, Option<PathBuf>) {
     let folder = |name| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
     (folder("APPDATA"), folder("LOCALAPPDATA"))
+}
+
+/// A user's state folder.
+pub(crate) fn state_home() -> Option<PathBuf> {
+    homes().1
+}
+
+/// Creates a folder and its parents, under the access list of the user's profile.
+pub(crate) fn create_own_dir(dir: &Path) -> io::Result<()> {
+    fs::create_dir_all(dir)
 }
 
 /// Windows has no set-user-ID: a privileged process gets its environment from its privileged parent.

@@ -59,6 +59,10 @@ pub(crate) enum RequestFailure {
     },
     /// The HSM that answered is not trusted; another may be.
     Untrusted(Error),
+    /// The HSM has proved an older cluster key than the client accepts. Members do so for a moment while a successor
+    /// key is installed, so it counts as [`AttemptError::Elsewhere`]: the request is tried again, and open connections
+    /// stay.
+    Outdated(Error),
     /// A retry would not help.
     Final(Error),
 }

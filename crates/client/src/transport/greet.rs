@@ -38,7 +38,11 @@ pub fn greet(
             connection.close();
             Ok(hello)
         }
-        Err(RequestFailure::Final(error) | RequestFailure::Untrusted(error)) => Err(error),
+        Err(
+            RequestFailure::Final(error)
+            | RequestFailure::Untrusted(error)
+            | RequestFailure::Outdated(error),
+        ) => Err(error),
         Err(RequestFailure::Refused { status, message, .. }) => Err(Error::Hsm { status, message }),
         Err(RequestFailure::Lost { reason, .. }) => Err(Error::Connection(reason)),
     }

@@ -92,7 +92,11 @@ pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerI
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     match handshake(server, &tls, (deadline, deadline)) {
         Ok((_, identity)) => Ok(identity),
-        Err(RequestFailure::Final(error) | RequestFailure::Untrusted(error)) => Err(error),
+        Err(
+            RequestFailure::Final(error)
+            | RequestFailure::Untrusted(error)
+            | RequestFailure::Outdated(error),
+        ) => Err(error),
         Err(
             RequestFailure::Lost { reason, .. } | RequestFailure::Refused { message: reason, .. },
         ) => Err(Error::Connection(reason)),
@@ -107,15 +111,19 @@ pub(crate) fn handshake(
 ) -> Result<(TlsStream, PeerIdentity), RequestFailure> {
     let at = |what: String| format!("{server}: {what}");
     let socket = Socket::tcp(server, connect).map_err(|e| unsent(at(e.to_string())))?;
-    TlsStream::handshake(socket, tls, deadline).map_err(|failure| match failure {
-        RequestFailure::Lost { kind, sent, reason } => {
-            RequestFailure::Lost { kind, sent, reason: at(reason) }
-        }
-        RequestFailure::Untrusted(Error::Trust(why)) => {
-            RequestFailure::Untrusted(Error::Trust(at(why)))
-        }
-        other => other,
-    })
+    let (stream, identity) =
+        TlsStream::handshake(socket, tls, deadline).map_err(|failure| match failure {
+            RequestFailure::Lost { kind, sent, reason } => {
+                RequestFailure::Lost { kind, sent, reason: at(reason) }
+            }
+            RequestFailure::Untrusted(Error::Trust(why)) => {
+                RequestFailure::Untrusted(Error::Trust(at(why)))
+            }
+            other => other,
+        })?;
+    let outdated = |why| RequestFailure::Outdated(Error::Trust(at(format!("key sequence: {why}"))));
+    tls.anchor.admit_sequence(&identity).map_err(outdated)?;
+    Ok((stream, identity))
 }
 
 impl TlsStream {

@@ -3,7 +3,7 @@
 //! A cluster can get a new key while programs run. Its owner writes the new pin into the file, and programs go on
 //! without a restart. The client checks the file as it did when it was opened.
 //!
-//! It must never take anything but pins from the file, never go from pins to none, and never ask the
+//! It must never take anything but pins and the sequence from the file, never go from pins to none, and never ask the
 //! file more than once for each new connection.
 
 use std::{
@@ -56,30 +56,34 @@ impl KeyPins {
         self.file = Some(file);
     }
 
-    /// Reads the file again if it has changed.
-    pub(crate) fn read_again(&self) {
-        let Some(file) = &self.file else { return };
-        let Ok(metadata) = fs::metadata(file) else { return };
+    /// Reads the file again if it has changed, and then returns its `cluster_key_sequence`.
+    pub(crate) fn read_again(&self) -> Option<u64> {
+        let file = self.file.as_ref()?;
+        let metadata = fs::metadata(file).ok()?;
         let version = Some(FileVersion::of(&metadata));
         let mut state = lock(&self.state);
         let unusable = state.unusable_since.is_some_and(|at| at.elapsed() < READ_AGAIN_AFTER);
         if state.version == version || unusable {
-            return;
+            return None;
         }
         let config = match Config::read_for(file, self.cluster_id.as_deref()) {
             Ok(config) => config,
             Err(error) => {
                 tracing::warn!(%error, "cannot reload the configuration; keeping the current cluster_key pins");
                 state.unusable_since = Some(Instant::now());
-                return;
+                return None;
             }
         };
         state.version = version;
         state.unusable_since = None;
-        let ConnectTarget::Cluster(cluster) = config.target else { return };
-        if self.is_mine(&cluster) && !cluster.cluster_keys.is_empty() {
+        let ConnectTarget::Cluster(cluster) = config.target else { return None };
+        if !self.is_mine(&cluster) {
+            return None;
+        }
+        if !cluster.cluster_keys.is_empty() {
             state.keys = cluster.cluster_keys;
         }
+        cluster.cluster_key_sequence
     }
 
     /// Whether the file is still about this client's cluster.

@@ -10,25 +10,26 @@
 //! The TLS handshake then proves that the peer has the leaf's key.
 //!
 //! - `key_pins`: the accepted cluster keys, which follow the configuration file.
+//! - `key_sequence`: the lowest accepted sequence of the cluster's certificate.
 //! - `client_certificate`: the client's own certificate, for mTLS.
 
 pub(crate) mod client_certificate;
 mod key_pins;
+mod key_sequence;
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{path::PathBuf, sync::Arc};
 
 use rustls::{OtherError, pki_types::CertificateDer};
-use strongroom_files::{hex, pem};
+use strongroom_files::hex;
 use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
-use strongroom_pki::{Certificate, HsmName, ValidityError, calendar, tls::TlsVerifier};
+use strongroom_pki::{
+    Certificate, ClusterClaims, HsmName, ValidityError, calendar, tls::TlsVerifier,
+};
 
-use self::key_pins::KeyPins;
+use self::{key_pins::KeyPins, key_sequence::MinimumSequence};
 use crate::{
     Error,
-    config::{ClusterConfig, Config, ConnectTarget},
+    config::{ClusterConfig, Config, ConnectTarget, HsmCa, read_secret},
 };
 
 /// The check that failed, and what to do.
@@ -45,6 +46,8 @@ pub struct PeerIdentity {
     pub hsm_id: String,
     /// SHA-256 of the cluster key's SubjectPublicKeyInfo, which `cluster_key` pins.
     pub cluster_key: [u8; 32],
+    /// The owner's claims in the cluster's certificate.
+    pub claims: ClusterClaims,
     /// The cluster's certificate, in DER.
     pub cluster_certificate: Vec<u8>,
 }
@@ -60,8 +63,9 @@ impl PeerIdentity {
 /// The customer's CA and what is known about the cluster.
 pub struct TrustAnchor {
     certificate: Certificate,
-    file: String,
+    source: HsmCa,
     pins: KeyPins,
+    sequence: Option<MinimumSequence>,
     cluster_id: Option<String>,
 }
 
@@ -77,6 +81,19 @@ impl Config {
         };
         self.ignored.iter().cloned().chain(expired).collect()
     }
+
+    /// Reads the files that a connection needs, for a program that connects later: a server may have
+    /// another root folder and another user by then. Errors show when it connects.
+    pub fn read_ahead(&self) {
+        let ConnectTarget::Cluster(cluster) = &self.target else { return };
+        if let Ok(ca) = cluster.hsm_ca.certificate() {
+            MinimumSequence::new(cluster, &ca);
+        }
+        if let Some(own) = &cluster.client_certificate {
+            let _ = read_secret(&own.certificate_file);
+            let _ = read_secret(&own.key_file);
+        }
+    }
 }
 
 impl TrustAnchor {
@@ -86,10 +103,17 @@ impl TrustAnchor {
     /// [`Error::Config`] if the file cannot be read or is not a certificate, [`Error::Trust`] if it is unfit as a trust
     /// anchor.
     pub fn open(cluster: &ClusterConfig) -> Result<Self, Error> {
-        let path = &cluster.hsm_ca_file;
-        let content = crate::config::read_trusted_bytes(path)
-            .map_err(|reason| Error::Config(format!("hsm_ca_file {}: {reason}", path.display())))?;
-        Self::parse(&content, path, cluster)
+        let certificate = cluster.hsm_ca.certificate()?;
+        let anchor = Self {
+            source: cluster.hsm_ca.clone(),
+            pins: KeyPins::new(cluster),
+            sequence: MinimumSequence::new(cluster, &certificate),
+            cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
+            certificate,
+        };
+        chain::verify_root(&anchor.certificate)
+            .map_err(|fault| Error::Trust(anchor.explain(ChainError { depth: 0, fault }).0))?;
+        Ok(anchor)
     }
 
     /// Makes the pins follow the configuration's file: see [`crate::config::ClusterConfig::cluster_keys`].
@@ -106,29 +130,12 @@ impl TrustAnchor {
         };
         Some(format!(
             "customerCA ({}) expired at {at}. Connections still work; run `strongroom renew` to renew it",
-            self.file
+            self.source
         ))
     }
 
-    fn parse(content: &[u8], path: &Path, cluster: &ClusterConfig) -> Result<Self, Error> {
-        let file = path.display().to_string();
-        let config = |problem: String| Error::Config(format!("hsm_ca_file {file}: {problem}"));
-        let der = pem::certificate(content)
-            .map_err(|why| config(format!("must hold customerCA's certificate: {why}")))?;
-        let certificate = Certificate::from_der(&der)
-            .map_err(|malformed| config(format!("is not an X.509 certificate: {malformed}")))?;
-        let anchor = Self {
-            certificate,
-            file,
-            pins: KeyPins::new(cluster),
-            cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
-        };
-        chain::verify_root(&anchor.certificate)
-            .map_err(|fault| Error::Trust(anchor.explain(ChainError { depth: 0, fault }).0))?;
-        Ok(anchor)
-    }
-
-    /// Checks a chain as presented, leaf first, at `now` in seconds since 1970.
+    /// Checks a chain as presented, leaf first, at `now` in seconds since 1970. Its sequence is checked after the
+    /// handshake.
     ///
     /// # Errors
     /// The first check that failed.
@@ -147,7 +154,9 @@ impl TrustAnchor {
         let cluster = parse("the cluster's certificate", cluster)?;
         let leaf = parse("the HSM's certificate", leaf)?;
 
-        self.pins.read_again();
+        if let (Some(configured), Some(minimum)) = (self.pins.read_again(), &self.sequence) {
+            minimum.raise(configured);
+        }
         let name = hsm_name(&leaf);
         // A fault of the chain says more than a missing name does.
         let claimed = name.as_ref().map_or(cluster.common_name(), |name| Some(&name.cluster_id));
@@ -157,18 +166,25 @@ impl TrustAnchor {
         self.check_identity(name?, &cluster)
     }
 
+    /// Checks the sequence of an HSM that has completed its handshake, and refuses lower ones from now on.
+    pub(crate) fn admit_sequence(&self, hsm: &PeerIdentity) -> Result<(), String> {
+        let Some(minimum) = &self.sequence else { return Ok(()) };
+        minimum.admit(&hsm.cluster_id, hsm.claims.sequence)
+    }
+
     /// Names the check that failed, and the cure.
     fn explain(&self, ChainError { depth, fault }: ChainError) -> CertificateError {
         use ChainFault as Fault;
-        let file = &self.file;
-        let what = [file, "the cluster's certificate"]
+        let (file, member) = (self.source.to_string(), self.source.member());
+        let what = [file.as_str(), "the cluster's certificate"]
             .get(depth)
             .copied()
             .unwrap_or("the HSM's certificate");
-        let check_file = "check that hsm_ca_file is the customerCA that signed this cluster's CSR";
+        let check_file =
+            format!("check that {member} is the customerCA that signed this cluster's CSR");
         CertificateError(match (depth, &fault) {
             (0, Fault::Issuer) => format!(
-                "anchor: {file} is not self-signed (it was issued by another CA): hsm_ca_file must be the customerCA \
+                "anchor: {file} is not self-signed (it was issued by another CA): {member} must be the customerCA \
                  certificate itself"
             ),
             (0, Fault::Signature(why) | Fault::Key(why)) => {
@@ -233,8 +249,8 @@ impl TrustAnchor {
         self.pins
             .check(&cluster_key)
             .map_err(|why| CertificateError(format!("pinned key: {why}")))?;
-        let cluster_certificate = cluster.der().to_vec();
-        Ok(PeerIdentity { cluster_id, hsm_id, cluster_key, cluster_certificate })
+        let (claims, cluster_certificate) = (ClusterClaims::of(cluster), cluster.der().to_vec());
+        Ok(PeerIdentity { cluster_id, hsm_id, cluster_key, claims, cluster_certificate })
     }
 }
 

@@ -3,6 +3,7 @@
 mod batches;
 mod fake;
 mod folder;
+mod key_sequence;
 mod load_balancer;
 mod local;
 mod login;

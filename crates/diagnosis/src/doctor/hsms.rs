@@ -4,7 +4,6 @@ use strongroom_client::config::{ClusterConfig, ServerAddress};
 use strongroom_client::{Error, greet, identify};
 use strongroom_pki::{Certificate, calendar};
 use strongroom_provisioner::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
-use strongroom_provisioner::certificates;
 use strongroom_provisioner::certificates::expiry;
 use strongroom_wire::message::{ClusterPhase, HelloReply};
 
@@ -16,7 +15,7 @@ const CLOCK_SECONDS_MAX: u64 = 300;
 const SET_CLOCK: &str =
     "correct the clock that is wrong, on this machine or the HSM's: `timedatectl set-ntp true`";
 const RENEW: &str = "run `strongroom renew --key customerCA.key` on the region's machine, and copy \
-                     customerCA.crt to the clients";
+                     customerCA.crt to the clients, or client.json if it contains the CA";
 
 /// Tries each HSM, and returns whether a login makes sense. Programs work as long as one HSM does, so the
 /// failures of the others are warnings then. `one_works` says that an earlier call found one.
@@ -44,7 +43,7 @@ fn try_one(cluster: &ClusterConfig, server: &ServerAddress) -> Vec<Finding> {
         Err(error) => return refusal(error),
     };
     let mut findings = greeting(&hello);
-    let ca = certificates::parse_certificate(&cluster.hsm_ca_file).ok();
+    let ca = cluster.hsm_ca.certificate().ok();
     let shown = identify(cluster, server)
         .ok()
         .and_then(|hsm| Certificate::from_der(&hsm.cluster_certificate).ok());
@@ -104,6 +103,10 @@ fn refusal(error: Error) -> Vec<Finding> {
         Error::Trust(why) if why.contains("validity: ") => {
             vec![signed, Finding::failed("clock", why, SET_CLOCK)]
         }
+        Error::Trust(why) if why.contains("key sequence: ") => chain(
+            why,
+            "make the server's name lead to a present member, or get the cluster's current client.json",
+        ),
         Error::Trust(why) | Error::Config(why) => chain(
             why,
             "check the HSM's address, and use the customerCA.crt that signed this cluster's request: \

@@ -98,6 +98,7 @@ fn pinned(
     document.set_hsm_ca_file(authority);
     document.set_servers(servers);
     document.set_cluster_keys(&[]);
+    document.set_cluster_key_sequence(None);
     document.set_cluster_id(None);
     for server in servers {
         let ConnectTarget::Cluster(cluster) = document.config()?.target else { continue };

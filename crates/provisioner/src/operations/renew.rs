@@ -11,14 +11,14 @@ use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use rcgen::{KeyPair, PublicKeyData as _};
-use strongroom_client::config::{Config, ConnectTarget};
+use strongroom_client::config::{Config, ConfigDocument, ConnectTarget, HsmCa};
 use strongroom_files::pem;
 use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, calendar};
 
 use crate::certificates::{expiry, resign};
 use crate::directory::{ClusterDescription, Region, clusters};
-use crate::reconcile::members;
+use crate::reconcile::{client_config, members};
 use crate::{Error, Progress, Result, bail, certificates, driver};
 
 /// Where renewed certificates come from.
@@ -51,9 +51,8 @@ pub fn run(
     };
     clusters.retain(|(folder, _)| folder.customer_ca().certificate.exists());
 
-    let files = copies(ca_files, &clusters, progress)
-        .into_iter()
-        .map(|file| renew_file(&file, source, progress));
+    let files =
+        copies(ca_files, &clusters, progress).into_iter().map(|copy| copy.renew(source, progress));
     let clusters =
         clusters.iter().map(|(folder, cluster)| renew_cluster(folder, cluster, source, progress));
     let results: Vec<_> = files.chain(clusters).collect();
@@ -70,36 +69,90 @@ pub fn run(
     Ok(())
 }
 
+/// A copy of a customerCA certificate.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum CaCopy {
+    File(PathBuf),
+    /// The member `hsm_ca` of a client.json.
+    Inline {
+        config: PathBuf,
+        cluster_id: Option<String>,
+        pem: String,
+    },
+}
+
 /// The copies of customerCA certificates that this machine knows.
 fn copies(
     ca_files: &[PathBuf],
     clusters: &[(Region, ClusterDescription)],
     progress: &Progress,
-) -> BTreeSet<PathBuf> {
-    let mut files = ca_files.to_vec();
-    files.extend(clusters.iter().map(|(folder, _)| folder.customer_ca().certificate));
+) -> BTreeSet<CaCopy> {
+    let mut copies: BTreeSet<_> = ca_files.iter().map(|file| CaCopy::File(resolve(file))).collect();
+    for (folder, _) in clusters {
+        copies.insert(CaCopy::File(resolve(&folder.customer_ca().certificate)));
+        copies.extend(client_config::read(folder).ok().and_then(CaCopy::of));
+    }
     match Config::load_slots() {
-        Ok(configs) => files.extend(configs.into_iter().filter_map(|config| match config.target {
-            ConnectTarget::Cluster(cluster) => Some(cluster.hsm_ca_file),
-            _ => None,
-        })),
+        Ok(configs) => copies.extend(configs.into_iter().filter_map(CaCopy::of)),
         Err(error) => progress.line(format_args!("this machine's clients are skipped: {error}")),
     }
-    files.into_iter().map(|file| file.canonicalize().unwrap_or(file)).collect()
+    copies
 }
 
-/// Returns whether the source fits this copy of a customerCA certificate.
-fn renew_file(file: &Path, source: &RenewalSource, progress: &Progress) -> Result<bool> {
-    let old = certificates::parse_certificate(file)?;
-    let Some(new) = source.renewed(&old, &old)? else {
-        progress.line(format_args!("{}: skipped, it has a different key or name", file.display()));
-        return Ok(false);
-    };
-    if new.expires() > old.expires() {
-        replace(file, &pem::encode("CERTIFICATE", new.der())).map_err(Error::file(file))?;
+/// One name for each file, so that it is renewed once, and a link to it stays a link.
+fn resolve(file: &Path) -> PathBuf {
+    file.canonicalize().unwrap_or_else(|_| file.to_owned())
+}
+
+impl CaCopy {
+    fn of(config: Config) -> Option<Self> {
+        let ConnectTarget::Cluster(cluster) = config.target else { return None };
+        Some(match cluster.hsm_ca {
+            HsmCa::File(file) => Self::File(resolve(&file)),
+            HsmCa::Inline(pem) => Self::Inline {
+                config: resolve(&config.source?),
+                cluster_id: cluster.cluster_id,
+                pem,
+            },
+        })
     }
-    report(progress, &file.display().to_string(), &old, &new);
-    Ok(true)
+
+    /// Returns whether the source fits this copy.
+    fn renew(&self, source: &RenewalSource, progress: &Progress) -> Result<bool> {
+        let (file, old) = match self {
+            Self::File(file) => (file, certificates::parse_certificate(file)?),
+            Self::Inline { config, pem, .. } => (config, HsmCa::Inline(pem.clone()).certificate()?),
+        };
+        let Some(new) = source.renewed(&old, &old)? else {
+            progress
+                .line(format_args!("{}: skipped, it has a different key or name", file.display()));
+            return Ok(false);
+        };
+        if new.expires() > old.expires() {
+            let text = self.content_with(pem::encode("CERTIFICATE", new.der()))?;
+            replace(file, &text).map_err(Error::file(file))?;
+        }
+        report(progress, &file.display().to_string(), &old, &new);
+        Ok(true)
+    }
+
+    /// The file's content with another certificate.
+    fn content_with(&self, certificate: String) -> Result<String> {
+        match self {
+            Self::File(file) => {
+                check_certificate_is_alone(file).map_err(Error::file(file))?;
+                Ok(certificate)
+            }
+            Self::Inline { config, cluster_id, .. } => {
+                let mut document = ConfigDocument::open(config)?;
+                if let Some(id) = cluster_id.as_ref().filter(|_| document.clusters().len() > 1) {
+                    document.add_cluster(id)?;
+                }
+                document.set_hsm_ca(&certificate);
+                Ok(document.to_json())
+            }
+        }
+    }
 }
 
 /// Returns whether the source fits this cluster's certificate.
@@ -172,14 +225,18 @@ fn report(progress: &Progress, what: &str, old: &Certificate, new: &Certificate)
     progress.line(format_args!("{what}: {verb} until {year}-{month:02}-{day:02}"));
 }
 
-/// Replaces a file atomically. It keeps its owner and mode, because other users' programs read it.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    // Another block in the file may be the only copy of the key.
+/// Another block in the file may be the only copy of the key.
+fn check_certificate_is_alone(path: &Path) -> io::Result<()> {
     if !strongroom_files::read(path, |file| Ok(pem::certificate(file)? == *pem::binary(file)?))? {
         return Err(io::Error::other(
             "the file contains more than the certificate: move the rest into another file",
         ));
     }
+    Ok(())
+}
+
+/// Replaces a file atomically. It keeps its owner and mode, because other users' programs read it.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
     let (old, next) =
         (path.metadata()?, path.with_added_extension(format!("{}.new", std::process::id())));
     let mut file = File::create_new(&next)?;

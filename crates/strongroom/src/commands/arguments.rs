@@ -1,9 +1,12 @@
 //! Options and value parsers that several commands share.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use strongroom_provisioner::directory::Region;
+use strongroom_client::config::{Config, ConnectTarget};
+use strongroom_files::text;
+use strongroom_provisioner::directory::{Region, read_file};
+use strongroom_provisioner::{Error, certificates};
 
 #[derive(Args)]
 pub(crate) struct RegionOptions {
@@ -31,6 +34,20 @@ pub(crate) enum ModeArgument {
     /// All mechanisms
     #[value(name = "NON_FIPS")]
     NonFips,
+}
+
+/// The certificate that `--ca` names, in DER. A client may have no other file than its client.json, so that counts too.
+pub(crate) fn read_ca(path: &Path) -> Result<Vec<u8>, Error> {
+    let is_json = |file: &[u8]| text::decode(file).is_ok_and(|it| it.trim_start().starts_with('{'));
+    // A pipe can be read only once.
+    if !path.is_file() || !read_file(path, |file| Ok(is_json(file)))? {
+        return Ok(certificates::read_certificate(path)?.to_vec());
+    }
+    let wanted = std::env::var("STRONGROOM_CLUSTER").ok();
+    match Config::read_for(path, wanted.as_deref())?.target {
+        ConnectTarget::Cluster(cluster) => Ok(cluster.hsm_ca.certificate()?.der().to_vec()),
+        _ => Err(Error::file(path)("names a local HSM, which has no CA: give customerCA.crt")),
+    }
 }
 
 /// Parses bytes as tools print them: `0a1b`, `0x0a1b` or `0A:1B`.

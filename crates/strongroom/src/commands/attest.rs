@@ -6,10 +6,10 @@ use clap::Subcommand;
 use strongroom_attestation::{PEM_LABEL, verify};
 use strongroom_files::{hex, key, pem};
 use strongroom_provisioner::directory::read_file;
-use strongroom_provisioner::{Error, Result, certificates};
+use strongroom_provisioner::{Error, Result};
 
 use super::print;
-use crate::commands::arguments::hex_bytes;
+use crate::commands::arguments::{hex_bytes, read_ca};
 
 #[derive(Subcommand)]
 pub(crate) enum AttestCommand {
@@ -17,7 +17,7 @@ pub(crate) enum AttestCommand {
     Verify {
         /// The evidence
         file: PathBuf,
-        /// The certificate of the cluster's owner, customerCA
+        /// The certificate of the cluster's owner, customerCA, or a client.json that has it
         #[arg(long, value_name = "FILE")]
         ca: PathBuf,
         /// Fail unless the evidence has this nonce
@@ -36,8 +36,7 @@ pub(crate) fn run(
     AttestCommand::Verify { file, ca, nonce, public_key, made_inside }: &AttestCommand,
 ) -> Result {
     let evidence = read_file(file, |bytes| pem::one(bytes, &[PEM_LABEL]))?;
-    let claims =
-        verify(&evidence, &certificates::read_certificate(ca)?).map_err(Error::file(file))?;
+    let claims = verify(&evidence, &read_ca(ca)?).map_err(Error::file(file))?;
     let require = |holds: bool, otherwise: &str| {
         if holds { Ok(()) } else { Err(Error::file(file)(otherwise)) }
     };

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use strongroom_audit::TrustAnchors;
 use strongroom_audit_tools::query::RecordFilter;
-use strongroom_provisioner::{Error, Result, bail, certificates, usage};
+use strongroom_provisioner::{Error, Result, bail, usage};
 
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::{RegionOptions, read_ca};
 
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
@@ -82,7 +82,7 @@ pub(crate) enum UsesArgument {
 pub(crate) struct TrustOptions {
     #[command(flatten)]
     pub(crate) region: RegionOptions,
-    /// The owner's certificate, customerCA [default: the region's]
+    /// The owner's certificate, customerCA, or a client.json that has it [default: the region's]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// Also trust the audit key with this SHA-256, as `audit status` prints it: for an HSM without an owner
@@ -184,7 +184,7 @@ impl TrustOptions {
             (self.key.is_empty() && certificate.exists()).then_some(certificate)
         });
         if let Some(ca) = &ca {
-            let der = certificates::read_certificate(ca)?;
+            let der = read_ca(ca)?;
             trust = TrustAnchors::under(&der).map_err(Error::file(ca))?;
         } else if self.key.is_empty() {
             bail!("no trust anchor: give --ca customerCA.crt, or --key");
