@@ -30,7 +30,9 @@ fn main() -> ExitCode {
         return strongroom_cli::main(argv);
     }
     commands::run(argv).unwrap_or_else(|e| {
-        eprintln!("strongroom: {}", strongroom_files::escape::lines(&e.to_string()));
+        if !commands::log::divert(tracing::Level::ERROR, &e) {
+            eprintln!("strongroom: {}", strongroom_files::escape::lines(&e.to_string()));
+        }
         ExitCode::from(e.exit_code())
     })
 }

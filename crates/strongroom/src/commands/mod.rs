@@ -14,7 +14,7 @@ mod host;
 mod hsm;
 mod import;
 mod kms;
-mod log;
+pub(crate) mod log;
 mod recover;
 mod renew;
 mod report;
@@ -188,7 +188,7 @@ pub(crate) enum Command {
 pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
     let matches = help::command_line().get_matches_from(argv);
     let command = Arguments::from_arg_matches(&matches).unwrap_or_else(|e| e.exit()).command;
-    log::start(&command);
+    log::start(&command)?;
     let progress = &progress();
     match command {
         Command::Up(options) => up::run(options),
@@ -247,6 +247,9 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
 /// Prints a line, without the control characters that users' text may have. A closed pipe (`strongroom up | head`)
 /// stops nothing.
 fn print(line: impl Display) {
+    if log::divert(tracing::Level::INFO, &line) {
+        return;
+    }
     let _ = writeln!(std::io::stdout(), "{}", strongroom_files::escape::lines(&line.to_string()));
 }
 

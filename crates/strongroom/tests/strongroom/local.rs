@@ -207,3 +207,35 @@ fn a_local_cloudhsm_is_ready_to_be_activated() {
     assert_eq!(answer.phase(), ClusterPhase::Initialized);
     stop(pid);
 }
+
+#[test]
+fn with_log_format_json_each_line_of_an_hsm_is_an_object() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("hsm");
+    let start = |dir: &Path, format| {
+        command(dir, &[]).env("STRONGROOM_LOG_FORMAT", format).output().unwrap()
+    };
+    let objects = |log: &[u8]| -> Vec<serde_json::Value> {
+        let object = |line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{line}: {e}"));
+        str::from_utf8(log).unwrap().lines().map(object).collect()
+    };
+    assert!(start(&dir, "json").status.success());
+    let (answer, pid) = hello(&dir.join("hsm.sock"));
+    stop(pid);
+    let lines = objects(&std::fs::read(dir.join("hsm.log")).unwrap());
+    for line in &lines {
+        let time = line["time"].as_str().unwrap();
+        assert!(time.contains('T') && time.ends_with('Z') && line["message"] != "", "{line}");
+    }
+    assert!(lines.iter().any(|line| line["hsm"] == answer.hsm_id), "{lines:?}");
+    assert!(lines.iter().any(|line| line["level"] == "info" && line["message"] == "stopped"));
+
+    // The reason why a service can't start is in its log's format too.
+    let refused = start(&dir.join("hsm.log/\"quoted\"\n"), "json");
+    let [line] = &objects(&refused.stderr)[..] else { panic!("{refused:?}") };
+    assert!(!refused.status.success() && line["level"] == "error", "{line}");
+
+    let refused = start(&dir, "yaml");
+    let printed = String::from_utf8(refused.stderr).unwrap();
+    assert!(!refused.status.success() && printed.contains(r#""text" or "json""#), "{printed}");
+}
