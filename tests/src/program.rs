@@ -43,6 +43,7 @@ pub fn program(name: &str) -> Program {
         command.env_remove(variable);
     }
     command.env("XDG_CONFIG_HOME", "/nonexistent").env("LC_ALL", "C");
+    command.env("XDG_STATE_HOME", release().with_file_name("test-state"));
     // Package managers keep their caches in `target`, not in the person's home.
     let caches = release().with_file_name("suites").join("caches");
     for variable in ["MAMBA_ROOT_PREFIX", "PIP_CACHE_DIR", "npm_config_cache"] {

@@ -10,6 +10,7 @@ mod auth;
 mod bad_input;
 mod batches;
 mod cli;
+mod client_bundle;
 mod cluster_copies;
 mod cluster_disk;
 mod cluster_joining;

@@ -148,7 +148,9 @@ impl Config {
     pub fn read_for(path: &Path, cluster: Option<&str>) -> Result<Self, Error> {
         let text = read_trusted(path).map_err(|reason| Error::in_file(path, reason))?;
         let mut config = Self::parse_for(&text, path, cluster)?;
-        if let ConnectTarget::Cluster(cluster) = &mut config.target {
+        if let ConnectTarget::Cluster(cluster) = &mut config.target
+            && cluster.cluster_key_sequence.is_some()
+        {
             cluster.state_dir = state_dir();
         }
         Ok(config)

@@ -149,7 +149,8 @@ pub struct ClusterConfig {
     /// refuses any below the highest that an HSM has proved. A higher value in [`Config::source`] applies from the next
     /// connection.
     pub cluster_key_sequence: Option<u64>,
-    /// Where that highest sequence is saved for later processes. [`Config::read`] sets the user's state directory.
+    /// Where that highest sequence is saved for later processes. [`Config::read`] sets the user's state directory, if
+    /// the file has a sequence.
     pub state_dir: Option<PathBuf>,
     /// The id that the cluster is known by, which its certificate must carry.
     pub cluster_id: Option<String>,

@@ -8,6 +8,6 @@
 
 pub(crate) mod calling;
 mod commands;
-mod configure;
+pub(crate) mod configure;
 mod prompts;
 mod users;
