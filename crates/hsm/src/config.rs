@@ -16,6 +16,10 @@ pub struct Config {
     pub folder: PathBuf,
     /// Where it listens.
     pub endpoint: Endpoint,
+    /// The address at which members and clients reach it, if that is not the one that it listens on.
+    pub advertise: Option<IpAddr>,
+    /// The name of the server whose supervisor is its provisioner; `None` for any other HSM.
+    pub server_name: Option<String>,
     /// The token's personality. The first start fixes it.
     pub personality: Personality,
     /// Whether a new cluster follows FIPS mode's rules. The first start fixes it. `None` keeps the mode, or means no

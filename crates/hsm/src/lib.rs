@@ -43,7 +43,7 @@ mod process;
 mod server;
 mod service;
 
-pub use backup::BACKUP_KEY_FILE;
+pub use backup::{BACKUP_KEY_FILE, open_backup_file_key, open_backup_key};
 pub use backup::{BackupDescription, BackupError, DomainDescription, describe_backup};
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};
@@ -56,7 +56,9 @@ pub use data_dir::{
     DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE, new_hsm_id,
 };
 pub use error::Error;
-pub use os::detach::{EXIT_SECRET_REFUSED, LogDestination, ParentLink, start_detached};
+pub use os::detach::{
+    EXIT_SECRET_REFUSED, LogDestination, ParentLink, installed_program, start_detached,
+};
 pub use os::environment::{ChildEnvironment, child_environment};
 pub use process::local::start_local;
 pub use process::run;

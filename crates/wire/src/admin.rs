@@ -15,6 +15,7 @@ use crate::health::Problem;
 use crate::message::{ClusterCsr, JoinRequestInfo, MemberRole, SetJoinPolicy};
 pub use crate::overrides::{ConfirmClock, LockedAdmin, UnlockAdmin};
 use crate::position::DiskPosition;
+use crate::supervision::{Activate, OpenGatewayPassword, OwnAuditLog};
 
 /// One request to the administration port.
 #[derive(Clone, PartialEq, Message)]
@@ -25,7 +26,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -84,6 +85,15 @@ pub enum AdminOperation {
     /// To a member: unlock an admin, with the owner's signature.
     #[prost(message, tag = "32")]
     UnlockAdmin(UnlockAdmin),
+    /// To a server's HSM: set the first admin's password.
+    #[prost(message, tag = "33")]
+    Activate(Activate),
+    /// To a server's HSM: read or prune its audit log.
+    #[prost(message, tag = "34")]
+    OwnAuditLog(OwnAuditLog),
+    /// To a server's HSM: decrypt the password of the KMS gateway beside it.
+    #[prost(message, tag = "35")]
+    OpenGatewayPassword(OpenGatewayPassword),
     /// Read the audit log's management records.
     #[prost(message, tag = "170")]
     ManagementLog(ManagementLog),
@@ -198,6 +208,9 @@ pub struct DeviceStatement {
     /// The newest level of the cluster's log that the binary knows.
     #[prost(uint32, tag = "10")]
     pub level: u32,
+    /// Its server's DNS name or IP address; empty if it is not a server's HSM.
+    #[prost(string, tag = "11")]
+    pub name: String,
 }
 
 /// Names the members whose welcome to accept. Valid until the HSM is a member, and can be repeated.
@@ -463,6 +476,12 @@ pub struct AdminReply {
     /// Answer to [`RecoveryStatement`].
     #[prost(message, optional, tag = "7")]
     pub recovery: Option<RecoveryStatementReply>,
+    /// Answer to [`OwnAuditLog`]: an encoded [`crate::message::Reply`].
+    #[prost(bytes = "vec", optional, tag = "8")]
+    pub audit: Option<Vec<u8>>,
+    /// Answer to [`OpenGatewayPassword`].
+    #[prost(bytes = "vec", tag = "9")]
+    pub gateway_password: Vec<u8>,
     /// Answer to [`ManagementLog`].
     #[prost(message, optional, tag = "170")]
     pub management_log: Option<ManagementLogReply>,
@@ -626,6 +645,9 @@ pub struct StatusReply {
     /// The admins that failed logins have locked.
     #[prost(message, repeated, tag = "48")]
     pub locked_admins: Vec<LockedAdmin>,
+    /// The networks of the cluster's security group, as in `10.0.0.0/8`; empty if it lets everybody in.
+    #[prost(string, repeated, tag = "60")]
+    pub security_group: Vec<String>,
 }
 
 /// An HSM's state.
@@ -680,4 +702,7 @@ pub struct MemberStatus {
     /// SHA-256 of its device key's SubjectPublicKeyInfo.
     #[prost(bytes = "vec", tag = "11")]
     pub fingerprint: Vec<u8>,
+    /// Its server's DNS name or IP address; empty if it is not a server's HSM.
+    #[prost(string, tag = "12")]
+    pub name: String,
 }

@@ -11,6 +11,10 @@ pub struct MakeBackup {
     /// The region's HSMs may open it too, beside the cluster's security domain.
     #[prost(bool, tag = "1")]
     pub fleet: bool,
+    /// To a server's HSM: the public backup key of the recovery kit, which may open it too. The cluster's certificate
+    /// must name this key.
+    #[prost(bytes = "vec", tag = "2")]
+    pub kit_key: Vec<u8>,
 }
 
 /// The next part of the backup that was begun on this connection.
@@ -34,9 +38,26 @@ pub struct GiveBackupPart {
     /// The part, unchanged.
     #[prost(message, optional, tag = "1")]
     pub part: Option<BackupPart>,
-    /// Whether a waiting HSM restores the backup. Otherwise a member compares it with its state.
+    /// Whether a waiting HSM restores the backup. Otherwise it only checks it, and a member compares it with its state.
     #[prost(bool, tag = "2")]
     pub restore: bool,
+    /// With the last part: this one file's key, sealed to the HSM. Empty if the HSM has a key that opens the backup.
+    #[prost(bytes = "vec", tag = "3")]
+    pub sealed_key: Vec<u8>,
+    /// With the last part of a restore on a server: the cluster gets new secrets, and a new key for the owner to sign.
+    #[prost(message, optional, tag = "4")]
+    pub successor: Option<SuccessorOptions>,
+}
+
+/// How a restored cluster differs from the one whose machines are lost.
+#[derive(Clone, PartialEq, Message)]
+pub struct SuccessorOptions {
+    /// A new owner's customerCA, DER; empty if the owner stays.
+    #[prost(bytes = "vec", tag = "1")]
+    pub trust_anchor: Vec<u8>,
+    /// Whether to empty the security group, which may shut the new network out.
+    #[prost(bool, tag = "2")]
+    pub clear_security_group: bool,
 }
 
 /// A backup's summary.
@@ -69,6 +90,12 @@ pub struct BackupContents {
     /// Records, such as KMS keys, whose deletion is scheduled. A restore starts their waiting period again.
     #[prost(uint64, tag = "9")]
     pub scheduled_deletions: u64,
+    /// Each user's name and role, as in `alice (crypto user)`.
+    #[prost(string, repeated, tag = "10")]
+    pub user_names: Vec<String>,
+    /// The networks of its security group.
+    #[prost(string, repeated, tag = "11")]
+    pub security_group: Vec<String>,
 }
 
 /// To an HSM that waits for a cluster: the key that shares of a security domain are sealed to for it.

@@ -9,6 +9,7 @@
 //! - [`message`]: requests and replies of port 2223 (clients).
 //! - [`admin`]: requests and replies of port 2224 (administration).
 //! - [`backup`]: those of port 2224 about backups.
+//! - [`supervision`]: those of port 2224 that only a server's HSM answers.
 //! - [`peer`]: requests and replies of port 2225 (HSM to HSM).
 //! - [`greeting`]: the first message on port 2225.
 //! - [`joining`], [`leaving`]: the welcome and the removal of an HSM on port 2225.
@@ -36,6 +37,7 @@ pub mod read_buffer;
 pub mod recent_handles;
 mod release;
 pub mod spin;
+pub mod supervision;
 pub mod vendor;
 pub mod wipe;
 
@@ -59,6 +61,8 @@ pub const PORT_CLIENTS: u16 = 2223;
 pub const PORT_ADMINISTRATION: u16 = 2224;
 /// TCP port between HSMs.
 pub const PORT_PEERS: u16 = 2225;
+/// The port of a server's supervisor.
+pub const PORT_SUPERVISOR: u16 = 2226;
 
 /// The TLS exporter label (RFC 8446, section 7.5) whose 32 bytes bind a login to its connection.
 pub const CHANNEL_BINDING_LABEL: &[u8] = b"EXPORTER-strongroom-attach-1";

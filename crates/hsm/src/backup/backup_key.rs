@@ -20,6 +20,25 @@ pub const BACKUP_KEY_FILE: &str = "backup-key.sealed";
 const SEAL: &str = "seal.key";
 const LOCK: &str = "lock";
 
+/// The region's key in `folder`, for an owner who moves a cluster onto servers. It changes nothing there.
+///
+/// # Errors
+/// If the folder has no key that opens.
+pub fn open_backup_key(folder: &Path) -> Result<SealingKeyPair, Error> {
+    let missing = || {
+        Error::Configuration(format!(
+            "{} lacks {BACKUP_KEY_FILE} or {SEAL}: name the region's backup key directory, by default DIR/fleet",
+            folder.display()
+        ))
+    };
+    if !folder.join(SEAL).exists() {
+        return Err(missing());
+    }
+    let seal = FileSeal::open_or_create(&folder.join(SEAL))?;
+    let secret = fetch(&seal, &folder.join(BACKUP_KEY_FILE))?.ok_or_else(missing)?;
+    Ok(SealingKeyPair::from_secret_bytes(secret.as_bytes())?)
+}
+
 /// The region's key. The first HSM that needs it creates it.
 ///
 /// # Errors

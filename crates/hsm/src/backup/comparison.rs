@@ -1,14 +1,11 @@
 //! Shows what a restore would change: a member compares a backup of its cluster with its state.
 
-use std::path::Path;
-
 use strongroom_vault::{Handle, Replicator as _, RestoreDifference, Role};
 use strongroom_wire::backup::BackupContents;
 
-use super::BackupKeys;
 use super::format::BackupError;
 use super::restore::{OpenedBackup, contents};
-use crate::hsm::{Hsm, Member};
+use crate::hsm::Member;
 
 /// The most differences of one kind to list.
 const LINES_MAX: usize = 1000;
@@ -18,13 +15,9 @@ const LINES_MAX: usize = 1000;
 /// # Errors
 /// If the backup is from another cluster or has been altered.
 pub(super) fn compare(
-    hsm: &Hsm,
-    keys: &BackupKeys,
     member: &Member,
-    path: &Path,
+    backup: &OpenedBackup<'_>,
 ) -> Result<BackupContents, BackupError> {
-    super::service(member)?;
-    let backup = OpenedBackup::new(hsm, keys, path)?;
     let (_, old) = backup.state()?;
     let state = member.node.state().read();
     if old.masking_domain() != state.masking_domain() {
@@ -40,11 +33,7 @@ fn lines(difference: &RestoreDifference) -> Vec<String> {
     let RestoreDifference { users_back, passwords_back, users_lost, keys_back, keys_lost } =
         difference;
     let mut lines = Vec::new();
-    let user = |(name, role): &(String, Role)| match role {
-        Role::CryptoUser => format!("crypto user {name}"),
-        Role::Auditor => format!("auditor {name}"),
-        _ => format!("admin {name}"),
-    };
+    let user = |(name, role): &(String, Role)| format!("{} {name}", super::role_name(*role));
     let key = |(handle, owner): &(Handle, String)| format!("key 0x{:016x} of {owner}", handle.0);
     list(&mut lines, "comes back", users_back, user);
     list(&mut lines, "gets the password from the backup", passwords_back, user);

@@ -128,6 +128,9 @@ pub struct BackupDescription {
     /// Random: no two backups have one description.
     #[prost(bytes = "vec", tag = "12")]
     pub salt: Vec<u8>,
+    /// Whether the cluster's recovery kit can open it.
+    #[prost(bool, tag = "13")]
+    pub kit: bool,
 }
 
 /// A security domain, with each holder's share: the backup and enough holders suffice to restore it.

@@ -5,7 +5,8 @@
 //!
 //! - the cluster itself, which compares it with its current state;
 //! - the region's HSMs ([`backup_key`]), if the region asks for that;
-//! - the cluster's security domain: a threshold of key holders ([`shares`]).
+//! - the cluster's security domain: a threshold of key holders ([`shares`]);
+//! - the recovery kit of a cluster of servers. It stays with the owner, who passes on one file's key at a time.
 //!
 //! [`format`] is the file, [`recipients`] its key, [`writer`] creates it, [`restore`] and [`comparison`] read it.
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
@@ -29,16 +30,18 @@ use std::sync::{Arc, Mutex};
 use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_crypto::SecretBytes;
 use strongroom_crypto::sealing::SealingKeyPair;
+use strongroom_vault::Role;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 
 pub use format::{BackupDescription, BackupError, DomainDescription};
 pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
 
-pub use self::backup_key::BACKUP_KEY_FILE;
+pub use self::backup_key::{BACKUP_KEY_FILE, open_backup_key};
 use crate::Error;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::os::clock::now_ms;
+use restore::OpenedBackup;
 use shares::ReceivedShares;
 
 /// A backup on its way in, in the data folder.
@@ -80,6 +83,20 @@ pub fn describe_backup(path: &Path) -> Result<BackupDescription, BackupError> {
     Ok(format::BackupHeader::read(&mut BufReader::new(file))?.description)
 }
 
+/// Opens one backup file's key with a recovery kit's or a region's backup key. `None` if it is not sealed to that.
+///
+/// # Errors
+/// If this version does not know the file's format.
+pub fn open_backup_file_key(
+    path: &Path,
+    key: &SealingKeyPair,
+) -> Result<Option<SecretBytes>, BackupError> {
+    let file = File::open(path).map_err(BackupError::Io)?;
+    let header = format::BackupHeader::read(&mut BufReader::new(file))?;
+    let mut recipients = header.recipients.iter();
+    Ok(recipients.find_map(|recipient| recipients::open_with_key(key, recipient, &header.hash)))
+}
+
 /// Collects a backup's parts from one connection. Dropping it deletes the file.
 pub(crate) struct BackupReceiver {
     path: PathBuf,
@@ -101,7 +118,7 @@ impl Drop for BackupReceiver {
     }
 }
 
-/// Stores a part. After the last one, restores or compares the backup.
+/// Stores a part. After the last one, restores, checks or compares the backup.
 ///
 /// # Errors
 /// Any error leaves the HSM unchanged.
@@ -122,16 +139,19 @@ pub(crate) fn receive_part(
         *pending = Some(receiver);
         return Ok(None);
     }
+    let open = || OpenedBackup::new(hsm, keys, &receiver.path, &given.sealed_key);
     let contents = match (hsm.membership_state(), given.restore) {
-        (MembershipState::Waiting(_), true) => restore::restore(hsm, keys, &receiver.path),
+        (MembershipState::Waiting(_), true) => {
+            open().and_then(|backup| restore::restore(hsm, keys, &backup, given.successor))
+        }
+        (MembershipState::Waiting(_), false) => {
+            open().and_then(|backup| backup.check()).map(|(_, contents)| contents)
+        }
         (MembershipState::Member(member), false) => {
-            comparison::compare(hsm, keys, &member, &receiver.path)
+            service(&member).and_then(|_| comparison::compare(&member, &open()?))
         }
         (MembershipState::Member(_), true) => {
             Err(BackupError::Part("this HSM already belongs to a cluster"))
-        }
-        (MembershipState::Waiting(_), false) => {
-            Err(BackupError::Part("this HSM is not a member of a cluster"))
         }
         (MembershipState::Retired(why), _) => Err(BackupError::Part(why)),
     };
@@ -155,6 +175,16 @@ pub(crate) fn from_parts(parts: &[&[u8]], key: &SecretBytes) -> Vec<u8> {
     let sealed = parts.iter().enumerate().map(|(at, part)| key.seal(part, at + 1 == parts.len()));
     [format::BackupHeader::encode(&description, Vec::new()), sealed.collect::<Vec<_>>().concat()]
         .concat()
+}
+
+/// A role, for people.
+fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::CryptoUser => "crypto user",
+        Role::Auditor => "auditor",
+        Role::ApplianceUser => "appliance user",
+        Role::Admin | Role::UnactivatedAdmin => "admin",
+    }
 }
 
 /// The client service of a member that has keys.

@@ -9,10 +9,11 @@ use super::BackupKeys;
 use super::format::{BackupError, BackupHeader, BackupRecipient};
 use crate::hsm::Hsm;
 
-/// The region's HSMs; the security domain; the cluster itself.
+/// The region's HSMs; the security domain; the cluster itself; the recovery kit.
 pub(super) const REGION: u32 = 1;
 pub(super) const DOMAIN: u32 = 2;
 const CLUSTER: u32 = 3;
+pub(super) const KIT: u32 = 4;
 
 /// The HPKE `info` of the backup key.
 const INFO: &[u8] = b"strongroom backup 1";
@@ -24,7 +25,7 @@ fn key_id(public_key: &[u8]) -> Vec<u8> {
     Hash::Sha256.digest(public_key)[..16].to_vec()
 }
 
-/// The backup's key, sealed to the public key of the [`REGION`] or of the security [`DOMAIN`].
+/// The backup's key, sealed to the public key of the [`REGION`], the security [`DOMAIN`] or the [`KIT`].
 pub(super) fn sealed_to(
     kind: u32,
     public_key: &[u8],
@@ -84,10 +85,10 @@ pub(super) fn open(
             return Ok(key);
         }
     }
-    Err(BackupError::NoKey(missing_key_advice(keys, header)))
+    Err(BackupError::NoKey(missing_key_advice(hsm, keys, header)))
 }
 
-fn open_with_key(
+pub(super) fn open_with_key(
     key: &SealingKeyPair,
     recipient: &BackupRecipient,
     hash: &[u8; 32],
@@ -106,7 +107,7 @@ pub(super) fn open_with_cluster_key(
 }
 
 /// Advice for the operator.
-fn missing_key_advice(keys: &BackupKeys, header: &BackupHeader) -> String {
+fn missing_key_advice(hsm: &Hsm, keys: &BackupKeys, header: &BackupHeader) -> String {
     let description = &header.description;
     let domain = description.domain.as_ref().map(|domain| {
         let (given, _) = keys.shares().standing();
@@ -118,10 +119,18 @@ fn missing_key_advice(keys: &BackupKeys, header: &BackupHeader) -> String {
         )
     });
     let region_key = description.fleet.then(|| {
-        "it needs the backup key of the region that created it, which this HSM lacks (set `fleet` under \
-         `backups` in the region file)"
-            .to_owned()
+        let cure = if hsm.is_supervised() {
+            "add --backup-key-dir"
+        } else {
+            "set `fleet` under `backups` in the region file"
+        };
+        format!(
+            "it needs the backup key of the region that created it, which this HSM lacks ({cure})"
+        )
     });
-    let ways: Vec<String> = domain.into_iter().chain(region_key).collect();
+    let kit = description
+        .kit
+        .then(|| "it needs its cluster's recovery kit (use `strongroom restore --kit`)".to_owned());
+    let ways: Vec<String> = domain.into_iter().chain(region_key).chain(kit).collect();
     format!("cannot decrypt this backup: {}", ways.join("; or "))
 }

@@ -17,8 +17,9 @@ use strongroom_pki::Certificate;
 use strongroom_store::{
     ClusterSecrets, DataDirectory, InitialContent, RootSecrets, Store, read_state,
 };
-use strongroom_vault::{Handle, NodeId, ObjectId, State};
-use strongroom_wire::backup::BackupContents;
+use strongroom_vault::{Handle, NodeId, ObjectId, State, SuccessorChanges};
+use strongroom_wire::backup::{BackupContents, SuccessorOptions};
+use strongroom_wire::supervision::BACKUP_FILE_KEY_INFO;
 
 use super::format::{BackupError, BackupHeader, BackupPartReader, PartKey};
 use super::{BackupKeys, recipients};
@@ -43,9 +44,16 @@ pub(super) struct OpenedBackup<'a> {
 }
 
 impl<'a> OpenedBackup<'a> {
+    /// `sealed_key` is the file's key, sealed to this HSM; if it is empty, one of `keys` must fit.
+    ///
     /// # Errors
     /// If the backup does not suit this HSM, or no key opens it.
-    pub(super) fn new(hsm: &Hsm, keys: &BackupKeys, path: &'a Path) -> Result<Self, BackupError> {
+    pub(super) fn new(
+        hsm: &Hsm,
+        keys: &BackupKeys,
+        path: &'a Path,
+        sealed_key: &[u8],
+    ) -> Result<Self, BackupError> {
         let header =
             BackupHeader::read(&mut BufReader::new(File::open(path).map_err(BackupError::Io)?))?;
         let fips = header.description.fips;
@@ -53,8 +61,24 @@ impl<'a> OpenedBackup<'a> {
             let (backup, own) = (mode_name(fips), mode_name(own));
             return Err(BackupError::OtherMode { backup, own });
         }
-        let key = recipients::open(hsm, keys, &header)?;
+        let key = if sealed_key.is_empty() {
+            recipients::open(hsm, keys, &header)?
+        } else {
+            hsm.open_sealed(BACKUP_FILE_KEY_INFO, sealed_key)
+                .ok_or(BackupError::Part("the backup's key was sealed to another HSM"))?
+        };
         Ok(Self { path, header, key })
+    }
+
+    /// Checks all of it, and returns its secrets and its summary.
+    ///
+    /// # Errors
+    /// If it has been altered.
+    pub(super) fn check(&self) -> Result<(ClusterSecrets, BackupContents), BackupError> {
+        let (secrets, state) = self.state()?;
+        check_owner(&secrets, &state)?;
+        self.check_objects(&secrets, &state)?;
+        Ok((secrets, contents(&self.header, &state)))
     }
 
     /// Reads the cluster's secrets, then passes the snapshot's chunks to `read`.
@@ -116,25 +140,25 @@ impl<'a> OpenedBackup<'a> {
     }
 }
 
-/// Begins a cluster from the backup in `path`.
+/// Begins a cluster from a backup.
 ///
 /// # Errors
 /// After an error the HSM still waits for a cluster.
 pub(super) fn restore(
     hsm: &Arc<Hsm>,
     keys: &BackupKeys,
-    path: &Path,
+    backup: &OpenedBackup<'_>,
+    successor: Option<SuccessorOptions>,
 ) -> Result<BackupContents, BackupError> {
     let device = hsm.device.as_ref().filter(|device| !device.witness);
     let device =
         device.ok_or(BackupError::Part("a witness or a local HSM cannot restore a backup"))?;
-    let backup = OpenedBackup::new(hsm, keys, path)?;
-    let (secrets, state) = backup.state()?;
-    check_owner(&secrets, &state)?;
-    backup.check_objects(&secrets, &state)?;
-    let contents = contents(&backup.header, &state);
-    let cluster_id = state.cluster_id().to_owned();
-    drop(state);
+    if successor.is_some() && !hsm.is_supervised() {
+        // A control plane could make itself the owner.
+        return Err(BackupError::Part("only a server's HSM gives a restored cluster a new key"));
+    }
+    let (secrets, contents) = backup.check()?;
+    let cluster_id = contents.cluster_id.clone();
 
     // The new cluster gets fresh log and ticket keys.
     let secrets = secrets.apart()?;
@@ -143,6 +167,10 @@ pub(super) fn restore(
         let (mut store, _, _) = Store::open(folder, Arc::clone(&hsm.secrets))?;
         let begin = |mut state: State| {
             state.restore_to(device.as_member(), secrets.epoch(), clock::now_ms());
+            if let Some(SuccessorOptions { trust_anchor, clear_security_group }) = successor {
+                let trust_anchor = Some(trust_anchor).filter(|anchor| !anchor.is_empty());
+                state.prepare_successor(SuccessorChanges { trust_anchor, clear_security_group });
+            }
             Ok(InitialContent { state, position, membership })
         };
         let restored = backup.read(|chunks| Ok(store.restore(chunks, begin)?));
@@ -209,5 +237,11 @@ pub(super) fn contents(header: &BackupHeader, state: &State) -> BackupContents {
         trust_anchor: pem(state.trust_anchor()),
         differences: Vec::new(),
         scheduled_deletions: state.scheduled_deletions() as u64,
+        user_names: state
+            .users()
+            .filter(|user| user.verifier.is_some())
+            .map(|user| format!("{} ({})", user.name, super::role_name(user.role)))
+            .collect(),
+        security_group: state.security_group().map(ToString::to_string).collect(),
     }
 }

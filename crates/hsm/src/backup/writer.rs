@@ -3,13 +3,14 @@
 use prost::Message as _;
 use strongroom_cluster::disk::OutgoingChunks;
 use strongroom_crypto::{SecretBytes, random};
+use strongroom_pki::{Certificate, ClusterClaims};
 use strongroom_vault::{Phase, Replicator as _, SecurityDomain, State};
-use strongroom_wire::backup::BackupPart;
+use strongroom_wire::backup::{BackupPart, MakeBackup};
 
 use super::format::{
     BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
 };
-use super::recipients::{self, DOMAIN, REGION};
+use super::recipients::{self, DOMAIN, KIT, REGION};
 use super::{BackupKeys, record_event, service};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
@@ -34,10 +35,10 @@ impl BackupWriter {
         hsm: &Hsm,
         keys: &BackupKeys,
         member: &Member,
-        fleet: bool,
+        request: &MakeBackup,
     ) -> Result<(Self, BackupPart), BackupError> {
         service(member)?;
-        let fleet = match (&keys.region_key, fleet) {
+        let fleet = match (&keys.region_key, request.fleet) {
             (Some(key), true) => Some(key),
             (None, true) => {
                 let message = "this HSM was started without the region's backup key (`--fleet`)";
@@ -51,10 +52,14 @@ impl BackupWriter {
         };
         // Read after the snapshot began, so the secrets include its epoch's keys.
         let secrets = hsm.secrets.cluster()?.apart()?;
-        let description =
+        let mut description =
             describe(&member.node.state().read(), secrets.fips_mode, fleet.is_some())?;
+        description.kit = !request.kit_key.is_empty();
+        if description.kit {
+            check_kit_key(hsm, &description.cluster_certificate, &request.kit_key)?;
+        }
         let domain = description.domain.as_ref().map(|domain| domain.public_key.clone());
-        if fleet.is_none() && domain.is_none() {
+        if fleet.is_none() && domain.is_none() && !description.kit {
             return Err(BackupError::NotNow(
                 "refusing to create a backup that nobody could decrypt: the region has no backup key and \
                  the cluster has no security domain; run `cluster security-domain create`"
@@ -71,6 +76,9 @@ impl BackupWriter {
         }
         if let Some(domain) = domain {
             recipients.push(recipients::sealed_to(DOMAIN, &domain, &hash, &backup_key)?);
+        }
+        if !request.kit_key.is_empty() {
+            recipients.push(recipients::sealed_to(KIT, &request.kit_key, &hash, &backup_key)?);
         }
         record_event(member, "make-backup");
         let key = PartKey::new(&backup_key, hash)?;
@@ -92,6 +100,22 @@ impl BackupWriter {
         let last = self.next.is_none();
         Ok(BackupPart { bytes: self.key.seal(plain.as_bytes(), last), last })
     }
+}
+
+/// A provisioner that could name a recipient could read all keys. So the owner names it, in the cluster's certificate.
+/// Other clusters have no kit: there, an owner who signs such a certificate must not gain the keys by it.
+fn check_kit_key(hsm: &Hsm, cluster_certificate: &[u8], key: &[u8]) -> Result<(), BackupError> {
+    let named = Certificate::from_der(cluster_certificate)
+        .ok()
+        .and_then(|certificate| ClusterClaims::of(&certificate).backup_key_sha256);
+    if hsm.is_supervised() && named == Some(hash(key)) {
+        return Ok(());
+    }
+    Err(BackupError::NotNow(
+        "refusing to seal a backup to a key that the cluster's certificate does not name: finish `strongroom \
+         init` or `restore` first"
+            .to_owned(),
+    ))
 }
 
 fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription, BackupError> {
@@ -116,6 +140,7 @@ fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription,
         domain: state.security_domain().map(domain),
         fleet,
         salt,
+        kit: false,
     })
 }
 

@@ -18,7 +18,12 @@ use crate::net::peers::DeviceIdentity;
 /// An HSM's configured address and zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeviceLocation {
+    /// The address at which others reach it.
     pub(crate) address: IpAddr,
+    /// The address that it listens on, and calls from. It may be a wildcard.
+    pub(crate) listen: IpAddr,
+    /// Its server's name; empty if it is not a server's HSM.
+    pub(crate) name: String,
     /// An additional IPv6 address.
     pub(crate) address_v6: Option<Ipv6Addr>,
     pub(crate) port_offset: u16,
@@ -92,6 +97,7 @@ impl Device {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             address_v6: self.location.address_v6.map(|v6| v6.to_string()).unwrap_or_default(),
             level: LEVEL,
+            name: self.location.name.clone(),
         };
         Ok(sign_statement(&statement, &self.key)?)
     }
@@ -109,7 +115,7 @@ impl Device {
             device_key: self.key.public_key(),
             sealing_key: self.sealing_key.clone(),
             level: LEVEL,
-            name: String::new(),
+            name: self.location.name.clone(),
         }
     }
 }

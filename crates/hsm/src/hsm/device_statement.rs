@@ -74,6 +74,7 @@ pub(crate) fn verified(signed: &SignedDevice) -> Result<Member, DeviceVerifyErro
         device_key,
         sealing_key: statement.sealing_key,
         level: statement.level,
+        name: statement.name,
         ..Member::default()
     })
 }

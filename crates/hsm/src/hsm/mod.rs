@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Instant;
 
 use strongroom_cluster::{DeviceKeyHash, Node, NodeObserver, NodeOptions, Peer, SecretRotator};
+use strongroom_crypto::SecretBytes;
 use strongroom_engine::{Engine, HsmIdentity, Options};
 use strongroom_store::{DataDirectory, DiskReserve, RootSecrets};
 use strongroom_vault::Replicator;
@@ -139,7 +140,7 @@ impl Hsm {
         let Components { folder, secrets, device, seal, stop, started, runtime, .. } = components;
         let versions = Arc::new(PeerVersions::default());
         let transport = device.as_ref().map(|device| {
-            let (identity, source) = (device.identity.clone(), device.location.address);
+            let (identity, source) = (device.identity.clone(), device.location.listen);
             PeerTransport::new(runtime.clone(), identity, Arc::clone(&versions), source)
         });
         Arc::new(Self {
@@ -207,8 +208,22 @@ impl Hsm {
 
     /// The same on the ports of other HSMs and of the provisioner, which are always open to this machine.
     pub(crate) fn allows_management_from(&self, from: IpAddr) -> bool {
-        let own = self.device.as_ref().map(|device| device.location.address);
-        from.is_loopback() || own == Some(from) || self.lets_in(from)
+        let is_own = |device: &Device| device.location.listen == from;
+        from.is_loopback()
+            || self.device.as_ref().is_some_and(is_own)
+            || self.lets_in(from)
+            // If all members move at once, none can commit its new address before another lets it in.
+            || self.transport.as_ref().is_some_and(|peers| peers.is_alternative_address(from))
+    }
+
+    /// Whether it is a server's HSM, whose provisioner is the supervisor on its machine.
+    pub(crate) fn is_supervised(&self) -> bool {
+        self.device.as_ref().is_some_and(|device| !device.location.name.is_empty())
+    }
+
+    /// Opens what the owner has sealed to this HSM for the purpose `info`.
+    pub(crate) fn open_sealed(&self, info: &[u8], sealed: &[u8]) -> Option<SecretBytes> {
+        self.secrets.sealing_key.open(info, self.secrets.hsm_id.as_bytes(), sealed).ok()
     }
 
     /// Sets whose welcome to accept, replacing any earlier invitation. A member uses the welcome to learn the current

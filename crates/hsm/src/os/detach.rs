@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use strongroom_crypto::descriptors;
@@ -34,6 +34,18 @@ pub enum LogDestination<'a> {
     Inherited,
 }
 
+/// The path of this program. After an upgrade has replaced the file, it leads to the new version.
+///
+/// # Errors
+/// If `/proc` is missing.
+pub fn installed_program() -> Result<PathBuf, Error> {
+    let program =
+        std::env::current_exe().map_err(Error::io("cannot find the path of this executable"))?;
+    // proc_pid_exe(5): the kernel appends this once the file is gone.
+    let replaced = program.to_str().and_then(|path| path.strip_suffix(" (deleted)"));
+    Ok(replaced.map_or_else(|| program.clone(), PathBuf::from))
+}
+
 /// Runs this program again with `arguments` and `--detached`, with standard error to `log`, and waits until it is
 /// ready. Relative paths in `arguments` count from this process's folder. `inherited`: a descriptor that the new
 /// process shares until it is ready, for a passphrase. It gets only the variables of `environment`.
@@ -46,8 +58,7 @@ pub fn start_detached(
     log: LogDestination<'_>,
     environment: ChildEnvironment,
 ) -> Result<Child, Error> {
-    let program =
-        std::env::current_exe().map_err(Error::io("cannot find the path of this executable"))?;
+    let program = installed_program()?;
     // The HSM must not hold the host program's descriptors open. An old kernel can't prevent that, which is not fatal.
     let _ = descriptors::keep_from_children(inherited);
     let log: Stdio = match log {

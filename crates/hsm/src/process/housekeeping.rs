@@ -121,6 +121,7 @@ fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
         && known.address_v6 == location.address_v6
         && known.port_offset == location.port_offset
         && known.zone == location.zone
+        && known.name == location.name
         && known.level == LEVEL;
     (!same).then(|| Command::UpdateMember {
         node,
@@ -129,6 +130,6 @@ fn changed(hsm: &Hsm, member: &Member) -> Option<Command> {
         port_offset: location.port_offset,
         zone: location.zone.clone(),
         level: LEVEL,
-        name: known.name.clone(),
+        name: location.name.clone(),
     })
 }

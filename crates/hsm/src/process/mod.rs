@@ -246,8 +246,14 @@ fn device(
     let Endpoint::Network { address, address_v6, port_offset, .. } = &config.endpoint else {
         return Ok(None);
     };
-    let (address, address_v6, port_offset) = (*address, *address_v6, *port_offset);
-    let location = DeviceLocation { address, address_v6, port_offset, zone: config.zone.clone() };
+    let location = DeviceLocation {
+        address: config.advertise.unwrap_or(*address),
+        listen: *address,
+        name: config.server_name.clone().unwrap_or_default(),
+        address_v6: *address_v6,
+        port_offset: *port_offset,
+        zone: config.zone.clone(),
+    };
     let witness = membership.map_or(config.witness, |membership| membership.witness);
     Ok(Some(Device::load(folder, secrets, location, witness)?))
 }

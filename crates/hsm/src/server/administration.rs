@@ -22,7 +22,7 @@ use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
 use crate::server::status::status;
-use crate::server::{reports, unlock};
+use crate::server::{reports, supervision, unlock};
 use crate::service::propose;
 
 /// One connection's service.
@@ -88,6 +88,16 @@ impl AdminService {
                 propose(node, Command::ConfirmClock)?;
             }
             AdminOperation::UnlockAdmin(request) => unlock::unlock_admin(&*member()?, &request)?,
+            AdminOperation::Activate(request) => {
+                supervision::activate(hsm, service(&*member()?)?, &request)?
+            }
+            AdminOperation::OwnAuditLog(request) => {
+                reply.audit =
+                    Some(supervision::own_audit_log(hsm, service(&*member()?)?, &request)?)
+            }
+            AdminOperation::OpenGatewayPassword(request) => {
+                reply.gateway_password = supervision::open_gateway_password(hsm, &request)?
+            }
             AdminOperation::RemoveHsm(request) => {
                 reply.removed = Some(removal::remove(hsm, &*member()?, &request)?)
             }
@@ -109,7 +119,7 @@ impl AdminService {
             }
             AdminOperation::Load(_) => reply.load = Some(reports::load(&*member()?)?),
             AdminOperation::MakeBackup(request) => {
-                let (writer, part) = BackupWriter::begin(hsm, keys, &*member()?, request.fleet)?;
+                let (writer, part) = BackupWriter::begin(hsm, keys, &*member()?, &request)?;
                 self.writer = Some(writer);
                 reply.backup = Some(part);
             }

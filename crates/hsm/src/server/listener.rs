@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use strongroom_engine::{Channel, Engine};
-use strongroom_vault::Replicator as _;
+use strongroom_vault::{Phase, Replicator as _};
 use strongroom_wire::limits::{CONNECTIONS_MAX, HANDSHAKE_MS_MAX};
 use strongroom_wire::read_buffer::ReadBuffer;
 
@@ -227,6 +227,8 @@ fn accept_from(
     lets_in: impl FnOnce(IpAddr) -> bool,
 ) -> io::Result<(Socket, String)> {
     let (stream, peer) = listener.accept()?;
+    // A listener on `::` gives IPv4 callers an IPv6 form.
+    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     if !lets_in(peer.ip()) {
         tracing::info!(%peer, "refused a connection: the cluster's security group does not allow its address");
         return Err(io::ErrorKind::PermissionDenied.into());
@@ -305,6 +307,11 @@ fn client_service(
 ) -> io::Result<(Arc<Engine>, Arc<rustls::ServerConfig>, Arc<ClientAnchors>)> {
     let member = hsm.member().filter(|member| member.node.may_serve()).ok_or_else(not_served)?;
     let service = member.service.as_ref().ok_or_else(not_served)?;
+    if hsm.is_supervised() && member.node.state().read().phase() != Phase::Active {
+        return Err(io::Error::other(
+            "a server accepts no clients before `strongroom init` has set the admin's password",
+        ));
+    }
     let trust = service.trust.as_ref().ok_or_else(not_served)?;
     trust.follow(&member.node.state().read(), SystemTime::now()).map_err(io::Error::other)?;
     let (tls, anchors) = trust.config().ok_or_else(|| {

@@ -13,4 +13,5 @@ mod peer_requests;
 mod reports;
 pub(crate) mod startup;
 pub(crate) mod status;
+mod supervision;
 mod unlock;

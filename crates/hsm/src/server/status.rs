@@ -26,6 +26,8 @@ const CATCHING_UP: u64 = 1000;
 pub const SETUP_WARNINGS: [&str; 2] = [AUTOMATIC_JOIN, ONE_HSM];
 const AUTOMATIC_JOIN: &str = "join policy automatic: whoever operates this cluster can add an HSM of its own, and so read keys";
 const ONE_HSM: &str = "one HSM only: its keys are lost with it";
+const UNSIGNED_KEY: &str = "the cluster's new key is not signed yet, and a lost server may still have the old one: run \
+                            `strongroom renew` with the recovery kit";
 
 /// The HSM's status, with a digest of its state on request.
 pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
@@ -111,7 +113,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
         reply.cluster_id.clone_from(&member.membership.cluster_id);
     }
     reply.members = members(hsm, &node, &state);
-    reply.warnings = warnings(&node, &state);
+    reply.warnings = warnings(hsm, &node, &state);
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
@@ -131,6 +133,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.secrets_epoch = state.secrets_epoch();
     reply.level = state.level();
     reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();
+    reply.security_group = state.security_group().map(ToString::to_string).collect();
     reply.trust_anchors = ClientAnchors::of(state).to_der();
     let (policy, approvals) = match state.join_policy() {
         JoinPolicy::Automatic => (WireJoinPolicy::Automatic, 0),
@@ -176,6 +179,7 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
                 .map(|since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX)),
             version: version.unwrap_or_default(),
             fingerprint: peer.device_key.to_vec(),
+            name: record.map(|record| record.name.clone()).unwrap_or_default(),
         }
     });
     let known = |member: &&strongroom_vault::Member| {
@@ -191,12 +195,13 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
         witness: member.witness,
         role: WireRole::Learner.into(),
         fingerprint: member.fingerprint().to_vec(),
+        name: member.name.clone(),
         ..MemberStatus::default()
     });
     of_raft.chain(to_come).collect()
 }
 
-fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
+fn warnings(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<String> {
     let mut warnings = Vec::new();
     if node.leader.is_none() {
         warnings.push("the cluster has no leader: existing keys work, but changes fail".to_owned());
@@ -214,7 +219,10 @@ fn warnings(node: &NodeStatus, state: &State) -> Vec<String> {
             }
         }
     }
-    warnings.extend(ownership::warning(state));
+    warnings.extend(
+        ownership::warning(state)
+            .map(|warning| if hsm.is_supervised() { UNSIGNED_KEY.to_owned() } else { warning }),
+    );
     if state.rotation_due() {
         warnings.push("the cluster's secrets are being rotated after a removal".to_owned());
     }

@@ -5,6 +5,7 @@
 
 mod backup;
 mod status;
+mod supervision;
 
 use std::io::ErrorKind;
 use std::net::TcpStream;
@@ -25,6 +26,7 @@ use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::ClusterCsr;
 use strongroom_wire::{API_LEVEL_MAX, frame};
 
+pub use self::backup::{BackupTransfer, RESTORE_TIMEOUT};
 pub use self::status::{
     CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_warning, state_text,
 };
@@ -53,7 +55,6 @@ impl AdminClient {
         let unreachable = |e: &dyn std::fmt::Display| unreachable(hsm, e);
         let stream = TcpStream::connect_timeout(&hsm.admin_address(), timeout)
             .and_then(|stream| {
-                stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
                 stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
                 stream.set_nodelay(true)?;
                 Ok(stream)
@@ -64,10 +65,19 @@ impl AdminClient {
             })?;
         let name = ServerName::IpAddress(hsm.address.into());
         let connection = ClientConnection::new(tls, name).map_err(|e| unreachable(&e))?;
-        let mut admin = Self { stream: StreamOwned::new(connection, stream), hsm: hsm.clone() };
+        Self::over(StreamOwned::new(connection, stream), hsm)
+    }
+
+    /// Takes an authenticated stream to the HSM, and checks the HSM's id.
+    pub(crate) fn over(
+        stream: StreamOwned<ClientConnection, TcpStream>,
+        hsm: &HsmDescription,
+    ) -> Result<Self> {
+        let mut admin = Self { stream, hsm: hsm.clone() };
+        admin.set_timeout(RESPONSE_TIMEOUT)?;
         let status = admin.status()?;
         if status.hsm_id != hsm.hsm_id {
-            return Err(unreachable(&format!("{} answers there", status.hsm_id)));
+            return Err(unreachable(hsm, &format!("{} answers there", status.hsm_id)));
         }
         Ok(admin)
     }
@@ -143,7 +153,7 @@ impl AdminClient {
     }
 
     /// Tells a member where another one listens now.
-    pub(crate) fn update_address(&mut self, hsm: &HsmDescription) -> Result {
+    pub fn update_address(&mut self, hsm: &HsmDescription) -> Result {
         self.call(AdminOperation::UpdateAddress(UpdateAddress {
             hsm_id: hsm.hsm_id.clone(),
             address: hsm.address.to_string(),
@@ -206,7 +216,7 @@ impl AdminClient {
     }
 
     /// Waits this long for each answer from now on.
-    pub(crate) fn set_timeout(&self, timeout: Duration) -> Result {
+    pub fn set_timeout(&self, timeout: Duration) -> Result {
         let set = self.stream.sock.set_read_timeout(Some(timeout));
         set.map_err(|e| unreachable(&self.hsm, &e))
     }
@@ -219,12 +229,16 @@ impl AdminClient {
     }
 
     pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply> {
-        let request = AdminRequest { api_level: API_LEVEL_MAX, operation: Some(operation) };
-        frame::write(&mut self.stream, &request, FRAME_BYTES_MAX)
-            .map_err(|e| unreachable(&self.hsm, &e))?;
-        let reply: AdminReply = frame::read(&mut self.stream, FRAME_BYTES_MAX)
-            .map_err(|e| unreachable(&self.hsm, &e))?;
+        let reply =
+            self.exchange(&AdminRequest { api_level: API_LEVEL_MAX, operation: Some(operation) })?;
         if reply.error.is_empty() { Ok(reply) } else { Err(Error::Refused(reply.error)) }
+    }
+
+    /// Sends any request, and returns the reply even if it is a refusal.
+    pub fn exchange(&mut self, request: &AdminRequest) -> Result<AdminReply> {
+        frame::write(&mut self.stream, request, FRAME_BYTES_MAX)
+            .map_err(|e| unreachable(&self.hsm, &e))?;
+        frame::read(&mut self.stream, FRAME_BYTES_MAX).map_err(|e| unreachable(&self.hsm, &e))
     }
 }
 

@@ -29,6 +29,12 @@ pub(crate) struct HsmOptions {
     /// The address to listen on, at ports 2223 (clients), 2224 (administration) and 2225 (HSMs)
     #[arg(long, value_name = "IP", required_unless_present = "local")]
     pub(crate) listen: Option<IpAddr>,
+    /// The address at which members and clients reach this HSM, if --listen is a wildcard or behind NAT
+    #[arg(long, value_name = "IP", requires = "listen")]
+    pub(crate) advertise: Option<IpAddr>,
+    /// Started by the `strongroom server` of this name
+    #[arg(long, value_name = "NAME", requires = "listen", hide = true)]
+    pub(crate) server_name: Option<String>,
     /// An IPv6 address to listen on, in addition to an IPv4 --listen
     #[arg(long, value_name = "IP", requires = "listen")]
     pub(crate) listen_v6: Option<Ipv6Addr>,
@@ -146,6 +152,8 @@ fn config(options: &HsmOptions) -> Result<Config> {
     Ok(Config {
         folder: options.dir.clone(),
         endpoint: endpoint(options)?,
+        advertise: options.advertise,
+        server_name: options.server_name.clone(),
         personality,
         fips_mode: options.mode.map(|mode| mode == ModeArgument::Fips),
         seal,

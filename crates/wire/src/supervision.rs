@@ -1,0 +1,37 @@
+//! Messages of port 2224 that only a server's HSM answers. Its provisioner is the supervisor on the same machine.
+//!
+//! The owner seals secrets to the HSM's own key ([`crate::admin::DeviceStatement::sealing_key`]). Each use has its own
+//! HPKE `info`, and the HSM's id is the associated data.
+
+use prost::Message;
+
+/// The HPKE `info` of [`Activate::sealed_password`].
+pub const ADMIN_PASSWORD_INFO: &[u8] = b"strongroom first admin password 1";
+/// The HPKE `info` of [`OpenGatewayPassword::sealed_password`].
+pub const GATEWAY_PASSWORD_INFO: &[u8] = b"strongroom gateway password 1";
+/// The HPKE `info` of [`crate::backup::GiveBackupPart::sealed_key`].
+pub const BACKUP_FILE_KEY_INFO: &[u8] = b"strongroom backup file key 1";
+
+/// Activate the cluster. Until then a server's HSM accepts no client, so no stranger can become its first admin.
+#[derive(Clone, PartialEq, Message)]
+pub struct Activate {
+    /// The admin's password, sealed to this HSM.
+    #[prost(bytes = "vec", tag = "1")]
+    pub sealed_password: Vec<u8>,
+}
+
+/// A client's request about this HSM's audit log, without a login. The supervisor never relays it.
+#[derive(Clone, PartialEq, Message)]
+pub struct OwnAuditLog {
+    /// An encoded [`crate::message::Request`]: `AuditStatus`, `ReadAudit` or `PruneAudit`.
+    #[prost(bytes = "vec", tag = "1")]
+    pub request: Vec<u8>,
+}
+
+/// Decrypt a KMS gateway's password, which the HSM's seal thus protects on disk. The supervisor never relays it.
+#[derive(Clone, PartialEq, Message)]
+pub struct OpenGatewayPassword {
+    /// The password, sealed to this HSM.
+    #[prost(bytes = "vec", tag = "1")]
+    pub sealed_password: Vec<u8>,
+}
