@@ -15,6 +15,7 @@ use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
+use crate::AuditLogAccess;
 use crate::{export, verify};
 
 /// A file's name has this many bytes of the chain's id and of its last hash.
@@ -39,18 +40,12 @@ pub fn run(
     connect: impl Fn() -> Result<Client>,
     progress: &Progress,
 ) -> Result {
-    let destination = settings.destination;
-    let bucket = destination
-        .contains("://")
-        .then(|| Bucket::at(destination))
-        .transpose()
-        .map_err(Error::io(destination))?;
-    let mut archive = Archive { settings, bucket, trust, progress, inventory_day: None };
+    let mut archive = AuditArchive::open(settings.destination, trust, progress)?;
     loop {
         let started = Instant::now();
         let result = match connect() {
             Ok(client) => {
-                let result = archive.round(&client);
+                let result = archive.round(&client, settings.hsms, settings.prune);
                 client.log_out_at_once();
                 result
             }
@@ -72,20 +67,29 @@ pub fn run(
     }
 }
 
-struct Archive<'a> {
-    settings: &'a ArchiveSettings<'a>,
+/// A directory or a bucket that holds audit logs.
+pub struct AuditArchive<'a> {
+    destination: &'a str,
     bucket: Option<Bucket>,
     trust: TrustAnchors,
     progress: &'a Progress,
     /// The day on which this process last had the keys listed.
-    inventory_day: Option<u64>,
+    pub inventory_day: Option<u64>,
 }
 
-impl Archive<'_> {
-    fn round(&mut self, client: &Client) -> Result {
-        let cluster = client.info().cluster_id;
+impl<'a> AuditArchive<'a> {
+    /// The archive in a directory, or at `s3://BUCKET/PREFIX`. It takes only logs that verify under `trust`.
+    pub fn open(destination: &'a str, trust: TrustAnchors, progress: &'a Progress) -> Result<Self> {
+        let bucket = destination.contains("://").then(|| Bucket::at(destination));
+        let bucket = bucket.transpose().map_err(Error::io(destination))?;
+        Ok(Self { destination, bucket, trust, progress, inventory_day: None })
+    }
+
+    /// Adds the new records of the named HSMs, or of all. With `prune`, the HSMs then delete them.
+    pub fn round(&mut self, client: &impl AuditLogAccess, named: &[String], prune: bool) -> Result {
+        let cluster = client.cluster_id();
         let names = self.names(&cluster)?;
-        let hsms = export::hsms(client, self.settings.hsms)?;
+        let hsms = export::hsms(client, named)?;
         let today = Some(calendar::now() / DAY_SECONDS);
         if self.inventory_day != today {
             // Each HSM describes itself, and one lists the keys. One that is down is reported below.
@@ -97,7 +101,8 @@ impl Archive<'_> {
         }
         let mut failed = Vec::new();
         for (hsm, status) in hsms.iter().zip(export::signed_together(client, &hsms)) {
-            if let Err(error) = status.and_then(|status| self.add(client, &cluster, &names, status))
+            if let Err(error) =
+                status.and_then(|status| self.add(client, &cluster, &names, status, prune))
             {
                 failed.push(format!("{hsm}: {error}"));
             }
@@ -111,7 +116,7 @@ impl Archive<'_> {
                 bucket.list(cluster).map(|files| files.into_iter().map(|(name, _)| name).collect())
             }
             None => {
-                let folder = Path::new(self.settings.destination).join(cluster);
+                let folder = Path::new(self.destination).join(cluster);
                 fs::create_dir_all(&folder).and_then(|()| {
                     folder
                         .read_dir()?
@@ -120,17 +125,18 @@ impl Archive<'_> {
                 })
             }
         };
-        let mut names = names.map_err(Error::io(self.settings.destination))?;
+        let mut names = names.map_err(Error::io(self.destination))?;
         names.sort();
         Ok(names)
     }
 
     fn add(
         &self,
-        client: &Client,
+        client: &impl AuditLogAccess,
         cluster: &str,
         names: &[String],
         mut status: AuditStatusReply,
+        prune: bool,
     ) -> Result {
         let prefix = format!("{}_{}_", status.hsm_id, short(&status.chain_id));
         skip_archived(
@@ -141,7 +147,7 @@ impl Archive<'_> {
         let scratch = ScratchDir::below(&if self.bucket.is_some() {
             std::env::temp_dir()
         } else {
-            self.settings.destination.into()
+            self.destination.into()
         })?;
         let (file, status) = export::export(client, status, &scratch.0)?;
         if status.last < status.first {
@@ -155,11 +161,9 @@ impl Archive<'_> {
             short(&report.end.hash)
         );
         self.store(&file, &name, &report)?;
-        self.progress.line(format_args!(
-            "{}/{name}: verified",
-            self.settings.destination.trim_end_matches('/')
-        ));
-        if self.settings.prune {
+        self.progress
+            .line(format_args!("{}/{name}: verified", self.destination.trim_end_matches('/')));
+        if prune {
             let VerifyReport { hsm_id, chain_id, end, .. } = report;
             client.prune_audit(PruneAudit {
                 hsm_id,
@@ -172,7 +176,7 @@ impl Archive<'_> {
     }
 
     fn store(&self, file: &Path, name: &str, report: &VerifyReport) -> Result {
-        let path = Path::new(self.settings.destination).join(name);
+        let path = Path::new(self.destination).join(name);
         let Some(bucket) = &self.bucket else {
             let sync_folders = |()| {
                 path.ancestors()
@@ -195,7 +199,7 @@ impl Archive<'_> {
 /// Moves the start of the export past the records that the archive has without a gap. `parts` are the sorted ends of
 /// this chain's file names.
 fn skip_archived<'a>(
-    client: &Client,
+    client: &impl AuditLogAccess,
     parts: impl Iterator<Item = &'a str>,
     status: &mut AuditStatusReply,
 ) -> Result {

@@ -6,11 +6,11 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use strongroom_audit::{RecordKind, TrustAnchors};
-use strongroom_client::Client;
 use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
+use crate::AuditLogAccess;
 use crate::{source, verify};
 
 /// How often an export asks an HSM again. Each publishes the end of its log only every ten seconds.
@@ -20,7 +20,12 @@ const ROUNDS_MAX: usize = 64;
 ///
 /// # Errors
 /// If an HSM does not answer, or a file cannot be written.
-pub fn run(client: &Client, named: &[String], out: &Path, progress: &Progress) -> Result {
+pub fn run(
+    client: &impl AuditLogAccess,
+    named: &[String],
+    out: &Path,
+    progress: &Progress,
+) -> Result {
     create_private_dir(out)?;
     let mut failed = Vec::new();
     let hsms = hsms(client, named)?;
@@ -42,8 +47,11 @@ pub fn run(client: &Client, named: &[String], out: &Path, progress: &Progress) -
 
 /// Tells all HSMs to sign their logs. Asks again if one knows of a later end of another's log than that one has named:
 /// `verify` would take the difference for missing records.
-pub(crate) fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<AuditStatusReply>> {
-    let sign = |hsm_id: &String| Ok(client.audit_status(hsm_id, true)?);
+pub(crate) fn signed_together(
+    client: &impl AuditLogAccess,
+    hsms: &[String],
+) -> Vec<Result<AuditStatusReply>> {
+    let sign = |hsm_id: &String| client.signed_status(hsm_id);
     let mut statuses: Vec<_> = hsms.iter().map(sign).collect();
     for _ in 0..ROUNDS_MAX {
         let is_overtaken = |status: &AuditStatusReply| {
@@ -62,7 +70,7 @@ pub(crate) fn signed_together(client: &Client, hsms: &[String]) -> Vec<Result<Au
 
 /// Writes the signed records from `status.first` on. The returned status names the last of them.
 pub fn export(
-    client: &Client,
+    client: &impl AuditLogAccess,
     mut status: AuditStatusReply,
     out: &Path,
 ) -> Result<(PathBuf, AuditStatusReply)> {
@@ -101,7 +109,7 @@ fn create(path: &Path) -> Result<BufWriter<File>> {
 /// # Errors
 /// If a file does not verify, or its HSM refuses.
 pub fn prune(
-    client: &Client,
+    client: &impl AuditLogAccess,
     trust: &TrustAnchors,
     files: &[PathBuf],
     progress: &Progress,
@@ -127,7 +135,7 @@ pub fn prune(
 }
 
 /// The named HSMs, else all of the cluster, or the local one.
-pub fn hsms(client: &Client, named: &[String]) -> Result<Vec<String>> {
+pub fn hsms(client: &impl AuditLogAccess, named: &[String]) -> Result<Vec<String>> {
     if !named.is_empty() {
         return Ok(named.to_vec());
     }

@@ -14,8 +14,11 @@
 
 pub mod archive;
 pub mod export;
+mod log_access;
 pub mod login;
 pub mod query;
 pub mod report;
 mod source;
 pub mod verify;
+
+pub use log_access::AuditLogAccess;

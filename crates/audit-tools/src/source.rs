@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
+use crate::AuditLogAccess;
+
 use strongroom_audit::file::{CertificatePair, FileHeader, LINE_BYTES_MAX, SignedHead};
 use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
-use strongroom_client::Client;
 use strongroom_provisioner::{Error, Result};
 use strongroom_wire::message::{AuditCertificates, AuditRecord, AuditStatusReply};
 
@@ -45,7 +46,7 @@ pub(crate) fn first_line(path: &Path) -> Result<FileHeader> {
 /// # Errors
 /// If the HSM refuses, a record is malformed, or the closure fails.
 pub(crate) fn each_record(
-    client: &Client,
+    client: &impl AuditLogAccess,
     hsm_id: &str,
     from: u64,
     last: u64,
