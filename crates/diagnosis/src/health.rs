@@ -9,6 +9,7 @@ use strongroom_provisioner::admin::{
 };
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{HsmDescription, Region, clusters};
+use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_region::gateway;
 use strongroom_wire::admin::{HsmState, StatusReply};
@@ -33,6 +34,11 @@ pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
 pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
     let mut problems = gateway::problems(region);
     problems.extend(strongroom_control::held_backups(&clusters::region_of(region).control()));
+    let operator = expiry::read_chain(&region.caller(CallerRole::Operator).certificate);
+    let expiring =
+        operator.iter().filter_map(|certificate| expiry::warning("operator.crt", certificate));
+    let cure = |what| format!("{what}: run `strongroom renew{}`", region.dir_option());
+    problems.extend(expiring.map(|what| Problem::new(Severity::Warning, cure(what))));
     problems
 }
 
@@ -57,7 +63,8 @@ impl ClientView {
         let expiring = expiry::owner_certificates(region, status)
             .filter_map(|(name, certificate)| expiry::warning(name, &certificate));
         let cure = |what| {
-            format!("{what}: run `strongroom renew --key customerCA.key{}`", region.dir_option())
+            let key = if hsm.server.is_some() { "" } else { " --key customerCA.key" };
+            format!("{what}: run `strongroom renew{key}{}`", region.dir_option())
         };
         view.warnings.extend(expiring.map(cure));
         view.warnings.extend(

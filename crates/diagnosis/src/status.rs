@@ -21,6 +21,8 @@ use crate::health::ClientView;
 const SOFTWARE: &str = "software, not FIPS-validated";
 const FILE_SEAL: &str =
     "the seal is a file: anyone who can read the region's directory can read the keys";
+const SERVER_FILE_SEAL: &str =
+    "a server's seal is a file: anyone who can read its directory can read the keys";
 const OTHER_SEAL: &str =
     "the directory alone does not reveal the keys; root on a running HSM's host can read them";
 
@@ -153,7 +155,10 @@ impl<'a> ClusterStatus<'a> {
             match &found.status {
                 Ok(status) => {
                     if status.seal == "file" {
-                        warnings.insert(FILE_SEAL.to_owned());
+                        let is_server = found.hsm.server.is_some();
+                        warnings.insert(
+                            if is_server { SERVER_FILE_SEAL } else { FILE_SEAL }.to_owned(),
+                        );
                     }
                 }
                 Err(e) => drop(warnings.insert(e.to_string())),
@@ -214,6 +219,7 @@ impl<'a> ClusterStatus<'a> {
             "hsm-id": id,
             "address": found.hsm.client_address().to_string(),
             "zone": found.hsm.zone,
+            "server": found.hsm.location().map(ToString::to_string),
             "running": found.status.is_ok(),
             "refused-by-clients": found.client.refused,
             "role": self.role(id),
@@ -292,7 +298,7 @@ impl<'a> ClusterStatus<'a> {
 
     fn print_hsm(&self, region: &Region, found: &HsmStatus, output: &Progress) {
         let HsmStatus { hsm, status, .. } = found;
-        let place = format!("{} on {} {}", hsm.hsm_id, hsm.client_address(), hsm.zone);
+        let place = format!("{} on {} {}", hsm.hsm_id, hsm.whereabouts(), hsm.zone);
         match status {
             Err(Error::NotRunning(_)) => output.line(format_args!(
                 "  {}: not running; {}",

@@ -43,6 +43,8 @@ pub enum ChainProfile<'a> {
     Endorsement,
     /// Any CAs, and a TLS client's certificate.
     TlsClient,
+    /// The certificate of a server's supervisor, directly under the anchor.
+    TlsServer,
     /// Any number of CAs.
     Authorities,
     /// One certificate that replaces one with the same name and key. It may be the anchor itself.
@@ -155,9 +157,9 @@ impl ChainProfile<'_> {
                 Self::HsmServer { .. } | Self::AuditSigner { .. } | Self::AttestationSigner { .. },
                 2,
             ) => Some(1),
-            (Self::Endorsement, 2 | 3) | (Self::TlsClient, 1..) | (Self::Renewal, 1) => {
-                Some(length - 1)
-            }
+            (Self::Endorsement, 2 | 3)
+            | (Self::TlsClient, 1..)
+            | (Self::TlsServer | Self::Renewal, 1) => Some(length - 1),
             (Self::Authorities, _) => Some(length),
             _ => None,
         }
@@ -193,7 +195,11 @@ impl ChainProfile<'_> {
                     ChainFault::NoCluster(cluster_id.to_owned()),
                 )
             }
-            Self::Endorsement | Self::TlsClient | Self::Authorities | Self::Renewal => {
+            Self::Endorsement
+            | Self::TlsClient
+            | Self::TlsServer
+            | Self::Authorities
+            | Self::Renewal => {
                 require(issuer.is_ca == Some(true), ChainFault::NotCa)?;
                 if matches!(self, Self::Endorsement) && depth == 1 {
                     check_name(JOIN_NAME)
@@ -207,7 +213,7 @@ impl ChainProfile<'_> {
     fn check_leaf(self, leaf: &Certificate, anchor: &Certificate) -> Result<(), ChainFault> {
         check_extensions(leaf, LEAF_EXTENSIONS)?;
         let (fits, purpose) = match self {
-            Self::HsmServer { .. } => {
+            Self::HsmServer { .. } | Self::TlsServer => {
                 require(leaf.version == 3, ChainFault::Version(leaf.version))?;
                 (leaf.for_servers, "TLS servers (serverAuth)")
             }

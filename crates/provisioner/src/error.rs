@@ -56,6 +56,12 @@ pub enum Error {
     /// The agent of an enrolled host refused or failed a request.
     #[error("the host {host}: {problem}")]
     Host { host: String, problem: String },
+    /// A server's supervisor does not answer, or is not the expected one.
+    #[error("cannot reach the server {server}: {problem}")]
+    ServerUnreachable { server: String, problem: String },
+    /// A server's supervisor refused or failed a request.
+    #[error("the server {server}: {problem}")]
+    Server { server: String, problem: String },
     /// One message for each part that failed.
     #[error("{}", .0.join("\n"))]
     Multiple(Vec<String>),

@@ -1,16 +1,16 @@
 //! The provisioner: the one owner of a cluster's life, from its first HSM to its last.
 //!
 //! In: a directory whose `region.json` says which HSMs a cluster should have. Out: those HSMs, running and agreed.
-//! `up`, the operator's commands and the control plane all go through it. It administers HSMs on port 2224, and can
-//! never use or read a key.
+//! `up`, `init`, the operator's commands and the control plane all go through it. It administers HSMs on port 2224. Without
+//! the owner's keys it can never use or read a key.
 //!
 //! The modules in reading order. Each uses only those before it:
 //!
-//! 1. [`seal`]: the setting `--seal`.
+//! 1. [`seal`], [`kit`]: the setting `--seal`, and the recovery kit of a cluster of servers.
 //! 2. [`directory`]: a region's files.
 //! 3. [`certificates`]: customerCA, and the identities of processes.
 //! 4. [`admin`]: the client of port 2224.
-//! 5. [`driver`]: starts, stops, erases and connects to one HSM, here or on another host.
+//! 5. [`driver`]: starts, stops, erases and connects to one HSM, here, on a host or on a server.
 //! 6. [`reconcile`]: makes a cluster match its description.
 //! 7. [`operations`]: what else an operator does to a cluster.
 //! 8. [`control_plane`]: carries out the tasks of AWS's API.
@@ -23,6 +23,7 @@ pub mod control_plane;
 pub mod directory;
 pub mod driver;
 mod error;
+pub mod kit;
 pub mod operations;
 mod progress;
 pub mod reconcile;

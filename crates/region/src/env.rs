@@ -21,7 +21,7 @@ pub fn variables(
         ("STRONGROOM_PKCS11", text(&libraries::module(region, embedded)?)),
     ];
     // Only `up` knows a user's password.
-    if has_cluster && !clusters::is_api_managed(region) {
+    if has_cluster && !clusters::is_api_managed(region) && !region.has_servers() {
         let credentials =
             region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
         let user = &credentials.crypto_user.user;

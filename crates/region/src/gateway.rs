@@ -21,6 +21,7 @@ use strongroom_provisioner::directory::{
     write_json,
 };
 use strongroom_provisioner::driver::Process;
+use strongroom_provisioner::driver::server_protocol::{GATEWAY_USER, PORT_GATEWAY};
 use strongroom_provisioner::reconcile::{client_config, members, users};
 use strongroom_provisioner::{Error, Progress, Result, certificates, usage};
 use strongroom_wire::health::{Problem, Severity};
@@ -30,8 +31,6 @@ use crate::control;
 
 /// The variable with a gateway's `user:password`.
 pub const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
-/// Not `kmsuser`: scripts that follow AWS's guide create that one themselves.
-const USER: &str = "kms_gateway";
 const EXAMPLE: &str = "alias/example";
 /// Events share their disk with the HSMs.
 const EVENTS_MAX_MIB: &str = "256";
@@ -114,6 +113,15 @@ pub fn status(region: &Region) -> Option<(SocketAddr, bool)> {
 
 /// The gateway's part of `strongroom env`.
 pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
+    if let Some(cluster) = region.find()?.filter(|cluster| cluster.kms.is_some())
+        && let Some(server) = cluster.hsms.iter().find_map(|hsm| hsm.location())
+    {
+        return Ok(vec![
+            ("AWS_ENDPOINT_URL_KMS", format!("https://{}", server.authority(PORT_GATEWAY))),
+            ("STRONGROOM_KMS_TLS", server.authority(PORT_GATEWAY)),
+            ("STRONGROOM_KMS_CA_FILE", region.kms_ca().display().to_string()),
+        ]);
+    }
     let state =
         read_json::<GatewayState>(&state_file(region))?.filter(|state| state.address.is_some());
     let (Some(state), Some([plain, tls, _])) = (state, region.find()?.as_ref().and_then(ports))
@@ -165,7 +173,7 @@ pub fn record_refused_password(region: &Region) {
 }
 
 fn password(region: &Region) -> StoredSecret {
-    StoredSecret::password(region, &state_file(region), USER)
+    StoredSecret::password(region, &state_file(region), GATEWAY_USER)
 }
 
 fn health_file(region: &Region) -> PathBuf {
@@ -204,13 +212,13 @@ fn set_up(region: &Region, address: IpAddr) -> Result {
 
 /// The password is on disk before an HSM hears of it.
 fn first_state(region: &Region) -> Result<GatewayState> {
-    if users::user_exists(region, USER)? {
+    if users::user_exists(region, GATEWAY_USER)? {
         return Err(Error::file(&state_file(region))(format!(
-            "the file with the password of {USER} is missing: restore it from a copy"
+            "the file with the password of {GATEWAY_USER} is missing: restore it from a copy"
         )));
     }
     let state = GatewayState {
-        login: Login { user: USER.to_owned(), password: users::new_password()? },
+        login: Login { user: GATEWAY_USER.to_owned(), password: users::new_password()? },
         address: None,
     };
     create_private_dir(&dir(region))?;

@@ -35,7 +35,13 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
     for (cluster, description) in &clusters {
         progress.line(&description.cluster_id);
         let hsms = description.staying();
-        if driver::statuses(cluster, &hsms).iter().all(Result::is_err) {
+        let statuses = driver::statuses(cluster, &hsms);
+        if description.has_servers() {
+            // A restart beside a server that is down could cost the majority.
+            Error::if_any(
+                statuses.iter().filter_map(|it| Some(it.as_ref().err()?.to_string())).collect(),
+            )?;
+        } else if statuses.iter().all(Result::is_err) {
             progress.step("none of its HSMs is running: the next start will use this program");
             continue;
         }

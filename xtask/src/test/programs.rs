@@ -10,7 +10,7 @@ use crate::run::{Result, cargo, member, messages, root};
 
 /// Libraries that unit tests get in a build of their own, with debug assertions and without optimisation. Only then does
 /// clap check a grammar. The others depend on clap, so cargo must compile them again anyway.
-const WITH_ASSERTIONS: [&str; 16] = [
+const WITH_ASSERTIONS: [&str; 18] = [
     "clap_builder",
     "clap",
     "clap_complete",
@@ -24,8 +24,10 @@ const WITH_ASSERTIONS: [&str; 16] = [
     "strongroom-fuzz",
     "strongroom-host-agent",
     "strongroom-hsm",
+    "strongroom-owner",
     "strongroom-provisioner",
     "strongroom-region",
+    "strongroom-server",
     "strongroom-sim",
 ];
 

@@ -245,7 +245,9 @@ impl AdminClient {
 fn unreachable(hsm: &HsmDescription, problem: &dyn std::fmt::Display) -> Error {
     Error::Unreachable {
         hsm: hsm.hsm_id.clone(),
-        address: hsm.admin_address().to_string(),
+        address: hsm
+            .location()
+            .map_or_else(|| hsm.admin_address().to_string(), ToString::to_string),
         problem: problem.to_string(),
     }
 }

@@ -1,11 +1,11 @@
 //! Certificates and keys in a region's directory: customerCA and what it signs, and the identities of processes.
 //!
-//! Only a region of `up` has customerCA's key here. In production the owner signs elsewhere, with a key that no HSM's
+//! Only a region of `up` has customerCA's key here. For servers it is in the recovery kit. Otherwise the owner signs elsewhere, with a key that no HSM's
 //! host sees; `docs/spec/wire.md` has the `openssl` commands.
 
 pub mod expiry;
 pub mod pinned_tls;
-pub(crate) mod resign;
+pub mod resign;
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -118,7 +118,12 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>> {
         chain.push(certify_device(&device, &issuer)?);
         return Ok(chain);
     }
-    if !owner.key.exists() {
+    if region.kit().is_none() && !owner.key.exists() {
+        if region.has_servers() {
+            bail!(
+                "a server is waiting to join, which needs the recovery kit: repeat `strongroom add`"
+            );
+        }
         bail!(
             "cannot add an HSM: the join policy is `owner`, and customerCA.key is not here. Have the owner \
              enrol this host with the files {} and {}",
@@ -130,8 +135,11 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>> {
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     join.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let join_key = KeyPair::generate().map_err(creating(ENDORSEMENT))?;
-    let owner = Issuer::new(customer_ca(), read_key(&owner.key)?);
-    let joins = join.signed_by(&join_key, &owner).map_err(creating(ENDORSEMENT))?;
+    let joins = match region.kit() {
+        Some(kit) => join.signed_by(&join_key, &kit.customer_ca().issuer()?),
+        None => join.signed_by(&join_key, &Issuer::new(customer_ca(), read_key(&owner.key)?)),
+    };
+    let joins = joins.map_err(creating(ENDORSEMENT))?;
     let hsm = certify_device(&device, &Issuer::new(join, join_key))?;
     Ok(vec![joins.der().to_vec(), hsm])
 }

@@ -12,7 +12,7 @@ use crate::{Error, Result};
 type ResignError = Box<dyn std::error::Error>;
 
 /// `old`, signed again with `key`, and valid for at least this many days from now.
-pub(crate) fn with_lifetime(old: &Certificate, key: &KeyPair, days: u32) -> Result<Certificate> {
+pub fn with_lifetime(old: &Certificate, key: &KeyPair, days: u32) -> Result<Certificate> {
     resign(old, key, days).map_err(|e| Error::Certificate {
         what: "cannot renew the certificate",
         problem: e.to_string(),

@@ -36,8 +36,7 @@ pub fn default(region: &Region) -> Result<Region> {
 
 /// The cluster that has this HSM.
 pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region> {
-    let found =
-        all(region)?.into_iter().find(|(_, it)| it.hsms.iter().any(|hsm| hsm.hsm_id == hsm_id));
+    let found = all(region)?.into_iter().find(|(_, it)| it.hsm(hsm_id).is_ok());
     found.map(|(folder, _)| folder).ok_or_else(|| Error::unknown_hsm(hsm_id))
 }
 
@@ -58,6 +57,8 @@ pub fn is_api_managed(folder: &Region) -> bool {
 pub(crate) fn how_to_replace(folder: &Region, hsm_id: &str) -> String {
     if is_api_managed(folder) {
         "The control plane replaces a lost HSM if another one has the keys".to_owned()
+    } else if folder.has_servers() {
+        format!("`strongroom replace OLD NEW{}` replaces a lost server", folder.dir_option())
     } else {
         format!("`strongroom replace {hsm_id}{}` replaces a lost HSM", folder.dir_option())
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
+use super::ServerLocation;
 use crate::seal::SealSetting;
 use crate::{Error, Result};
 
@@ -32,6 +33,29 @@ pub struct ClusterDescription {
     /// The directory of the region's backup key, with which its HSMs restore one another's backups.
     #[serde(rename = "fleet", default, skip_serializing_if = "Option::is_none")]
     pub backup_key_dir: Option<PathBuf>,
+    /// For a cluster of servers with KMS gateways.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kms: Option<GatewayDescription>,
+}
+
+/// The KMS gateways of a cluster of servers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
+pub struct GatewayDescription {
+    /// The generation of the password that all of them have been given; 0 before the first.
+    pub generation: u64,
+    /// More DNS names or IP addresses for their TLS certificates, such as a load balancer's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
+}
+
+/// The server that runs an HSM.
+#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+pub struct ServerDescription {
+    /// Where it is.
+    pub location: ServerLocation,
+    /// Whether the cluster has ever listed it. If not, it is yet to join.
+    #[serde(default)]
+    pub has_joined: bool,
 }
 
 /// One HSM of `region.json`.
@@ -59,6 +83,9 @@ pub struct HsmDescription {
     /// needs of it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+    /// The server that it runs on. As for a host, its directory here has only what the provisioner needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<ServerDescription>,
     /// Marks it for removal. This is written first, so that the next `up` can finish the removal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving: Option<PendingRemoval>,
@@ -85,13 +112,21 @@ impl ClusterDescription {
         self.hsms.iter().find(|hsm| hsm.hsm_id == hsm_id).ok_or_else(|| Error::unknown_hsm(hsm_id))
     }
 
+    /// Whether its HSMs run on servers, which `strongroom init` has claimed.
+    pub fn has_servers(&self) -> bool {
+        self.hsms.iter().any(|hsm| hsm.server.is_some())
+    }
+
+    /// The HSM with this id, or the first on the server of this name.
+    pub fn find_hsm(&self, id_or_name: &str) -> Option<&HsmDescription> {
+        let named = id_or_name.parse::<ServerLocation>().ok();
+        self.hsms.iter().find(|hsm| {
+            hsm.hsm_id == id_or_name || named.as_ref().is_some_and(|named| hsm.is_on(named))
+        })
+    }
+
     /// Marks an HSM for removal.
-    pub(crate) fn mark_for_removal(
-        &mut self,
-        hsm_id: &str,
-        force: bool,
-        successor: Option<String>,
-    ) {
+    pub fn mark_for_removal(&mut self, hsm_id: &str, force: bool, successor: Option<String>) {
         if let Some(hsm) = self.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) {
             hsm.leaving = Some(PendingRemoval { force, successor });
         }
@@ -120,8 +155,24 @@ impl HsmDescription {
             joins: true,
             witness: false,
             host: None,
+            server: None,
             leaving: None,
         }
+    }
+
+    /// Its server's location, if it runs on one.
+    pub fn location(&self) -> Option<&ServerLocation> {
+        self.server.as_ref().map(|server| &server.location)
+    }
+
+    /// Whether it runs on the server of this name.
+    pub fn is_on(&self, server: &ServerLocation) -> bool {
+        self.location().is_some_and(|own| own.name == server.name)
+    }
+
+    /// For people: its server's name, or else the address of its port 2223.
+    pub fn whereabouts(&self) -> String {
+        self.location().map_or_else(|| self.client_address().to_string(), ToString::to_string)
     }
 
     /// Port 2223.

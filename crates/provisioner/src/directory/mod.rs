@@ -19,6 +19,15 @@
 //! DIR/lib/                  the client libraries, where there are none beside the program
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other
 //! ```
+//!
+//! The directory of a cluster of servers has `region.json`, `client.json`, `customerCA.crt`, and:
+//!
+//! ```text
+//! DIR/recovery-kit          the owner's keys, encrypted; it may be kept elsewhere
+//! DIR/operator.crt, .key    what commands call the servers with, without the kit
+//! DIR/viewer.crt, .key      the same for somebody who only looks
+//! DIR/kms-ca.crt            the CA of the KMS gateways
+//! ```
 
 pub mod addresses;
 pub mod clusters;
@@ -26,19 +35,25 @@ mod description;
 mod files;
 pub mod markers;
 pub mod relocation;
+mod server;
 mod stored_secret;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, RollbackMarker, ZEROISED_FILE};
 
 pub use self::description::{
-    ClusterDescription, DevCredentials, HsmDescription, Login, PendingRemoval,
+    ClusterDescription, DevCredentials, GatewayDescription, HsmDescription, Login, PendingRemoval,
+    ServerDescription,
 };
 pub use self::files::{
     KeyFiles, create_private_dir, read_file, read_json, shell_quote, write_json,
 };
+pub use self::server::ServerLocation;
 pub use self::stored_secret::{StoredSecret, log_in_admin};
+use crate::kit::RecoveryKit;
+use crate::kit::certificates::CallerRole;
 use crate::{Error, Result};
 
 /// The file of the signature that `up` makes, in [`Region::first_signature`].
@@ -49,6 +64,8 @@ pub const FIRST_SIGNATURE_FILE: &str = "signature.der";
 pub struct Region {
     dir: PathBuf,
     is_default: bool,
+    /// The recovery kit of a cluster of servers, if this command has opened it.
+    kit: Option<Arc<RecoveryKit>>,
 }
 
 impl Default for Region {
@@ -68,7 +85,38 @@ impl Region {
     /// The region in a directory.
     pub fn at(dir: &Path) -> Self {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-        Self { dir, is_default: false }
+        Self { dir, is_default: false, kit: None }
+    }
+
+    /// The same directory, for a command that acts as the owner of its servers.
+    #[must_use]
+    pub fn with_kit(&self, kit: RecoveryKit) -> Self {
+        Self { kit: Some(Arc::new(kit)), ..self.clone() }
+    }
+
+    /// The recovery kit, if this command has opened it.
+    pub fn kit(&self) -> Option<&RecoveryKit> {
+        self.kit.as_deref()
+    }
+
+    /// Whether it describes a cluster of servers.
+    pub fn has_servers(&self) -> bool {
+        self.find().is_ok_and(|found| found.is_some_and(|description| description.has_servers()))
+    }
+
+    /// Where `init` writes the recovery kit.
+    pub fn kit_file(&self) -> PathBuf {
+        self.dir.join("recovery-kit")
+    }
+
+    /// The identity with which commands call servers without the kit.
+    pub fn caller(&self, role: CallerRole) -> KeyFiles {
+        KeyFiles::new(&self.dir, role.name())
+    }
+
+    /// The CA of the KMS gateways on servers.
+    pub fn kms_ca(&self) -> PathBuf {
+        self.dir.join("kms-ca.crt")
     }
 
     /// Absolute.
@@ -279,6 +327,7 @@ mod tests {
                 joins: true,
                 witness: true,
                 host: None,
+                server: None,
                 leaving: Some(PendingRemoval { force: true, successor: None }),
             }],
             ..ClusterDescription::default()

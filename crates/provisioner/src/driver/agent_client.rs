@@ -3,14 +3,12 @@
 //! The agent returns the HSM's device certificate and zeroisation record. They are copied into the cluster's directory
 //! here, where a local HSM would have them.
 
-use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use strongroom_console::HostReport;
-use strongroom_seal::write_atomically;
 
-use super::{Driver, HostRegistry, StartOutcome, Supervisor};
+use super::{Driver, HostRegistry, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
 use crate::directory::{
     ClusterDescription, HsmDescription, Region, create_private_dir, markers, read_file,
@@ -120,15 +118,5 @@ impl AgentClient<'_> {
         )?;
         mirror(&region.zeroised_record(hsm), files.zeroised.as_deref())?;
         Ok(files.ran)
-    }
-}
-
-/// Makes a local file match the host's.
-fn mirror(file: &Path, contents: Option<&[u8]>) -> Result {
-    let known = std::fs::read(file).ok();
-    match contents {
-        _ if known.as_deref() == contents => Ok(()),
-        Some(contents) => Ok(write_atomically(file, contents)?),
-        None => std::fs::remove_file(file).map_err(Error::file(file)),
     }
 }

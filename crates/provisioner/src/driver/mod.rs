@@ -1,15 +1,19 @@
 //! Starts, stops, erases and connects to HSMs, wherever they run.
 //!
 //! Everything above this module sees only [`Driver`]. A [`Supervisor`] runs an HSM as a process on this machine; an
-//! `AgentClient` has the agent of an enrolled host do that.
+//! `AgentClient` has the agent of an enrolled host do that, and a [`ServerClient`] a server.
 
 mod agent_client;
 pub mod agent_protocol;
 pub mod deadline_stream;
 mod hosts;
 mod process;
+mod server_client;
+mod server_connection;
+pub mod server_protocol;
 pub mod supervisor;
 
+use std::path::Path;
 use std::process::Child;
 use std::thread;
 
@@ -19,10 +23,12 @@ use strongroom_wire::admin::StatusReply;
 pub(crate) use self::agent_client::AgentClient;
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
+pub use self::server_client::ServerClient;
+pub use self::server_connection::{ServerConnection, ServerIdentity};
 pub use self::supervisor::Supervisor;
-use crate::Result;
 use crate::admin::AdminClient;
 use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::{Error, Result};
 
 /// Controls one HSM. Each method is safe to repeat.
 pub trait Driver {
@@ -60,6 +66,9 @@ pub enum StartOutcome {
 
 /// The driver of an HSM.
 pub fn of<'a>(region: &'a Region, hsm: &'a HsmDescription) -> Box<dyn Driver + 'a> {
+    if let Some(server) = ServerClient::of(region, hsm) {
+        return Box::new(server);
+    }
     match &hsm.host {
         Some(host) => Box::new(AgentClient { region, hsm, host }),
         None => Box::new(Supervisor { region, hsm }),
@@ -99,4 +108,14 @@ pub fn in_parallel<T: Send>(
             .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     })
+}
+
+/// Makes a local file match its original on another machine.
+fn mirror(file: &Path, contents: Option<&[u8]>) -> Result {
+    let known = std::fs::read(file).ok();
+    match contents {
+        _ if known.as_deref() == contents => Ok(()),
+        Some(contents) => Ok(strongroom_seal::write_atomically(file, contents)?),
+        None => std::fs::remove_file(file).map_err(Error::file(file)),
+    }
 }

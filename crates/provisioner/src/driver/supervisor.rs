@@ -138,6 +138,17 @@ impl Supervisor<'_> {
         provisioner: &Path,
         log: LogDestination<'_>,
     ) -> Result<Child> {
+        self.spawn_with(cluster, provisioner, log, Vec::new())
+    }
+
+    /// The same with more arguments.
+    pub fn spawn_with(
+        &self,
+        cluster: &ClusterDescription,
+        provisioner: &Path,
+        log: LogDestination<'_>,
+        more_arguments: Vec<OsString>,
+    ) -> Result<Child> {
         let Self { region, hsm } = self;
         let check_backup_key = || {
             cluster.backup_key_dir.iter().try_for_each(|dir| markers::check_backup_key(region, dir))
@@ -146,7 +157,8 @@ impl Supervisor<'_> {
         create_private_dir(&region.hsm_dir(hsm))?;
         create_private_dir(region.rollback_marker(hsm).folder())?;
         self.remove_pid_file();
-        let (arguments, seal) = (arguments(region, cluster, hsm, provisioner), &cluster.seal);
+        let arguments = [arguments(region, cluster, hsm, provisioner), more_arguments].concat();
+        let seal = &cluster.seal;
         let child = try_seal_once(region, seal, || {
             Ok(start_detached(arguments, None, log, seal.environment())?)
         })?;

@@ -1,19 +1,22 @@
 //! A trial restore into a temporary cluster of one HSM on this machine.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use strongroom_console::DrillResult;
-use strongroom_hsm::{BackupDescription, describe_backup, new_hsm_id};
+use strongroom_crypto::SecretBytes;
+use strongroom_hsm::{BackupDescription, describe_backup, new_hsm_id, open_backup_file_key};
 use strongroom_pki::calendar;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::BackupContents;
 
+use crate::admin::{AdminClient, BackupTransfer};
 use crate::directory::{
     ClusterDescription, HsmDescription, Region, addresses, create_private_dir, write_json,
 };
-use crate::reconcile::members;
+use crate::kit::RecoveryKit;
+use crate::reconcile::{members, servers};
 use crate::{Error, Progress, Result, certificates, driver, usage};
 
 /// The time for the restored HSM to lead its cluster.
@@ -39,8 +42,14 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Res
     let age = backup_age(&backup);
     progress.step(format_args!("{}: {age} old", file.display()));
 
+    let file_key = region.kit().map(|kit| kit_file_key(kit, file)).transpose()?;
+    let transfer =
+        |restore| BackupTransfer { restore, file_key: file_key.as_ref(), successor: None };
     let temporary = TemporaryCluster::new(region, &description)?;
-    let contents = temporary.restore(file)?;
+    let contents = temporary.restore(file, &transfer(true))?;
+    if let Some(kit) = region.kit() {
+        servers::verify_backup(&contents, &kit.customer_ca().certificate, kit.cluster_id())?;
+    }
     let BackupContents { users, objects, digest, .. } = &contents;
     progress.step(format_args!(
         "restored: {users} users, {objects} keys and other objects, all of which decrypt"
@@ -51,7 +60,7 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Res
             contents.scheduled_deletions
         ));
     }
-    let again = temporary.compare(file)?;
+    let again = temporary.connect()?.transfer_backup(file, &transfer(false))?;
     if again.digest != *digest || !again.differences.is_empty() {
         let problem = again.differences.join("; ");
         let problem = format!("the restored state differs from the backup: {problem}");
@@ -61,7 +70,7 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Res
     drop(temporary);
 
     let live = members::connect_to_leader(region, &description.hsms)
-        .and_then(|(mut hsm, _)| hsm.send_backup(file, false));
+        .and_then(|(mut hsm, _)| hsm.transfer_backup(file, &transfer(false)));
     match live {
         Ok(live) if live.differences.is_empty() => {
             progress.step("the cluster has not changed since the backup")
@@ -81,6 +90,15 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Res
     Ok(())
 }
 
+fn kit_file_key(kit: &RecoveryKit, file: &Path) -> Result<SecretBytes> {
+    let key = open_backup_file_key(file, kit.backup_key()).map_err(Error::file(file))?;
+    key.ok_or_else(|| {
+        Error::file(file)(
+            "this recovery kit does not open the backup: it is another cluster's, or altered",
+        )
+    })
+}
+
 /// The throw-away cluster.
 struct TemporaryCluster {
     region: Region,
@@ -89,7 +107,12 @@ struct TemporaryCluster {
 
 impl TemporaryCluster {
     fn new(of: &Region, description: &ClusterDescription) -> Result<Self> {
-        let region = Region::at(&of.dir().join(format!("drill-{}", std::process::id())));
+        // On an owner's laptop the keys should not reach a disk, even for a moment.
+        let in_memory = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+        let parent = in_memory.filter(|dir| description.has_servers() && dir.is_dir());
+        let region = Region::at(
+            &parent.as_deref().unwrap_or(of.dir()).join(format!("drill-{}", std::process::id())),
+        );
         let port_offset = description.hsms.first().map_or(0, |hsm| hsm.port_offset);
         let hsm = HsmDescription::new(new_hsm_id()?, free_address(port_offset)?, port_offset, "");
         create_private_dir(region.dir())?;
@@ -111,9 +134,9 @@ impl TemporaryCluster {
         Ok(temporary)
     }
 
-    fn restore(&self, file: &Path) -> Result<BackupContents> {
-        let mut hsm = driver::connect(&self.region, &self.hsm)?;
-        let contents = hsm.send_backup(file, true)?;
+    fn restore(&self, file: &Path, transfer: &BackupTransfer<'_>) -> Result<BackupContents> {
+        let mut hsm = self.connect()?;
+        let contents = hsm.transfer_backup(file, transfer)?;
         let deadline = Instant::now() + SERVING_TIMEOUT;
         while hsm.status()?.state() != HsmState::Serving {
             if Instant::now() > deadline {
@@ -125,8 +148,8 @@ impl TemporaryCluster {
         Ok(contents)
     }
 
-    fn compare(&self, file: &Path) -> Result<BackupContents> {
-        driver::connect(&self.region, &self.hsm)?.send_backup(file, false)
+    fn connect(&self) -> Result<AdminClient> {
+        driver::connect(&self.region, &self.hsm)
     }
 }
 

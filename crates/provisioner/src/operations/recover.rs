@@ -19,13 +19,19 @@ pub struct RecoveryRequest<'a> {
     pub signing_keys: &'a [PathBuf],
     /// Signatures made elsewhere: `PUBLIC-KEY.pem:SIGNATURE`.
     pub signatures: &'a [String],
+    /// Asked before the recovery kit signs, which it does if there is no other signature.
+    pub confirm: &'a dyn Fn(&str) -> Result,
 }
 
-/// Says what a recovery would do; with enough signatures, does it.
+/// Says what a recovery would do; with enough signatures, does it. Returns the ids of the HSMs that then continue.
 ///
 /// # Errors
 /// If no HSM is left, or the one with the newest state refuses.
-pub fn run(region: &Region, request: &RecoveryRequest<'_>, progress: &Progress) -> Result {
+pub fn run(
+    region: &Region,
+    request: &RecoveryRequest<'_>,
+    progress: &Progress,
+) -> Result<Vec<String>> {
     let region = clusters::default(region)?;
     let description = region.description()?;
     let survivors = survivors(&region, &description.hsms, request.survivors)?;
@@ -50,9 +56,14 @@ pub fn run(region: &Region, request: &RecoveryRequest<'_>, progress: &Progress) 
     for pair in request.signatures {
         signatures.push(signature_from(pair)?);
     }
+    if let Some(kit) = region.kit().filter(|_| signatures.is_empty()) {
+        (request.confirm)("Continue without the other servers, for good?")?;
+        let (key, signature) = kit.customer_ca().sign_message(&statement)?;
+        signatures.push(RecoverySignature { key, signature });
+    }
     if signatures.is_empty() {
         progress.line(how_to_sign(&region, &file, reply.threshold));
-        return Ok(());
+        return Ok(Vec::new());
     }
     admin.recover(statement, signatures)?;
     progress.line(format_args!(
@@ -62,7 +73,7 @@ pub fn run(region: &Region, request: &RecoveryRequest<'_>, progress: &Progress) 
         clusters::how_to_replace(&region, "HSM-ID"),
         option = region.dir_option(),
     ));
-    Ok(())
+    Ok(survivors.into_iter().map(|hsm| hsm.hsm_id).collect())
 }
 
 /// Gets the statement from the most advanced survivor. The others refuse.

@@ -4,6 +4,8 @@ use strongroom_hsm::new_hsm_id;
 use strongroom_wire::admin::HsmState;
 
 use crate::directory::{ClusterDescription, Region, clusters};
+use crate::driver::ServerClient;
+use crate::driver::server_protocol::ServerRequest;
 use crate::reconcile::{Reconciler, members};
 use crate::{Error, Progress, Result, bail, driver};
 
@@ -56,7 +58,12 @@ pub fn zeroise(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
         bail!("{hsm_id} is the only HSM with the keys: add --force to destroy them for ever");
     }
     let record = region.zeroised_record(hsm);
-    driver::connect(region, hsm)?.zeroise(&record)?;
+    let result = driver::connect(region, hsm)?.zeroise(&record);
+    // A server's HSM leaves its record there.
+    let fetched = ServerClient::of(region, hsm).map(|server| server.call(&ServerRequest::Describe));
+    if fetched.is_none() || !record.exists() {
+        result?;
+    }
     progress.line(format_args!(
         "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n{}",
         record.display(),

@@ -9,6 +9,7 @@ use strongroom_client::config::{
     ClusterConfig, ClusterFlag, Config, ConfigDocument, ConnectTarget, ServerAddress, copy_aside,
 };
 use strongroom_seal::write_atomically;
+use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ClusterPhase, Personality};
 
@@ -22,8 +23,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The region's own cluster, even if `add-cluster` has put others into the file.
 pub fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
-    let own = region.find().ok().flatten().map(|description| description.cluster_id);
-    Config::read_for(&region.client_config(), own.as_deref())
+    let own = region.find().ok().flatten();
+    let cluster_id = own.as_ref().map(|description| description.cluster_id.as_str());
+    let mut config = Config::read_for(&region.client_config(), cluster_id)?;
+    if let (Some(own), ConnectTarget::Cluster(cluster)) =
+        (own.filter(ClusterDescription::has_servers), &mut config.target)
+    {
+        // The file has their names, which this machine may be unable to resolve.
+        cluster.servers = own.serving().iter().map(server).collect();
+    }
+    Ok(config)
 }
 
 /// Creates, completes or repairs the file. The HSMs must be running and initialised.
@@ -148,7 +157,7 @@ pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progr
 
 /// Waits until no HSM shows an older key: the pin for that is taken away next. One that does not answer
 /// now shows the new key when it has caught up.
-fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
+pub(super) fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     let is_older = |server: &ServerAddress| {
         strongroom_client::identify(cluster, server).is_ok_and(|who| who.cluster_key != *key)
@@ -160,6 +169,9 @@ fn wait_until_shown(key: &[u8; 32], cluster: &ClusterConfig) {
 
 /// The HSM's address for a client on this machine.
 pub fn server(hsm: &HsmDescription) -> ServerAddress {
+    if let Some(server) = hsm.location() {
+        return ServerAddress::new(server.host(), server.port(PORT_CLIENTS));
+    }
     // An HSM that listens on all addresses, as in a container, is reachable on loopback, also through a published port.
     let address = match hsm.address {
         IpAddr::V4(all) if all.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

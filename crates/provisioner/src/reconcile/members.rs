@@ -37,8 +37,13 @@ pub fn connect_to_leader(
     let started = Instant::now();
     loop {
         let statuses = driver::statuses(region, hsms);
-        let ended =
-            statuses.iter().filter(|status| matches!(status, Err(Error::NotRunning(_)))).count();
+        let is_down = |error: &Error| {
+            matches!(
+                error,
+                Error::NotRunning(_) | Error::ServerUnreachable { .. } | Error::Server { .. }
+            )
+        };
+        let ended = statuses.iter().filter(|status| status.as_ref().is_err_and(is_down)).count();
         let timeout = if ended * 2 > hsms.len() { ELECTION_TIMEOUT } else { LEADER_TIMEOUT };
         let found: Vec<_> = hsms
             .iter()
@@ -56,12 +61,17 @@ pub fn connect_to_leader(
         }
         if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
+            let option = region.dir_option();
+            let cure = if hsms.iter().any(|hsm| hsm.server.is_some()) {
+                "Start the stopped servers, and check that they reach one another on port 2225"
+                    .to_owned()
+            } else {
+                format!("`strongroom up{option}` starts stopped HSMs")
+            };
             return Err(Error::NoLeader(format!(
-                "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. \
-                 `strongroom up{option}` starts stopped HSMs. If they are lost for ever, \
-                 `strongroom recover{option}` continues without them",
+                "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. {cure}. If \
+                 they are lost for ever, `strongroom recover{option}` continues without them",
                 hsms.len(),
-                option = region.dir_option(),
             )));
         }
         thread::sleep(POLL_INTERVAL);

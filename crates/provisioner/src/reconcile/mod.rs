@@ -5,6 +5,7 @@
 
 pub mod client_config;
 pub mod members;
+pub mod servers;
 pub mod users;
 
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ impl<'a> Reconciler<'a> {
         self.failures.clear();
         let start = |hsm: &HsmDescription| driver::of(region, hsm).start(description, foreground);
         for (hsm, started) in hsms.iter().zip(driver::in_parallel(hsms, start)) {
-            let address = hsm.client_address();
+            let address = hsm.whereabouts();
             match started {
                 Ok(StartOutcome::AlreadyRunning) => {
                     progress.step(format_args!("{} is already running on {address}", hsm.hsm_id));
@@ -86,6 +87,11 @@ impl<'a> Reconciler<'a> {
     /// Whether an HSM that ran at the last [`Reconciler::start`] has ended since.
     pub fn has_exited_hsm(&self, description: &ClusterDescription) -> bool {
         self.started(description).iter().any(|hsm| driver::of(self.region, hsm).has_exited())
+    }
+
+    /// Whether this HSM takes no part, and why.
+    pub fn failure(&self, hsm_id: &str) -> Option<&str> {
+        self.failures.get(hsm_id).map(String::as_str)
     }
 
     /// Whether all HSMs have started.
@@ -128,6 +134,10 @@ impl<'a> Reconciler<'a> {
         let Self { region, progress, .. } = *self;
         initialise(region, description, progress)?;
         self.reconcile_members(description)?;
+        if description.has_servers() {
+            // Their users' passwords are the owner's to choose.
+            return servers::complete(region, description, progress);
+        }
         client_config::complete(region, description, progress)?;
         // Before the users: this program's own client is pinned too.
         client_config::renew(region, description, progress)?;
@@ -173,6 +183,9 @@ impl<'a> Reconciler<'a> {
 /// Why an HSM does not start, and what to do. Only an HSM whose data is lost is worth replacing.
 fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String {
     let (id, option) = (&hsm.hsm_id, region.dir_option());
+    if hsm.server.is_some() {
+        return error.to_string();
+    }
     let cause = supervisor::disk_problem(region, hsm)
         .map_or_else(|| error.to_string(), |problem| format!("{problem} ({error})"));
     let remedy = match error {
@@ -188,6 +201,14 @@ fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String
 
 /// Creates customerCA and certifies the cluster.
 fn initialise(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
+    if description
+        .hsms
+        .iter()
+        .any(|hsm| hsm.server.as_ref().is_some_and(|server| server.has_joined))
+    {
+        // Else a server could have any key signed, by claiming to have no owner.
+        return Ok(());
+    }
     for (hsm, status) in description.hsms.iter().zip(driver::statuses(region, &description.hsms)) {
         let Ok(status) = status else { continue };
         // A witness knows of no owner, nor does an HSM that has nothing of the state yet.
@@ -196,10 +217,13 @@ fn initialise(region: &Region, description: &ClusterDescription, progress: &Prog
         if founded && status.phase() != ClusterPhase::Uninitialized {
             return Ok(());
         }
-        if !founded {
+        if !founded || (hsm.server.is_some() && hsm.joins) {
             continue;
         }
         let mut admin = driver::connect(region, hsm)?;
+        if description.has_servers() {
+            return servers::initialise(region, &mut admin, progress);
+        }
         let files = region.customer_ca();
         certificates::create_customer_ca(&files)?;
         progress.step("customerCA created: the CA of the region's owner");

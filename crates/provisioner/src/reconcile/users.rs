@@ -11,8 +11,9 @@ use crate::directory::{DevCredentials, Login, Region, log_in_admin};
 use crate::{Error, Progress, Result, usage};
 
 /// The first admin of a CloudHSM cluster has this name.
-const ADMIN: &str = "admin";
-const CRYPTO_USER: &str = "crypto_user";
+pub const ADMIN: &str = "admin";
+/// The name of the first crypto user.
+pub const CRYPTO_USER: &str = "crypto_user";
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 /// Every user's password in a test region.
 const TEST_PASSWORD: &str = "test-password";
@@ -109,8 +110,8 @@ fn is_login_refusal(error: &Error) -> bool {
         || matches!(error, Error::Client(error) if error.ckr() == CKR_PIN_LOCKED)
 }
 
-/// Returns whether the crypto user is new.
-fn create(client: &Client, login: &Login) -> Result<bool> {
+/// Creates a crypto user as the admin that `client` is logged in as. Returns whether the user is new.
+pub fn create(client: &Client, login: &Login) -> Result<bool> {
     if has_user(client, &login.user)? {
         return Ok(false);
     }
@@ -127,7 +128,8 @@ fn missing(region: &Region) -> Error {
     )
 }
 
-fn has_user(client: &Client, name: &str) -> Result<bool> {
+/// Whether the client's cluster has a user of this name.
+pub fn has_user(client: &Client, name: &str) -> Result<bool> {
     Ok(client.session(0).list_users()?.users.iter().any(|user| user.user == name))
 }
 

@@ -5,8 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::text;
+use strongroom_owner::directory;
 use strongroom_provisioner::directory::{Region, read_file};
-use strongroom_provisioner::{Error, certificates};
+use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
+
+use super::prompts::{ClaimOptions, TerminalPrompts};
 
 #[derive(Args)]
 pub(crate) struct RegionOptions {
@@ -22,6 +25,89 @@ impl RegionOptions {
             Some(dir) => Region::at(dir),
             None => Region::default(),
         }
+    }
+
+    /// For a command that starts or stops processes itself, which it can't on servers.
+    pub(crate) fn local_region(&self) -> Result<Region> {
+        let region = self.region();
+        if region.has_servers() {
+            bail!(
+                "{} is the directory of a cluster of servers, and this command is not for those. Each server starts and \
+                 stops with its own service; `strongroom recover` continues without servers that are lost or behind",
+                region.dir().display()
+            );
+        }
+        Ok(region)
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct KitOptions {
+    /// For a cluster of servers: its recovery kit, which also rebuilds a lost --dir [default: DIR/recovery-kit]
+    #[arg(long, global = true, value_name = "FILE")]
+    kit: Option<PathBuf>,
+    /// A file whose first line is the kit's passphrase [default: ask, if the kit is needed]
+    #[arg(long, global = true, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+}
+
+impl KitOptions {
+    pub(crate) fn file(&self, region: &Region) -> PathBuf {
+        self.kit.clone().unwrap_or_else(|| region.kit_file())
+    }
+
+    pub(crate) fn prompts(&self, claim: &ClaimOptions) -> TerminalPrompts {
+        TerminalPrompts::new(self.passphrase_file.clone(), claim.clone())
+    }
+
+    /// For a cluster of servers: rebuilds its directory if that is lost, opens the kit if it `is_needed`, and brings the
+    /// list of members up to date. Any other region is returned as it is.
+    pub(crate) fn open(
+        &self,
+        region: Region,
+        is_needed: bool,
+        prompts: &TerminalPrompts,
+    ) -> Result<Region> {
+        let file = self.file(&region);
+        if (self.kit.is_some() || file.exists()) && region.find()?.is_none() {
+            let region = directory::open_kit(&region, &file, prompts)?;
+            // Standard output may be for a shell or a program.
+            let progress = Progress::new(|line| {
+                eprintln!("{}", strongroom_files::escape::lines(&line.to_string()))
+            });
+            return directory::rebuild(&region, &[], &progress).map(|()| region);
+        }
+        if !region.has_servers() {
+            return Ok(region);
+        }
+        let region = if is_needed { directory::open_kit(&region, &file, prompts)? } else { region };
+        directory::refresh(&region).map(|()| region)
+    }
+}
+
+/// The directory of a region, or of a cluster of servers.
+#[derive(Args)]
+pub(crate) struct ClusterOptions {
+    #[command(flatten)]
+    region: RegionOptions,
+    #[command(flatten)]
+    pub(crate) kit: KitOptions,
+}
+
+impl ClusterOptions {
+    /// For a command that can't reach a key, and so needs no kit.
+    pub(crate) fn open(&self) -> Result<Region> {
+        self.kit.open(self.region.region(), false, &self.prompts())
+    }
+
+    /// For a command that needs the kit of a cluster of servers.
+    pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Region> {
+        self.kit.open(self.region.region(), true, prompts)
+    }
+
+    /// The prompts of a command that claims no server.
+    pub(crate) fn prompts(&self) -> TerminalPrompts {
+        self.kit.prompts(&ClaimOptions::default())
     }
 }
 

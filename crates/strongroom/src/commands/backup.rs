@@ -1,23 +1,24 @@
 //! `strongroom backup …`: creates, inspects, unlocks and tests backups.
 //!
 //! Each works on the directory of `up` or of `strongroom control`, or on one cluster's
-//! (`DIR/control/clusters/cluster-…`).
+//! (`DIR/control/clusters/cluster-…`), or on that of a cluster of servers.
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use strongroom_files::pem;
 use strongroom_hsm::{BackupDescription, describe_backup};
-use strongroom_provisioner::directory::{Region, create_private_dir, read_file};
+use strongroom_owner::backups::{self as on_servers, ListedBackup};
+use strongroom_provisioner::directory::{Region, clusters, create_private_dir, read_file};
 use strongroom_provisioner::operations::drill;
 use strongroom_provisioner::operations::drill::backup_age;
 use strongroom_provisioner::reconcile::members;
-use strongroom_provisioner::{Error, Result, usage};
+use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_region::backups;
 use strongroom_seal::write_atomically;
 
 use super::{print, progress};
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::ClusterOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
@@ -27,7 +28,17 @@ pub(crate) enum BackupCommand {
         #[arg(value_name = "cluster-…")]
         cluster_id: Option<String>,
         #[command(flatten)]
-        region: RegionOptions,
+        region: ClusterOptions,
+    },
+    /// List the backups that a cluster's servers keep, oldest first
+    List(ClusterOptions),
+    /// Copy a backup from a cluster's servers into a file
+    Fetch {
+        #[command(flatten)]
+        backup: BackupOptions,
+        /// The file to write
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
     },
     /// Show a backup's cluster, and who can open it
     Show {
@@ -47,44 +58,104 @@ pub(crate) enum BackupCommand {
         #[arg(value_name = "FILE")]
         shares: Vec<PathBuf>,
         #[command(flatten)]
-        region: RegionOptions,
+        region: ClusterOptions,
     },
 }
 
 #[derive(Args)]
 pub(crate) struct BackupOptions {
-    /// Its id or its file [default: the newest of the cluster]
+    /// Its id, its name or its file [default: the newest of the cluster]
     #[arg(value_name = "BACKUP")]
     backup: Option<String>,
     #[command(flatten)]
-    region: RegionOptions,
+    region: ClusterOptions,
 }
 
 pub(crate) fn run(command: &BackupCommand) -> Result {
     match command {
         BackupCommand::Create { cluster_id, region } => {
-            backups::create(&region.region(), cluster_id.as_deref(), |warning| {
-                eprintln!("{warning}")
-            })
-            .map(print)
+            create(&region.open()?, cluster_id.as_deref())
         }
-        BackupCommand::Show { backup, shares } => show(&backup.file()?, shares.as_deref()),
-        BackupCommand::Compare(backup) => compare(&backup.cluster()?, &backup.file()?),
+        BackupCommand::List(region) => {
+            for ListedBackup { backup, servers } in
+                on_servers::list(&with_servers(region.open()?)?, warn)?
+            {
+                print(format_args!(
+                    "{}  {:>10} bytes  {}  ({})",
+                    backup.name,
+                    backup.bytes,
+                    backup.location,
+                    servers.join(", ")
+                ));
+            }
+            Ok(())
+        }
+        BackupCommand::Fetch { backup, out } => {
+            let fetched = on_servers::fetch(
+                &with_servers(backup.region.open()?)?,
+                backup.backup.as_deref(),
+                out,
+                warn,
+            )?;
+            print(format_args!(
+                "{}: {} bytes of {}",
+                out.display(),
+                fetched.bytes,
+                fetched.location
+            ));
+            Ok(())
+        }
+        BackupCommand::Show { backup, shares } => {
+            backup.with_file(&backup.region.open()?, |file| show(file, shares.as_deref()))
+        }
+        BackupCommand::Compare(backup) => {
+            let region = backup.region.open()?;
+            backup.with_file(&region, |file| compare(&backups::cluster_of(&region, file)?, file))
+        }
         BackupCommand::Drill(backup) => {
-            drill::run(&backup.cluster()?, &backup.file()?, &progress())
+            let region = backup.region.open_as_owner(&backup.region.prompts())?;
+            backup.with_file(&region, |file| {
+                drill::run(&backups::cluster_of(&region, file)?, file, &progress())
+            })
         }
-        BackupCommand::Share { shares, region } => share(&region.region(), shares),
+        BackupCommand::Share { shares, region } => share(&region.open()?, shares),
     }
 }
 
 impl BackupOptions {
-    fn file(&self) -> Result<PathBuf> {
-        backups::find(&self.region.region(), self.backup.as_deref())
+    /// Calls `with` for the backup's file. One that servers keep is fetched first.
+    fn with_file(&self, region: &Region, with: impl FnOnce(&Path) -> Result) -> Result {
+        let named = self.backup.as_deref();
+        if !region.has_servers() || named.is_some_and(|file| Path::new(file).is_file()) {
+            return with(&backups::find(region, named)?);
+        }
+        let copy = region.dir().join("fetched.backup");
+        let fetched = on_servers::fetch(region, named, &copy, warn)?;
+        print(format_args!("fetched {}", fetched.location));
+        let result = with(&copy);
+        let _ = std::fs::remove_file(copy);
+        result
     }
+}
 
-    fn cluster(&self) -> Result<Region> {
-        backups::cluster_of(&self.region.region(), &self.file()?)
+fn create(region: &Region, cluster_id: Option<&str>) -> Result {
+    if !region.has_servers() {
+        return backups::create(region, cluster_id, |warning| eprintln!("{warning}")).map(print);
     }
+    on_servers::create(region, warn)?.iter().for_each(|made| print(&made.backup.location));
+    Ok(())
+}
+
+fn with_servers(region: Region) -> Result<Region> {
+    if !region.has_servers() {
+        clusters::all(&region)?;
+        bail!("this region has no servers: `aws cloudhsmv2 describe-backups` lists its backups");
+    }
+    Ok(region)
+}
+
+fn warn(error: Error) {
+    eprintln!("strongroom: {}", strongroom_files::escape::lines(&error.to_string()));
 }
 
 fn show(file: &Path, shares: Option<&Path>) -> Result {
@@ -96,6 +167,9 @@ fn show(file: &Path, shares: Option<&Path>) -> Result {
         backup_age(&description)
     ));
     print(format_args!("  about {users} users, {objects} keys and other objects"));
+    if description.kit {
+        print("  can be opened by: its cluster's recovery kit");
+    }
     if description.fleet {
         print("  can be opened by: the HSMs of its region");
     }

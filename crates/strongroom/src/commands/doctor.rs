@@ -4,12 +4,12 @@ use clap::Args;
 use strongroom_provisioner::Result;
 
 use super::progress;
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::ClusterOptions;
 
 #[derive(Args)]
 pub(crate) struct DoctorOptions {
     #[command(flatten)]
-    region: RegionOptions,
+    region: ClusterOptions,
     /// Also check that the user has a key with this label
     #[arg(long, value_name = "LABEL")]
     key: Option<String>,
@@ -19,8 +19,8 @@ pub(crate) struct DoctorOptions {
 }
 
 pub(crate) fn run(options: &DoctorOptions) -> Result {
-    let report =
-        strongroom_diagnosis::doctor::run(&options.region.region(), options.key.as_deref());
+    let region = options.region.open()?;
+    let report = strongroom_diagnosis::doctor::run(&region, options.key.as_deref());
     report.print(options.json, &progress());
     report.result()
 }

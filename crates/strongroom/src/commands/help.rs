@@ -11,7 +11,8 @@ use strongroom_provisioner::{Error, Result};
 use super::Arguments;
 
 /// Every visible command, by task.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
+    ("Run a cluster of servers", &["server", "init", "add", "restore"]),
     ("Run a region on this machine", &["up", "env", "console", "down"]),
     ("Check health", &["status", "doctor"]),
     ("Maintain a cluster", &["backup", "upgrade", "renew", "replace", "leave", "zeroise"]),

@@ -26,7 +26,7 @@ static IS_JSON_SERVICE: AtomicBool = AtomicBool::new(false);
 pub(crate) fn start(command: &Command) -> Result {
     let default = match command {
         // openraft logs every lost message as an error. The cluster crate reports the ones that matter.
-        Command::Hsm(_) | Command::Control(_) => "info,openraft=off",
+        Command::Hsm(_) | Command::Control(_) | Command::Server(_) => "info,openraft=off",
         Command::Kms(options) if options.command.is_none() => "info",
         Command::Host(HostCommand::Run(_)) => "info",
         // Its report has the warnings of its client.

@@ -15,10 +15,13 @@ mod hsm;
 mod import;
 mod kms;
 pub(crate) mod log;
+mod prompts;
 mod recover;
 mod renew;
 mod report;
 mod salvage;
+mod server;
+mod servers;
 mod status;
 mod unlock;
 mod up;
@@ -34,10 +37,9 @@ use strongroom_provisioner::directory::{Region, clusters};
 use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove};
 use strongroom_provisioner::seal::KeyUri;
 use strongroom_provisioner::{Progress, Result};
-use strongroom_region::removal::RemovalKind;
-use strongroom_region::{down, first_use, removal, upgrade};
+use strongroom_region::{down, first_use, upgrade};
 
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::{ClusterOptions, RegionOptions};
 
 /// Strongroom, an open CloudHSM
 #[derive(Parser)]
@@ -52,6 +54,20 @@ those names to this program).\nSTRONGROOM_LOG sets what is logged: error, warn, 
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    /// Run this machine's HSM for a cluster: start it, back it up, archive its audit log
+    ///
+    /// A new server waits until `init`, `add`, `replace` or `restore` claims it. From then on it needs no other machine
+    /// to start.
+    Server(server::ServerOptions),
+    /// Make a cluster of running servers
+    ///
+    /// Writes DIR/recovery-kit, to be kept offline, and DIR/client.json for clients. Creates `admin`, `crypto_user` and a
+    /// first backup. You can repeat it after an interruption. With a kit and no DIR, it rebuilds DIR.
+    Init(servers::InitOptions),
+    /// Add servers to a cluster, or tell it where its servers have moved
+    Add(servers::AddOptions),
+    /// Make a cluster of empty servers from a backup
+    Restore(servers::RestoreOptions),
     /// Create or restart a region on this machine
     ///
     /// A new region gets its HSMs, the owner's CA, an admin, a crypto user and example keys, and makes a test signature.
@@ -61,7 +77,7 @@ pub(crate) enum Command {
     /// Show the state of the region and its HSMs
     Status {
         #[command(flatten)]
-        region: RegionOptions,
+        region: ClusterOptions,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -77,19 +93,13 @@ pub(crate) enum Command {
     /// Restart the HSMs one by one with the installed version, without downtime
     Upgrade {
         #[command(flatten)]
-        region: RegionOptions,
+        region: ClusterOptions,
         /// Then switch on this version's new log format. After that you can't go back to an older version
         #[arg(long)]
         raise: bool,
     },
-    /// Replace a failed HSM. The new one gets the keys from the others
-    Replace {
-        /// The HSM to remove
-        #[arg(value_name = "hsm-…")]
-        hsm_id: String,
-        #[command(flatten)]
-        region: RegionOptions,
-    },
+    /// Replace a failed HSM or server. The new one gets the keys from the others
+    Replace(servers::ReplaceOptions),
     /// Let HSMs continue from older copies of their disks, and lose the newer changes
     AcceptLoss {
         /// The HSMs that `up` or `status` has named
@@ -101,22 +111,16 @@ pub(crate) enum Command {
     /// Unlock a locked-out admin, with customerCA's key
     Unlock(unlock::UnlockOptions),
     /// Confirm that the clocks are right, which releases the deletions on hold
-    ConfirmClock(RegionOptions),
+    ConfirmClock(ClusterOptions),
     /// Remove one HSM cleanly. It destroys its secrets and signs a receipt
-    Leave {
-        /// The HSM to remove
-        #[arg(value_name = "hsm-…")]
-        hsm_id: String,
-        #[command(flatten)]
-        region: RegionOptions,
-    },
+    Leave(servers::LeaveOptions),
     /// Destroy one HSM's secrets at once, as a tamper switch does
     Zeroise {
         /// The HSM to zeroise
         #[arg(value_name = "hsm-…")]
         hsm_id: String,
         #[command(flatten)]
-        region: RegionOptions,
+        region: ClusterOptions,
         /// Do it even if no other HSM has the keys. You lose them for ever
         #[arg(long)]
         force: bool,
@@ -136,7 +140,7 @@ pub(crate) enum Command {
     /// Print the variables for using the region: eval "$(strongroom env)"
     Env {
         #[command(flatten)]
-        region: RegionOptions,
+        region: ClusterOptions,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -191,32 +195,35 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
     log::start(&command)?;
     let progress = &progress();
     match command {
+        Command::Server(options) => server::run(options),
+        Command::Init(options) => servers::init(options),
+        Command::Add(options) => servers::add(&options),
+        Command::Restore(options) => servers::restore(options),
         Command::Up(options) => up::run(options),
-        Command::Down(options) => down::run(&options.region(), progress),
+        Command::Down(options) => down::run(&options.local_region()?, progress),
         Command::Status { region, json, digest, ready } => {
-            return status::run(&region.region(), json, digest, ready);
+            return status::run(&region.open()?, json, digest, ready);
         }
-        Command::Upgrade { region, raise } => upgrade::run(&region.region(), raise, progress),
-        Command::Replace { hsm_id, region } => {
-            removal::run(&region.region(), &hsm_id, RemovalKind::Replace, progress)
-        }
-        Command::Leave { hsm_id, region } => {
-            removal::run(&region.region(), &hsm_id, RemovalKind::Leave, progress)
-        }
+        Command::Upgrade { region, raise } => upgrade::run(&region.open()?, raise, progress),
+        Command::Replace(options) => servers::replace(&options),
+        Command::Leave(options) => servers::leave(&options),
         Command::Zeroise { hsm_id, region, force } => {
-            remove::zeroise(&clusters::of_hsm(&region.region(), &hsm_id)?, &hsm_id, force, progress)
+            let region = region.open_as_owner(&region.prompts())?;
+            remove::zeroise(&clusters::of_hsm(&region, &hsm_id)?, &hsm_id, force, progress)
         }
         Command::AcceptLoss { hsm_ids, region } => {
-            accept_loss::run(&region.region(), &hsm_ids, progress)
+            accept_loss::run(&region.local_region()?, &hsm_ids, progress)
         }
         Command::Recover(options) => recover::run(&options),
         Command::Unlock(options) => unlock::run(&options),
-        Command::ConfirmClock(options) => confirm_clock::run(&options.region(), progress),
+        Command::ConfirmClock(options) => {
+            confirm_clock::run(&options.open_as_owner(&options.prompts())?, progress)
+        }
         Command::Salvage(options) => salvage::run(&options),
         Command::Renew(options) => renew::run(&options),
         Command::Console(options) => console::run(&options),
         Command::Doctor(options) => doctor::run(&options),
-        Command::Env { region, json } => up::print_env(&region.region(), json),
+        Command::Env { region, json } => up::print_env(&region.open()?, json),
         Command::Audit(command) => audit::run(command),
         Command::Report(options) => report::run(options),
         Command::Attest(command) => attest::run(&command),

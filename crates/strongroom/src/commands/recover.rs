@@ -3,16 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use strongroom_owner::{OwnerPrompts as _, members};
 use strongroom_provisioner::Result;
 use strongroom_provisioner::operations::recover::{self, RecoveryRequest};
 
 use super::progress;
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::ClusterOptions;
 
 #[derive(Args)]
 pub(crate) struct RecoverOptions {
     #[command(flatten)]
-    pub(crate) region: RegionOptions,
+    pub(crate) region: ClusterOptions,
     /// The HSMs to continue with [default: those that respond]
     #[arg(long, value_name = "hsm-…", value_delimiter = ',')]
     pub(crate) survivors: Vec<String>,
@@ -22,13 +23,26 @@ pub(crate) struct RecoverOptions {
     /// A signature that was made elsewhere: the public key's PEM file, a colon, the signature's file
     #[arg(long, value_name = "FILE:FILE")]
     pub(crate) signature: Vec<String>,
+    /// For a cluster of servers: sign with the recovery kit without asking
+    #[arg(long)]
+    yes: bool,
 }
 
 pub(crate) fn run(options: &RecoverOptions) -> Result {
+    let mut prompts = options.region.prompts();
+    prompts.claim.yes = options.yes;
+    let (region, progress) = (options.region.open_as_owner(&prompts)?, progress());
+    let description = region.find()?.unwrap_or_default();
+    let id = |named: &String| description.find_hsm(named).map_or(named, |hsm| &hsm.hsm_id).clone();
     let request = RecoveryRequest {
-        survivors: &options.survivors,
+        survivors: &options.survivors.iter().map(id).collect::<Vec<_>>(),
         signing_keys: &options.sign_with,
         signatures: &options.signature,
+        confirm: &|question| prompts.confirm(question),
     };
-    recover::run(&options.region.region(), &request, &progress())
+    let survivors = recover::run(&region, &request, &progress)?;
+    if description.has_servers() {
+        members::keep_survivors(&region, &survivors, &prompts, &progress)?;
+    }
+    Ok(())
 }

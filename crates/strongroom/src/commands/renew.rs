@@ -3,18 +3,19 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use strongroom_owner::members;
 use strongroom_provisioner::operations::renew::{self, RenewalSource};
-use strongroom_provisioner::{Result, certificates};
+use strongroom_provisioner::{Result, bail, certificates};
 
 use super::progress;
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::ClusterOptions;
 
 #[derive(Args)]
 pub(crate) struct RenewOptions {
     #[command(flatten)]
-    region: RegionOptions,
+    region: ClusterOptions,
     /// customerCA's private key. If it is encrypted: --key <(openssl pkey -in customerCA.key)
-    #[arg(long, value_name = "FILE", required_unless_present = "certificate")]
+    #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// With --key: for how many days from now the certificates are valid
     #[arg(long, default_value_t = 3652, value_parser = clap::value_parser!(u32).range(1..=36_525))]
@@ -28,6 +29,18 @@ pub(crate) struct RenewOptions {
 }
 
 pub(crate) fn run(options: &RenewOptions) -> Result {
+    let prompts = options.region.prompts();
+    let region = options.region.open_as_owner(&prompts)?;
+    match (region.has_servers(), options.key.is_some() || !options.certificate.is_empty()) {
+        (true, false) => return members::renew(&region, &prompts, &progress()),
+        (true, true) => bail!(
+            "the recovery kit signs for a cluster of servers: leave --key and --certificate out"
+        ),
+        (false, false) => {
+            bail!("renewing needs customerCA's key or new certificates: add --key or --certificate")
+        }
+        (false, true) => {}
+    }
     let source = match &options.key {
         Some(key) => {
             RenewalSource::Key { key: certificates::read_key(key)?.into(), days: options.days }
@@ -38,5 +51,5 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
             RenewalSource::Given(given.collect::<Result<_, _>>()?)
         }
     };
-    renew::run(&options.region.region(), &source, &options.ca, &progress())
+    renew::run(&region, &source, &options.ca, &progress())
 }

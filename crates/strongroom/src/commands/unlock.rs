@@ -9,7 +9,7 @@ use strongroom_provisioner::{Result, bail, certificates};
 use strongroom_wire::admin::UnlockAdmin;
 
 use super::print;
-use crate::commands::arguments::RegionOptions;
+use crate::commands::arguments::ClusterOptions;
 
 #[derive(Args)]
 pub(crate) struct UnlockOptions {
@@ -22,12 +22,12 @@ pub(crate) struct UnlockOptions {
     #[arg(long, value_name = "FILE")]
     signature: Option<PathBuf>,
     #[command(flatten)]
-    region: RegionOptions,
+    region: ClusterOptions,
 }
 
 /// Unlocks the admin. Without a key or a signature, it writes the statement to sign and fails.
 pub(crate) fn run(options: &UnlockOptions) -> Result {
-    let region = clusters::default(&options.region.region())?;
+    let region = clusters::default(&options.region.open_as_owner(&options.region.prompts())?)?;
     let (mut hsm, status) = members::connect_to_leader(&region, &region.description()?.serving())?;
     let name = options.name.to_ascii_lowercase();
     let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
@@ -38,10 +38,11 @@ pub(crate) fn run(options: &UnlockOptions) -> Result {
         );
     };
     let statement = admin.unlock_statement(&status.cluster_id);
-    let signature = match (&options.sign_with, &options.signature) {
-        (Some(key), _) => certificates::sign(key, statement.as_bytes())?.1,
-        (None, Some(file)) => read_file(file, strongroom_files::pem::binary)?.to_vec(),
-        (None, None) => {
+    let signature = match (&options.sign_with, &options.signature, region.kit()) {
+        (Some(key), ..) => certificates::sign(key, statement.as_bytes())?.1,
+        (None, Some(file), _) => read_file(file, strongroom_files::pem::binary)?.to_vec(),
+        (None, None, Some(kit)) => kit.customer_ca().sign_message(statement.as_bytes())?.1,
+        (None, None, None) => {
             let file = region.dir().join("unlock-statement");
             strongroom_seal::write_atomically(&file, statement.as_bytes())?;
             bail!(

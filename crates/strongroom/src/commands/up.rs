@@ -74,7 +74,7 @@ pub(crate) fn run(options: UpOptions) -> Result {
         test_credentials,
         libraries: LIBRARIES,
     };
-    strongroom_region::up::run(&options.region.region(), &settings, &progress())
+    strongroom_region::up::run(&options.region.local_region()?, &settings, &progress())
 }
 
 /// Prints `export` lines, or a JSON object.

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use strongroom_region::control;
 
+use crate::commands::arguments::KitOptions;
+
 const AFTER_HELP: &str = "Without a command it runs a gateway. It finds the HSMs as other clients do (STRONGROOM_CONFIG), \
 and logs in with STRONGROOM_KMS_PIN=user:password, or with the systemd credential strongroom-kms-pin.";
 
@@ -16,9 +18,11 @@ pub(crate) struct KmsOptions {
     pub(crate) command: Option<KmsCommand>,
     #[command(flatten)]
     pub(crate) gateway: GatewayOptions,
-    /// Use the HSMs and the KMS user of this region of `up`
+    /// Use the HSMs and the KMS user of this region of `up`, or of this cluster of servers
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) kit: KitOptions,
 }
 
 #[derive(Args)]
@@ -64,6 +68,9 @@ pub(crate) struct GatewayOptions {
     pub(crate) rate: u32,
     #[arg(long, hide = true)]
     pub(crate) detached: bool,
+    /// The file by which a server's supervisor knows this process
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub(crate) process_lock: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]

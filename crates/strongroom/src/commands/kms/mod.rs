@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 use self::arguments::GatewayOptions;
 pub(crate) use self::arguments::KmsOptions;
+use super::prompts::ClaimOptions;
 
 const PORT: u16 = 8551;
 const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
@@ -27,7 +28,10 @@ const PIN_CREDENTIAL: &str = "strongroom-kms-pin";
 pub(crate) fn run(options: &KmsOptions) -> Result {
     let is_locked = strongroom_crypto::memory::protect_plaintext()
         .map_err(Error::io("cannot protect this process's memory"))?;
-    let region = options.dir.as_deref().map(Region::at);
+    let open = |dir| {
+        options.kit.open(Region::at(dir), true, &options.kit.prompts(&ClaimOptions::default()))
+    };
+    let region = options.dir.as_deref().map(open).transpose()?;
     if let Some(command) = &options.command {
         return account::run(&log_in(region.as_ref())?, command);
     }
@@ -67,6 +71,9 @@ fn start(
     let gateway = BoundGateway::bind(log_in(region)?, config).map_err(Error::other)?;
     if let Some(region) = region.filter(|_| options.detached) {
         strongroom_hsm::hold_process_lock(&gateway::process_lock(region))?;
+    }
+    if let Some(file) = &options.process_lock {
+        strongroom_hsm::hold_process_lock(file)?;
     }
     tracing::info!("serving on {}", urls.join(", "));
     Ok((gateway, wait_for_stop))
@@ -115,6 +122,7 @@ fn config(options: &GatewayOptions) -> Result<Config> {
 
 fn log_in(region: Option<&Region>) -> Result<AccountOwner> {
     match region {
+        Some(region) if region.has_servers() => strongroom_owner::gateways::log_in(region),
         Some(region) => gateway::log_in(region),
         None => {
             let pin = pin()?;

@@ -1,0 +1,118 @@
+//! The backups that servers keep: make one now, list them, fetch one.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::driver::ServerClient;
+use strongroom_provisioner::driver::server_protocol::{ServerRequest, StoredBackup};
+use strongroom_provisioner::{Error, Result, usage};
+
+/// One backup, and the servers that have it at their destination.
+pub struct ListedBackup {
+    /// The file.
+    pub backup: StoredBackup,
+    /// Their names.
+    pub servers: Vec<String>,
+}
+
+/// Makes a backup at each destination: a server makes one unless it sees that of another. `warn` hears of the servers
+/// that fail.
+///
+/// # Errors
+/// If all fail.
+pub fn create(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
+    let description = region.description()?;
+    let (mut made, mut failures) = (Vec::<ListedBackup>::new(), Vec::new());
+    for server in ServerClient::all(region, &description) {
+        let mut back_up = || {
+            let name = server.location().name.clone();
+            let listed = server.open()?.call_for_backups(&ServerRequest::ListBackups)?;
+            if let Some(shared) =
+                made.iter_mut().find(|made| listed.iter().any(|it| it.name == made.backup.name))
+            {
+                shared.servers.push(name);
+                return Ok(());
+            }
+            let stored = server.open()?.call_for_backups(&ServerRequest::CreateBackup)?;
+            made.extend(
+                stored
+                    .into_iter()
+                    .map(|backup| ListedBackup { backup, servers: vec![name.clone()] }),
+            );
+            Ok::<_, Error>(())
+        };
+        failures.extend(back_up().err());
+    }
+    if made.is_empty() {
+        return Err(Error::Multiple(failures.iter().map(Error::to_string).collect()));
+    }
+    failures.into_iter().for_each(warn);
+    Ok(made)
+}
+
+/// All backups, oldest first. `warn` hears of the servers that fail.
+///
+/// # Errors
+/// If all fail.
+pub fn list(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
+    let description = region.description()?;
+    let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
+    for server in ServerClient::all(region, &description) {
+        match server.open().and_then(|mut it| it.call_for_backups(&ServerRequest::ListBackups)) {
+            Ok(backups) => {
+                for backup in backups {
+                    let listed = found
+                        .entry(backup.name.clone())
+                        .or_insert(ListedBackup { backup, servers: Vec::new() });
+                    listed.servers.push(server.location().name.clone());
+                }
+            }
+            Err(e) => failures.push(e),
+        }
+    }
+    if failures.len() == ServerClient::all(region, &description).count() {
+        return Err(Error::Multiple(failures.iter().map(Error::to_string).collect()));
+    }
+    failures.into_iter().for_each(warn);
+    Ok(found.into_values().collect())
+}
+
+/// Copies the backup of this name, or the newest, into a file. Returns which it was.
+pub fn fetch(
+    region: &Region,
+    name: Option<&str>,
+    to: &Path,
+    warn: impl Fn(Error),
+) -> Result<StoredBackup> {
+    let mut listed = list(region, warn)?.into_iter().rev();
+    let found = listed
+        .find(|it| name.is_none_or(|name| it.backup.name == name || it.backup.location == name));
+    let option = region.dir_option();
+    let ListedBackup { backup, servers } = found.ok_or_else(|| match name {
+        Some(name) => usage!("{name} is neither a file nor a backup of the servers: see `strongroom backup list{option}`"),
+        None => usage!("the servers have no backup yet: run `strongroom backup create{option}`"),
+    })?;
+    let description = region.description()?;
+    let server = ServerClient::all(region, &description)
+        .find(|server| servers.contains(&server.location().name));
+    let mut connection = server
+        .ok_or_else(|| usage!("the server that has {} has just left", backup.name))?
+        .open()?;
+    connection.call_for_backups(&ServerRequest::FetchBackup(backup.name.clone()))?;
+    let partial = to.with_added_extension("partial");
+    let download = || {
+        let mut file =
+            File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+        if io::copy(&mut connection.into_stream().take(backup.bytes), &mut file)? < backup.bytes {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        file.sync_all()?;
+        std::fs::rename(&partial, to)
+    };
+    download().inspect_err(|_| drop(std::fs::remove_file(&partial))).map_err(Error::file(to))?;
+    Ok(backup)
+}

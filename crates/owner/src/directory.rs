@@ -1,0 +1,263 @@
+//! The owner's directory. The cluster's own member list is the truth: this is a copy, which the kit can rebuild.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::thread;
+
+use strongroom_provisioner::directory::{
+    ClusterDescription, GatewayDescription, Region, ServerLocation, create_private_dir,
+};
+use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::driver::{self, ServerClient, ServerConnection, ServerIdentity};
+use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
+use strongroom_provisioner::reconcile::servers::{self, required_kit};
+use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_seal::write_atomically;
+use strongroom_wire::admin::{HsmState, MemberStatus};
+use zeroize::Zeroizing;
+
+use crate::{OwnerPrompts, OwnerSecret, claim};
+
+/// Opens the recovery kit, and returns the directory as its owner has it.
+pub fn open_kit(region: &Region, file: &Path, prompts: &dyn OwnerPrompts) -> Result<Region> {
+    if !file.exists() {
+        bail!(
+            "this command needs the recovery kit, and {} does not exist: name your copy with --kit",
+            file.display()
+        );
+    }
+    protect_memory()?;
+    let kit = RecoveryKit::open(file, || prompts.secret(OwnerSecret::Passphrase, false))?;
+    if let Some(found) = region.find()?.filter(|found| found.cluster_id != kit.cluster_id()) {
+        let (file, dir) = (file.display(), region.dir().display());
+        bail!(
+            "{file} is the kit of {}, but {dir} is the directory of {}",
+            kit.cluster_id(),
+            found.cluster_id
+        );
+    }
+    Ok(region.with_kit(kit))
+}
+
+/// Writes the kit's public certificates, and identities for an operator and a viewer. `renew` replaces existing ones.
+pub(crate) fn write_certificates(region: &Region, renew: bool) -> Result {
+    let kit = required_kit(region)?;
+    for role in [CallerRole::Operator, CallerRole::Viewer] {
+        let files = region.caller(role);
+        if renew || !files.certificate.exists() {
+            let identity = kit.issue_caller(role)?;
+            write_atomically(&files.key, Zeroizing::new(identity.key.serialize_pem()).as_bytes())?;
+            write_atomically(&files.certificate, identity.certificate.as_bytes())?;
+        }
+    }
+    write_atomically(&region.kms_ca(), kit.kms_ca().pem().as_bytes())?;
+    Ok(write_atomically(&region.customer_ca().certificate, kit.customer_ca().pem().as_bytes())?)
+}
+
+/// Updates the description from the cluster: another copy of this directory may have changed the members.
+pub fn refresh(region: &Region) -> Result {
+    let found = region.description()?;
+    let joined =
+        found.hsms.iter().filter_map(|hsm| hsm.server.as_ref()).filter(|server| server.has_joined);
+    let locations: Vec<_> = joined.map(|server| server.location.clone()).collect();
+    let Some(members) = majority_members(region, &locations) else { return Ok(()) };
+    let mut description = found.clone();
+    adopt_members(&mut description, &members, &locations);
+    if description == found {
+        return Ok(());
+    }
+    region.save_description(&description)
+}
+
+/// Makes the directory anew from the kit and the running servers. Without `named`, it asks those that the kit names.
+pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -> Result {
+    let kit = required_kit(region)?;
+    let from_kit = || kit.first_servers().iter().filter_map(|server| server.parse().ok()).collect();
+    let locations: Vec<ServerLocation> = if named.is_empty() { from_kit() } else { named.to_vec() };
+    create_private_dir(region.dir())?;
+    let Some(members) = majority_members(region, &locations) else {
+        let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
+        bail!(
+            "cannot rebuild {dir}: no majority of {names} responds as members of {cluster}. If its servers have other \
+             names now, run `strongroom init SERVER… --kit KIT{option}` with those. If they are lost, use `strongroom \
+             restore`. A new cluster needs a new kit",
+            dir = region.dir().display(),
+            names = names.join(", "),
+            cluster = kit.cluster_id(),
+            option = region.dir_option(),
+        );
+    };
+    let mut description = ClusterDescription::new(kit.cluster_id(), false);
+    adopt_members(&mut description, &members, &locations);
+    let infos: Vec<_> = ServerClient::all(region, &description)
+        .filter_map(|server| server.call(&ServerRequest::Describe).ok())
+        .collect();
+    description.fips = infos.iter().any(|info| info.fips);
+    let gateway =
+        infos.into_iter().filter_map(|info| info.gateway).max_by_key(|gateway| gateway.generation);
+    description.kms = gateway.map(|it| GatewayDescription {
+        generation: it.generation,
+        names: it.names.into_iter().skip(1).collect(),
+    });
+    write_certificates(region, false)?;
+    if let Err(e) = servers::write_client_config(region, &description, progress) {
+        // `recover` needs the directory exactly when there is no majority.
+        let Error::NoLeader(_) = e else { return Err(e) };
+        progress.step("! client.json is not written, because the cluster has no leader");
+    }
+    region.save_description(&description)?;
+    let names: Vec<_> = description.hsms.iter().map(|hsm| hsm.whereabouts()).collect();
+    progress.step(format_args!(
+        "{} rebuilt: {} on {}",
+        region.dir().display(),
+        kit.cluster_id(),
+        names.join(", ")
+    ));
+    Ok(())
+}
+
+/// The member list that most of these servers report. A removed server keeps its certificate and can say anything, but
+/// counts only once, under however many names it answers.
+fn majority_members(region: &Region, locations: &[ServerLocation]) -> Option<Vec<MemberStatus>> {
+    let ask = |location: &ServerLocation| {
+        let ServerConnection { identity: ServerIdentity::Claimed(hsm_id), address, .. } =
+            ServerConnection::open(region, location).ok()?
+        else {
+            return None;
+        };
+        let status = driver::status(region, &claim::describe(hsm_id, location, address)).ok()?;
+        (!matches!(status.state(), HsmState::Waiting | HsmState::Retired)).then_some(status)
+    };
+    let statuses: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> =
+            locations.iter().map(|location| scope.spawn(move || ask(location))).collect();
+        threads.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
+    });
+    let mut votes = BTreeMap::<Vec<(String, String)>, BTreeSet<String>>::new();
+    for status in statuses {
+        let list = status
+            .members
+            .iter()
+            .map(|member| (member.hsm_id.clone(), member.name.clone()))
+            .collect();
+        let voters = votes.entry(list).or_default();
+        voters.insert(status.hsm_id);
+        if voters.len() * 2 > locations.len() {
+            return Some(status.members);
+        }
+    }
+    None
+}
+
+/// HSMs that are yet to join or to leave stay in the description.
+fn adopt_members(
+    description: &mut ClusterDescription,
+    members: &[MemberStatus],
+    known: &[ServerLocation],
+) {
+    description.hsms.retain(|hsm| {
+        members.iter().any(|member| member.hsm_id == hsm.hsm_id)
+            || hsm.leaving.is_some()
+            || hsm.server.as_ref().is_some_and(|server| !server.has_joined)
+    });
+    // A member without a name has been removed, and is about to lose its vote.
+    for member in members.iter().filter(|member| !member.name.is_empty()) {
+        let address = member.address.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        if description.hsm(&member.hsm_id).is_err() {
+            let (name, port_offset) =
+                (member.name.clone(), u16::try_from(member.port_offset).unwrap_or_default());
+            let via = known
+                .iter()
+                .find(|location| location.name == name)
+                .and_then(|location| location.via.clone());
+            description.hsms.push(claim::describe(
+                member.hsm_id.clone(),
+                &ServerLocation { name, port_offset, via },
+                address,
+            ));
+        }
+        for hsm in description.hsms.iter_mut().filter(|hsm| hsm.hsm_id == member.hsm_id) {
+            (hsm.address, hsm.zone) = (address, member.zone.clone());
+            hsm.server.iter_mut().for_each(|server| server.has_joined = true);
+        }
+    }
+}
+
+/// Writes what must be on disk before a server is claimed. The description comes first: a kit without one means a lost
+/// directory, and never begins a second cluster.
+pub(crate) fn create(
+    region: &Region,
+    description: &ClusterDescription,
+    new_kit: Option<&Path>,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let passphrase = new_kit.map(|_| prompts.secret(OwnerSecret::Passphrase, true)).transpose()?;
+    create_private_dir(region.dir())?;
+    region.save_description(description)?;
+    if let Some((file, passphrase)) = new_kit.zip(passphrase) {
+        required_kit(region)?.save(file, passphrase)?;
+        progress.step(format_args!("{} written", file.display()));
+    }
+    write_certificates(region, false)
+}
+
+/// The description that an earlier `init` or `restore` on these servers has left, if it got as far as its kit.
+pub(crate) fn earlier_attempt(
+    region: &Region,
+    kit_file: &Path,
+    locations: &[ServerLocation],
+) -> Result<Option<ClusterDescription>> {
+    let Some(found) = region.find()? else {
+        if region.control().exists() {
+            bail!("{} belongs to a control plane: choose a new --dir", region.dir().display());
+        }
+        return Ok(None);
+    };
+    let (dir, option) = (region.dir().display(), region.dir_option());
+    if !found.has_servers() {
+        bail!("{dir} is a region of `strongroom up`: choose a new --dir");
+    }
+    if !kit_file.exists() && !region.customer_ca().certificate.exists() {
+        return Ok(None);
+    }
+    if let Some(other) =
+        locations.iter().find(|location| !found.hsms.iter().any(|hsm| hsm.is_on(location)))
+    {
+        bail!(
+            "{dir} is the directory of {}, which has no server {other}. `strongroom add {other}{option}` adds it; a \
+             new cluster needs a new --dir",
+            found.cluster_id
+        );
+    }
+    Ok(Some(found))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adopting_members_drops_only_those_that_had_joined() {
+        let hsm = |id: &str, has_joined| {
+            let mut hsm =
+                claim::describe(id.to_owned(), &id.parse().unwrap(), [10, 0, 0, 1].into());
+            hsm.server.as_mut().unwrap().has_joined = has_joined;
+            hsm
+        };
+        let member = |id: &str| MemberStatus {
+            hsm_id: id.into(),
+            name: id.into(),
+            address: "10.0.0.2".into(),
+            ..MemberStatus::default()
+        };
+        let hsms = vec![hsm("stays", true), hsm("removed", true), hsm("pending", false)];
+        let mut description = ClusterDescription { hsms, ..ClusterDescription::default() };
+        adopt_members(&mut description, &[member("stays"), member("added")], &[]);
+        let found: Vec<_> =
+            description.hsms.iter().map(|hsm| format!("{} {}", hsm.hsm_id, hsm.address)).collect();
+        assert_eq!(found, ["stays 10.0.0.2", "pending 10.0.0.1", "added 10.0.0.2"]);
+    }
+}

@@ -1,0 +1,226 @@
+//! `strongroom init`: from started servers to a cluster that has signed.
+
+use std::path::PathBuf;
+
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
+use strongroom_client::pkcs11::{
+    CKA_EC_PARAMS, CKA_EC_POINT, CKA_SIGN, CKA_VERIFY, CKM_EC_KEY_PAIR_GEN, CKM_ECDSA,
+};
+use strongroom_client::{Call as _, Client};
+use strongroom_crypto::{Curve, Hash};
+use strongroom_hsm::{mode_name, new_hsm_id};
+use strongroom_provisioner::directory::{
+    ClusterDescription, GatewayDescription, Login, Region, ServerLocation,
+};
+use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
+use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
+use strongroom_provisioner::reconcile::{client_config, servers};
+use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_wire::message::{
+    Attribute, ClusterPhase, GenerateKeyPair, Mechanism, Role, Sign, Template,
+};
+
+use crate::gateways::KmsAccount;
+use crate::{OwnerPrompts, OwnerSecret, PROGRAM, backups, claim, directory, gateways, members};
+
+const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.";
+/// An uncompressed point of P-256.
+const POINT_BYTES: usize = 65;
+
+/// What `init` and `restore` have in common.
+pub struct NewClusterSettings {
+    /// The servers. The first begins the cluster.
+    pub servers: Vec<ServerLocation>,
+    /// The recovery kit's file.
+    pub kit_file: PathBuf,
+    /// If each server gets a KMS gateway: more names for their certificates.
+    pub gateway_names: Option<Vec<String>>,
+    /// Whether `client.json` pins the cluster's key.
+    pub pin: bool,
+}
+
+/// What only `init` is asked for.
+pub struct InitSettings {
+    /// Whether the cluster is in FIPS mode; `None` for no.
+    pub fips: Option<bool>,
+    /// The KMS account, if there are gateways.
+    pub account: KmsAccount,
+}
+
+/// Sets a cluster up, or finishes that. With a kit and no directory, it rebuilds the directory instead.
+pub fn run(
+    region: &Region,
+    cluster: &NewClusterSettings,
+    settings: &InitSettings,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    protect_memory()?;
+    let (region, mut description) =
+        match directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)? {
+            None if cluster.kit_file.exists() => {
+                let region = directory::open_kit(region, &cluster.kit_file, prompts)?;
+                return directory::rebuild(&region, &cluster.servers, progress);
+            }
+            None => begin(region, cluster, settings.fips == Some(true), prompts, progress)?,
+            Some(found) if settings.fips.is_some_and(|fips| fips != found.fips) => {
+                bail!(
+                    "{} is in mode {}, which cannot be changed",
+                    found.cluster_id,
+                    mode_name(found.fips)
+                )
+            }
+            Some(_) => resume(region, cluster, prompts, progress)?,
+        };
+    members::reconcile(&region, &mut description, progress)?;
+    create_users(&region, &description, prompts, progress)?;
+    complete(&region, &mut description, cluster, Some(&settings.account), prompts, progress)?;
+    sign_and_verify(&region, prompts)?;
+    progress.step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
+    Ok(())
+}
+
+/// Checks all servers and secrets before it writes or changes anything.
+fn begin(
+    region: &Region,
+    cluster: &NewClusterSettings,
+    fips: bool,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result<(Region, ClusterDescription)> {
+    let cluster_id = new_hsm_id()?.replacen("hsm-", "cluster-", 1);
+    let region = region.with_kit(RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?);
+    let servers = claim::verify_all(&region, &cluster.servers, prompts)?;
+    for secret in [OwnerSecret::Passphrase, OwnerSecret::AdminPassword, OwnerSecret::UserPassword] {
+        prompts.secret(secret, true)?;
+    }
+    progress.step(format_args!("all {} servers have proved their token", servers.len()));
+    let mut description = ClusterDescription::new(&cluster_id, fips);
+    description.hsms = servers.iter().map(claim::VerifiedServer::new_hsm).collect::<Result<_>>()?;
+    description.hsms.iter_mut().take(1).for_each(|founder| founder.joins = false);
+    directory::create(&region, &description, Some(&cluster.kit_file), prompts, progress)?;
+    for (server, hsm) in servers.iter().zip(&description.hsms) {
+        server.claim(&region, &description, &hsm.hsm_id, progress)?;
+    }
+    Ok((region, description))
+}
+
+/// Goes on where an interrupted `init` or `restore` has stopped.
+pub(crate) fn resume(
+    region: &Region,
+    cluster: &NewClusterSettings,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result<(Region, ClusterDescription)> {
+    let region = directory::open_kit(region, &cluster.kit_file, prompts)?;
+    directory::write_certificates(&region, false)?;
+    directory::refresh(&region)?;
+    let description = region.description()?;
+    progress.step(format_args!("continuing with {}", description.cluster_id));
+    claim::claim_remaining(&region, &description, prompts, progress)?;
+    Ok((region, description))
+}
+
+/// The last steps of `init` and `restore`: the pin, the gateways, and a first backup.
+pub(crate) fn complete(
+    region: &Region,
+    description: &mut ClusterDescription,
+    cluster: &NewClusterSettings,
+    account: Option<&KmsAccount>,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    if cluster.pin {
+        servers::pin_cluster_key(region, description)?;
+    }
+    if let Some(names) = &cluster.gateway_names {
+        let gateways = description.kms.get_or_insert_with(GatewayDescription::default);
+        gateways.names.clone_from(names);
+    }
+    let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);
+    gateways::reconcile(region, description, account.filter(|_| is_first), prompts, progress)?;
+    for made in backups::create(region, |failure| progress.step(format_args!("! {failure}")))? {
+        progress.step(format_args!(
+            "{} stored the backup {}",
+            made.servers.join(", "),
+            made.backup.location
+        ));
+    }
+    Ok(())
+}
+
+impl NewClusterSettings {
+    pub(crate) fn server_names(&self) -> Vec<String> {
+        self.servers.iter().map(ToString::to_string).collect()
+    }
+}
+
+fn create_users(
+    region: &Region,
+    description: &ClusterDescription,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let (mut leader, status) =
+        strongroom_provisioner::reconcile::members::connect_to_leader(region, &description.hsms)?;
+    if status.phase() != ClusterPhase::Active {
+        leader.activate(prompts.secret(OwnerSecret::AdminPassword, true)?.as_bytes())?;
+        progress.step(format_args!("cluster activated: `{ADMIN}` has a password"));
+    }
+    let client = Client::open(client_config::read(region)?, PROGRAM)?;
+    if users::has_user(&client, CRYPTO_USER)? {
+        return Ok(());
+    }
+    let password = String::from_utf8(prompts.secret(OwnerSecret::UserPassword, true)?.into_plain());
+    let password =
+        password.map_err(|_| usage!("the password of {CRYPTO_USER} is not valid UTF-8"))?;
+    client.login(
+        ADMIN,
+        Role::Admin,
+        prompts.secret(OwnerSecret::AdminPassword, false)?.as_bytes(),
+    )?;
+    users::create(&client, &Login { user: CRYPTO_USER.to_owned(), password })?;
+    progress.step(format_args!("crypto user `{CRYPTO_USER}` created"));
+    Ok(client.logout()?)
+}
+
+/// Signs with a session key as an application would, and verifies here. It leaves no key behind.
+fn sign_and_verify(region: &Region, prompts: &dyn OwnerPrompts) -> Result {
+    let client = Client::open(client_config::read(region)?, PROGRAM)?;
+    client.login(
+        CRYPTO_USER,
+        Role::CryptoUser,
+        prompts.secret(OwnerSecret::UserPassword, false)?.as_bytes(),
+    )?;
+    let session = client.session(1);
+    let mechanism = |kind| Some(Mechanism { kind, parameter: None });
+    let template = |attributes: &[(u64, &[u8])]| {
+        let attributes =
+            attributes.iter().map(|&(kind, value)| Attribute { kind, value: value.to_vec() });
+        Some(Template { attributes: attributes.collect() })
+    };
+    let pair = session.generate_key_pair(GenerateKeyPair {
+        mechanism: mechanism(CKM_EC_KEY_PAIR_GEN),
+        public_template: template(&[(CKA_EC_PARAMS, &Curve::P256.params()), (CKA_VERIFY, &[1])]),
+        private_template: template(&[(CKA_SIGN, &[1])]),
+    })?;
+    let data = Hash::Sha256.digest(MESSAGE);
+    let signature = session.sign(Sign {
+        handle: pair.private_handle,
+        mechanism: mechanism(CKM_ECDSA),
+        data,
+        prehashed: false,
+    })?;
+    let attributes = session.get_attributes(pair.public_handle, vec![CKA_EC_POINT])?;
+    client.logout()?;
+    // CKA_EC_POINT is an OCTET STRING around the point.
+    let point = attributes.first().and_then(|point| point.value.last_chunk::<POINT_BYTES>());
+    point
+        .and_then(|point| {
+            UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(MESSAGE, &signature).ok()
+        })
+        .ok_or_else(|| Error::Program {
+            program: "the test signature",
+            problem: "it does not verify".to_owned(),
+        })
+}

@@ -1,0 +1,30 @@
+//! The owner's commands for a cluster of servers: `init`, `add`, `replace`, `restore`, `renew` and the backups.
+//!
+//! They run on the owner's laptop, and the cluster needs none of them to keep running. Each writes the desired members
+//! into `region.json`, claims new servers, and has the provisioner's reconciler do the rest. So each can be killed at
+//! any moment, and repeated.
+//!
+//! The modules in reading order. Each uses only those before it:
+//!
+//! 1. [`OwnerPrompts`]: secrets and confirmations.
+//! 2. `claim`: proves the token both ways, and takes a server.
+//! 3. [`directory`]: the laptop's files, which the kit and the servers can rebuild.
+//! 4. [`backups`], [`gateways`]: what the servers do beside their HSMs.
+//! 5. [`members`]: `add`, `replace`, `recover` and `renew`.
+//! 6. [`init`], [`restore`]: a new cluster, empty or from a backup.
+
+#![forbid(unsafe_code)]
+
+pub mod backups;
+mod claim;
+pub mod directory;
+pub mod gateways;
+pub mod init;
+pub mod members;
+mod prompts;
+pub mod restore;
+
+pub use prompts::{OwnerPrompts, OwnerSecret};
+
+/// The name that HSMs record for these commands' connections.
+const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));

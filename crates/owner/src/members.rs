@@ -1,0 +1,263 @@
+//! Changes of a cluster's servers. These only say which members there should be; the reconciler adds and removes them.
+
+use strongroom_files::pem;
+use strongroom_pki::calendar;
+use strongroom_provisioner::admin::impairment;
+use strongroom_provisioner::certificates::resign;
+use strongroom_provisioner::directory::{
+    ClusterDescription, HsmDescription, Region, ServerLocation,
+};
+use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::driver::{self, ServerConnection, ServerIdentity};
+use strongroom_provisioner::kit::certificates::CLUSTER_DAYS;
+use strongroom_provisioner::operations::remove;
+use strongroom_provisioner::reconcile::servers::{self, required_kit};
+use strongroom_provisioner::reconcile::{Reconciler, members};
+use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_wire::admin::HsmState;
+
+use crate::claim::{self, VerifiedServer};
+use crate::{OwnerPrompts, directory, gateways};
+
+/// Adds servers. One that is a member already is known by this name from now on.
+pub fn add(
+    region: &Region,
+    locations: &[ServerLocation],
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let mut description = region.description()?;
+    claim::check_locations(locations.iter())?;
+    for location in locations {
+        enrol(region, &mut description, location, prompts, progress)?;
+    }
+    finish(region, &mut description, prompts, progress)
+}
+
+/// Replaces the server `old`, a name or an HSM's id, by `new`, or by a new machine of the same name.
+pub fn replace(
+    region: &Region,
+    old: &str,
+    new: Option<&ServerLocation>,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let mut description = region.description()?;
+    let Some(old) = description.find_hsm(old).cloned() else {
+        return finish_replacement(region, old, new, prompts, progress);
+    };
+    let new = new.or(old.location()).ok_or_else(|| Error::unknown_hsm(&old.hsm_id))?.clone();
+    let is_same_machine = ServerConnection::open(region, &new)?.identity
+        == ServerIdentity::Claimed(old.hsm_id.clone());
+    let is_healthy = old.leaving.is_none() && is_healthy(region, &old);
+    if is_same_machine && is_healthy {
+        progress.step(format_args!("{new} runs {} and is healthy, so it stays", old.hsm_id));
+        return add(region, &[new], prompts, progress);
+    }
+    if is_healthy {
+        // It can give a receipt for its secrets, and the cluster is never short of a member.
+        add(region, &[new], prompts, progress)?;
+        return remove::leave(region, &old.hsm_id, progress);
+    }
+    let others: Vec<_> =
+        description.hsms.iter().filter(|hsm| hsm.hsm_id != old.hsm_id).cloned().collect();
+    if others.is_empty() {
+        bail!(
+            "{} is the only server, so only a backup has its keys: use `strongroom restore`",
+            old.whereabouts()
+        );
+    }
+    members::connect_to_leader(region, &others)?;
+    description.mark_for_removal(&old.hsm_id, true, None);
+    if is_same_machine {
+        // It takes a token again only once it is erased.
+        region.save_description(&description)?;
+        finish(region, &mut description, prompts, progress)?;
+    }
+    enrol(region, &mut description, &new, prompts, progress)?;
+    finish(region, &mut description, prompts, progress)
+}
+
+/// `old` is not in the description: an interrupted `replace` or a `recover` may have removed it.
+fn finish_replacement(
+    region: &Region,
+    old: &str,
+    new: Option<&ServerLocation>,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let unknown = || {
+        usage!(
+            "the cluster has no server {old}; `strongroom status{}` lists them",
+            region.dir_option()
+        )
+    };
+    let named = old
+        .parse::<ServerLocation>()
+        .ok()
+        .filter(|_| !old.starts_with("hsm-") || old.contains('.'));
+    let new = new.or(named.as_ref()).ok_or_else(unknown)?;
+    progress.step(format_args!("{old} is not a member, so nothing is removed"));
+    add(region, std::slice::from_ref(new), prompts, progress)
+}
+
+/// Whether it works, or only waits to join.
+fn is_healthy(region: &Region, hsm: &HsmDescription) -> bool {
+    let has_joined = hsm.server.as_ref().is_some_and(|server| server.has_joined);
+    match driver::status(region, hsm) {
+        Ok(status) if has_joined => {
+            matches!(status.state(), HsmState::Serving | HsmState::CatchingUp)
+                && impairment(region, &status).is_none()
+        }
+        Ok(_) => true,
+        // Its HSM is not started yet.
+        Err(error) => !has_joined && matches!(error, Error::Server { .. }),
+    }
+}
+
+/// Puts a server into the description, and claims it.
+fn enrol(
+    region: &Region,
+    description: &mut ClusterDescription,
+    location: &ServerLocation,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let mut connection = ServerConnection::open(region, location)?;
+    let claimed_for = match &connection.identity {
+        ServerIdentity::Claimed(hsm_id) => Some(hsm_id.clone()),
+        ServerIdentity::Unclaimed => None,
+    };
+    let is_this = |hsm: &HsmDescription| Some(&hsm.hsm_id) == claimed_for.as_ref();
+    let has_joined =
+        |hsm: &HsmDescription| hsm.server.as_ref().is_some_and(|server| server.has_joined);
+    // An interrupted command may have left an HSM here that never joined.
+    description.hsms.retain(|hsm| is_this(hsm) || has_joined(hsm) || !hsm.is_on(location));
+    let staying = description.staying();
+    if let Some(hsm) = staying.iter().find(|hsm| hsm.is_on(location) && !is_this(hsm)) {
+        bail!(
+            "the cluster has {} on {location}, but another server answers there now: if the old one is lost, run \
+             `strongroom replace {location}{}`",
+            hsm.hsm_id,
+            region.dir_option()
+        );
+    }
+    let others = staying.iter().filter(|hsm| !is_this(hsm)).filter_map(HsmDescription::location);
+    claim::check_locations(others.chain([location]))?;
+
+    if let Some(known) = description.hsms.iter_mut().find(|hsm| is_this(hsm)) {
+        connection.call(&ServerRequest::Rename(location.name.clone()))?;
+        if let Some(server) = known.server.as_mut().filter(|server| server.location != *location) {
+            progress.step(format_args!(
+                "{} has moved from {} to {location}",
+                known.hsm_id, server.location
+            ));
+            (server.location, known.address) = (location.clone(), connection.address);
+        }
+        return region.save_description(description);
+    }
+    if let Some(hsm_id) = claimed_for {
+        // A removed server's certificate admits it to nothing: it must prove a token like any other.
+        connection.call(&ServerRequest::Erase { force: false })?;
+        progress.step(format_args!("{location} erased: its {hsm_id} is no longer a member"));
+    }
+    let server = VerifiedServer::verify(region, location, prompts)?;
+    server.confirm(prompts)?;
+    let hsm = server.new_hsm()?;
+    description.hsms.push(hsm.clone());
+    region.save_description(description)?;
+    server.claim(region, description, &hsm.hsm_id, progress)
+}
+
+/// Makes the cluster match the description. A member that is down is only reported; one that should join must.
+pub(crate) fn reconcile(
+    region: &Region,
+    description: &mut ClusterDescription,
+    progress: &Progress,
+) -> Result {
+    let mut reconciler = Reconciler::new(region, progress, false);
+    reconciler.start(description)?;
+    for hsm in &description.hsms {
+        match (reconciler.failure(&hsm.hsm_id), &hsm.server) {
+            (Some(failure), Some(server)) if !server.has_joined => {
+                let (location, option) = (&server.location, region.dir_option());
+                bail!(
+                    "{failure}\nIt is yet to join. Repeat this command, or give it up: `strongroom leave {location}{option}`"
+                )
+            }
+            (Some(failure), _) => progress.step(format_args!("! {failure}")),
+            (None, _) => {}
+        }
+    }
+    reconciler.reconcile(description)
+}
+
+fn finish(
+    region: &Region,
+    description: &mut ClusterDescription,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    reconcile(region, description, progress)?;
+    gateways::reconcile(region, description, None, prompts, progress)
+}
+
+/// Removes a server cleanly, by its name or its HSM's id. One that never joined is only given up.
+pub fn leave(region: &Region, server: &str, progress: &Progress) -> Result {
+    let mut description = region.description()?;
+    let hsm = description.find_hsm(server).cloned().ok_or_else(|| Error::unknown_hsm(server))?;
+    let has_joined = hsm.server.as_ref().is_some_and(|server| server.has_joined);
+    if has_joined && hsm.leaving.is_none() && driver::connect(region, &hsm).is_ok() {
+        return remove::leave(region, &hsm.hsm_id, progress);
+    }
+    let is_lost = has_joined && hsm.leaving.is_none();
+    if is_lost && region.kit().is_none() {
+        bail!(
+            "{} does not respond, so it can't destroy its secrets. If it is lost, add --force: the recovery kit then \
+             signs a new key for the cluster",
+            hsm.whereabouts()
+        );
+    }
+    description.mark_for_removal(&hsm.hsm_id, region.kit().is_some(), None);
+    region.save_description(&description)?;
+    reconcile(region, &mut description, progress)
+}
+
+/// After `recover`: forgets all servers but the survivors, and signs the cluster's new key.
+pub fn keep_survivors(
+    region: &Region,
+    survivors: &[String],
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let mut description = region.description()?;
+    description.hsms.retain(|hsm| survivors.contains(&hsm.hsm_id));
+    region.save_description(&description)?;
+    finish(region, &mut description, prompts, progress)
+}
+
+/// Gives the gateways a new password if a server was lost.
+pub fn update_gateways(region: &Region, prompts: &dyn OwnerPrompts, progress: &Progress) -> Result {
+    gateways::reconcile(region, &mut region.description()?, None, prompts, progress)
+}
+
+/// Renews all that the kit has signed and that can expire, and finishes whatever an interrupted command has left.
+pub fn renew(region: &Region, prompts: &dyn OwnerPrompts, progress: &Progress) -> Result {
+    let (kit, mut description) = (required_kit(region)?, region.description()?);
+    directory::write_certificates(region, true)?;
+    progress.step("operator.crt and viewer.crt renewed; older copies stay valid until they expire");
+    servers::certify_newest_key(region, &description, progress)?;
+    let (mut leader, status) = members::connect_to_leader(region, &description.hsms)?;
+    let mut certificate =
+        servers::verify_cluster_certificate(region, kit.cluster_id(), &status.cluster_certificate)?;
+    if certificate.expiry_warning(calendar::now()).is_some() {
+        certificate = resign::with_lifetime(&certificate, &kit.customer_ca().key, CLUSTER_DAYS)?;
+        leader
+            .initialize(pem::encode("CERTIFICATE", certificate.der()), kit.customer_ca().pem())?;
+    }
+    progress.step(format_args!(
+        "the cluster's certificate is valid until {}",
+        calendar::extended_time(certificate.expires())
+    ));
+    finish(region, &mut description, prompts, progress)
+}

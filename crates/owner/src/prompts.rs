@@ -1,0 +1,32 @@
+//! What the owner's commands ask of the person or script that runs them.
+
+use strongroom_crypto::SecretBytes;
+use strongroom_provisioner::Result;
+use strongroom_provisioner::directory::ServerLocation;
+use strongroom_provisioner::driver::server_protocol::ClaimToken;
+
+/// A secret that the owner chooses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OwnerSecret {
+    /// The recovery kit's.
+    Passphrase,
+    /// That of `admin`.
+    AdminPassword,
+    /// That of `crypto_user`.
+    UserPassword,
+}
+
+/// The source of secrets and confirmations. A command asks only for what it needs.
+pub trait OwnerPrompts {
+    /// A secret, the same on each call. One that `is_new` is checked against the rules, and typed twice.
+    fn secret(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes>;
+
+    /// The tokens to try on a server.
+    fn tokens(&self, server: &ServerLocation) -> Result<Vec<ClaimToken>>;
+
+    /// Fails unless the owner knows this fingerprint to be that server's.
+    fn confirm_fingerprint(&self, server: &ServerLocation, fingerprint: &str) -> Result;
+
+    /// Fails unless the owner says yes.
+    fn confirm(&self, question: &str) -> Result;
+}

@@ -1,0 +1,305 @@
+//! `strongroom restore`: a cluster on empty servers, from one backup file.
+//!
+//! This machine opens only that file's key, and seals it to the first server's HSM. The HSM checks the whole backup and
+//! reports what is in it. Only if that is the owner's, and the owner agrees, does it restore. The cluster then makes a
+//! new key, because the lost machines had the old one.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use ipnet::IpNet;
+use strongroom_crypto::SecretBytes;
+use strongroom_files::{hex, pem};
+use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key, open_backup_key};
+use strongroom_pki::{Certificate, ClusterClaims, calendar};
+use strongroom_provisioner::admin::BackupTransfer;
+use strongroom_provisioner::directory::{
+    ClusterDescription, GatewayDescription, HsmDescription, Region,
+};
+use strongroom_provisioner::driver::server_protocol::{GATEWAY_USER, ServerRequest};
+use strongroom_provisioner::driver::{self, Driver as _, ServerClient};
+use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
+use strongroom_provisioner::operations::drill::backup_age;
+use strongroom_provisioner::reconcile::servers::{self, required_kit};
+use strongroom_provisioner::reconcile::{Reconciler, members::connect_to_leader};
+use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
+use strongroom_wire::admin::HsmState;
+use strongroom_wire::backup::{BackupContents, SuccessorOptions};
+
+use crate::init::{self, NewClusterSettings};
+use crate::{OwnerPrompts, claim, directory, members};
+
+/// What only `restore` is asked for.
+pub struct RestoreSettings {
+    /// The backup.
+    pub file: PathBuf,
+    /// For a backup of `up` or of a control plane: the directory of that region's backup key.
+    pub backup_key_dir: Option<PathBuf>,
+    /// For the same: its customerCA's certificate, which the backup must be under.
+    pub former_ca: Option<PathBuf>,
+    /// Make a new kit even for a backup that has one.
+    pub new_kit: bool,
+    /// Empty the backup's security group.
+    pub clear_security_group: bool,
+}
+
+/// Restores a backup, or finishes that.
+pub fn run(
+    region: &Region,
+    cluster: &NewClusterSettings,
+    settings: &RestoreSettings,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    protect_memory()?;
+    let header = describe_backup(&settings.file).map_err(Error::file(&settings.file))?;
+    let (region, mut description) =
+        match directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)? {
+            Some(_) => init::resume(region, cluster, prompts, progress)?,
+            None => begin(region, cluster, settings, &header, prompts, progress)?,
+        };
+    let mut reconciler = Reconciler::new(&region, progress, false);
+    reconciler.start(&description)?;
+    if reconciler.check().is_err()
+        && description.hsms.iter().any(|hsm| hsm.server.as_ref().is_some_and(|it| it.has_joined))
+    {
+        bail!(
+            "{} is the directory of a cluster that has lost servers. To restore onto empty ones, give a new --dir and \
+             --kit",
+            region.dir().display()
+        );
+    }
+    reconciler.check()?;
+    let first = description.hsms.first().ok_or_else(|| usage!("name at least one server"))?.clone();
+    if driver::status(&region, &first)?.state() == HsmState::Waiting {
+        restore_on(&region, &mut description, &first, settings, &header, prompts, progress)?;
+    } else {
+        progress.step(format_args!(
+            "! the servers already hold this cluster: {} is not read again",
+            settings.file.display()
+        ));
+    }
+    // The others join only a cluster whose certificate is under the kit.
+    servers::certify_newest_key(&region, &description, progress)?;
+    members::reconcile(&region, &mut description, progress)?;
+    if let Some(gateways) =
+        description.kms.as_mut().filter(|gateways| gateways.generation == 0 && header.kit)
+    {
+        // The restore has begun one new generation.
+        gateways.generation = connect_to_leader(&region, &description.hsms)?.1.generation - 1;
+    }
+    init::complete(&region, &mut description, cluster, None, prompts, progress)
+}
+
+/// Checks the kit, the file's key and all servers before it writes or changes anything.
+fn begin(
+    region: &Region,
+    cluster: &NewClusterSettings,
+    settings: &RestoreSettings,
+    header: &BackupDescription,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result<(Region, ClusterDescription)> {
+    let makes_kit = !cluster.kit_file.exists() && (!header.kit || settings.new_kit);
+    let region = if makes_kit {
+        let former = former_ca(settings, header)?.public_key_sha256();
+        region.with_kit(RecoveryKit::generate(
+            &header.cluster_id,
+            cluster.server_names(),
+            Some(former),
+        )?)
+    } else {
+        directory::open_kit(region, &cluster.kit_file, prompts)?
+    };
+    file_key(required_kit(&region)?, settings, header)?;
+    let servers = claim::verify_all(&region, &cluster.servers, prompts)?;
+    progress.step(format_args!("all {} servers have proved their token", servers.len()));
+    let mut description = ClusterDescription::new(&header.cluster_id, header.fips);
+    description.hsms = servers.iter().map(claim::VerifiedServer::new_hsm).collect::<Result<_>>()?;
+    directory::create(
+        &region,
+        &description,
+        makes_kit.then_some(&*cluster.kit_file),
+        prompts,
+        progress,
+    )?;
+    for (server, hsm) in servers.iter().zip(&description.hsms) {
+        server.claim(&region, &description, &hsm.hsm_id, progress)?;
+    }
+    Ok((region, description))
+}
+
+/// The owner that a new kit takes over from: as given, or else as the backup says.
+fn former_ca(settings: &RestoreSettings, header: &BackupDescription) -> Result<Certificate> {
+    let named = Certificate::from_der(&header.trust_anchor).map_err(Error::file(&settings.file))?;
+    match &settings.former_ca {
+        Some(file) if certificates::parse_certificate(file)?.public_key != named.public_key => {
+            Err(usage!(
+                "{} is not a backup of a cluster under {}",
+                settings.file.display(),
+                file.display()
+            ))
+        }
+        _ => Ok(named),
+    }
+}
+
+/// The file's key; `None` if key holders have to give the HSM their shares.
+fn file_key(
+    kit: &RecoveryKit,
+    settings: &RestoreSettings,
+    header: &BackupDescription,
+) -> Result<Option<SecretBytes>> {
+    let (file, name) = (&settings.file, settings.file.display());
+    let owner = Certificate::from_der(&header.trust_anchor).map_err(Error::file(file))?;
+    if header.cluster_id != kit.cluster_id() || !(kit.succeeds(&owner) || is_kits_ca(kit, &owner)) {
+        bail!(
+            "{name} is a backup of {} under another owner, and this is the kit of {}. Give that cluster's kit; for a \
+             backup of `up` or of a control plane, leave --kit out",
+            header.cluster_id,
+            kit.cluster_id()
+        );
+    }
+    let open = |key| open_backup_file_key(file, key).map_err(Error::file(file));
+    if is_kits_ca(kit, &owner) {
+        let altered =
+            || usage!("the recovery kit does not open {name}: the file is damaged or altered");
+        return open(kit.backup_key())?.ok_or_else(altered).map(Some);
+    }
+    match &settings.backup_key_dir {
+        Some(dir) => {
+            let other = || {
+                usage!(
+                    "the backup key in {} does not open {name}: it is another region's",
+                    dir.display()
+                )
+            };
+            open(&open_backup_key(dir)?)?.ok_or_else(other).map(Some)
+        }
+        None if header.domain.is_some() => Ok(None),
+        None => Err(usage!(
+            "{name} needs its region's backup key: add --backup-key-dir, by default that region's DIR/fleet"
+        )),
+    }
+}
+
+fn is_kits_ca(kit: &RecoveryKit, certificate: &Certificate) -> bool {
+    certificate.public_key == kit.customer_ca().certificate.public_key
+}
+
+fn restore_on(
+    region: &Region,
+    description: &mut ClusterDescription,
+    first: &HsmDescription,
+    settings: &RestoreSettings,
+    header: &BackupDescription,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let kit = required_kit(region)?;
+    let server =
+        ServerClient::of(region, first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
+    let file_key = file_key(kit, settings, header)?;
+    if file_key.is_none() {
+        check_shares(region, &server, settings)?;
+    }
+    let mut transfer = BackupTransfer { file_key: file_key.as_ref(), ..BackupTransfer::default() };
+    let contents = server.connect()?.transfer_backup(&settings.file, &transfer)?;
+
+    // The header's owner is the kit's CA or its predecessor, but only the contents are authentic.
+    let owner = Certificate::from_der(&header.trust_anchor).map_err(Error::file(&settings.file))?;
+    let is_move = !is_kits_ca(kit, &owner);
+    let owner = if is_move { &owner } else { &kit.customer_ca().certificate };
+    let certificate = servers::verify_backup(&contents, owner, kit.cluster_id())?;
+    progress.step(format_args!("{} checked: all of its keys decrypt", settings.file.display()));
+    show(&contents, header, &certificate, is_move, progress)?;
+    if !settings.clear_security_group {
+        check_security_group(&contents, server.call(&ServerRequest::Describe)?.caller)?;
+    }
+    prompts.confirm(
+        "A server that once was a member can forge a backup. Is this the one that you expect?",
+    )?;
+
+    let has_gateway_user =
+        contents.user_names.iter().any(|user| user.split(' ').next() == Some(GATEWAY_USER));
+    if has_gateway_user && !is_move {
+        description.kms.get_or_insert_with(GatewayDescription::default);
+        region.save_description(description)?;
+    }
+    let trust_anchor =
+        if is_move { kit.customer_ca().certificate.der().to_vec() } else { Vec::new() };
+    transfer.restore = true;
+    transfer.successor = Some(SuccessorOptions {
+        trust_anchor,
+        clear_security_group: settings.clear_security_group,
+    });
+    server.connect()?.transfer_backup(&settings.file, &transfer)?;
+    progress.step(format_args!("restored on {}", server.location()));
+    Ok(())
+}
+
+fn check_shares(region: &Region, server: &ServerClient<'_>, settings: &RestoreSettings) -> Result {
+    let shares = server.connect()?.domain_key()?;
+    if shares.needed > 0 && shares.given >= shares.needed {
+        return Ok(());
+    }
+    let (file, option) = (settings.file.display(), region.dir_option());
+    bail!(
+        "{} waits for the key holders' shares, and has {} so far:\n  \
+         strongroom backup show {file} --shares shares\n  \
+         strongroom backup share{option} > hsm.pem\n  \
+         (each holder seals their share to hsm.pem, as the manual's page on backups says)\n  \
+         strongroom backup share SHARE…{option}\n\
+         Then repeat this command. The region's backup key works too, if you have it: --backup-key-dir",
+        server.location(),
+        shares.given
+    )
+}
+
+fn show(
+    contents: &BackupContents,
+    header: &BackupDescription,
+    certificate: &Certificate,
+    is_move: bool,
+    progress: &Progress,
+) -> Result {
+    let line = |name: &str, value: String| progress.line(format_args!("    {name:<14}{value}"));
+    line("cluster", contents.cluster_id.clone());
+    line(
+        "made",
+        format!("{}, {} ago", calendar::extended_time(contents.made_ms / 1000), backup_age(header)),
+    );
+    let sequence = ClusterClaims::of(certificate).sequence;
+    let signed = |sequence| format!("{sequence} (signed {})", calendar::extended_time(sequence));
+    line("key sequence", sequence.map_or_else(|| "none".to_owned(), signed));
+    line("users", contents.user_names.join(", "));
+    line("objects", contents.objects.to_string());
+    if is_move {
+        let der = pem::certificate(contents.trust_anchor.as_bytes()).map_err(Error::other)?;
+        line(
+            "former owner",
+            format!(
+                "the customerCA.crt with the SHA-256 fingerprint {}",
+                hex(&strongroom_crypto::Hash::Sha256.digest(&der))
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// The group comes back with the backup, and would shut the owner out of a new network.
+fn check_security_group(contents: &BackupContents, caller: Option<IpAddr>) -> Result {
+    let group = &contents.security_group;
+    let Some(caller) = caller.filter(|_| !group.is_empty()) else { return Ok(()) };
+    if group
+        .iter()
+        .any(|network| network.parse::<IpNet>().is_ok_and(|network| network.contains(&caller)))
+    {
+        return Ok(());
+    }
+    bail!(
+        "the backup's security group allows only {}, and this machine is {caller}. Add --clear-security-group, and set \
+         a new one with `cloudhsm-cli cluster security-group set` afterwards",
+        group.join(", ")
+    )
+}

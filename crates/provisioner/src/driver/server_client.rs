@@ -1,0 +1,135 @@
+//! The driver of a server's HSM. The server's supervisor does the work, and relays port 2224.
+//!
+//! As with a host's agent, the HSM's device certificate and zeroisation record are copied into the directory here.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use strongroom_console::HostReport;
+
+use super::server_protocol::{ServerInfo, ServerReply, ServerRequest};
+use super::{Driver, ServerConnection, ServerIdentity, StartOutcome, Supervisor, mirror};
+use crate::admin::AdminClient;
+use crate::directory::{
+    ClusterDescription, HsmDescription, Region, ServerLocation, create_private_dir,
+};
+use crate::{Error, Result};
+
+/// The time for a server to come back after it was told to restart.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Sends a server the requests about its HSM.
+pub struct ServerClient<'a> {
+    region: &'a Region,
+    hsm: &'a HsmDescription,
+    location: &'a ServerLocation,
+}
+
+impl<'a> ServerClient<'a> {
+    /// The client of an HSM's server; `None` if it has none.
+    pub fn of(region: &'a Region, hsm: &'a HsmDescription) -> Option<Self> {
+        Some(Self { region, hsm, location: hsm.location()? })
+    }
+
+    /// The clients of a cluster's servers, without those that are leaving.
+    pub fn all(region: &'a Region, cluster: &'a ClusterDescription) -> impl Iterator<Item = Self> {
+        let staying = cluster.hsms.iter().filter(|hsm| hsm.leaving.is_none());
+        staying.filter_map(move |hsm| Self::of(region, hsm))
+    }
+
+    /// Where the server is.
+    pub fn location(&self) -> &'a ServerLocation {
+        self.location
+    }
+
+    /// Connects, and checks that the server is this HSM's. So a removed server can't pose as a member.
+    pub fn open(&self) -> Result<ServerConnection> {
+        let connection = ServerConnection::open(self.region, self.location)?;
+        let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
+        let problem = match &connection.identity {
+            ServerIdentity::Claimed(shown) if shown == id => return Ok(connection),
+            ServerIdentity::Claimed(shown) => {
+                format!("the server of {shown} answers there, and not that of {id}")
+            }
+            ServerIdentity::Unclaimed => format!(
+                "the server there is empty, so {id} is lost: run `strongroom replace {}{option}`",
+                self.location
+            ),
+        };
+        Err(Error::ServerUnreachable { server: self.location.to_string(), problem })
+    }
+
+    /// Sends a request that is answered with the server's state.
+    pub fn call(&self, request: &ServerRequest) -> Result<ServerInfo> {
+        let info = self.open()?.call_for_info(request)?;
+        self.mirror_files(&info)?;
+        Ok(info)
+    }
+
+    fn mirror_files(&self, info: &ServerInfo) -> Result {
+        let Self { region, hsm, .. } = self;
+        create_private_dir(&region.hsm_dir(hsm))?;
+        let certificate = info.device_certificate.as_ref().map(String::as_bytes);
+        mirror(&region.device_certificate(hsm), certificate)?;
+        mirror(&region.zeroised_record(hsm), info.zeroised.as_deref())
+    }
+}
+
+impl Driver for ServerClient<'_> {
+    fn connect(&self) -> Result<AdminClient> {
+        let mut connection = self.open()?;
+        let info = connection.call_for_info(&ServerRequest::Relay)?;
+        if !self.region.device_certificate(self.hsm).exists() {
+            // A viewer's copy of the directory may be read-only.
+            let _ = self.mirror_files(&info);
+        }
+        AdminClient::over(connection.into_stream(), self.hsm)
+    }
+
+    fn start(&self, _cluster: &ClusterDescription, _foreground: bool) -> Result<StartOutcome> {
+        self.call(&ServerRequest::Start { founds: !self.hsm.joins }).map(|_| StartOutcome::Remote)
+    }
+
+    /// A server never leaves its HSM stopped. It restarts, and this waits until it answers again.
+    fn stop(&self) -> Result<bool> {
+        self.call(&ServerRequest::Restart)?;
+        let deadline = Instant::now() + RESTART_TIMEOUT;
+        while let Err(e) = self.call(&ServerRequest::Describe) {
+            if Instant::now() > deadline {
+                return Err(e);
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(true)
+    }
+
+    /// [`Driver::erase`] ends the process.
+    fn force_stop(&self) -> Result {
+        Ok(())
+    }
+
+    /// The HSM of a server that does not respond destroys its secrets when it hears of its removal.
+    fn erase(&self) -> Result {
+        let force = self.region.kit().is_some();
+        match self.open().and_then(|mut server| server.call(&ServerRequest::Erase { force })) {
+            Ok(_) | Err(Error::ServerUnreachable { .. }) => {}
+            Err(e) => {
+                tracing::warn!("{} is removed, but its data is not erased: {e}", self.hsm.hsm_id)
+            }
+        }
+        Supervisor { region: self.region, hsm: self.hsm }.erase()
+    }
+
+    fn has_exited(&self) -> bool {
+        false
+    }
+
+    fn report(&self) -> Result<HostReport> {
+        let mut connection = self.open()?;
+        match connection.call(&ServerRequest::Report)? {
+            ServerReply::Report(report) => Ok(report),
+            _ => Err(connection.unexpected_reply()),
+        }
+    }
+}

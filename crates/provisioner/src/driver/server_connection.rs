@@ -1,0 +1,207 @@
+//! One connection to a server's port 2226, and who has answered there.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, StreamOwned};
+use strongroom_pki::Certificate;
+use strongroom_wire::PORT_SUPERVISOR;
+
+use super::server_protocol::{
+    ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, StoredBackup,
+    TokenProof, channel_binding, read_line, write_line,
+};
+use crate::certificates::{self, pinned_tls};
+use crate::directory::{Region, ServerLocation};
+use crate::kit::certificates::{CallerRole, claimed_hsm_id};
+use crate::{Error, Result, usage};
+
+/// TCP repeats a lost first packet after a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// For the handshake and a simple answer.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// For starting or stopping a process, or asking a bucket.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(120);
+/// A backup of a million keys has half a gigabyte.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Who has answered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerIdentity {
+    /// It says that it has no owner. Only its token proves anything.
+    Unclaimed,
+    /// This directory's owner has claimed it for the HSM with this id.
+    Claimed(String),
+}
+
+/// A connection that has been greeted, and can take one request.
+pub struct ServerConnection {
+    stream: StreamOwned<ClientConnection, TcpStream>,
+    server: String,
+    /// The address that answered.
+    pub address: IpAddr,
+    /// The certificate whose key the server has proved.
+    pub certificate: Certificate,
+    /// Who it is.
+    pub identity: ServerIdentity,
+}
+
+impl ServerConnection {
+    /// Connects as the owner if the kit is open, else as the directory's operator or viewer.
+    ///
+    /// # Errors
+    /// If nothing answers, or the server has another owner or refuses the caller.
+    pub fn open(region: &Region, location: &ServerLocation) -> Result<Self> {
+        let server = location.to_string();
+        let unreachable = |e: io::Error| unreachable(&server, &e);
+        let (customer_ca, tls) = credentials(region)?;
+        let socket = connect(location).map_err(unreachable)?;
+        let address = socket.peer_addr().map_err(unreachable)?.ip().to_canonical();
+        let connection = ClientConnection::new(tls, ServerName::IpAddress(address.into()))
+            .map_err(|e| unreachable(io::Error::other(e)))?;
+        let mut stream = StreamOwned::new(connection, socket);
+        let greeting = read_line(&mut stream).map_err(unreachable)?;
+        let shown = stream.conn.peer_certificates().and_then(<[_]>::first);
+        let certificate = shown
+            .and_then(|der| Certificate::from_der(der).ok())
+            .ok_or_else(|| unreachable(io::Error::other("it shows no certificate")))?;
+        let refused = |problem| Error::Server { server: server.clone(), problem };
+        let identity = match (greeting, claimed_hsm_id(&certificate, &customer_ca)) {
+            (ServerGreeting::Unclaimed, _) => ServerIdentity::Unclaimed,
+            (ServerGreeting::Ready, Some(hsm_id)) => ServerIdentity::Claimed(hsm_id),
+            (ServerGreeting::Refused(problem), Some(_)) => return Err(refused(problem)),
+            (_, None) => {
+                return Err(refused(
+                    "it belongs to another owner. Check the name; to use it anyway, stop it and empty its --dir, \
+                     which destroys its keys"
+                        .to_owned(),
+                ));
+            }
+        };
+        Ok(Self { stream, server, address, certificate, identity })
+    }
+
+    /// Proves the token to an unclaimed server, and checks its proof. Returns whether both hold.
+    pub fn exchange_proofs(&mut self, token: &ClaimToken) -> Result<bool> {
+        let mut exchange = || {
+            let binding = channel_binding(&self.stream.conn)?;
+            self.stream.write_all(&token.prove(ProverSide::Owner, &binding))?;
+            self.stream.flush()?;
+            let mut proof = TokenProof::default();
+            match self.stream.read_exact(&mut proof) {
+                // A server hangs up on a wrong proof.
+                Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+                read => read.map(|()| token.accepts(ProverSide::Server, &binding, &proof)),
+            }
+        };
+        exchange().map_err(|e| unreachable(&self.server, &e))
+    }
+
+    /// Sends the request.
+    ///
+    /// # Errors
+    /// [`Error::Server`] if it is refused.
+    pub fn call(&mut self, request: &ServerRequest) -> Result<ServerReply> {
+        let timeout = match request {
+            ServerRequest::Describe | ServerRequest::Report | ServerRequest::Relay => QUERY_TIMEOUT,
+            ServerRequest::CreateBackup | ServerRequest::FetchBackup(_) => BACKUP_TIMEOUT,
+            _ => PROCESS_TIMEOUT,
+        };
+        let mut exchange = || {
+            self.stream.sock.set_read_timeout(Some(timeout))?;
+            write_line(&mut self.stream, request)?;
+            read_line(&mut self.stream)
+        };
+        match exchange().map_err(|e| unreachable(&self.server, &e))? {
+            ServerReply::Refused(problem) => {
+                Err(Error::Server { server: self.server.clone(), problem })
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    /// Sends a request that is answered with the server's state.
+    pub fn call_for_info(&mut self, request: &ServerRequest) -> Result<ServerInfo> {
+        match self.call(request)? {
+            ServerReply::Info(info) => Ok(info),
+            _ => Err(self.unexpected_reply()),
+        }
+    }
+
+    /// Sends a request about backups.
+    pub fn call_for_backups(&mut self, request: &ServerRequest) -> Result<Vec<StoredBackup>> {
+        match self.call(request)? {
+            ServerReply::Backups(backups) => Ok(backups),
+            _ => Err(self.unexpected_reply()),
+        }
+    }
+
+    /// The error for a reply of the wrong kind.
+    pub fn unexpected_reply(&self) -> Error {
+        let problem = "its reply is unexpected; check that both machines run the same version";
+        Error::Server { server: self.server.clone(), problem: problem.to_owned() }
+    }
+
+    /// The stream, for what follows the reply.
+    pub fn into_stream(self) -> StreamOwned<ClientConnection, TcpStream> {
+        self.stream
+    }
+}
+
+fn credentials(region: &Region) -> Result<(Certificate, std::sync::Arc<rustls::ClientConfig>)> {
+    if let Some(kit) = region.kit() {
+        let owner = kit.issue_caller(CallerRole::Owner)?;
+        let tls = pinned_tls::unpinned_client(&owner.certificate, &owner.key)?;
+        return Ok((kit.customer_ca().certificate.clone(), tls));
+    }
+    let identities = [CallerRole::Operator, CallerRole::Viewer].map(|role| region.caller(role));
+    let files = identities.into_iter().find(|files| files.key.exists()).ok_or_else(|| {
+        let (dir, option) = (region.dir().display(), region.dir_option());
+        usage!(
+            "{dir} has neither operator.key nor viewer.key: `strongroom renew{option}` writes them"
+        )
+    })?;
+    let certificate = crate::directory::read_file(
+        &files.certificate,
+        strongroom_files::pem::strict_certificates,
+    )?;
+    let tls = pinned_tls::unpinned_client(&certificate, &certificates::read_key(&files.key)?)?;
+    Ok((certificates::parse_certificate(&region.customer_ca().certificate)?, tls))
+}
+
+/// Connects to the first of the server's addresses that answers.
+fn connect(location: &ServerLocation) -> io::Result<TcpStream> {
+    let mut failure = io::Error::other("its name has no address");
+    for address in (location.host(), location.port(PORT_SUPERVISOR)).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
+            Ok(socket) => {
+                socket.set_read_timeout(Some(QUERY_TIMEOUT))?;
+                socket.set_write_timeout(Some(PROCESS_TIMEOUT))?;
+                socket.set_nodelay(true)?;
+                return Ok(socket);
+            }
+            Err(e) => {
+                let cure = match e.kind() {
+                    io::ErrorKind::ConnectionRefused => "start `strongroom server` there",
+                    _ => "check the machine, and the firewalls on the way",
+                };
+                failure = io::Error::other(format!("{address}: {e}; {cure}"));
+            }
+        }
+    }
+    Err(failure)
+}
+
+fn unreachable(server: &str, error: &io::Error) -> Error {
+    let problem = match error.kind() {
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            "it closed the connection; the cluster's security group may not include this machine"
+                .to_owned()
+        }
+        io::ErrorKind::WouldBlock => "it does not respond".to_owned(),
+        _ => error.to_string(),
+    };
+    Error::ServerUnreachable { server: server.to_owned(), problem }
+}

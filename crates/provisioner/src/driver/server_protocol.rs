@@ -1,0 +1,304 @@
+//! The protocol of a server's port 2226, specified in `docs/spec/server.md`.
+//!
+//! Both sides show a certificate in TLS 1.3. The server speaks first, with a [`ServerGreeting`]. An unclaimed one then
+//! reads nothing but a [`TokenProof`]. After that come one [`ServerRequest`] and one [`ServerReply`], each a line of JSON.
+
+use std::io::{self, Read, Write};
+use std::net::IpAddr;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use strongroom_console::HostReport;
+use strongroom_crypto::symmetric::{hmac_sha256, verify_hmac};
+use strongroom_files::hex;
+use strongroom_pki::Certificate;
+use zeroize::Zeroizing;
+
+use crate::{Result, bail};
+
+/// The port of a server's KMS gateway, as that of `up` has it for TLS.
+pub const PORT_GATEWAY: u16 = 8552;
+/// The port of that gateway's metrics.
+pub const PORT_GATEWAY_METRICS: u16 = 8553;
+/// The port of a server's `/live`, `/ready` and `/metrics`.
+pub const PORT_MONITORING: u16 = 9226;
+/// The crypto user of the KMS gateways. Not `kmsuser`: scripts that follow AWS's guide create that one themselves.
+pub const GATEWAY_USER: &str = "kms_gateway";
+
+/// The longest line lists ten thousand backups.
+const LINE_BYTES_MAX: usize = 1024 * 1024;
+/// RFC 5705's label. A proof is bound to one connection, so that nobody in the middle can pass it on.
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-strongroom server claim 1";
+/// A false server gets a MAC under the token, with which it can test guesses offline.
+const TOKEN_CHARS_MIN: usize = 20;
+
+/// A server's first line.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum ServerGreeting {
+    /// It has no owner, and waits for the proof of its token.
+    Unclaimed,
+    /// It accepts the caller's certificate.
+    Ready,
+    /// It does not, and why.
+    Refused(String),
+}
+
+/// A request to a server. Each can be repeated.
+#[derive(Serialize, Deserialize)]
+pub enum ServerRequest {
+    /// After the token's proof: take this owner.
+    Claim(ServerClaim),
+    /// Describe yourself.
+    Describe,
+    /// Start the HSM if it does not run, and keep it running from now on.
+    Start {
+        /// At its first start it creates the cluster, instead of waiting to join.
+        founds: bool,
+    },
+    /// Restart with the program that is installed now.
+    Restart,
+    /// You are known by this name from now on.
+    Rename(String),
+    /// Delete the HSM's data and forget the owner. Without `force`, only if the HSM has no keys.
+    Erase {
+        /// Also stop and erase an HSM that has keys.
+        force: bool,
+    },
+    /// Report the disk.
+    Report,
+    /// After the reply, pass the frames of port 2224 between the caller and the HSM.
+    Relay,
+    /// Make a backup now.
+    CreateBackup,
+    /// List the cluster's backups at your destination.
+    ListBackups,
+    /// After the reply, send this backup's bytes.
+    FetchBackup(String),
+    /// Run a KMS gateway with these credentials.
+    SetGateway(GatewayCredentials),
+}
+
+/// A server's reply.
+#[derive(Serialize, Deserialize)]
+pub enum ServerReply {
+    /// To all requests but those below.
+    Info(ServerInfo),
+    /// To [`ServerRequest::Report`].
+    Report(HostReport),
+    /// To [`ServerRequest::ListBackups`], oldest first. To `CreateBackup` and `FetchBackup`, that one backup.
+    Backups(Vec<StoredBackup>),
+    /// It was not done, and why.
+    Refused(String),
+}
+
+/// What a server learns from its owner. None of it is secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerClaim {
+    /// `cluster-…`.
+    pub cluster_id: String,
+    /// The id of its HSM.
+    pub hsm_id: String,
+    /// Its DNS name or IP address.
+    pub name: String,
+    /// Whether the cluster is in FIPS mode.
+    pub fips: bool,
+    /// customerCA's certificate, PEM.
+    pub customer_ca: String,
+    /// Its own certificate under customerCA, PEM.
+    pub certificate: String,
+    /// The public key that backups are sealed to.
+    pub backup_key: Vec<u8>,
+}
+
+/// A server's state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ServerInfo {
+    /// Whether its cluster is in FIPS mode.
+    pub fips: bool,
+    /// Its HSM's device certificate, PEM; none before the first start.
+    pub device_certificate: Option<String>,
+    /// Its HSM's record of destroying its secrets.
+    pub zeroised: Option<Vec<u8>>,
+    /// The caller's address, as the server sees it.
+    pub caller: Option<IpAddr>,
+    /// Its KMS gateway, if it has one.
+    pub gateway: Option<GatewayInfo>,
+}
+
+/// What a server's KMS gateway was given.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayInfo {
+    /// The generation of its password.
+    pub generation: u64,
+    /// The names in its TLS certificate, its server's first.
+    pub names: Vec<String>,
+    /// When that certificate expires, in seconds since 1970.
+    pub expires: u64,
+}
+
+/// What a server needs to run a KMS gateway.
+#[derive(Serialize, Deserialize)]
+pub struct GatewayCredentials {
+    /// Their description.
+    pub info: GatewayInfo,
+    /// `user:password`, sealed to the server's HSM.
+    pub sealed_pin: Vec<u8>,
+    /// The TLS certificate, PEM.
+    pub certificate: String,
+    /// Its key, PEM.
+    pub key: String,
+}
+
+/// One backup at a server's destination.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StoredBackup {
+    /// The file's name, which begins with its time.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+    /// Its path on the server, or its URL.
+    pub location: String,
+}
+
+/// The secret that lets its holder claim a server, and that the server proves itself with.
+pub struct ClaimToken(Zeroizing<String>);
+
+/// HMAC-SHA-256 under the token, over the prover's label and the connection's exporter value.
+pub type TokenProof = [u8; 32];
+
+/// The side that proves a token. Their proofs differ, so that neither can send the other's back.
+#[derive(Clone, Copy)]
+pub enum ProverSide {
+    /// The owner, who goes first: anybody can connect to a server.
+    Owner,
+    /// The server.
+    Server,
+}
+
+impl ClaimToken {
+    /// Takes a token as it was typed or saved.
+    ///
+    /// # Errors
+    /// If it is too short.
+    pub fn parse(text: &str) -> Result<Self> {
+        let text = text.trim();
+        if text.chars().count() < TOKEN_CHARS_MIN {
+            bail!(
+                "a token needs at least {TOKEN_CHARS_MIN} characters: make one with `head -c 32 /dev/urandom | base64`"
+            );
+        }
+        Ok(Self(Zeroizing::new(text.to_owned())))
+    }
+
+    /// The tokens of a file, one on each line.
+    ///
+    /// # Errors
+    /// If there is none, or one is too short.
+    pub fn parse_lines(text: &str) -> Result<Vec<Self>> {
+        let lines = text.lines().filter(|line| !line.trim().is_empty());
+        let tokens: Vec<_> = lines.map(Self::parse).collect::<Result<_>>()?;
+        if tokens.is_empty() {
+            bail!("the file has no token: make one with `head -c 32 /dev/urandom | base64`");
+        }
+        Ok(tokens)
+    }
+
+    /// A new token for the server with this certificate. It begins with the server's fingerprint.
+    pub fn generate(server: &Certificate) -> Result<Self> {
+        let mut secret = Zeroizing::new([0; 32]);
+        strongroom_crypto::random(&mut *secret).map_err(crate::Error::other)?;
+        Ok(Self(Zeroizing::new(format!("{}.{}", server_fingerprint(server), hex(&*secret)))))
+    }
+
+    /// Whether it names the server with this certificate.
+    pub fn names(&self, server: &Certificate) -> bool {
+        self.0.split_once('.').is_some_and(|(named, _)| named == server_fingerprint(server))
+    }
+
+    /// The secret itself, for the server's file.
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// One side's proof on the connection with this [`channel_binding`].
+    pub fn prove(&self, side: ProverSide, binding: &[u8; 32]) -> TokenProof {
+        hmac_sha256(self.0.as_bytes(), &side.message(binding))
+    }
+
+    /// Checks the other side's proof, in constant time.
+    pub fn accepts(&self, side: ProverSide, binding: &[u8; 32], proof: &[u8]) -> bool {
+        verify_hmac(self.0.as_bytes(), &side.message(binding), proof)
+    }
+}
+
+impl ProverSide {
+    fn message(self, binding: &[u8; 32]) -> Vec<u8> {
+        let label: &[u8] = match self {
+            Self::Owner => b"owner",
+            Self::Server => b"server",
+        };
+        [label, binding].concat()
+    }
+}
+
+/// What people compare: the first half of the SHA-256 of a server's key, in hexadecimal digits.
+pub fn server_fingerprint(certificate: &Certificate) -> String {
+    hex(&certificate.public_key_sha256()[..16])
+}
+
+/// The value that both ends of one TLS connection, and nobody else, can compute.
+pub fn channel_binding<Data>(connection: &rustls::ConnectionCommon<Data>) -> io::Result<[u8; 32]> {
+    connection.export_keying_material([0; 32], EXPORTER_LABEL, None).map_err(io::Error::other)
+}
+
+/// Sends one line.
+pub fn write_line(stream: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
+    let mut line = Zeroizing::new(serde_json::to_vec(message)?);
+    line.push(b'\n');
+    stream.write_all(&line)?;
+    stream.flush()
+}
+
+/// Receives one line, and not a byte beyond it: frames or a backup may follow. TLS has buffered the bytes.
+pub fn read_line<T: DeserializeOwned>(stream: &mut impl Read) -> io::Result<T> {
+    let (mut line, mut byte) = (Zeroizing::new(Vec::new()), [0]);
+    while line.len() < LINE_BYTES_MAX {
+        stream.read_exact(&mut byte)?;
+        if byte == *b"\n" {
+            // The parser's message could quote a secret.
+            return serde_json::from_slice(&line).map_err(|_| {
+                io::Error::other(
+                    "a message was not understood; check that both machines run the same version",
+                )
+            });
+        }
+        line.push(byte[0]);
+    }
+    Err(io::Error::other("a message is too long"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proof_fits_one_token_side_and_connection() {
+        let token = ClaimToken::parse(" a token of enough characters\r\n").unwrap();
+        let proof = token.prove(ProverSide::Owner, &[1; 32]);
+        let same = ClaimToken::parse("a token of enough characters").unwrap();
+        let other = ClaimToken::parse("A token of enough characters").unwrap();
+        assert!(same.accepts(ProverSide::Owner, &[1; 32], &proof));
+        assert!(!other.accepts(ProverSide::Owner, &[1; 32], &proof));
+        assert!(!same.accepts(ProverSide::Server, &[1; 32], &proof));
+        assert!(!same.accepts(ProverSide::Owner, &[2; 32], &proof));
+        assert!(ClaimToken::parse("short").is_err());
+    }
+
+    #[test]
+    fn read_line_stops_at_the_newline_and_at_the_limit() {
+        let mut stream = &b"\"Ready\"\nrest"[..];
+        assert!(matches!(read_line(&mut stream), Ok(ServerGreeting::Ready)));
+        assert_eq!(stream, b"rest");
+        assert!(read_line::<ServerGreeting>(&mut io::repeat(b' ')).is_err());
+    }
+}

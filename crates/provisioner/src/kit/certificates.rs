@@ -1,0 +1,261 @@
+//! The certificates that a recovery kit signs, and their checks.
+//!
+//! ```text
+//! customerCA ─┬ the cluster's, a CA      with the key's sequence, and the hash of the kit's backup key
+//!             ├ a server's               proves it to callers on port 2226
+//!             └ a caller's               its common name is its role on port 2226
+//! KMS CA ────── a gateway's
+//! ```
+//! Only the cluster's is a CA, so no other can pose as a cluster to a client or in a backup.
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData, SanType,
+};
+use strongroom_control::csr::{ClusterRequest, P256PublicKey, distinguished_name};
+use strongroom_crypto::Hash;
+use strongroom_files::pem;
+use strongroom_pki::chain::{self, ChainProfile};
+use strongroom_pki::{Certificate, ClusterClaims, calendar};
+
+use super::RecoveryKit;
+use crate::{Error, Result};
+
+/// The lifetime of a cluster's certificate, and of a server's.
+pub const CLUSTER_DAYS: u32 = 3652;
+/// A kit never changes, so its CAs outlive any cluster.
+const CA_DAYS: u32 = 50 * 365;
+/// There is no revocation, so an operator's or viewer's certificate expires.
+const OPERATOR_DAYS: u32 = 400;
+/// The owner's is made in memory for one command.
+const OWNER_DAYS: u32 = 2;
+/// Apple's systems refuse a TLS server's certificate that is valid for more than 825 days.
+const GATEWAY_DAYS: u32 = 820;
+/// Certificates are valid from this many days ago, in case a machine's clock is behind.
+const BACKDATED_DAYS: u64 = 2;
+/// A server's common name is this and its HSM's id.
+const SERVER_PREFIX: &str = "Strongroom server ";
+
+/// What a caller may do on a server's port 2226. Each role includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CallerRole {
+    /// Reads the state.
+    Viewer,
+    /// Makes backups, restarts servers, and lets one leave. It can't reach a key.
+    Operator,
+    /// Has the recovery kit.
+    Owner,
+}
+
+impl CallerRole {
+    /// As in messages and file names.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+            Self::Owner => "owner",
+        }
+    }
+
+    fn common_name(self) -> String {
+        format!("Strongroom {}", self.name())
+    }
+
+    /// The role of a TLS client's certificate under `customer_ca`, at `now` in seconds since 1970.
+    ///
+    /// # Errors
+    /// Why it has none, as the rest of a sentence about the certificate.
+    pub fn of(certificate: &[u8], customer_ca: &Certificate, now: u64) -> Result<Self, String> {
+        let certificate =
+            Certificate::from_der(certificate).map_err(|e| format!("is malformed: {e}"))?;
+        chain::verify(ChainProfile::TlsClient, customer_ca, &[&certificate], Some(now))
+            .map_err(|e| e.fault.to_string())?;
+        [Self::Viewer, Self::Operator, Self::Owner]
+            .into_iter()
+            .find(|role| certificate.has_common_name(&role.common_name()))
+            .ok_or_else(|| "names no role".to_owned())
+    }
+}
+
+/// The id of the HSM that a server was claimed for, if `customer_ca` has signed this certificate for a server.
+///
+/// Its dates do not count: the owner needs to reach a server in order to renew anything.
+pub fn claimed_hsm_id(certificate: &Certificate, customer_ca: &Certificate) -> Option<String> {
+    chain::verify(ChainProfile::TlsServer, customer_ca, &[certificate], None).ok()?;
+    certificate.common_name()?.strip_prefix(SERVER_PREFIX).map(str::to_owned)
+}
+
+/// A self-signed CA with its key.
+pub struct CertificateAuthority {
+    /// Its certificate.
+    pub certificate: Certificate,
+    /// Its key.
+    pub key: KeyPair,
+}
+
+/// A new certificate with its key.
+pub struct IssuedIdentity {
+    /// PEM.
+    pub certificate: String,
+    /// Its key.
+    pub key: KeyPair,
+}
+
+impl CertificateAuthority {
+    pub(super) fn generate(common_name: &str) -> Result<Self> {
+        let mut params = params(common_name, CA_DAYS)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let key = KeyPair::generate().map_err(failed)?;
+        let certificate = params.self_signed(&key).map_err(failed)?;
+        Ok(Self { certificate: Certificate::from_der(certificate.der()).map_err(failed)?, key })
+    }
+
+    /// Its certificate, PEM.
+    pub fn pem(&self) -> String {
+        pem::encode("CERTIFICATE", self.certificate.der())
+    }
+
+    /// Signs a statement. Returns the public key, SubjectPublicKeyInfo in DER, and the ECDSA signature in DER.
+    pub fn sign_message(&self, message: &[u8]) -> Result<(Vec<u8>, Vec<u8>)> {
+        Ok((
+            self.key.subject_public_key_info(),
+            rcgen::SigningKey::sign(&self.key, message).map_err(failed)?,
+        ))
+    }
+
+    /// A signer with its name and key.
+    pub(crate) fn issuer(&self) -> Result<Issuer<'static, &KeyPair>> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name =
+            distinguished_name(&self.certificate.subject).map_err(failed)?;
+        Ok(Issuer::new(params, &self.key))
+    }
+
+    fn sign(&self, mut params: CertificateParams, key: &impl PublicKeyData) -> Result<String> {
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(key, &self.issuer()?).map_err(failed)?.pem())
+    }
+
+    fn issue(&self, params: CertificateParams) -> Result<IssuedIdentity> {
+        let key = KeyPair::generate().map_err(failed)?;
+        Ok(IssuedIdentity { certificate: self.sign(params, &key)?, key })
+    }
+}
+
+impl RecoveryKit {
+    /// Certifies the key of a cluster's request, PEM. Its sequence is the time, and above `last_sequence`: a restore
+    /// takes a cluster's own counters back, and clients refuse a sequence below one that they have seen.
+    ///
+    /// Nothing but the key is taken from the request, or a server could have any name signed as a CA.
+    pub fn sign_cluster(&self, request: &str, last_sequence: u64) -> Result<String> {
+        let request = ClusterRequest::from_pem(request).map_err(failed)?;
+        let claims = ClusterClaims {
+            sequence: Some(calendar::now().max(last_sequence.saturating_add(1))),
+            backup_key_sha256: Hash::Sha256.digest(self.backup_key.public_key()).try_into().ok(),
+        };
+        let mut params = params(&self.cluster_id, CLUSTER_DAYS)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        for uri in claims.to_uris() {
+            params.subject_alt_names.push(SanType::URI(uri.try_into().map_err(failed)?));
+        }
+        self.customer_ca.sign(params, &request.key)
+    }
+
+    /// Certifies the key of a server's own certificate for one HSM id. Returns PEM.
+    pub fn sign_server(&self, shown: &Certificate, hsm_id: &str) -> Result<String> {
+        let key = P256PublicKey::from_info(&shown.public_key).map_err(failed)?;
+        let name = format!("{SERVER_PREFIX}{hsm_id}");
+        self.customer_ca.sign(leaf(&name, CLUSTER_DAYS, ExtendedKeyUsagePurpose::ServerAuth)?, &key)
+    }
+
+    /// A new identity for a caller of port 2226.
+    pub fn issue_caller(&self, role: CallerRole) -> Result<IssuedIdentity> {
+        let days = if role == CallerRole::Owner { OWNER_DAYS } else { OPERATOR_DAYS };
+        self.customer_ca.issue(leaf(
+            &role.common_name(),
+            days,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        )?)
+    }
+
+    /// A new TLS identity for a KMS gateway with these DNS names or IP addresses.
+    pub fn issue_gateway(&self, hosts: Vec<String>) -> Result<IssuedIdentity> {
+        let mut params = leaf("Strongroom KMS", GATEWAY_DAYS, ExtendedKeyUsagePurpose::ServerAuth)?;
+        params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
+        self.kms_ca.issue(params)
+    }
+}
+
+fn leaf(common_name: &str, days: u32, usage: ExtendedKeyUsagePurpose) -> Result<CertificateParams> {
+    let mut params = params(common_name, days)?;
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![usage];
+    Ok(params)
+}
+
+fn params(common_name: &str, days: u32) -> Result<CertificateParams> {
+    let date = |days_since_1970| {
+        let (year, month, day) = calendar::date(days_since_1970);
+        Ok::<_, Error>(rcgen::date_time_ymd(
+            year.try_into().map_err(failed)?,
+            month.try_into().map_err(failed)?,
+            day.try_into().map_err(failed)?,
+        ))
+    };
+    let today = calendar::now() / calendar::DAY_SECONDS;
+    let mut params = CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.not_before = date(today.saturating_sub(BACKDATED_DAYS))?;
+    params.not_after = date(today + u64::from(days))?;
+    Ok(params)
+}
+
+fn failed(problem: impl std::fmt::Display) -> Error {
+    Error::Certificate { what: "cannot sign with the recovery kit", problem: problem.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kit() -> RecoveryKit {
+        RecoveryKit::generate("cluster-abcdefghijk", Vec::new(), None).unwrap()
+    }
+
+    fn parse(certificate: &str) -> Certificate {
+        Certificate::from_der(&pem::certificate(certificate.as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn role_needs_an_unexpired_caller_certificate_of_this_kit() {
+        let (kit, other, now) = (kit(), kit(), calendar::now());
+        let role = |certificate: &Certificate, now| {
+            CallerRole::of(certificate.der(), &kit.customer_ca().certificate, now).ok()
+        };
+        let operator = parse(&kit.issue_caller(CallerRole::Operator).unwrap().certificate);
+        assert_eq!(role(&operator, now), Some(CallerRole::Operator));
+        assert_eq!(role(&operator, now + 401 * calendar::DAY_SECONDS), None);
+        assert_eq!(
+            role(&parse(&other.issue_caller(CallerRole::Owner).unwrap().certificate), now),
+            None
+        );
+        assert_eq!(role(&parse(&kit.sign_server(&operator, "hsm-1").unwrap()), now), None);
+    }
+
+    #[test]
+    fn only_a_server_certificate_of_this_kit_names_an_hsm() {
+        let (kit, other) = (kit(), kit());
+        let viewer = parse(&kit.issue_caller(CallerRole::Viewer).unwrap().certificate);
+        let id = |certificate| claimed_hsm_id(&certificate, &kit.customer_ca().certificate);
+        assert_eq!(
+            id(parse(&kit.sign_server(&viewer, "hsm-1").unwrap())).as_deref(),
+            Some("hsm-1")
+        );
+        assert_eq!(id(parse(&other.sign_server(&viewer, "hsm-1").unwrap())), None);
+        assert_eq!(id(viewer), None);
+    }
+}

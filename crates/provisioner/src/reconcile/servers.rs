@@ -1,0 +1,293 @@
+//! The steps that differ for a cluster of servers: the recovery kit signs its keys, and `client.json` needs no other
+//! file and no pin.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use strongroom_client::config::{
+    ClusterFlag, ConfigDocument, ConnectTarget, ServerAddress, copy_aside,
+};
+use strongroom_control::csr::ClusterRequest;
+use strongroom_files::pem::{self, strict_certificates};
+use strongroom_pki::chain::{self, ChainProfile};
+use strongroom_pki::{Certificate, ClusterClaims};
+use strongroom_seal::write_atomically;
+use strongroom_wire::PORT_CLIENTS;
+use strongroom_wire::backup::BackupContents;
+use strongroom_wire::message::Personality;
+
+use super::{client_config, members};
+use crate::admin::AdminClient;
+use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
+use crate::kit::RecoveryKit;
+use crate::{Error, Progress, Result, bail, certificates, driver, usage};
+
+/// The time for the members to make a new key after a removal.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Certifies a new cluster's first key.
+pub(super) fn initialise(
+    region: &Region,
+    founder: &mut AdminClient,
+    progress: &Progress,
+) -> Result {
+    let kit = required_kit(region)?;
+    let certificate = kit.sign_cluster(&founder.cluster_request()?, 0)?;
+    founder.initialize(certificate, kit.customer_ca().pem())?;
+    progress.step("the cluster's key signed with the recovery kit");
+    Ok(())
+}
+
+/// After the members are as described: records who has joined, certifies a new key, and writes `client.json`.
+pub(super) fn complete(
+    region: &Region,
+    description: &mut ClusterDescription,
+    progress: &Progress,
+) -> Result {
+    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
+    for hsm in &mut description.hsms {
+        let member = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
+        if let (Some(server), Some(member)) = (&mut hsm.server, member) {
+            server.has_joined = true;
+            hsm.zone.clone_from(&member.zone);
+        }
+    }
+    region.save_description(description)?;
+    if region.kit().is_some() {
+        certify_newest_key(region, description, progress)?;
+    }
+    write_client_config(region, description, progress)
+}
+
+/// The kit of a command that needs it.
+pub fn required_kit(region: &Region) -> Result<&RecoveryKit> {
+    region.kit().ok_or_else(|| {
+        usage!("this step needs the recovery kit: repeat the command that was interrupted")
+    })
+}
+
+/// Checks that a certificate is this cluster's under the directory's customerCA, whatever its dates.
+pub fn verify_cluster_certificate(
+    region: &Region,
+    cluster_id: &str,
+    der: &[u8],
+) -> Result<Certificate> {
+    let customer_ca = certificates::parse_certificate(&region.customer_ca().certificate)?;
+    cluster_certificate(der, &customer_ca, cluster_id).map_err(|problem| Error::Certificate {
+        what: "the cluster's certificate is not its owner's",
+        problem,
+    })
+}
+
+/// Checks that a backup is a cluster's under `customer_ca`, and returns that cluster's certificate. Anybody can seal a
+/// backup to a public key; the HSM has checked that this one holds its certificate's private key.
+pub fn verify_backup(
+    contents: &BackupContents,
+    customer_ca: &Certificate,
+    cluster_id: &str,
+) -> Result<Certificate> {
+    let der = |text: &str| pem::certificate(text.as_bytes()).map_err(|e| e.to_string());
+    let check = || {
+        let anchor =
+            Certificate::from_der(&der(&contents.trust_anchor)?).map_err(|e| e.to_string())?;
+        if anchor.public_key != customer_ca.public_key || contents.cluster_id != cluster_id {
+            return Err("it names another owner or cluster".to_owned());
+        }
+        cluster_certificate(&der(&contents.cluster_certificate)?, customer_ca, cluster_id)
+    };
+    check().map_err(|problem| Error::Certificate {
+        what: "the backup is forged, or another owner's",
+        problem,
+    })
+}
+
+fn cluster_certificate(
+    der: &[u8],
+    customer_ca: &Certificate,
+    cluster_id: &str,
+) -> Result<Certificate, String> {
+    let certificate = Certificate::from_der(der).map_err(|e| e.to_string())?;
+    chain::verify(ChainProfile::Cluster { cluster_id }, customer_ca, &[&certificate], None)
+        .map_err(|e| format!("its certificate {}", e.fault))?;
+    Ok(certificate)
+}
+
+/// Signs the key that the cluster has made after it lost a server or was restored, if that is not signed yet.
+pub fn certify_newest_key(
+    region: &Region,
+    description: &ClusterDescription,
+    progress: &Progress,
+) -> Result {
+    let kit = required_kit(region)?;
+    let (mut leader, status) = members::connect_to_leader(region, &description.hsms)?;
+    // After a move from another owner, the present certificate is not this kit's.
+    let present =
+        verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)
+            .ok();
+    let is_listed = |hsm: &&HsmDescription| {
+        hsm.server.as_ref().is_some_and(|server| server.has_joined)
+            || status.members.iter().any(|member| member.hsm_id == hsm.hsm_id)
+    };
+    let members: Vec<_> = description.hsms.iter().filter(is_listed).cloned().collect();
+    let (key, request) = majority_request(region, &members, status.generation)?;
+    if present.as_ref().is_some_and(|present| present.public_key == key) {
+        return Ok(());
+    }
+    let last = present
+        .and_then(|present| ClusterClaims::of(&present).sequence)
+        .max(configured_sequence(region));
+    let certificate = kit.sign_cluster(&request, last.unwrap_or_default())?;
+    let pin = certificates::key_of(&certificate)?;
+    // Before any HSM shows the key, so that running programs with this file accept it.
+    edit_pins(region, |pins| pins.push(pin))?;
+    leader.initialize(certificate, kit.customer_ca().pem())?;
+    progress.step("the cluster's new key signed with the recovery kit");
+    if let Ok(ConnectTarget::Cluster(cluster)) =
+        client_config::read(region).map(|config| config.target)
+    {
+        client_config::wait_until_shown(&pin, &cluster);
+    }
+    Ok(())
+}
+
+/// The public key and the signing request that most members give for this generation. One member alone could offer a
+/// key of its own.
+fn majority_request(
+    region: &Region,
+    members: &[HsmDescription],
+    generation: u64,
+) -> Result<(Vec<u8>, String)> {
+    let deadline = Instant::now() + ROTATION_TIMEOUT;
+    loop {
+        let requests = driver::in_parallel(members, |hsm| {
+            let mut admin = driver::connect(region, hsm)?;
+            let is_current = admin.status()?.generation >= generation;
+            is_current.then(|| admin.cluster_request()).transpose()
+        });
+        let mut votes = BTreeMap::<Vec<u8>, usize>::new();
+        for request in requests.into_iter().flatten().flatten() {
+            let Ok(parsed) = ClusterRequest::from_pem(&request) else { continue };
+            let key = rcgen::PublicKeyData::subject_public_key_info(&parsed.key);
+            let count = votes.entry(key.clone()).or_default();
+            *count += 1;
+            if *count * 2 > members.len() {
+                return Ok((key, request));
+            }
+        }
+        if Instant::now() > deadline {
+            bail!(
+                "the cluster's key was not signed, because no majority of its {} servers reports the same key: check \
+                 `strongroom status{option}`, then run `strongroom renew{option}`",
+                members.len(),
+                option = region.dir_option()
+            );
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Writes `client.json`, and says if clients need it. Other settings in the file stay, and so does a pin.
+pub fn write_client_config(
+    region: &Region,
+    description: &ClusterDescription,
+    progress: &Progress,
+) -> Result {
+    let path = region.client_config();
+    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
+    let certificate =
+        verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)?;
+    let found = match ConfigDocument::open(&path) {
+        Ok(found) => found,
+        Err(problem) => {
+            let copy = copy_aside(&path)?;
+            progress.step(format_args!(
+                "client.json repaired ({problem}); the old file is {}",
+                copy.display()
+            ));
+            ConfigDocument::new(&path)
+        }
+    };
+    let servers: Vec<_> = description
+        .serving()
+        .iter()
+        .filter_map(HsmDescription::location)
+        .map(|server| ServerAddress::new(&server.name, server.port(PORT_CLIENTS)))
+        .collect();
+    let mut document = found.clone();
+    document.set_personality(Some(Personality::CloudHsm));
+    // A key is on a majority before its creation is acknowledged, also with one server.
+    document.set_option(ClusterFlag::DisableKeyAvailabilityCheck, true);
+    document.set_hsm_ca(&read_file(&region.customer_ca().certificate, strict_certificates)?);
+    document.set_servers(&servers);
+    document.set_cluster_id(Some(&description.cluster_id));
+    document.set_cluster_key_sequence(
+        ClusterClaims::of(&certificate).sequence.max(configured_sequence(region)),
+    );
+    let (old_pins, key) = (pins(&found), certificate.public_key_sha256());
+    if !old_pins.is_empty() {
+        document.set_cluster_keys(&[key]);
+    }
+    if document == found {
+        return Ok(());
+    }
+    write_atomically(&path, document.to_json().as_bytes())?;
+    let old_servers = found.servers();
+    let still_named = old_servers.iter().filter(|server| servers.contains(server)).count();
+    let advice = if old_servers.is_empty() {
+        "copy it to each client, and set STRONGROOM_CONFIG to its path".to_owned()
+    } else if !old_pins.is_empty() && old_pins != [key] {
+        "it pins the cluster's new key, so CLIENTS NEED IT NOW".to_owned()
+    } else if still_named == old_servers.len() {
+        "clients need no change".to_owned()
+    } else if still_named * 2 > old_servers.len() {
+        format!(
+            "clients work on, since they learn the members from the {still_named} servers that their file still names. \
+             Give them this one before another name changes"
+        )
+    } else {
+        format!(
+            "CLIENTS NEED IT before they next start: {still_named} of the {} servers in their file are left",
+            old_servers.len()
+        )
+    };
+    progress.step(format_args!("{} written: {advice}", path.display()));
+    Ok(())
+}
+
+fn configured_sequence(region: &Region) -> Option<u64> {
+    match client_config::read(region).ok()?.target {
+        ConnectTarget::Cluster(cluster) => cluster.cluster_key_sequence,
+        _ => None,
+    }
+}
+
+fn pins(document: &ConfigDocument) -> Vec<[u8; 32]> {
+    match document.config().map(|config| config.target) {
+        Ok(ConnectTarget::Cluster(cluster)) => cluster.cluster_keys,
+        _ => Vec::new(),
+    }
+}
+
+/// Changes the pins of `client.json`, if it has any.
+fn edit_pins(region: &Region, edit: impl FnOnce(&mut Vec<[u8; 32]>)) -> Result {
+    let Ok(mut document) = ConfigDocument::open(region.client_config()) else { return Ok(()) };
+    let mut pins = pins(&document);
+    if pins.is_empty() {
+        return Ok(());
+    }
+    edit(&mut pins);
+    document.set_cluster_keys(&pins);
+    Ok(write_atomically(document.path(), document.to_json().as_bytes())?)
+}
+
+/// Makes `client.json` accept only the cluster's present key, and from then on each key that the kit signs here.
+pub fn pin_cluster_key(region: &Region, description: &ClusterDescription) -> Result {
+    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
+    let certificate =
+        verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)?;
+    let mut document = ConfigDocument::open(region.client_config())?;
+    document.set_cluster_keys(&[certificate.public_key_sha256()]);
+    Ok(write_atomically(document.path(), document.to_json().as_bytes())?)
+}

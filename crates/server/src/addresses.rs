@@ -1,0 +1,110 @@
+//! Names and addresses. The confined HSM has no resolver, so its supervisor resolves for it.
+//!
+//! Members pin one another's device keys. So a false answer of DNS can deny service, and nothing more.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
+
+use strongroom_provisioner::Result;
+use strongroom_provisioner::directory::HsmDescription;
+use strongroom_wire::PORT_SUPERVISOR;
+use strongroom_wire::admin::StatusReply;
+
+use crate::claim::{ClaimRecord, ClaimedServer};
+use crate::supervisor::ServerSupervisor;
+use crate::{ServerSettings, lock};
+
+/// The address at which others reach this server now.
+pub(crate) fn own_address(server: &ServerSupervisor, record: &ClaimRecord) -> IpAddr {
+    let ServerSettings { advertise, listen, .. } = server.settings;
+    if let Some(given) = advertise.or((!listen.is_unspecified()).then_some(listen)) {
+        return given;
+    }
+    let mut resolved = resolve(&record.claim.name);
+    resolved.retain(|address| address.is_ipv4() || listen.is_ipv6());
+    let current = *lock(&server.advertised);
+    choose_own(&resolved, current, record.claimed_on, || source_address(record.claimed_from))
+}
+
+/// `resolved` are the addresses of the server's name, and `routed` gives the one that it reaches its owner from.
+fn choose_own(
+    resolved: &[IpAddr],
+    current: Option<IpAddr>,
+    claimed_on: IpAddr,
+    routed: impl FnOnce() -> Option<IpAddr>,
+) -> IpAddr {
+    // Debian's /etc/hosts gives a machine's own name as 127.0.1.1.
+    let usable = || resolved.iter().copied().filter(|address| !address.is_loopback());
+    let known =
+        current.into_iter().chain([claimed_on]).find(|known| usable().any(|it| it == *known));
+    // While DNS fails, a running HSM is left alone.
+    let without_dns = current.filter(|_| resolved.is_empty());
+    known
+        .or_else(|| usable().next())
+        .or(without_dns)
+        .or_else(routed)
+        .or(current)
+        .unwrap_or(claimed_on)
+}
+
+/// Tells the HSM where each member's name leads, if that is not where the cluster lists it. When all move at once, none
+/// can commit its new address until they have found one another.
+pub(crate) fn report_moved_members(
+    server: &ServerSupervisor,
+    claimed: &ClaimedServer,
+    status: &StatusReply,
+) -> Result {
+    let others = status.members.iter().filter(|member| member.hsm_id != status.hsm_id);
+    // A name that is an address changes only with the member's record.
+    for member in
+        others.filter(|member| !member.name.is_empty() && member.name.parse::<IpAddr>().is_err())
+    {
+        let resolved = resolve(&member.name);
+        let is_listed = member.address.parse().is_ok_and(|listed| resolved.contains(&listed));
+        if let Some(&address) = resolved.first().filter(|_| !is_listed) {
+            let moved = HsmDescription::new(
+                member.hsm_id.clone(),
+                address,
+                server.settings.port_offset,
+                "",
+            );
+            server.connect(claimed)?.update_address(&moved)?;
+        }
+    }
+    Ok(())
+}
+
+fn resolve(name: &str) -> Vec<IpAddr> {
+    let found = (name, 0).to_socket_addrs().into_iter().flatten();
+    found.map(|address| address.ip().to_canonical()).collect()
+}
+
+/// This machine's address on the route to `destination`. Nothing is sent.
+fn source_address(destination: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr = if destination.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((destination, PORT_SUPERVISOR)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_address_follows_dns_but_not_its_loopback_answers_or_failures() {
+        let [old, new, routed, loopback] = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "127.0.1.1"]
+            .map(|it| it.parse::<IpAddr>().unwrap());
+        let choose =
+            |resolved: &[IpAddr], current| choose_own(resolved, current, old, || Some(routed));
+        assert_eq!(choose(&[new], Some(old)), new);
+        assert_eq!(choose(&[new, old], None), old, "the address of the claim is known to work");
+        assert_eq!(choose(&[old, new], Some(new)), new, "round robin restarts nothing");
+        assert_eq!(choose(&[loopback], Some(old)), routed);
+        assert_eq!(choose(&[], Some(new)), new);
+        assert_eq!(choose(&[], None), routed);
+    }
+}

@@ -1,0 +1,73 @@
+//! A child process that is started again when it ends, after a pause that grows while it keeps failing.
+
+use std::process::Child;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use strongroom_provisioner::Result;
+
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A process that has run this long starts again without a pause.
+const STABLE_AFTER: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// One program's process, if it has one.
+pub(crate) struct SupervisedChild {
+    program: &'static str,
+    child: Option<Child>,
+    last_start: Option<Instant>,
+    /// The least time from the last start to the next.
+    pause: Duration,
+}
+
+impl SupervisedChild {
+    pub(crate) fn new(program: &'static str) -> Self {
+        Self { program, child: None, last_start: None, pause: Duration::ZERO }
+    }
+
+    pub(crate) fn is_running(&mut self) -> bool {
+        if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
+            tracing::warn!("{} has ended ({status})", self.program);
+            self.child = None;
+        }
+        self.child.is_some()
+    }
+
+    /// Whether it does not run, and its pause is over.
+    pub(crate) fn is_due(&mut self) -> bool {
+        !self.is_running() && self.last_start.is_none_or(|last| last.elapsed() >= self.pause)
+    }
+
+    pub(crate) fn start(&mut self, spawn: impl FnOnce() -> Result<Child>) -> Result {
+        let was_stable = self.last_start.is_none_or(|last| last.elapsed() > STABLE_AFTER);
+        self.pause =
+            if was_stable { PAUSE_MIN } else { (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX) };
+        self.last_start = Some(Instant::now());
+        self.child = Some(spawn()?);
+        Ok(())
+    }
+
+    /// Stops it cleanly, or else by force. It is due at once afterwards.
+    pub(crate) fn stop(&mut self) {
+        self.last_start = None;
+        let Some(mut child) = self.child.take() else { return };
+        // Until it is reaped, its number is not another's.
+        let _ = kill_process(Pid::from_child(&child), Signal::TERM);
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while matches!(child.try_wait(), Ok(None)) {
+            if Instant::now() > deadline {
+                tracing::warn!(
+                    "{} has not stopped within {} s: killing it",
+                    self.program,
+                    STOP_TIMEOUT.as_secs()
+                );
+                let _ = child.kill().and_then(|()| child.wait());
+                return;
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}

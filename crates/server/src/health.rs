@@ -1,0 +1,91 @@
+//! What a server last saw of its HSM and of its own tasks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use strongroom_provisioner::Result;
+use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
+use strongroom_wire::message::ClusterPhase;
+
+/// An HSM that has not answered for this long counts as down, even if it has a process.
+const SAMPLE_LIFETIME: Duration = Duration::from_secs(5);
+
+/// Something that a server does again and again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ServerTask {
+    Hsm,
+    Gateway,
+    Backup,
+    AuditArchive,
+}
+
+impl ServerTask {
+    pub(crate) const ALL: [Self; 4] = [Self::Hsm, Self::Gateway, Self::Backup, Self::AuditArchive];
+
+    /// The value of the metrics' label.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Hsm => "hsm",
+            Self::Gateway => "kms",
+            Self::Backup => "backup",
+            Self::AuditArchive => "audit-archive",
+        }
+    }
+
+    fn failure(self) -> &'static str {
+        match self {
+            Self::Hsm => "its HSM does not start",
+            Self::Gateway => "its KMS gateway does not start",
+            Self::Backup => "it cannot make backups",
+            Self::AuditArchive => "it cannot archive its audit log",
+        }
+    }
+}
+
+/// One answer of the HSM.
+pub(crate) struct HsmSample {
+    pub status: StatusReply,
+    /// None for an HSM that waits to join.
+    pub load: Option<LoadReply>,
+    pub taken: Instant,
+}
+
+impl HsmSample {
+    /// Whether it serves clients, and is in touch with a majority.
+    pub(crate) fn is_ready(&self) -> bool {
+        let status = &self.status;
+        status.state() == HsmState::Serving
+            && status.phase() == ClusterPhase::Active
+            && !status.leader.is_empty()
+    }
+}
+
+/// The facts behind `/metrics`, and behind the server's lines in `strongroom status`.
+#[derive(Default)]
+pub(crate) struct ServerHealth {
+    pub sample: Option<Arc<HsmSample>>,
+    /// The message of each task whose last run failed.
+    pub failures: BTreeMap<ServerTask, String>,
+    /// The time of the newest backup at the destination, in seconds since 1970.
+    pub last_backup: Option<u64>,
+    pub hsm_restarts: u64,
+}
+
+impl ServerHealth {
+    pub(crate) fn fresh_sample(&self) -> Option<Arc<HsmSample>> {
+        self.sample.clone().filter(|sample| sample.taken.elapsed() < SAMPLE_LIFETIME)
+    }
+
+    /// Records a task's result. A failure is logged once, however often it repeats.
+    pub(crate) fn record<T>(&mut self, task: ServerTask, result: &Result<T>) {
+        let Err(error) = result else {
+            self.failures.remove(&task);
+            return;
+        };
+        let message = format!("{}: {error}", task.failure());
+        if self.failures.insert(task, message.clone()).as_ref() != Some(&message) {
+            tracing::error!("{message}; the server keeps trying");
+        }
+    }
+}

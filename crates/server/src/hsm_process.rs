@@ -1,0 +1,101 @@
+//! Keeps the HSM running at this server's present address and name, and samples its state.
+
+use std::ffi::OsString;
+use std::net::IpAddr;
+use std::process::Child;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use strongroom_hsm::LogDestination;
+use strongroom_provisioner::admin::AdminClient;
+use strongroom_provisioner::directory::{ClusterDescription, HsmDescription};
+use strongroom_provisioner::{Error, Result};
+
+use crate::claim::{ClaimedServer, HsmStart};
+use crate::health::{HsmSample, ServerTask};
+use crate::supervisor::ServerSupervisor;
+use crate::{addresses, lock};
+
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Starts the HSM if it should run and does not. With `now`, it does not wait for the pause after a failure.
+pub(crate) fn ensure_running(server: &ServerSupervisor, now: bool) -> Result {
+    let mut process = lock(&server.hsm_process);
+    let claimed = server.claimed().filter(|claimed| claimed.record.start != HsmStart::NotYet);
+    let is_due = if now { !process.is_running() } else { process.is_due() };
+    let Some(claimed) = claimed.filter(|_| is_due && !server.is_shutting_down()) else {
+        return Ok(());
+    };
+    let address = addresses::own_address(server, &claimed.record);
+    server.record(ServerTask::Hsm, process.start(|| spawn(server, &claimed, address)))?;
+    if lock(&server.advertised).replace(address) == Some(address) {
+        lock(&server.health).hsm_restarts += 1;
+    }
+    if claimed.record.start == HsmStart::Founding {
+        server.update_claim(|record| record.start = HsmStart::Joining)?;
+    }
+    Ok(())
+}
+
+fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, address: IpAddr) -> Result<Child> {
+    let (claim, settings) = (claimed.claim(), &server.settings);
+    let cluster = ClusterDescription {
+        owner_admits: true,
+        seal: settings.seal.clone(),
+        ..ClusterDescription::new(&claim.cluster_id, claim.fips)
+    };
+    let joins = claimed.record.start == HsmStart::Joining;
+    let hsm = HsmDescription { address: settings.listen, joins, ..server.hsm(claimed) };
+    let driver = server.driver(&hsm);
+    // A supervisor that was killed has left its HSM, perhaps with other options.
+    if let Some(orphan) = driver.process() {
+        orphan.stop("the HSM").or_else(|_| orphan.kill())?;
+    }
+    let arguments =
+        ["--advertise", &address.to_string(), "--server-name", &claim.name].map(OsString::from);
+    driver.spawn_with(
+        &cluster,
+        &server.region.provisioner().certificate,
+        LogDestination::Inherited,
+        arguments.into(),
+    )
+}
+
+/// Stops the HSM. Unless the server is shutting down, it is started again.
+pub(crate) fn stop(server: &ServerSupervisor) {
+    lock(&server.hsm_process).stop();
+    lock(&server.health).sample = None;
+}
+
+/// Restarts the HSM if this server's address has changed, and tells it of members that have moved.
+pub(crate) fn follow_addresses(server: &ServerSupervisor) -> Result {
+    let (Some(claimed), Some(sample)) = (server.claimed(), server.sample()) else { return Ok(()) };
+    let address = addresses::own_address(server, &claimed.record);
+    if *lock(&server.advertised) != Some(address) {
+        tracing::info!("this server's address is now {address}: restarting its HSM");
+        stop(server);
+        ensure_running(server, true)?;
+    }
+    addresses::report_moved_members(server, &claimed, &sample.status)
+}
+
+/// Asks the HSM for its state, on a connection that lasts from one call to the next.
+pub(crate) fn take_sample(server: &ServerSupervisor, connection: &mut Option<AdminClient>) {
+    let mut ask = || {
+        let mut hsm = match connection.take() {
+            Some(hsm) => hsm,
+            None => server.connect(&*server.claimed()?).ok()?,
+        };
+        hsm.set_timeout(SAMPLE_TIMEOUT).ok()?;
+        let status = hsm.status().ok()?;
+        // Only a member has a load, and the HSM logs each refusal.
+        let (status, load) = match (status.node != 0).then(|| hsm.load()) {
+            None | Some(Err(Error::Refused(_))) => (status, None),
+            Some(answer) => answer.map(|(status, load)| (status, Some(load))).ok()?,
+        };
+        *connection = Some(hsm);
+        Some(Arc::new(HsmSample { status, load, taken: Instant::now() }))
+    };
+    let sample = ask();
+    lock(&server.health).sample = sample;
+}

@@ -1,0 +1,55 @@
+//! `strongroom server`: the supervisor of one HSM on a machine of its own.
+//!
+//! It is that HSM's provisioner. It starts it from this disk, restarts it, resolves the other members' names for it,
+//! backs it up and archives its audit log, and needs no other process for any of that. It never calls another
+//! supervisor, and never adds or removes a member unasked. The owner's side is the provisioner's `ServerClient`.
+//!
+//! ```text
+//! DIR/server.crt, .key        its identity on port 2226
+//! DIR/token                   the token that it has made, until it is claimed
+//! DIR/claim.json              its owner, cluster and name
+//! DIR/provisioner.crt, .key   what its HSM obeys
+//! DIR/hsms/hsm-…/             the HSM's data
+//! DIR/kms/                    the KMS gateway's credentials and events
+//! DIR/backups/                backups and audit logs, unless --backup-to names another place
+//! ```
+//!
+//! The modules in reading order. Each uses only those below it.
+//!
+//! | module | what it is about |
+//! |---|---|
+//! | `process` | Start, periodic tasks, stop and restart. Start here. |
+//! | `listener`, `requests`, `relay` | Port 2226: who calls, what each role may ask, and port 2224 behind it. |
+//! | `monitoring` | `/live`, `/ready` and `/metrics`. |
+//! | `backups`, `audit_archive`, `gateway`, `hsm_process`, `addresses` | One task each. |
+//! | `supervisor` | The state that they share. |
+//! | `claim`, `health`, `child`, `backup_store`, `settings` | Its parts. |
+
+#![forbid(unsafe_code)]
+
+mod addresses;
+mod audit_archive;
+mod backup_store;
+mod backups;
+mod child;
+mod claim;
+mod gateway;
+mod health;
+mod hsm_process;
+mod listener;
+mod monitoring;
+mod process;
+mod relay;
+mod requests;
+mod settings;
+mod supervisor;
+
+#[doc(hidden)]
+pub use listener::authenticate_for_fuzzing;
+pub use process::run;
+pub use settings::ServerSettings;
+
+/// Locks a mutex, even if a former holder has panicked.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -1,0 +1,233 @@
+//! Port 2226: accepts connections, and finds out who calls.
+//!
+//! Before a caller is authenticated, the server parses only TLS and the caller's certificate. The token's proof has a
+//! fixed length.
+
+use std::io::{self, Read, Write};
+use std::net::{IpAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use rustls::{ServerConnection, StreamOwned};
+use strongroom_pki::{Certificate, calendar};
+use strongroom_provisioner::driver::deadline_stream::DeadlineStream;
+use strongroom_provisioner::driver::server_protocol::{
+    ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, TokenProof,
+    channel_binding, read_line, write_line,
+};
+use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::{Result, bail};
+
+use crate::claim::{ClaimRecord, ClaimedServer, HsmStart, Ownership};
+use crate::requests::{self, FollowUp};
+use crate::supervisor::{ServerSupervisor, ShutdownReason};
+use crate::{lock, relay};
+
+/// Connections that have not sent an authenticated request yet. Strangers can take these, for [`REQUEST_TIMEOUT`] each.
+const PENDING_MAX: usize = 256;
+/// The time for a caller to authenticate and send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// An authenticated caller may be silent for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+type CallerStream = StreamOwned<ServerConnection, DeadlineStream>;
+
+/// Serves until the process ends.
+pub(crate) fn serve(server: &Arc<ServerSupervisor>, listener: &TcpListener) {
+    // Each pending connection holds a clone.
+    let pending = Arc::new(());
+    loop {
+        let (socket, caller) = match listener.accept() {
+            Ok((socket, caller)) => (socket, caller.ip().to_canonical()),
+            Err(e) => {
+                tracing::warn!("cannot accept a connection: {e}");
+                thread::sleep(ACCEPT_PAUSE);
+                continue;
+            }
+        };
+        if !security_group_allows(server, caller) {
+            tracing::info!(%caller, "refused a connection: the cluster's security group does not allow its address");
+        } else if Arc::strong_count(&pending) > PENDING_MAX {
+            tracing::warn!(%caller, "refused a connection: {PENDING_MAX} others have not authenticated yet");
+        } else {
+            let (server, pending) = (Arc::clone(server), Arc::clone(&pending));
+            let connection = move || {
+                if let Err(e) = serve_connection(&server, socket, caller, pending) {
+                    tracing::debug!(%caller, "connection closed: {e}");
+                }
+            };
+            if let Err(e) = thread::Builder::new().name("caller".to_owned()).spawn(connection) {
+                tracing::warn!("refused a connection: cannot start its thread: {e}");
+            }
+        }
+    }
+}
+
+/// While the HSM does not run, the group is unknown, and the owner must be able to see why.
+fn security_group_allows(server: &ServerSupervisor, caller: IpAddr) -> bool {
+    let Some(sample) = server.sample() else { return true };
+    let group = &sample.status.security_group;
+    group.is_empty()
+        || caller.is_loopback()
+        || group
+            .iter()
+            .any(|network| network.parse::<IpNet>().is_ok_and(|network| network.contains(&caller)))
+        || sample.status.members.iter().any(|member| member.address.parse() == Ok(caller))
+}
+
+fn serve_connection(
+    server: &ServerSupervisor,
+    socket: TcpStream,
+    caller: IpAddr,
+    pending: Arc<()>,
+) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let local = socket.local_addr()?.ip().to_canonical();
+    let ownership = lock(&server.ownership).clone();
+    let tls = match &ownership {
+        Ownership::Unclaimed { tls, .. } => tls,
+        Ownership::Claimed(claimed) => &claimed.tls,
+    };
+    let mut connection = ServerConnection::new(Arc::clone(tls)).map_err(io::Error::other)?;
+    let mut socket = DeadlineStream::new(socket, REQUEST_TIMEOUT);
+    while connection.is_handshaking() {
+        connection.complete_io(&mut socket)?;
+    }
+    let stream = StreamOwned::new(connection, socket);
+    match ownership {
+        Ownership::Unclaimed { token, .. } => serve_claim(server, &token, stream, (caller, local)),
+        Ownership::Claimed(claimed) => serve_request(server, &claimed, stream, caller, pending),
+    }
+}
+
+fn serve_claim(
+    server: &ServerSupervisor,
+    token: &Arc<ClaimToken>,
+    mut stream: CallerStream,
+    (claimed_from, claimed_on): (IpAddr, IpAddr),
+) -> io::Result<()> {
+    let binding = channel_binding(&stream.conn)?;
+    if !accept_token(&mut stream, token, &binding)? {
+        tracing::warn!(caller = %claimed_from, "refused a claim: the caller's token is wrong");
+        return Ok(());
+    }
+    let take_claim = |request| -> Result {
+        let ServerRequest::Claim(claim) = request else { bail!("it has no owner yet") };
+        let mut ownership = lock(&server.ownership);
+        if !matches!(&*ownership, Ownership::Unclaimed { token: current, .. } if Arc::ptr_eq(current, token))
+        {
+            bail!("somebody else has just claimed it");
+        }
+        let message =
+            format!("claimed as {} of {}, named {}", claim.hsm_id, claim.cluster_id, claim.name);
+        let record = ClaimRecord { claim, claimed_on, claimed_from, start: HsmStart::NotYet };
+        *ownership = Ownership::save(&server.settings.dir, record)?;
+        tracing::info!(caller = %claimed_from, "{message}");
+        Ok(())
+    };
+    let reply = match take_claim(read_line(&mut stream)?) {
+        Ok(()) => ServerReply::Info(ServerInfo::default()),
+        Err(e) => ServerReply::Refused(e.to_string()),
+    };
+    stream.sock.restart_timer();
+    write_line(&mut stream, &reply)
+}
+
+/// An unclaimed server's authentication. It proves the token only to a caller that has proved it.
+fn accept_token(
+    stream: &mut (impl Read + Write),
+    token: &ClaimToken,
+    binding: &[u8; 32],
+) -> io::Result<bool> {
+    write_line(stream, &ServerGreeting::Unclaimed)?;
+    let mut proof = TokenProof::default();
+    stream.read_exact(&mut proof)?;
+    if !token.accepts(ProverSide::Owner, binding, &proof) {
+        return Ok(false);
+    }
+    stream.write_all(&token.prove(ProverSide::Server, binding))?;
+    stream.flush().map(|()| true)
+}
+
+/// A claimed server's authentication.
+fn accept_certificate(
+    stream: &mut impl Write,
+    certificate: &[u8],
+    customer_ca: &Certificate,
+) -> io::Result<Option<CallerRole>> {
+    let role = CallerRole::of(certificate, customer_ca, calendar::now());
+    let greeting = match &role {
+        Ok(_) => ServerGreeting::Ready,
+        Err(fault) => ServerGreeting::Refused(format!(
+            "the caller's certificate {fault}: check both clocks, or run `strongroom renew` with the recovery kit"
+        )),
+    };
+    write_line(stream, &greeting).map(|()| role.ok())
+}
+
+fn serve_request(
+    server: &ServerSupervisor,
+    claimed: &ClaimedServer,
+    mut stream: CallerStream,
+    caller: IpAddr,
+    pending: Arc<()>,
+) -> io::Result<()> {
+    let certificate =
+        stream.conn.peer_certificates().and_then(<[_]>::first).map(|der| der.to_vec());
+    let Some(role) =
+        accept_certificate(&mut stream, &certificate.unwrap_or_default(), &claimed.customer_ca)?
+    else {
+        tracing::warn!(%caller, "refused a caller: its certificate is not valid under this server's owner");
+        return Ok(());
+    };
+    let request = read_line(&mut stream)?;
+    drop(pending);
+    let socket = stream.sock.into_inner();
+    socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
+    socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
+    let mut stream = StreamOwned::new(stream.conn, socket);
+    let (reply, follow_up) = requests::handle(server, claimed, (role, caller), request)
+        .unwrap_or_else(|e| (ServerReply::Refused(e.to_string()), FollowUp::Close));
+    let replied = write_line(&mut stream, &reply);
+    match follow_up {
+        FollowUp::Close => replied,
+        FollowUp::Relay(hsm) => {
+            replied.and_then(|()| relay::run(server, claimed, role, &mut stream, *hsm))
+        }
+        FollowUp::SendFile(mut file) => {
+            replied.and_then(|()| io::copy(&mut file, &mut stream)).and_then(|_| stream.flush())
+        }
+        FollowUp::Restart => {
+            server.shut_down(ShutdownReason::Restart);
+            replied
+        }
+    }
+}
+
+/// For the fuzz target: whether a server accepts these bytes as a caller's certificate, or as a token's proof.
+pub fn authenticate_for_fuzzing(
+    bytes: &[u8],
+    customer_ca: &Certificate,
+    token: &ClaimToken,
+) -> bool {
+    struct Replay<'a>(&'a [u8]);
+    impl Read for Replay<'_> {
+        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+            self.0.read(into)
+        }
+    }
+    impl Write for Replay<'_> {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    accept_certificate(&mut io::sink(), bytes, customer_ca).is_ok_and(|role| role.is_some())
+        || accept_token(&mut Replay(bytes), token, &[0; 32]).unwrap_or(false)
+}

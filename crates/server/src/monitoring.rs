@@ -1,0 +1,122 @@
+//! `/live`, `/ready` and `/metrics`, in plain HTTP and without authentication. They show no key and no user.
+
+use std::fmt::Write as _;
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
+use strongroom_aws::http::HttpServer;
+use strongroom_control::{DiskSpace, HsmMetricsInput, hsm_metrics};
+use strongroom_provisioner::admin::state_text;
+use strongroom_provisioner::driver::Driver as _;
+
+use crate::claim::ClaimedServer;
+use crate::health::ServerTask;
+use crate::supervisor::ServerSupervisor;
+use crate::{gateway, lock};
+
+const CONNECTIONS_MAX: u32 = 64;
+
+/// Serves until the process ends.
+pub(crate) fn serve(server: Arc<ServerSupervisor>, listener: TcpListener) -> std::io::Result<()> {
+    listener.set_nonblocking(true)?;
+    let (_never_stops, stop) = tokio::sync::watch::channel(false);
+    let handle = move |request: hyper::Request<_>, _| {
+        std::future::ready(respond(&server, request.uri().path()))
+    };
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+        let listener = listener.try_into()?;
+        HttpServer { listener, tls: None, connections_max: CONNECTIONS_MAX, threads: None }
+            .serve(handle, stop)
+            .await;
+        Ok(())
+    })
+}
+
+fn respond(server: &ServerSupervisor, path: &str) -> Response<Full<Bytes>> {
+    let (status, text) = match path {
+        // It must not depend on the others: a restart does not bring a majority back.
+        "/live" => (StatusCode::OK, "live\n".to_owned()),
+        "/ready" => match why_not_ready(server) {
+            None => (StatusCode::OK, "ready\n".to_owned()),
+            Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n")),
+        },
+        "/metrics" => (StatusCode::OK, metrics(server)),
+        _ => (StatusCode::NOT_FOUND, "this port has /live, /ready and /metrics\n".to_owned()),
+    };
+    let mut response = Response::new(Full::new(text.into()));
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    response
+}
+
+fn why_not_ready(server: &ServerSupervisor) -> Option<String> {
+    if server.claimed().is_none() {
+        return Some("the server waits for `strongroom init`".to_owned());
+    }
+    let Some(sample) = server.sample() else {
+        return Some("the HSM does not run, or does not respond".to_owned());
+    };
+    if sample.status.problems.iter().any(|problem| problem.is_outage()) {
+        return Some("the HSM refuses key operations; see `strongroom status`".to_owned());
+    }
+    (!sample.is_ready()).then(|| match state_text(sample.status.state()) {
+        "serving" => "the cluster has no leader, or no admin yet".to_owned(),
+        state => format!("the HSM is {state}"),
+    })
+}
+
+fn metrics(server: &ServerSupervisor) -> String {
+    let claimed = server.claimed();
+    let mut text = claimed.as_ref().map(|claimed| of_hsm(server, claimed)).unwrap_or_default();
+    let health = lock(&server.health);
+    let mut family = |name: &str, kind: &str, help: &str, samples: &[(String, u64)]| {
+        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        for (labels, value) in samples {
+            let _ = writeln!(text, "{name}{labels} {value}");
+        }
+    };
+    let failing = ServerTask::ALL.map(|task| {
+        (format!("{{task=\"{}\"}}", task.label()), health.failures.contains_key(&task).into())
+    });
+    let (claimed, restarts) =
+        ([(String::new(), claimed.is_some().into())], [(String::new(), health.hsm_restarts)]);
+    family("strongroom_server_claimed", "gauge", "Whether the server has an owner.", &claimed);
+    family(
+        "strongroom_server_hsm_restarts_total",
+        "counter",
+        "How often the server has restarted its HSM.",
+        &restarts,
+    );
+    family(
+        "strongroom_server_task_failing",
+        "gauge",
+        "Whether the task's last run failed.",
+        &failing,
+    );
+    text
+}
+
+fn of_hsm(server: &ServerSupervisor, claimed: &ClaimedServer) -> String {
+    let (sample, hsm) = (server.sample(), server.hsm(claimed));
+    let disk = server.driver(&hsm).report().ok();
+    let gateway = gateway::info(server).map(|gateway| ("kms", gateway.expires));
+    let certificates: Vec<_> =
+        [("customerCA", claimed.customer_ca.expires())].into_iter().chain(gateway).collect();
+    let last_backup_seconds = lock(&server.health).last_backup;
+    hsm_metrics(&[HsmMetricsInput {
+        cluster_id: &claimed.claim().cluster_id,
+        hsm_id: &hsm.hsm_id,
+        status: sample.as_ref().map(|sample| &sample.status),
+        load: sample.as_ref().and_then(|sample| sample.load.as_ref()),
+        disk: disk
+            .map(|disk| DiskSpace { bytes: disk.disk_bytes, free_bytes: disk.disk_free_bytes }),
+        last_backup_seconds,
+        certificates: &certificates,
+    }])
+}

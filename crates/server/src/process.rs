@@ -1,0 +1,143 @@
+//! The life of a server: bind, start the periodic tasks, wait for a signal or a restart, stop the children.
+
+use std::fs::{File, TryLockError};
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::driver::server_protocol::PORT_MONITORING;
+use strongroom_provisioner::driver::supervisor::check_seal;
+use strongroom_provisioner::kit::protect_memory;
+use strongroom_provisioner::{Error, Result, bail, certificates};
+use strongroom_wire::PORT_SUPERVISOR;
+
+use crate::audit_archive::AuditSchedule;
+use crate::backups::{self, BackupSchedule};
+use crate::supervisor::{ServerSupervisor, ShutdownReason};
+use crate::{ServerSettings, gateway, hsm_process, listener, lock, monitoring};
+
+/// How often a child that has ended is noticed.
+const PROCESS_INTERVAL: Duration = Duration::from_millis(100);
+/// How old `/ready` and `/metrics` are at most, and how often a schedule is looked at.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// How often names are resolved: well within the 10 s for which clients retry.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs a server until `wait_for_signal` returns.
+///
+/// # Errors
+/// If it can't start. Once it has, it keeps trying whatever fails.
+pub fn run(settings: ServerSettings, wait_for_signal: impl FnOnce() + Send + 'static) -> Result {
+    protect_memory()?;
+    check_seal(&settings.seal)?;
+    let _directory_lock = take_directory(&settings)?;
+    let callers = bind(settings.socket(PORT_SUPERVISOR))?;
+    let monitors = bind(settings.metrics.unwrap_or(settings.socket(PORT_MONITORING)))?;
+    let (shutdown, reason) = mpsc::channel();
+    let server = Arc::new(ServerSupervisor::new(settings, shutdown)?);
+    certificates::create_provisioner_identity(&server.region.provisioner())?;
+    backups::clear_scratch_dir(&server);
+    tracing::info!(
+        "listening on {}; backups go to {}",
+        server.settings.socket(PORT_SUPERVISOR),
+        server.settings.backup_destination()
+    );
+
+    spawn(&server, "signals", |server| {
+        wait_for_signal();
+        server.shut_down(ShutdownReason::Signal);
+    })?;
+    spawn(&server, "callers", move |server| listener::serve(&server, &callers))?;
+    spawn(&server, "monitoring", move |server| {
+        if let Err(e) = monitoring::serve(server, monitors) {
+            tracing::error!("cannot serve /metrics: {e}");
+        }
+    })?;
+    start_tasks(&server)?;
+
+    let reason = reason.recv().unwrap_or(ShutdownReason::Signal);
+    lock(&server.gateway_process).stop();
+    hsm_process::stop(&server);
+    if reason == ShutdownReason::Restart {
+        let program = strongroom_hsm::installed_program()?;
+        tracing::info!("restarting as {}", program.display());
+        return Err(Error::file(&program)(
+            Command::new(&program).args(std::env::args_os().skip(1)).exec(),
+        ));
+    }
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Each task has a thread, so that a slow resolver or bucket holds up no other.
+fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
+    // A failed start is logged, and shown by `status` and the metrics.
+    repeat(server, "hsm", PROCESS_INTERVAL, |server| {
+        drop(hsm_process::ensure_running(server, false))
+    })?;
+    repeat(server, "gateway", SAMPLE_INTERVAL, gateway::ensure_running)?;
+    let mut connection = None;
+    repeat(server, "sample", SAMPLE_INTERVAL, move |server| {
+        hsm_process::take_sample(server, &mut connection)
+    })?;
+    repeat(server, "addresses", RESOLVE_INTERVAL, |server| {
+        if let Err(e) = hsm_process::follow_addresses(server) {
+            tracing::warn!("cannot follow a change of addresses; will retry: {e}");
+        }
+    })?;
+    let (mut backups, mut audit) = (BackupSchedule::default(), AuditSchedule::new());
+    repeat(server, "backups", SAMPLE_INTERVAL, move |server| backups.run_if_due(server))?;
+    repeat(server, "audit", SAMPLE_INTERVAL, move |server| audit.run_if_due(server))
+}
+
+fn repeat(
+    server: &Arc<ServerSupervisor>,
+    name: &str,
+    interval: Duration,
+    mut task: impl FnMut(&ServerSupervisor) + Send + 'static,
+) -> Result {
+    spawn(server, name, move |server| {
+        while !server.is_shutting_down() {
+            task(&server);
+            thread::sleep(interval);
+        }
+    })
+}
+
+fn spawn(
+    server: &Arc<ServerSupervisor>,
+    name: &str,
+    work: impl FnOnce(Arc<ServerSupervisor>) + Send + 'static,
+) -> Result {
+    let server = Arc::clone(server);
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || work(server));
+    spawned.map(drop).map_err(Error::io("cannot start a thread"))
+}
+
+/// Makes the directory, and locks it until the process ends or restarts.
+fn take_directory(settings: &ServerSettings) -> Result<File> {
+    let dir = &settings.dir;
+    if dir.join("region.json").exists() || dir.join("control.json").exists() {
+        bail!(
+            "{} belongs to a region or a host's agent: give the server a directory of its own",
+            dir.display()
+        );
+    }
+    create_private_dir(dir)?;
+    let file = File::open(dir).map_err(Error::file(dir))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => {
+            bail!("another server is already running in {}", dir.display())
+        }
+        Err(TryLockError::Error(e)) => Err(Error::file(dir)(e)),
+    }
+}
+
+fn bind(address: SocketAddr) -> Result<TcpListener> {
+    TcpListener::bind(address).map_err(Error::io(format!("cannot listen on {address}")))
+}

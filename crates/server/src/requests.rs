@@ -1,0 +1,148 @@
+//! What a server does for a caller whose role is known.
+
+use std::fs::{self, File};
+use std::net::IpAddr;
+
+use strongroom_provisioner::admin::AdminClient;
+use strongroom_provisioner::driver::Driver as _;
+use strongroom_provisioner::driver::server_protocol::{ServerInfo, ServerReply, ServerRequest};
+use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::{Error, Result, bail};
+use strongroom_wire::admin::HsmState;
+
+use crate::claim::{ClaimedServer, HsmStart, Ownership};
+use crate::health::{ServerHealth, ServerTask};
+use crate::supervisor::ServerSupervisor;
+use crate::{backups, gateway, hsm_process, lock, relay};
+
+/// What follows the reply on a connection.
+pub(crate) enum FollowUp {
+    Close,
+    Relay(Box<AdminClient>),
+    SendFile(File),
+    Restart,
+}
+
+/// Runs one request.
+pub(crate) fn handle(
+    server: &ServerSupervisor,
+    claimed: &ClaimedServer,
+    (role, caller): (CallerRole, IpAddr),
+    request: ServerRequest,
+) -> Result<(ServerReply, FollowUp)> {
+    let required = required_role(&request);
+    if role < required {
+        return Err(Error::Usage(relay::refusal(role, Some(required))));
+    }
+    if server.is_shutting_down() {
+        bail!("it is stopping or restarting");
+    }
+    let hsm = server.hsm(claimed);
+    let mut follow_up = FollowUp::Close;
+    match request {
+        ServerRequest::Claim(_) => bail!("it has an owner already"),
+        ServerRequest::Describe => {}
+        ServerRequest::Start { founds } => start(server, claimed, role, founds)?,
+        ServerRequest::Restart => {
+            // Otherwise the server would end for good.
+            let program = strongroom_hsm::installed_program()?;
+            program.metadata().map_err(Error::file(&program))?;
+            server.begin_shutdown();
+            follow_up = FollowUp::Restart;
+        }
+        ServerRequest::Rename(name) if name == claimed.claim().name => {}
+        ServerRequest::Rename(name) => {
+            server.update_claim(|record| record.claim.name = name)?;
+            hsm_process::stop(server);
+            hsm_process::ensure_running(server, true)?;
+        }
+        ServerRequest::Erase { force } => erase(server, claimed, force)?,
+        ServerRequest::Report => {
+            return Ok((ServerReply::Report(server.driver(&hsm).report()?), follow_up));
+        }
+        ServerRequest::Relay => follow_up = FollowUp::Relay(Box::new(server.connect(claimed)?)),
+        ServerRequest::CreateBackup => {
+            let stored = server.record(ServerTask::Backup, backups::create(server, claimed))?;
+            return Ok((ServerReply::Backups(vec![stored]), follow_up));
+        }
+        ServerRequest::ListBackups => {
+            return Ok((ServerReply::Backups(backups::list(server, claimed)?), follow_up));
+        }
+        ServerRequest::FetchBackup(name) => {
+            let (stored, file) = backups::fetch(server, claimed, &name)?;
+            return Ok((ServerReply::Backups(vec![stored]), FollowUp::SendFile(file)));
+        }
+        ServerRequest::SetGateway(credentials) => gateway::configure(server, claimed, credentials)?,
+    }
+    let info = ServerInfo {
+        fips: claimed.claim().fips,
+        device_certificate: fs::read_to_string(server.region.device_certificate(&hsm)).ok(),
+        zeroised: fs::read(server.region.zeroised_record(&hsm)).ok(),
+        caller: Some(caller),
+        gateway: gateway::info(server),
+    };
+    Ok((ServerReply::Info(info), follow_up))
+}
+
+fn required_role(request: &ServerRequest) -> CallerRole {
+    match request {
+        ServerRequest::Describe
+        | ServerRequest::Report
+        | ServerRequest::Relay
+        | ServerRequest::ListBackups => CallerRole::Viewer,
+        ServerRequest::Start { .. }
+        | ServerRequest::Restart
+        | ServerRequest::Erase { force: false }
+        | ServerRequest::CreateBackup
+        | ServerRequest::FetchBackup(_) => CallerRole::Operator,
+        ServerRequest::Claim(_)
+        | ServerRequest::Rename(_)
+        | ServerRequest::Erase { force: true }
+        | ServerRequest::SetGateway(_) => CallerRole::Owner,
+    }
+}
+
+fn start(
+    server: &ServerSupervisor,
+    claimed: &ClaimedServer,
+    role: CallerRole,
+    founds: bool,
+) -> Result {
+    if claimed.record.start == HsmStart::NotYet {
+        if role < CallerRole::Owner {
+            return Err(Error::Usage(relay::refusal(role, Some(CallerRole::Owner))));
+        }
+        server.update_claim(|record| {
+            record.start = if founds { HsmStart::Founding } else { HsmStart::Joining }
+        })?;
+    }
+    hsm_process::ensure_running(server, true)
+}
+
+/// Makes the server as new. Without `force`, its HSM must be known to have no keys.
+fn erase(server: &ServerSupervisor, claimed: &ClaimedServer, force: bool) -> Result {
+    let hsm = server.hsm(claimed);
+    let mut process = lock(&server.hsm_process);
+    let has_no_keys = || {
+        claimed.record.start == HsmStart::NotYet
+            || server.region.zeroised_record(&hsm).exists()
+            || server
+                .connect(claimed)
+                .and_then(|mut hsm| hsm.status())
+                .is_ok_and(|it| it.state() == HsmState::Waiting)
+    };
+    if !force && !has_no_keys() {
+        bail!(
+            "its HSM {} may still have keys. If nobody needs them, stop the server and empty its --dir",
+            hsm.hsm_id
+        );
+    }
+    gateway::remove(server);
+    process.stop();
+    server.driver(&hsm).erase()?;
+    tracing::warn!("{} is erased at the owner's request", hsm.hsm_id);
+    *lock(&server.ownership) = Ownership::reset(&server.settings)?;
+    *lock(&server.advertised) = None;
+    *lock(&server.health) = ServerHealth::default();
+    Ok(())
+}

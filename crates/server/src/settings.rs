@@ -1,0 +1,59 @@
+//! A server's start options. None is secret, and all may change from one start to the next.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use strongroom_provisioner::seal::SealSetting;
+
+/// What a server is started with.
+pub struct ServerSettings {
+    /// Its directory.
+    pub dir: PathBuf,
+    /// The address of all its ports; it may be a wildcard.
+    pub listen: IpAddr,
+    /// Added to all its ports.
+    pub port_offset: u16,
+    /// The address at which others reach it; `None` finds it out.
+    pub advertise: Option<IpAddr>,
+    /// Where it serves `/live`, `/ready` and `/metrics`; `None` for port 9226 of `listen`.
+    pub metrics: Option<SocketAddr>,
+    /// The file with its token; `None` makes one.
+    pub token_file: Option<PathBuf>,
+    /// Its availability zone; may be empty.
+    pub zone: String,
+    /// How its HSM keeps its root secret.
+    pub seal: SealSetting,
+    /// A directory or `s3://BUCKET/PREFIX` for backups; `None` for `DIR/backups`.
+    pub backup_to: Option<String>,
+    /// The age at which the newest backup needs a successor.
+    pub backup_interval: Duration,
+    /// The number of backups to keep.
+    pub backups_kept: usize,
+    /// A directory or bucket for audit logs; `None` for `audit` below the backups.
+    pub audit_to: Option<String>,
+    /// The time between two additions to the audit archive.
+    pub audit_interval: Duration,
+}
+
+impl ServerSettings {
+    /// One of its listening addresses, given by the default port.
+    pub(crate) fn socket(&self, default_port: u16) -> SocketAddr {
+        SocketAddr::new(self.listen, default_port.saturating_add(self.port_offset))
+    }
+
+    /// The address at which this machine reaches those ports.
+    pub(crate) fn local_address(&self) -> IpAddr {
+        if self.listen.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { self.listen }
+    }
+
+    pub(crate) fn backup_destination(&self) -> String {
+        self.backup_to.clone().unwrap_or_else(|| self.dir.join("backups").display().to_string())
+    }
+
+    pub(crate) fn audit_destination(&self) -> String {
+        let beside_backups =
+            || format!("{}/audit", self.backup_destination().trim_end_matches('/'));
+        self.audit_to.clone().unwrap_or_else(beside_backups)
+    }
+}

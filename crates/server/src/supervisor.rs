@@ -1,0 +1,134 @@
+//! The state that a server's threads share.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use strongroom_provisioner::admin::AdminClient;
+use strongroom_provisioner::directory::{HsmDescription, Region};
+use strongroom_provisioner::driver::Supervisor;
+use strongroom_provisioner::{Result, usage};
+
+use crate::backup_store::BackupStore;
+use crate::child::SupervisedChild;
+use crate::claim::{ClaimRecord, ClaimedServer, Ownership};
+use crate::health::{HsmSample, ServerHealth, ServerTask};
+use crate::{ServerSettings, lock};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why a server's process ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShutdownReason {
+    Signal,
+    /// It runs the installed program in its place.
+    Restart,
+}
+
+/// A running server. Take its locks in the order of the fields.
+pub(crate) struct ServerSupervisor {
+    pub settings: ServerSettings,
+    /// Its directory, which holds one HSM as a region's holds several.
+    pub region: Region,
+    pub backup_store: BackupStore,
+    /// Held while a backup is made.
+    pub backup_turn: Mutex<()>,
+    pub hsm_process: Mutex<SupervisedChild>,
+    pub gateway_process: Mutex<SupervisedChild>,
+    pub ownership: Mutex<Ownership>,
+    /// The address that the HSM was last started with.
+    pub advertised: Mutex<Option<IpAddr>>,
+    pub health: Mutex<ServerHealth>,
+    is_shutting_down: AtomicBool,
+    shutdown: Sender<ShutdownReason>,
+}
+
+impl ServerSupervisor {
+    pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
+        Ok(Self {
+            region: Region::at(&settings.dir),
+            backup_store: BackupStore::open(&settings.backup_destination())?,
+            backup_turn: Mutex::default(),
+            hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
+            gateway_process: Mutex::new(SupervisedChild::new("the KMS gateway")),
+            ownership: Mutex::new(Ownership::load(&settings)?),
+            advertised: Mutex::default(),
+            health: Mutex::default(),
+            is_shutting_down: AtomicBool::new(false),
+            shutdown,
+            settings,
+        })
+    }
+
+    /// Its owner and cluster, if it has them.
+    pub(crate) fn claimed(&self) -> Option<Arc<ClaimedServer>> {
+        match &*lock(&self.ownership) {
+            Ownership::Claimed(claimed) => Some(Arc::clone(claimed)),
+            Ownership::Unclaimed { .. } => None,
+        }
+    }
+
+    /// Changes the stored claim.
+    pub(crate) fn update_claim(&self, change: impl FnOnce(&mut ClaimRecord)) -> Result {
+        let mut ownership = lock(&self.ownership);
+        let Ownership::Claimed(claimed) = &*ownership else {
+            return Err(usage!("it has no owner"));
+        };
+        let mut record = claimed.record.clone();
+        change(&mut record);
+        *ownership = Ownership::save(&self.settings.dir, record)?;
+        Ok(())
+    }
+
+    /// Its HSM, as this machine reaches it.
+    pub(crate) fn hsm(&self, claimed: &ClaimedServer) -> HsmDescription {
+        let ServerSettings { port_offset, zone, .. } = &self.settings;
+        HsmDescription::new(
+            claimed.claim().hsm_id.clone(),
+            self.settings.local_address(),
+            *port_offset,
+            zone,
+        )
+    }
+
+    /// The driver of its HSM's process and directory.
+    pub(crate) fn driver<'a>(&'a self, hsm: &'a HsmDescription) -> Supervisor<'a> {
+        Supervisor { region: &self.region, hsm }
+    }
+
+    /// Connects to its HSM's port 2224. If the HSM does not start, the error says why.
+    pub(crate) fn connect(&self, claimed: &ClaimedServer) -> Result<AdminClient> {
+        AdminClient::connect(&self.region, &self.hsm(claimed), CONNECT_TIMEOUT).map_err(|error| {
+            let failure = lock(&self.health).failures.get(&ServerTask::Hsm).cloned();
+            failure.map_or(error, |failure| usage!("{failure}"))
+        })
+    }
+
+    /// The HSM's last answer, unless that is old.
+    pub(crate) fn sample(&self) -> Option<Arc<HsmSample>> {
+        lock(&self.health).fresh_sample()
+    }
+
+    pub(crate) fn record<T>(&self, task: ServerTask, result: Result<T>) -> Result<T> {
+        lock(&self.health).record(task, &result);
+        result
+    }
+
+    /// From now on it starts no process and takes no request.
+    pub(crate) fn begin_shutdown(&self) {
+        self.is_shutting_down.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.is_shutting_down.load(Ordering::SeqCst)
+    }
+
+    /// Has the main thread stop the children, and then end or restart the process.
+    pub(crate) fn shut_down(&self, reason: ShutdownReason) {
+        self.begin_shutdown();
+        // The main thread is gone only if it is shutting down already.
+        let _ = self.shutdown.send(reason);
+    }
+}

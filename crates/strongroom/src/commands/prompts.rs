@@ -1,0 +1,170 @@
+//! The owner's secrets and confirmations: from files and options, or else from the terminal.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{IsTerminal as _, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use strongroom_crypto::SecretBytes;
+use strongroom_files::text;
+use strongroom_hsm::ask_secret;
+use strongroom_owner::{OwnerPrompts, OwnerSecret};
+use strongroom_provisioner::directory::{ServerLocation, read_file};
+use strongroom_provisioner::driver::server_protocol::ClaimToken;
+use strongroom_provisioner::{Error, Result, bail, usage};
+use strongroom_wire::limits::{PASSWORD_CHARS_MAX, PASSWORD_CHARS_MIN};
+
+/// Whoever has a copy of the kit can guess offline.
+const PASSPHRASE_CHARS_MIN: usize = 8;
+
+/// Options of the commands that claim servers.
+#[derive(Args, Clone, Default)]
+pub(crate) struct ClaimOptions {
+    /// A file with the servers' token, or with one token on each line. You can repeat it [default: ask for each server's]
+    #[arg(long, value_name = "FILE")]
+    token_file: Vec<PathBuf>,
+    /// A new server's fingerprint, from its log. `add` and `replace` ask for it if the token is a shared one
+    #[arg(long, value_name = "HEX")]
+    fingerprint: Vec<String>,
+    /// Ask for no confirmation
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// A file whose first line is the password of `admin` [default: ask, if it is needed]
+    #[arg(long, value_name = "FILE")]
+    admin_password_file: Option<PathBuf>,
+}
+
+/// Asks for each secret once.
+#[derive(Default)]
+pub(crate) struct TerminalPrompts {
+    pub(crate) passphrase_file: Option<PathBuf>,
+    pub(crate) user_password_file: Option<PathBuf>,
+    pub(crate) claim: ClaimOptions,
+    known: RefCell<BTreeMap<OwnerSecret, SecretBytes>>,
+}
+
+impl TerminalPrompts {
+    pub(crate) fn new(passphrase_file: Option<PathBuf>, claim: ClaimOptions) -> Self {
+        Self { passphrase_file, claim, ..Self::default() }
+    }
+
+    fn read(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes> {
+        let (name, option, file) = match secret {
+            OwnerSecret::Passphrase => {
+                ("passphrase of the recovery kit", "--passphrase-file", &self.passphrase_file)
+            }
+            OwnerSecret::AdminPassword => {
+                ("password of admin", "--admin-password-file", &self.claim.admin_password_file)
+            }
+            OwnerSecret::UserPassword => {
+                ("password of crypto_user", "--user-password-file", &self.user_password_file)
+            }
+        };
+        let ask = |question: &str| {
+            ask_secret(question)
+                .ok_or_else(|| usage!("cannot ask for the {name} without a terminal: add {option}"))
+        };
+        let value = match file {
+            Some(file) => SecretBytes::copied(
+                read_file(file, text::decode)?.lines().next().unwrap_or_default().as_bytes(),
+            ),
+            None => ask(&format!("{} {name}: ", if is_new { "New" } else { "The" }))?,
+        };
+        check_rules(secret, is_new, value.as_bytes())
+            .map_err(|rule| usage!("the {name} {rule}"))?;
+        if is_new && file.is_none() && !value.ct_eq(ask("Once more: ")?.as_bytes()) {
+            bail!("the two entries of the {name} differ");
+        }
+        Ok(value)
+    }
+}
+
+/// The HSM has the same rules for passwords. They are checked here before anything is changed.
+fn check_rules(secret: OwnerSecret, is_new: bool, value: &[u8]) -> Result<(), String> {
+    let text = str::from_utf8(value).map_err(|_| "is not valid UTF-8")?;
+    let length = text.chars().count();
+    match secret {
+        _ if length == 0 => Err("is empty".to_owned()),
+        _ if !is_new => Ok(()),
+        _ if text.chars().any(char::is_control) => {
+            Err("must not contain control characters".to_owned())
+        }
+        OwnerSecret::Passphrase if length < PASSPHRASE_CHARS_MIN => {
+            Err(format!("must have at least {PASSPHRASE_CHARS_MIN} characters"))
+        }
+        OwnerSecret::Passphrase => Ok(()),
+        _ if (PASSWORD_CHARS_MIN..=PASSWORD_CHARS_MAX).contains(&length) => Ok(()),
+        _ => Err(format!(
+            "must have {PASSWORD_CHARS_MIN} to {PASSWORD_CHARS_MAX} characters, and has {length}"
+        )),
+    }
+}
+
+impl OwnerPrompts for TerminalPrompts {
+    fn secret(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes> {
+        if let Some(known) = self.known.borrow().get(&secret) {
+            return Ok(SecretBytes::copied(known.as_bytes()));
+        }
+        let value = self.read(secret, is_new)?;
+        self.known.borrow_mut().insert(secret, SecretBytes::copied(value.as_bytes()));
+        Ok(value)
+    }
+
+    fn tokens(&self, server: &ServerLocation) -> Result<Vec<ClaimToken>> {
+        if self.claim.token_file.is_empty() {
+            let typed = ask_secret(&format!("The token of {server}: ")).ok_or_else(|| {
+                usage!("cannot ask for the token of {server} without a terminal: add --token-file")
+            })?;
+            return Ok(vec![ClaimToken::parse(&String::from_utf8_lossy(typed.as_bytes()))?]);
+        }
+        let mut tokens = Vec::new();
+        for file in &self.claim.token_file {
+            tokens.extend(
+                ClaimToken::parse_lines(&read_file(file, text::decode)?)
+                    .map_err(Error::file(file))?,
+            );
+        }
+        Ok(tokens)
+    }
+
+    fn confirm_fingerprint(&self, server: &ServerLocation, fingerprint: &str) -> Result {
+        let given = &self.claim.fingerprint;
+        if given.is_empty() {
+            let question = format!(
+                "{server} will get all keys, and a lost server may know its token. Does its log show the fingerprint \
+                 {fingerprint}?"
+            );
+            return self.ask_yes_or_no(&question, "--fingerprint HEX from that log, or --yes");
+        }
+        if !given.iter().any(|given| given.trim().eq_ignore_ascii_case(fingerprint)) {
+            bail!(
+                "{server} has another fingerprint than --fingerprint: check that this name leads to the new machine"
+            );
+        }
+        Ok(())
+    }
+
+    fn confirm(&self, question: &str) -> Result {
+        self.ask_yes_or_no(question, "--yes")
+    }
+}
+
+impl TerminalPrompts {
+    fn ask_yes_or_no(&self, question: &str, options: &str) -> Result {
+        if self.claim.yes {
+            return Ok(());
+        }
+        if !std::io::stdin().is_terminal() {
+            bail!("{question} There is no terminal to ask on: repeat the command with {options}");
+        }
+        let mut answer = String::new();
+        write!(std::io::stderr(), "{question} [y/N] ")
+            .and_then(|()| std::io::stdin().read_line(&mut answer))
+            .map_err(Error::io("cannot ask on the terminal"))?;
+        match answer.trim().to_ascii_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(usage!("stopped at your request")),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! `strongroom server`: the supervisor of this machine's HSM.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use strongroom_provisioner::directory::ServerLocation;
+use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Error, Result};
+use strongroom_region::signals::catch_stop_signals;
+use strongroom_server::ServerSettings;
+use strongroom_wire::PORT_SUPERVISOR;
+
+#[derive(Args)]
+pub(crate) struct ServerOptions {
+    /// The server's directory, made at the first start
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/strongroom-server")]
+    dir: PathBuf,
+    /// The address to listen on. With another port than 2226, all its ports move by as much [default: all addresses]
+    #[arg(long, value_name = "IP[:PORT]", value_parser = listen_address)]
+    listen: Option<SocketAddr>,
+    /// The address at which the other servers and clients reach this one [default: --listen, or else that of its name]
+    #[arg(long, value_name = "IP", value_parser = advertised_address)]
+    advertise: Option<IpAddr>,
+    /// A file with the token that lets `init` claim this server: one line of at least 20 random characters [default: make
+    /// one in DIR/token]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// A directory or s3://BUCKET/PREFIX for backups, which servers can share. S3 takes AWS's variables or the machine's
+    /// role [default: DIR/backups]
+    #[arg(long, value_name = "PLACE")]
+    backup_to: Option<String>,
+    /// The time between two backups
+    #[arg(long, value_name = "TIME", default_value = "6h", value_parser = interval)]
+    backup_every: Duration,
+    /// The number of backups to keep
+    #[arg(long, value_name = "N", default_value_t = 120, value_parser = clap::value_parser!(u16).range(2..=5000))]
+    backup_keep: u16,
+    /// A directory or s3://BUCKET/PREFIX for audit logs [default: audit below --backup-to]
+    #[arg(long, value_name = "PLACE")]
+    audit_to: Option<String>,
+    /// The time between two additions to the audit archive. A log that fills up is archived sooner
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = interval)]
+    audit_every: Duration,
+    /// Where to serve /live, /ready and /metrics, without authentication [default: port 9226 of --listen]
+    #[arg(long, value_name = "IP:PORT")]
+    metrics: Option<SocketAddr>,
+    /// The availability zone. Clients prefer HSMs in their own zone
+    #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true, value_parser = zone)]
+    zone: String,
+    /// The seal of the HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
+    /// token. The passphrase comes from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    #[arg(long, value_name = "SEAL", default_value = "file")]
+    seal: SealSetting,
+}
+
+pub(crate) fn run(options: ServerOptions) -> Result {
+    let listen =
+        options.listen.unwrap_or_else(|| SocketAddr::new(all_addresses(), PORT_SUPERVISOR));
+    let settings = ServerSettings {
+        dir: std::path::absolute(&options.dir).map_err(Error::file(&options.dir))?,
+        listen: listen.ip(),
+        port_offset: ServerLocation::offset_of(listen.port()).map_err(Error::Usage)?,
+        advertise: options.advertise,
+        metrics: options.metrics,
+        token_file: options.token_file,
+        zone: options.zone,
+        seal: options.seal,
+        backup_to: options.backup_to.map(absolute_unless_url).transpose()?,
+        backup_interval: options.backup_every,
+        backups_kept: options.backup_keep.into(),
+        audit_to: options.audit_to.map(absolute_unless_url).transpose()?,
+        audit_interval: options.audit_every,
+    };
+    strongroom_server::run(settings, catch_stop_signals()?)
+}
+
+/// `::` takes IPv4 too, but a kernel may be without IPv6.
+fn all_addresses() -> IpAddr {
+    match TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)) {
+        Ok(_) => Ipv6Addr::UNSPECIFIED.into(),
+        Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The owner sees these paths on another machine.
+fn absolute_unless_url(place: String) -> Result<String> {
+    if place.contains("://") {
+        return Ok(place);
+    }
+    Ok(std::path::absolute(&place).map_err(Error::io(place))?.display().to_string())
+}
+
+fn listen_address(text: &str) -> Result<SocketAddr, String> {
+    let bare = text.trim_start_matches('[').trim_end_matches(']');
+    let found = text.to_socket_addrs().or_else(|_| (bare, PORT_SUPERVISOR).to_socket_addrs());
+    let address = found.ok().and_then(|mut found| found.next());
+    address.ok_or_else(|| {
+        "expected an address of this machine, as in 10.0.0.1, 10.0.0.1:2226 or ::".to_owned()
+    })
+}
+
+fn advertised_address(text: &str) -> Result<IpAddr, &'static str> {
+    let address = text.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
+    address
+        .map(|address| address.to_canonical())
+        .ok_or("expected an IP address. The server's DNS name is the one that you give `init`")
+}
+
+fn zone(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.len() <= strongroom_vault::limits::ZONE_CHARS_MAX
+        && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected a short name without spaces, as in eu-central-1a")
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let unit_at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let seconds = match &text[unit_at..] {
+        "s" => 1,
+        "m" => 60,
+        "h" => 3600,
+        "d" => 86_400,
+        _ => 0,
+    };
+    let count = text[..unit_at].parse::<u16>().unwrap_or(0);
+    let interval = Duration::from_secs(seconds * u64::from(count));
+    (!interval.is_zero())
+        .then_some(interval)
+        .ok_or("expected a number and a unit, as in 30m, 6h or 1d")
+}

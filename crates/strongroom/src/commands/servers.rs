@@ -1,0 +1,238 @@
+//! `strongroom init`, `add`, `replace`, `leave` and `restore`: the owner's commands for a cluster of servers.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use strongroom_owner::gateways::KmsAccount;
+use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
+use strongroom_owner::members;
+use strongroom_owner::restore::{self, RestoreSettings};
+use strongroom_provisioner::directory::{Region, ServerLocation, shell_quote};
+use strongroom_provisioner::{Progress, Result, bail};
+use strongroom_region::control;
+use strongroom_region::removal::{self, RemovalKind};
+
+use super::arguments::{ClusterOptions, KitOptions, ModeArgument};
+use super::progress;
+use super::prompts::ClaimOptions;
+
+/// Options of `init` and `restore`.
+#[derive(Args)]
+pub(crate) struct NewClusterOptions {
+    /// The servers' DNS names or IP addresses. NAME:PORT if they don't listen on port 2226; NAME=ADDRESS if this machine
+    /// reaches a server at another address than its name's
+    #[arg(value_name = "SERVER", required = true)]
+    servers: Vec<ServerLocation>,
+    /// The directory for the cluster's files on this machine
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    #[command(flatten)]
+    kit: KitOptions,
+    #[command(flatten)]
+    claim: ClaimOptions,
+    /// Give every server a gateway for AWS's KMS API, over TLS on port 8552
+    #[arg(long)]
+    kms: bool,
+    /// One more name for the gateways' certificates, such as a load balancer's. You can repeat it
+    #[arg(long, value_name = "NAME", value_parser = host_name)]
+    kms_name: Vec<String>,
+    /// Pin the cluster's key in client.json. That is stricter, but each client needs a new file when a server is lost
+    #[arg(long)]
+    pin: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct InitOptions {
+    #[command(flatten)]
+    cluster: NewClusterOptions,
+    /// A file whose first line is the password of `crypto_user` [default: ask]
+    #[arg(long, value_name = "FILE")]
+    user_password_file: Option<PathBuf>,
+    /// The cluster's mode. You can't change it later [default: NON_FIPS]
+    #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
+    mode: Option<ModeArgument>,
+    /// The KMS account's id: 12 digits, in every ARN
+    #[arg(long, value_name = "ID", default_value = control::ACCOUNT, requires = "kms")]
+    kms_account: String,
+    /// The region that KMS clients must name
+    #[arg(long, value_name = "NAME", default_value = control::REGION, requires = "kms")]
+    kms_region: String,
+}
+
+#[derive(Args)]
+pub(crate) struct RestoreOptions {
+    /// The backup
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    cluster: NewClusterOptions,
+    /// For a backup of `up` or of a control plane: the directory of that region's backup key. The cluster gets a new
+    /// recovery kit
+    #[arg(long, visible_alias = "fleet", value_name = "DIR")]
+    backup_key_dir: Option<PathBuf>,
+    /// For such a backup: refuse it unless its cluster is under this customerCA.crt
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// The kit is lost: make a new one, and open the backup with its key holders' shares
+    #[arg(long)]
+    new_kit: bool,
+    /// Don't restore the security group, which may shut the new network out
+    #[arg(long)]
+    clear_security_group: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct AddOptions {
+    /// The new servers, named as for `init`. A member that has moved gets this name
+    #[arg(value_name = "SERVER", required = true)]
+    servers: Vec<ServerLocation>,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    #[command(flatten)]
+    claim: ClaimOptions,
+}
+
+#[derive(Args)]
+pub(crate) struct ReplaceOptions {
+    /// The HSM to remove: its id, or its server's name
+    #[arg(value_name = "OLD")]
+    old: String,
+    /// The server that takes its place [default: an empty one of the same name]
+    #[arg(value_name = "NEW")]
+    new: Option<ServerLocation>,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    #[command(flatten)]
+    claim: ClaimOptions,
+}
+
+#[derive(Args)]
+pub(crate) struct LeaveOptions {
+    /// The HSM to remove: its id, or its server's name
+    #[arg(value_name = "HSM")]
+    hsm: String,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    /// Remove a server that is lost. The recovery kit then signs a new key for the cluster
+    #[arg(long)]
+    force: bool,
+}
+
+impl NewClusterOptions {
+    fn settings(&self) -> (Region, NewClusterSettings) {
+        let region = Region::at(&self.dir);
+        let settings = NewClusterSettings {
+            servers: self.servers.clone(),
+            kit_file: self.kit.file(&region),
+            gateway_names: (self.kms || !self.kms_name.is_empty()).then(|| self.kms_name.clone()),
+            pin: self.pin,
+        };
+        (region, settings)
+    }
+}
+
+pub(crate) fn init(options: InitOptions) -> Result {
+    let (region, cluster) = options.cluster.settings();
+    let mut prompts = options.cluster.kit.prompts(&options.cluster.claim);
+    prompts.user_password_file = options.user_password_file;
+    let settings = InitSettings {
+        fips: options.mode.map(|mode| mode == ModeArgument::Fips),
+        account: KmsAccount { id: options.kms_account, region: options.kms_region },
+    };
+    let progress = progress();
+    init::run(&region, &cluster, &settings, &prompts, &progress)?;
+    print_next_steps(&region, &cluster, &progress)
+}
+
+pub(crate) fn restore(options: RestoreOptions) -> Result {
+    let RestoreOptions { file, backup_key_dir, new_kit, clear_security_group, .. } = options;
+    let (region, cluster) = options.cluster.settings();
+    let settings = RestoreSettings {
+        file,
+        backup_key_dir,
+        former_ca: options.ca,
+        new_kit,
+        clear_security_group,
+    };
+    let progress = progress();
+    restore::run(
+        &region,
+        &cluster,
+        &settings,
+        &options.cluster.kit.prompts(&options.cluster.claim),
+        &progress,
+    )?;
+    print_next_steps(&region, &cluster, &progress)
+}
+
+pub(crate) fn add(options: &AddOptions) -> Result {
+    let prompts = options.cluster.kit.prompts(&options.claim);
+    let region = options.cluster.open_as_owner(&prompts)?;
+    if !region.has_servers() {
+        region.description()?;
+        bail!(
+            "this region has no servers: `strongroom up --hsms N{}` adds HSMs to it",
+            region.dir_option()
+        );
+    }
+    members::add(&region, &options.servers, &prompts, &progress())
+}
+
+pub(crate) fn replace(options: &ReplaceOptions) -> Result {
+    let prompts = options.cluster.kit.prompts(&options.claim);
+    let region = options.cluster.open_as_owner(&prompts)?;
+    match &options.new {
+        new if region.has_servers() => {
+            members::replace(&region, &options.old, new.as_ref(), &prompts, &progress())
+        }
+        Some(new) => bail!(
+            "{} is not the directory of a cluster of servers, so leave {new} out",
+            region.dir().display()
+        ),
+        None => removal::run(&region, &options.old, RemovalKind::Replace, &progress()),
+    }
+}
+
+pub(crate) fn leave(options: &LeaveOptions) -> Result {
+    let prompts = options.cluster.kit.prompts(&ClaimOptions::default());
+    let region = if options.force {
+        options.cluster.open_as_owner(&prompts)?
+    } else {
+        options.cluster.open()?
+    };
+    let progress = progress();
+    if !region.has_servers() {
+        return removal::run(&region, &options.hsm, RemovalKind::Leave, &progress);
+    }
+    members::leave(&region, &options.hsm, &progress)?;
+    if region.kit().is_some() {
+        members::update_gateways(&region, &prompts, &progress)
+    } else {
+        Ok(())
+    }
+}
+
+fn print_next_steps(region: &Region, cluster: &NewClusterSettings, progress: &Progress) -> Result {
+    let option = region.dir_option();
+    let config = shell_quote(&region.client_config().display().to_string());
+    progress.line(format_args!(
+        "Ready after {} ms. This is software, not FIPS-validated.\n\n\
+         Keep {} and its passphrase offline, in two places. They open every key, and without them no backup does.\n\n\
+         Next:\n  \
+         export STRONGROOM_CONFIG={config}     # on each client\n  \
+         strongroom status{option}\n  \
+         strongroom backup drill{option}",
+        progress.total_ms(),
+        cluster.kit_file.display(),
+    ));
+    if region.description()?.kms.is_some() {
+        progress.line(format_args!(
+            "  strongroom kms access-key create --user admin --rights full{option}"
+        ));
+    }
+    Ok(())
+}
+
+fn host_name(text: &str) -> Result<String, String> {
+    text.parse::<ServerLocation>().map(|location| location.name)
+}

@@ -1,0 +1,171 @@
+"""Servers on loopback addresses, and their owner's commands. Each script works in $WORK_DIR, and stops what it starts."""
+
+import atexit
+import itertools
+import json
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import PyKCS11
+
+STRONGROOM = os.environ["STRONGROOM"]
+MODULE = Path(STRONGROOM).with_name("libstrongroom_pkcs11.so")
+IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"
+ADMIN_PIN, USER_PIN = "admin:admin-password", "crypto_user:user-password"
+KIT = ["--passphrase-file", "passphrase"]
+OWNER = [*KIT, "--token-file", "token", "--admin-password-file", "admin-password"]
+INIT = [*OWNER, "--user-password-file", "user-password"]
+HOSTS = itertools.count(1)
+STARTED = []
+
+os.chdir(os.environ["WORK_DIR"])
+os.environ["XDG_STATE_HOME"] = os.path.abspath("state")
+Path("token").write_text(secrets.token_hex(32) + "\n")
+Path("passphrase").write_text("correct horse battery staple\n")
+# As Notepad saves them.
+Path("admin-password").write_bytes("admin-password\r\n".encode("utf-8-sig"))
+Path("user-password").write_bytes("user-password\r\n".encode("utf-16"))
+
+
+def wait_for(what, condition, seconds=90):
+    deadline = time.monotonic() + seconds
+    while not (found := condition()):
+        assert time.monotonic() < deadline, f"never true: {what}"
+        time.sleep(0.05)
+    return found
+
+
+def attempt(*arguments, env=None):
+    command = [STRONGROOM, *map(str, arguments)]
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, start_new_session=True,
+                          env={**os.environ, **(env or {})})
+
+
+def strongroom(*arguments, env=None):
+    ran = attempt(*arguments, env=env)
+    assert ran.returncode == 0, (arguments, ran.stdout, ran.stderr)
+    return ran.stdout
+
+
+def refused(words, *arguments, env=None):
+    """The command fails with these words. Returns its standard output."""
+    ran = attempt(*arguments, env=env)
+    assert ran.returncode != 0 and words in ran.stdout + ran.stderr, (words, arguments, ran.stdout, ran.stderr)
+    return ran.stdout
+
+
+def status(directory):
+    return json.loads(attempt("status", "--json", "--dir", directory).stdout)
+
+
+def assert_healthy(directory, servers):
+    """Exactly these servers are members, all serve, and the cluster's key is signed."""
+    def is_healthy():
+        found = status(directory)
+        roles = {hsm["server"]: hsm["role"] in ("leader", "voter") and hsm.get("condition") for hsm in found["hsms"]}
+        return roles == {str(server): "serving" for server in servers} and found
+    found = wait_for(f"{directory} is healthy", is_healthy)
+    assert found["join-policy"] == "owner" and not any("not signed" in it for it in found["warnings"]), found
+    for server in servers:
+        wait_for("all know the members", lambda it=server: it.metric("strongroom_hsm_members") == len(servers))
+
+
+def cli(directory, pin, *arguments):
+    role = "admin" if pin.startswith("admin:") else "crypto-user"
+    env = {"STRONGROOM_CONFIG": os.path.abspath(f"{directory}/client.json"), "CLOUDHSM_ROLE": role, "CLOUDHSM_PIN": pin}
+    return json.loads(strongroom("cloudhsm-cli", *arguments, env=env))["data"]
+
+
+def make_key(directory, label):
+    cli(directory, USER_PIN, "key", "generate-symmetric", "aes", "--label", label, "--key-length-bytes", "32")
+
+
+def labels(directory, pin=USER_PIN):
+    return {key["attributes"]["label"] for key in cli(directory, pin, "key", "list", "--max-items", "100")["matched_keys"]}
+
+
+def pkcs11_session(module, pin):
+    library = PyKCS11.PyKCS11Lib()
+    library.load(str(module))
+    session = library.openSession(library.getSlotList(tokenPresent=True)[0], PyKCS11.CKF_RW_SESSION)
+    session.login(pin)
+    return session
+
+
+class Server:
+    """`strongroom server` on an address of its own. `str` gives the name that commands take."""
+
+    def __init__(self, *options, token="token", address=None, env=None):
+        self.address = address or f"{os.environ['NETWORK']}.{next(HOSTS) % 254 + 1}"
+        self.dir = Path(f"server-{secrets.token_hex(4)}")
+        self.log = Path(f"{self.dir}.log")
+        self.options = [*options, *(["--token-file", token] if token else [])]
+        self.env = env or {}
+        self.process = None
+        STARTED.append(self)
+        self.start()
+
+    def __str__(self):
+        return self.address
+
+    def start(self):
+        command = [STRONGROOM, "server", "--dir", self.dir, "--listen", self.address, *self.options]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={**os.environ, **self.env})
+        wait_for("the server listens", lambda: self.get("/live")[0] == 200 or self.process.poll() is not None)
+        assert self.process.poll() is None, self.log.read_text()
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait() == 0, self.log.read_text()
+
+    def children(self):
+        tasks = Path(f"/proc/{self.process.pid}/task").glob("*/children")
+        return [int(child) for task in tasks for child in task.read_text().split()]
+
+    def kill(self):
+        """The machine loses its power."""
+        if self.process.poll() is None:
+            self.process.send_signal(signal.SIGSTOP)
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED)
+            for child in self.children():
+                os.kill(child, signal.SIGKILL)
+            self.process.kill()
+            self.process.wait()
+
+    def lose(self):
+        self.kill()
+        shutil.rmtree(self.dir)
+
+    def fingerprint(self):
+        return self.log.read_text().rsplit("fingerprint is ", 1)[1].split()[0]
+
+    def get(self, path):
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with direct.open(f"http://{self.address}:9226{path}", timeout=30) as response:
+                return response.status, response.read().decode()
+        except urllib.error.HTTPError as error:
+            return error.code, error.read().decode()
+        except OSError:
+            return None, ""
+
+    def metric(self, name):
+        samples = [line for line in self.get("/metrics")[1].splitlines() if line.split("{")[0].split()[0] == name]
+        return sum(float(sample.split()[-1]) for sample in samples) if samples else None
+
+
+@atexit.register
+def stop_servers():
+    for server in STARTED:
+        server.kill()
+        if hasattr(sys, "last_value"):
+            print(f"--- {server}", *server.log.read_text().splitlines()[-12:], sep="\n", file=sys.stderr)
