@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use strongroom_vault::{
     AuditPolicy, Command, Entry, Handle, LogIndex, LoginId, Object, Outcome, Refusal,
-    ReplicationError, Replicator,
+    ReplicationError, Replicator, UserId,
 };
 
 use crate::audit::uses::{UseBuffers, UseLog};
@@ -57,6 +57,8 @@ pub struct Engine {
     pub(crate) host: Arc<dyn EngineEnvironment>,
     pub(crate) barriers: ReadBarriers,
     pub(crate) partition_logins: PartitionLogins,
+    /// Charges of attempts with a previous password that this HSM has yet to give back.
+    pub(crate) failed_refunds: Mutex<Vec<(UserId, LogIndex)>>,
     pub(crate) remasking: RemaskTask,
     /// The HSM is stopping, so clients go elsewhere.
     draining: AtomicBool,
@@ -105,6 +107,7 @@ impl Engine {
             host,
             barriers: ReadBarriers::default(),
             partition_logins: PartitionLogins::new(local_counters),
+            failed_refunds: Mutex::default(),
             remasking: RemaskTask::default(),
             draining: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
@@ -212,6 +215,9 @@ impl Engine {
             tracing::warn!(
                 "cannot report the logins made while this HSM was cut off; will retry: {error}"
             );
+        }
+        if connected && let Err(error) = self.retry_refunds() {
+            tracing::warn!("cannot correct a count of failed logins; will retry: {error}");
         }
         self.sweep();
         if connected && let Err(error) = self.remask_step(SCANNED_MAX) {

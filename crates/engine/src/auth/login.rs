@@ -6,14 +6,11 @@
 //! that a rotation has replaced gets back its own charge and no other.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
 use strongroom_vault::level::HAS_AUDITORS;
-use strongroom_vault::{
-    Actor, Command, LogIndex, LoginId, Outcome, Personality, Phase, Role, State, User,
-};
+use strongroom_vault::{Actor, Command, LoginId, Outcome, Personality, Phase, Role, State, User};
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
@@ -26,8 +23,6 @@ use crate::error::{Error, bail};
 const WRONG: &str = "user name, role or password is wrong";
 /// The first level at which every HSM accepts a child's ticket.
 const CHILD_TICKETS: u32 = 1;
-/// An attempt that was charged this long ago and not refunded has failed.
-const REFUND_MS_MAX: u64 = 5_000;
 /// How long a login waits for other attempts' refunds in all.
 const CHARGE_TIMEOUT_MS: u64 = 20_000;
 
@@ -154,6 +149,7 @@ impl Connection {
         let engine = Arc::clone(&self.engine);
         // Failures that were counted here while this HSM was cut off count.
         engine.merge_partition_logins()?;
+        engine.retry_refunds()?;
         let (permit, user) = self.charge(&engine.passwords, name, role)?;
         let matched = self.check_factors(&permit, user.as_ref(), password, factor)?;
         let epoch = match (&user, matched) {
@@ -162,10 +158,7 @@ impl Connection {
                 // Under the permit, so that each HSM has at most one such charge open.
                 let charge = user.previous.as_ref().and_then(|previous| previous.charges.last());
                 let charge = charge.ok_or(Error::Bug("charge"))?;
-                self.step(
-                    Actor::Anonymous,
-                    Command::RefundCharge { user: user.id, charge: charge.index },
-                )?;
+                engine.refund_charge(user.id, charge.index)?;
                 user.previous_epoch(charge.time_ms)
             }
             _ => None,
@@ -214,38 +207,11 @@ impl Connection {
                 Err(error) => return Err(error),
             };
             drop(permit);
-            if !self.await_refund(name) {
+            if !self.engine.await_refund(name) {
                 return Err(locked);
             }
         }
         Err(Error::Busy)
-    }
-
-    /// Waits for the attempts that other HSMs are checking, and returns whether one of them has unlocked the user.
-    ///
-    /// Attempts with a previous password never reset the count, so a few at once can fill it for a moment. Programs take
-    /// CKR_PIN_LOCKED as final.
-    fn await_refund(&self, name: &str) -> bool {
-        let shared = self.engine.replicator.state();
-        loop {
-            let state = shared.read();
-            let Some(user) = state.user_by_name(name) else { return false };
-            let Some(previous) = &user.previous else { return false };
-            if !user.is_locked() {
-                return true;
-            }
-            let waited_ms = previous
-                .charges
-                .last()
-                .map_or(u64::MAX, |charge| state.time_ms().abs_diff(charge.time_ms));
-            let next = LogIndex(state.applied().0 + 1);
-            drop(state);
-            if waited_ms >= REFUND_MS_MAX
-                || !shared.wait(next, Duration::from_millis(REFUND_MS_MAX - waited_ms))
-            {
-                return false;
-            }
-        }
     }
 
     /// Takes back the failure that [`Self::prove`] counted in advance.

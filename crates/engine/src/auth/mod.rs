@@ -5,6 +5,7 @@ pub(crate) mod idle_logins;
 pub(crate) mod login;
 pub(crate) mod password;
 pub(crate) mod quorum;
+mod refunds;
 pub(crate) mod ticket;
 pub(crate) mod token;
 pub(crate) mod users;

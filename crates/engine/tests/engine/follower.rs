@@ -1,6 +1,6 @@
 //! A follower that applies the leader's entries on demand, and can be cut off.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use strongroom_engine::{
     AuditLogStatus, EngineEnvironment, LocalCounters, LocalFailures, Options, RaftStatus,
 };
 use strongroom_vault::{
-    CommittedEntry, Entry, LogIndex, MajorityContact, NodeId, ObjectId, ReplicationError,
+    Command, CommittedEntry, Entry, LogIndex, MajorityContact, NodeId, ObjectId, ReplicationError,
     Replicator, SharedState, State, codec,
 };
 use strongroom_wire::message::MemberRole;
@@ -22,6 +22,8 @@ pub(crate) struct Follower {
     shared: SharedState,
     contact: Mutex<MajorityContact>,
     barriers: AtomicU64,
+    /// Proposals of `RefundCharge` time out.
+    pub(crate) loses_refunds: AtomicBool,
 }
 
 impl Follower {
@@ -61,6 +63,11 @@ impl Follower {
 impl Replicator for Follower {
     fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
         self.check()?;
+        if self.loses_refunds.load(Ordering::Relaxed)
+            && matches!(entry.command, Command::RefundCharge { .. })
+        {
+            return Err(ReplicationError::NoQuorum);
+        }
         let committed = self.leader.propose(entry)?;
         self.catch_up();
         Ok(committed)
@@ -162,6 +169,7 @@ pub(crate) fn follower(hsm: &Hsm, counters: Option<&Arc<Counters>>) -> (Hsm, Arc
         shared: SharedState::new(State::new()),
         contact: Mutex::new(MajorityContact::Connected),
         barriers: AtomicU64::new(0),
+        loses_refunds: AtomicBool::new(false),
     });
     follower.catch_up();
     (restarted(hsm, &follower, counters), follower)

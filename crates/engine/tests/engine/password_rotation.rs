@@ -1,6 +1,7 @@
 //! A password that is rotated while programs use the previous one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use cryptoki_sys::*;
 use strongroom_vault::{Command, LogIndex};
@@ -169,4 +170,17 @@ fn login_on_an_hsm_that_missed_the_rotation_goes_on() {
     link.cut_off_for(None);
     alice.object(aes(&[]));
     assert_eq!(alice.refused(rotate_alice(b"third password")), CKR_ACTION_PROHIBITED);
+}
+
+#[test]
+fn refund_that_an_election_lost_is_repeated() {
+    let hsm = rotated();
+    let (other, link) = follower(&hsm, None);
+    link.loses_refunds.store(true, Ordering::Relaxed);
+    for _ in 0..6 {
+        assert_eq!((status(&other, PASSWORD), failures(&hsm)), (CKR_DEVICE_ERROR, 1));
+    }
+    link.loses_refunds.store(false, Ordering::Relaxed);
+    other.engine.housekeeping();
+    assert_eq!(failures(&hsm), 0);
 }
