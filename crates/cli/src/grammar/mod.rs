@@ -189,7 +189,8 @@ pub(crate) enum UserCommand {
         #[arg(long)]
         deregister_quorum: bool,
         /// Keep the present password valid for this long, such as 30m, 24h or 7d (at most 90d), and end no login.
-        #[arg(long, value_name = "DURATION", value_parser = crate::times::period, conflicts_with_all = ["deregister_mfa", "deregister_quorum"])]
+        #[arg(long, value_name = "DURATION", value_parser = crate::times::period)]
+        #[arg(conflicts_with_all = ["deregister_mfa", "deregister_quorum"])]
         keep_previous: Option<u64>,
     },
     /// Change a user's second factor.

@@ -249,3 +249,37 @@ fn mtls_is_not_enforced_over_a_connection_without_it() {
     let enforce = Operation::SetMtlsEnforcement(SetMtlsEnforcement { enforced: true });
     assert_eq!(hsm.admin().refused(enforce), CKR_ACTION_PROHIBITED);
 }
+
+#[test]
+fn previous_password_needs_the_second_factor_too() {
+    let hsm = Hsm::raised();
+    let (mut alice, signer) = (hsm.alice(), Signer::new());
+    let key = Some(signer.proof(&mut alice));
+    let (user, role) = ("alice".to_owned(), Role::CryptoUser.into());
+    alice.done(Operation::ChangeMfa(ChangeMfa { user, role, key, password: Vec::new() }));
+    alice.done(rotate_password("alice", Role::CryptoUser, b"a new password", 60));
+    let user = hsm.memory.user("alice");
+    assert!(user.has_mfa() && user.approver().is_none(), "as after a change");
+    let key = Ed25519KeyPair::generate().expect("a key");
+    let public = key.public_key().as_ref();
+    let log_in =
+        |challenged| log_in_signed(&mut hsm.client(), PASSWORD, &signer, challenged, public);
+    assert_eq!([log_in(&[7; 32]), log_in(public)], [Err(CKR_PIN_INCORRECT), Ok(())]);
+    assert_eq!(hsm.memory.user("alice").failures, 1);
+}
+
+#[test]
+fn auditor_gets_no_key_for_mfa_or_approvals() {
+    let hsm = Hsm::raised();
+    let (mut admin, signer) = (hsm.admin(), Signer::new());
+    let Operation::CreateUser(mut create) = create_user("carol", Role::Auditor) else {
+        unreachable!()
+    };
+    create.key = Some(signer.proof(&mut admin));
+    assert_eq!(admin.refused(Operation::CreateUser(create)), CKR_ACTION_PROHIBITED);
+    admin.done(create_user("carol", Role::Auditor));
+    let (user, role, key) =
+        ("carol".to_owned(), Role::Auditor.into(), Some(signer.proof(&mut admin)));
+    let change = ChangeMfa { user, role, key, password: Vec::new() };
+    assert_eq!(admin.refused(Operation::ChangeMfa(change)), CKR_ACTION_PROHIBITED);
+}

@@ -340,8 +340,8 @@ mod tests {
         assert_eq!(ckr(vault.apply(admin, create.clone())), CKR_ACTION_PROHIBITED);
         vault.must(Actor::System, Command::RaiseLevel { level: HAS_AUDITORS });
         vault.must(admin, create);
-        let mut meta = aes(Personality::CloudHsm);
-        meta.flags.set(AttributeFlags::PRIVATE, false);
+        // Anyone may see and use it without a login.
+        let meta = crate::testing::public_key(AttributeFlags::VERIFY);
         let handle = vault.object(alice, meta.clone());
 
         let carol = vault.login("carol", Role::Auditor);
@@ -351,7 +351,7 @@ mod tests {
         for action in [
             Action::PruneAudit,
             Action::See(object),
-            Action::Use { object, flag: AttributeFlags::ENCRYPT },
+            Action::Use { object, flag: AttributeFlags::VERIFY },
             Action::Create { meta: &meta },
             Action::ManageUsers,
             Action::KeepRecords,

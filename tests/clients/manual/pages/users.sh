@@ -1,6 +1,10 @@
 add_user alice
 add_user bob
 aes_key payroll
+@ --keep-previous
+user() { as_admin cloudhsm-cli user "$@"; }
+run
+user list | grep previous-password-valid-until
 @ --service registration
 session cloudhsm-cli interactive
 enter 'login --username admin --role admin' test-password

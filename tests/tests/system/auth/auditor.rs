@@ -54,7 +54,9 @@ fn auditor_reads_and_verifies_logs_and_can_do_nothing_else() {
     assert!(rows.iter().any(|row| row["user"] == "carol" && row["role"] == "auditor"), "{rows:?}");
 
     const REFUSAL: &str = "an auditor may only read audit logs";
-    for line in ["audit export --archive archive --ca ca.crt --prune", "audit policy counted"] {
+    for line in
+        ["audit export --archive archive --ca ca.crt --prune", "audit policy --uses counted"]
+    {
         let output = strongroom(line).fails();
         assert!(output.contains(REFUSAL), "{line}: {output}");
     }
