@@ -51,7 +51,7 @@ pub struct SignedInUser {
 }
 
 /// The region file's choices for one account.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct AccountResources {
     /// The account's subnets.
     pub subnets: Vec<Subnet>,

@@ -126,7 +126,7 @@ impl ClusterView {
             return summary(StatusLevel::Neutral, "No HSM runs yet", detail);
         }
         if serving == 0 {
-            let detail = "The control plane cannot reach any HSM that can use keys.";
+            let detail = "The console cannot reach any HSM that can use keys.";
             return summary(StatusLevel::Bad, "No HSM is available", detail);
         }
         if votes < needed {
@@ -176,7 +176,8 @@ impl ClusterView {
     fn zone_with_more_votes_than(&self, spare: usize) -> Option<&str> {
         let zones =
             || self.nodes.iter().filter(|node| node.votes()).map(|node| node.hsm.zone.as_str());
-        zones().find(|zone| zones().filter(|other| other == zone).count() > spare)
+        zones()
+            .find(|zone| !zone.is_empty() && zones().filter(|other| other == zone).count() > spare)
     }
 }
 

@@ -14,7 +14,7 @@ pub trait ClusterInspector: Send + Sync {
     /// Runs doctor's checks on one HSM, and asks its host. This may take long.
     fn check_up(&self, cluster_id: &str, hsm_id: &str) -> HsmDiagnostics;
 
-    /// Reads the cluster's folder on the control plane's machine.
+    /// Reads the cluster's folder on the console's machine.
     fn folder(&self, cluster_id: &str) -> ClusterFolder;
 
     /// Verifies an exported audit log, as `strongroom audit verify` does. This may take long.
@@ -109,13 +109,13 @@ pub struct HostReport {
     pub log_tail: String,
 }
 
-/// A cluster's files on the control plane's machine.
+/// A cluster's files on the console's machine.
 #[derive(Debug)]
 pub struct ClusterFolder {
     /// The folder, quoted for a shell.
     pub dir: String,
-    /// `strongroom up` manages its HSMs, so the API can't add or delete any.
-    pub is_managed_by_up: bool,
+    /// Who adds and removes its HSMs.
+    pub manager: ClusterManager,
     /// The owner's certificate. The file is missing until the cluster is initialised.
     pub customer_ca: PathBuf,
     /// The last `strongroom backup drill`.
@@ -124,6 +124,17 @@ pub struct ClusterFolder {
     pub exports_dir: String,
     /// The audit logs in it.
     pub exports: Vec<AuditExport>,
+}
+
+/// Who adds and removes a cluster's HSMs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterManager {
+    /// The control plane's API, and so the console's forms.
+    Api,
+    /// `strongroom up`.
+    Up,
+    /// The owner of a cluster of servers, with `strongroom add` and `replace`.
+    Owner,
 }
 
 /// The outcome of a trial restore.

@@ -11,6 +11,7 @@
 //!
 //! Beside these: `settings`, `sessions`, `form` and `reply` (request and response), `model` (the API's outputs), `health`
 //! (a cluster's summary), `view` (HTML parts) and `csv`.
+//! [`StandaloneConsole`] serves the pages that need no control plane, for a cluster of servers.
 //!
 //! A live page is an ordinary page: `server` renders it again twice a second, and `assets/console.js` merges the result.
 
@@ -32,18 +33,20 @@ mod router;
 mod server;
 mod sessions;
 mod settings;
+mod standalone;
 mod view;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use api::{AccountResources, Api, Service, SignedInUser, Subnet};
 pub use inspector::{
-    AuditExport, ClusterFolder, ClusterInspector, DrillResult, Finding, HostReport, HsmDiagnostics,
-    HsmSample, HsmSampler, SampleError, StatusLevel, VerifiedRange,
+    AuditExport, ClusterFolder, ClusterInspector, ClusterManager, DrillResult, Finding, HostReport,
+    HsmDiagnostics, HsmSample, HsmSampler, SampleError, StatusLevel, VerifiedRange,
 };
 pub use server::ConsoleListener;
 pub use sessions::SessionStore;
 pub use settings::Settings;
+pub use standalone::{ClusterDirectory, ListedCluster, ListedHsm, StandaloneConsole};
 
 use crate::cache::Cache;
 use crate::monitor::HsmMonitor;
@@ -53,6 +56,8 @@ pub struct Console {
     api: Arc<dyn Api>,
     inspector: Arc<dyn ClusterInspector>,
     sessions: Arc<SessionStore>,
+    /// Without one there are only the cluster's and the HSMs' pages.
+    has_control_plane: bool,
     monitor: HsmMonitor,
     /// By HSM.
     checkups: Cache<HsmDiagnostics>,
@@ -72,6 +77,7 @@ impl Console {
             api,
             inspector,
             sessions,
+            has_control_plane: true,
             monitor,
             checkups: Cache::new(),
             verifications: Cache::new(),

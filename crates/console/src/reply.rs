@@ -58,7 +58,7 @@ impl PageError {
     }
 
     pub(crate) fn not_found(what: &str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, format!("There is no such {what} in your account."))
+        Self::new(StatusCode::NOT_FOUND, format!("There is no such {what}."))
     }
 
     /// Logs the cause, which is not for the viewer.
@@ -66,7 +66,7 @@ impl PageError {
         tracing::error!("a console request failed: {cause}");
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            "Internal error in the console. See the control plane's log.",
+            "Internal error in the console. See the log of the program that serves it.",
         )
     }
 }

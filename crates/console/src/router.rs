@@ -59,7 +59,7 @@ impl Console {
         if path == "/sign-in" {
             return Ok(Reply::Html(
                 StatusCode::OK,
-                pages::login::sign_in(request.query.filled("code")),
+                pages::login::sign_in(request.query.filled("code"), self.has_control_plane),
             ));
         }
         let session = self.session(request, now)?;
@@ -80,6 +80,9 @@ impl Console {
                 set_cookie: Some(self.cookie("") + "; Max-Age=0"),
             });
         }
+        if !self.has_control_plane {
+            return Err(PageError::new(StatusCode::FORBIDDEN, "This console is read-only."));
+        }
         match actions::run(&context, &request.form) {
             Ok(done) => {
                 *lock(&session.notice) = done.notice;
@@ -94,9 +97,10 @@ impl Console {
     fn check_sender(&self, request: &Request) -> Result<()> {
         let url = &self.sessions.url;
         if !request.header(HOST).eq_ignore_ascii_case(&url.host) {
-            let message = format!(
-                "This console is available only at {url}. To use another name, set console.url in the region file."
-            );
+            let mut message = format!("This console is available only at {url}.");
+            if self.has_control_plane {
+                message += " To use another name, set console.url in the region file.";
+            }
             return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message));
         }
         match request.head.method {

@@ -57,8 +57,15 @@ impl ConsoleListener {
                 "cannot listen on {listen}: {e}. Set another `console.listen` in the region file"
             )
         };
-        let listener = TcpListener::bind(listen).await.map_err(taken)?;
-        let url = settings.url(listener.local_addr().map_err(taken)?);
+        Self::on(TcpListener::bind(listen).await.map_err(taken)?, settings)
+    }
+
+    pub(crate) fn on(
+        listener: TcpListener,
+        settings: &Settings,
+    ) -> std::result::Result<Self, String> {
+        let address = listener.local_addr();
+        let url = settings.url(address.map_err(|e| format!("the console has no address: {e}"))?);
         let server = HttpServer {
             listener,
             tls: settings.acceptor()?,

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use strongroom_audit_tools::verify;
 use strongroom_console::{
-    AuditExport, ClusterFolder, ClusterInspector, HsmDiagnostics, HsmSample, HsmSampler,
-    SampleError, VerifiedRange,
+    AuditExport, ClusterDirectory, ClusterFolder, ClusterInspector, ClusterManager, HsmDiagnostics,
+    HsmSample, HsmSampler, ListedCluster, ListedHsm, SampleError, VerifiedRange,
 };
 use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::{HsmDescription, Region, clusters, read_json, shell_quote};
@@ -57,7 +57,7 @@ impl ClusterInspector for RegionInspector {
         exports.sort_by(|a, b| a.name.cmp(&b.name));
         ClusterFolder {
             dir: quoted(region.dir()),
-            is_managed_by_up: !clusters::is_api_managed(&region),
+            manager: manager(&region),
             customer_ca: region.customer_ca().certificate,
             drill: read_json(&region.last_drill()).ok().flatten(),
             exports_dir: quoted(&region.shared_audit()),
@@ -73,6 +73,20 @@ impl ClusterInspector for RegionInspector {
             })?;
         let remarks = report.findings.iter().map(ToString::to_string).collect();
         Ok(VerifiedRange { last: report.last, time: report.signed_ms / 1000, remarks })
+    }
+}
+
+impl ClusterDirectory for RegionInspector {
+    fn cluster(&self) -> Result<ListedCluster, String> {
+        let description = self.0.description().map_err(|e| e.to_string())?;
+        let listed = |hsm: HsmDescription| ListedHsm {
+            address: hsm.address.to_string(),
+            is_leaving: hsm.leaving.is_some(),
+            id: hsm.hsm_id,
+            zone: hsm.zone,
+        };
+        let hsms = description.hsms.into_iter().map(listed).collect();
+        Ok(ListedCluster { id: description.cluster_id, fips: description.fips, hsms })
     }
 }
 
@@ -118,6 +132,16 @@ impl AdminSampler {
         self.fingerprint = certificates::parse_certificate(&self.region.device_certificate(&hsm))?
             .public_key_sha256();
         driver::connect(&self.region, &hsm)
+    }
+}
+
+fn manager(region: &Region) -> ClusterManager {
+    if clusters::is_api_managed(region) {
+        ClusterManager::Api
+    } else if region.description().is_ok_and(|description| description.has_servers()) {
+        ClusterManager::Owner
+    } else {
+        ClusterManager::Up
     }
 }
 

@@ -5,7 +5,7 @@ use strongroom_files::hex;
 use strongroom_wire::message::{JoinPolicy, JoinRequestInfo};
 
 use crate::context::RequestContext;
-use crate::inspector::{HsmSample, StatusLevel};
+use crate::inspector::{ClusterManager, HsmSample, StatusLevel};
 use crate::model::Cluster;
 use crate::reply::Result;
 use crate::view::layout::{NavigationItem, Page};
@@ -75,7 +75,7 @@ fn by_admins(
     let how = html! {
         p { "Then each admin runs this, with " code { "CLOUDHSM_ROLE=admin" } " and their " code { "CLOUDHSM_PIN" } ":" }
         (commands(&[&format!("cloudhsm-cli cluster join approve --fingerprint {}", hex(&request.fingerprint))]))
-        @if context.folder(cluster).is_managed_by_up { p { "After the last approval, run " code { "strongroom up" } " again." } }
+        @if context.folder(cluster).manager == ClusterManager::Up { p { "After the last approval, run " code { "strongroom up" } " again." } }
         @if !request.approved_by.is_empty() { p.hint { "Approved by " (request.approved_by.join(", ")) } }
     };
     let state = format!("{} of {needed} approvals", request.approved_by.len());

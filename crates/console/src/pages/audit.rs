@@ -13,7 +13,7 @@ use strongroom_aws::encoding::percent_encode;
 use super::event_list::{self, BATCH, EventPage, EventRow};
 use crate::api::Service;
 use crate::context::RequestContext;
-use crate::inspector::{ClusterFolder, StatusLevel};
+use crate::inspector::{ClusterFolder, ClusterManager, StatusLevel};
 use crate::model::Cluster;
 use crate::reply::{Download, PageError, Result};
 use crate::view::layout::{NavigationItem, Page};
@@ -159,7 +159,7 @@ fn how_to_share(folder: &ClusterFolder) -> Markup {
             p {
                 "Only an admin can export the signed logs. To share them with every viewer of this account, run this on the \
                  control plane's machine, and reload."
-                @if !folder.is_managed_by_up {
+                @if folder.manager == ClusterManager::Api {
                     " First set " code { "STRONGROOM_CONFIG" } ", " code { "CLOUDHSM_ROLE=admin" } " and " code { "CLOUDHSM_PIN" } "."
                 }
             }

@@ -7,7 +7,7 @@ use strongroom_pki::Certificate;
 
 use crate::context::RequestContext;
 use crate::health::{ClusterView, NodeView};
-use crate::inspector::{ClusterFolder, SampleError, StatusLevel};
+use crate::inspector::{ClusterFolder, ClusterManager, SampleError, StatusLevel};
 use crate::model::Cluster;
 use crate::view::chart::{LATENCY, OPERATIONS};
 use crate::view::layout::{NavigationItem, Page};
@@ -33,7 +33,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Page {
         } @else {
             (banner(summary.tone, &summary.headline, &summary.detail))
         }
-        @if health.awaits_approval() {
+        @if health.awaits_approval() && folder.manager != ClusterManager::Owner {
             p #approval { (badge(StatusLevel::Warning, html! { "An HSM is waiting to join. " a href="/approvals" { "Approve it" } })) }
         }
         (zones(context, cluster, &health, &folder))
@@ -43,7 +43,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster) -> Page {
             (facts(&health, &folder, context.now))
         }
         (advice(&health, &folder))
-        @if cluster.hsms.is_empty() && !folder.is_managed_by_up {
+        @if cluster.hsms.is_empty() && folder.manager == ClusterManager::Api {
             (forms::delete(context, "DeleteCluster", &[("cluster", &cluster.id)], cluster.name(),
                 "This destroys the cluster's keys and users. Only a backup can bring them back."))
         }
@@ -58,8 +58,9 @@ fn zones(
     folder: &ClusterFolder,
 ) -> Markup {
     let in_use = health.nodes.iter().map(|node| &node.hsm.zone);
-    let zones: BTreeSet<_> = cluster.subnet_mapping.keys().chain(in_use).collect();
-    let can_grow = !folder.is_managed_by_up
+    let zones: BTreeSet<_> =
+        cluster.subnet_mapping.keys().chain(in_use).filter(|zone| !zone.is_empty()).collect();
+    let can_grow = folder.manager == ClusterManager::Api
         && !cluster.needs_setup()
         && !cluster.state.ends_with("_IN_PROGRESS");
     html! {
@@ -74,6 +75,9 @@ fn zones(
                         }))
                     }
                 }
+            }
+            @for node in health.nodes.iter().filter(|node| node.hsm.zone.is_empty()) {
+                section.zone { h2 { "Server " (node.hsm.address) } (tile(cluster, node, context.now)) }
             }
         }
     }
@@ -134,22 +138,40 @@ fn expiry(name: &str, der: &[u8], now: u64) -> Markup {
 }
 
 fn advice(health: &ClusterView, folder: &ClusterFolder) -> Markup {
-    let warnings = health.warnings();
-    let is_any_down =
-        health.nodes.iter().any(|node| matches!(node.reading.sample, Err(SampleError::Stopped)));
+    let (warnings, dir) = (health.warnings(), &folder.dir);
+    let errors = || health.nodes.iter().filter_map(|node| node.reading.sample.as_ref().err());
+    let tips: &[(&str, &str)] = match folder.manager {
+        ClusterManager::Api => &[],
+        ClusterManager::Up => &[("strongroom up --hsms N", "adds or removes HSMs")],
+        ClusterManager::Owner => &[
+            (&format!("strongroom add SERVER --dir {dir}"), "adds a server"),
+            (&format!("strongroom replace OLD NEW --dir {dir}"), "replaces one"),
+            (&format!("strongroom backup create --dir {dir}"), "makes a backup now"),
+        ],
+    };
     html! {
-        @if folder.is_managed_by_up && is_any_down {
+        @if folder.manager == ClusterManager::Up && errors().any(|error| *error == SampleError::Stopped) {
             section #restart .card.stack {
                 h2 { "Start the stopped HSMs again" }
-                (commands(&[&format!("strongroom up --dir {}", folder.dir)]))
+                (commands(&[&format!("strongroom up --dir {dir}")]))
             }
         }
-        @if !warnings.is_empty() || folder.is_managed_by_up {
+        @if folder.manager == ClusterManager::Owner && errors().next().is_some() {
+            section #restart .card.stack {
+                h2 { "A server does not respond" }
+                p {
+                    "Check that " code { "strongroom server" } " runs on it, and that this machine can reach its port 2226. \
+                    If the server or its disk is lost, start a new server, and run:"
+                }
+                (commands(&[&format!("strongroom replace OLD NEW --dir {dir}")]))
+            }
+        }
+        @if !warnings.is_empty() || !tips.is_empty() {
             section #notes .card.stack {
                 h2 { "Good to know" }
                 ul {
                     @for warning in warnings { li { (warning) } }
-                    @if folder.is_managed_by_up { li { code { "strongroom up --hsms N" } " adds or removes HSMs" } }
+                    @for (command, effect) in tips { li { code { (command) } " " (effect) } }
                 }
             }
         }

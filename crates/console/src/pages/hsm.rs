@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use crate::context::RequestContext;
 use crate::health::NodeView;
-use crate::inspector::{HostReport, HsmDiagnostics, HsmSample};
+use crate::inspector::{ClusterManager, HostReport, HsmDiagnostics, HsmSample};
 use crate::model::Cluster;
 use crate::reply::{PageError, Result};
 use crate::view::chart::{ERRORS, LATENCY, OPERATIONS, PROCESSOR};
@@ -61,7 +61,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str
                 None => (waiting("Reading…")),
             }
         }
-        @if !context.folder(cluster).is_managed_by_up {
+        @if context.folder(cluster).manager == ClusterManager::Api {
             (forms::delete(context, "DeleteHsm", &[("cluster", &cluster.id), ("hsm", hsm_id)], hsm_id, consequence))
         }
     };
@@ -71,9 +71,7 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str
 fn explanation(node: &NodeView) -> &str {
     let trouble = node.sample().and_then(|sample| sample.trouble.as_deref());
     trouble.or(node.hsm.state_message.as_deref()).unwrap_or(match &node.member {
-        _ if node.sample().is_none() => {
-            "This HSM does not respond to the control plane. Check its log."
-        }
+        _ if node.sample().is_none() => "This HSM does not respond to the console. Check its log.",
         _ if node.leads() => "This HSM is the leader: it orders the cluster's changes.",
         Some(member) if member.witness => "This witness votes on changes, but holds no keys.",
         Some(_) => "This HSM holds the cluster's keys, and follows the leader.",
@@ -108,7 +106,7 @@ fn findings(checkup: &HsmDiagnostics, when: &str) -> Markup {
                 @if !finding.remedy.is_empty() { p.hint { "To do: " (finding.remedy) } }
             }
         }
-        p.hint { "Checked " (when) " from the control plane. To check a login too, run " code { "strongroom doctor" } " on a client." }
+        p.hint { "Checked " (when) " from the console's machine. To check a login too, run " code { "strongroom doctor" } " on a client." }
     }
 }
 

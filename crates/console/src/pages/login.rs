@@ -8,10 +8,14 @@ use crate::view::layout::bare;
 use crate::view::widgets::commands;
 
 /// Opening the link spends nothing, so a program that previews links does no harm.
-pub(crate) fn sign_in(code: Option<&str>) -> Markup {
+pub(crate) fn sign_in(code: Option<&str>, has_control_plane: bool) -> Markup {
     let content = html! {
         @if let Some(code) = code {
-            p { "This link opens the console with the permissions of the access key that created it." }
+            @if has_control_plane {
+                p { "This link opens the console with the permissions of the access key that created it." }
+            } @else {
+                p { "This link opens a read-only view of your cluster." }
+            }
             form method="post" action="/sign-in" {
                 input type="hidden" name="code" value=(code);
                 button.primary autofocus { "Sign in" }
@@ -33,8 +37,9 @@ pub(crate) fn problem(problem: &PageError) -> Markup {
 
 fn how_to_sign_in() -> Markup {
     html! {
-        p { "Run this on the control plane's machine, and open the link that it prints:" }
+        p { "Run this on the console's machine, and open the link that it prints:" }
         (commands(&["strongroom console"]))
+        p.hint { "For a cluster of servers, add its directory with " code { "--dir" } "." }
         p.hint { "A link works once, for one minute. The console never asks for a password." }
     }
 }

@@ -27,14 +27,15 @@ pub(crate) fn route(context: &RequestContext<'_>, path: &str) -> Result<RouteTar
     let segments: Vec<_> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     Ok(match segments[..] {
         [] => Redirect(home(context)?),
-        ["clusters"] => Page(clusters::page(context)?),
-        ["clusters", "new"] => Page(setup::first_page(context)),
-        ["clusters", id] => Page(cluster::page(context, &context.cluster(id)?)),
-        ["clusters", id, "setup"] => Page(setup::page(context, &context.cluster(id)?)?),
-        ["clusters", id, "cluster.csr"] => Download(setup::request(context.cluster(id)?)?),
+        ["clusters", id] if id != "new" => Page(cluster::page(context, &context.cluster(id)?)),
         ["clusters", id, "hsms", hsm_id] => {
             Page(hsm::page(context, &context.cluster(id)?, hsm_id)?)
         }
+        _ if !context.console.has_control_plane => return Err(PageError::not_found("page")),
+        ["clusters"] => Page(clusters::page(context)?),
+        ["clusters", "new"] => Page(setup::first_page(context)),
+        ["clusters", id, "setup"] => Page(setup::page(context, &context.cluster(id)?)?),
+        ["clusters", id, "cluster.csr"] => Download(setup::request(context.cluster(id)?)?),
         ["clusters", id, "audit", name] => {
             Download(audit::file(context, &context.cluster(id)?, name)?)
         }

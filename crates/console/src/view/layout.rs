@@ -42,6 +42,8 @@ const NAVIGATION: [(NavigationItem, &str, &str); 5] = [
     (NavigationItem::Backups, "/backups", "Backups"),
     (NavigationItem::Approvals, "/approvals", "Approvals"),
 ];
+const STANDALONE_NAVIGATION: [(NavigationItem, &str, &str); 1] =
+    [(NavigationItem::Clusters, "/", "Cluster")];
 
 /// A page for a signed-in viewer, with the result of their last change.
 pub(crate) fn frame(
@@ -49,13 +51,22 @@ pub(crate) fn frame(
     page: &Page,
     notice: Option<(StatusLevel, &str)>,
 ) -> Markup {
-    let viewer = &context.session.viewer;
+    let (viewer, has_control_plane) = (&context.session.viewer, context.console.has_control_plane);
+    let navigation: &[_] = if has_control_plane { &NAVIGATION } else { &STANDALONE_NAVIGATION };
+    let offline = match has_control_plane {
+        true => {
+            "The control plane does not respond, so this page is out of date. Clusters keep running without it."
+        }
+        false => {
+            "The console has stopped, so this page is out of date. The cluster keeps running without it."
+        }
+    };
     let body = html! {
         header {
             a.skip href="#page" { "Skip to the content" }
             a.brand href="/" { (brand()) }
             nav {
-                @for (section, path, name) in NAVIGATION {
+                @for &(section, path, name) in navigation {
                     a href=(path) aria-current=[(section == page.section).then_some("true")] { (name) }
                 }
             }
@@ -67,15 +78,18 @@ pub(crate) fn frame(
         }
         main {
             p #offline .notice.warning role="alert" hidden {
-                (badge(StatusLevel::Warning, "The control plane does not respond, so this page is out of date. \
-                    Clusters keep running without it."))
+                (badge(StatusLevel::Warning, offline))
             }
-            @if !viewer.may_change { p.notice.neutral { "Your access key is read-only. You can look, but not change anything." } }
+            @if has_control_plane && !viewer.may_change { p.notice.neutral { "Your access key is read-only. You can look, but not change anything." } }
             @if let Some((tone, text)) = notice { p.notice.(tone) role="alert" { (badge(tone, text)) } }
             div #page { (page.body) }
         }
         footer {
-            span { (viewer.user) " · account " (viewer.account) " · " (viewer.region) }
+            @if has_control_plane {
+                span { (viewer.user) " · account " (viewer.account) " · " (viewer.region) }
+            } @else {
+                span { "Read-only view" }
+            }
             span { "Strongroom " (env!("CARGO_PKG_VERSION")) " · software, not FIPS-validated" }
         }
     };

@@ -88,7 +88,7 @@ pub(crate) enum Command {
         #[arg(long)]
         ready: bool,
     },
-    /// Print a link that signs you in to the web console
+    /// Print a link that signs you in to the web console; for a cluster of servers, also serve it
     Console(console::ConsoleOptions),
     /// Restart the HSMs one by one with the installed version, without downtime
     Upgrade {
