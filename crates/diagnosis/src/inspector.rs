@@ -80,7 +80,9 @@ impl ClusterDirectory for RegionInspector {
     fn cluster(&self) -> Result<ListedCluster, String> {
         let description = self.0.description().map_err(|e| e.to_string())?;
         let listed = |hsm: HsmDescription| ListedHsm {
-            address: hsm.address.to_string(),
+            address: hsm
+                .location()
+                .map_or_else(|| hsm.address.to_string(), |server| server.name.clone()),
             is_leaving: hsm.leaving.is_some(),
             id: hsm.hsm_id,
             zone: hsm.zone,
@@ -129,8 +131,12 @@ impl AdminSampler {
 
     fn connect(&mut self) -> Result<AdminClient> {
         let hsm = find(&self.region, &self.hsm_id)?;
-        self.fingerprint = certificates::parse_certificate(&self.region.device_certificate(&hsm))?
-            .public_key_sha256();
+        // Only the page of approvals shows it. Servers have no such page, and their certificate need not be here.
+        if hsm.server.is_none() {
+            let certificate =
+                certificates::parse_certificate(&self.region.device_certificate(&hsm))?;
+            self.fingerprint = certificate.public_key_sha256();
+        }
         driver::connect(&self.region, &hsm)
     }
 }
@@ -138,7 +144,7 @@ impl AdminSampler {
 fn manager(region: &Region) -> ClusterManager {
     if clusters::is_api_managed(region) {
         ClusterManager::Api
-    } else if region.description().is_ok_and(|description| description.has_servers()) {
+    } else if region.has_servers() {
         ClusterManager::Owner
     } else {
         ClusterManager::Up

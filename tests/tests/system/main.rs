@@ -69,6 +69,7 @@ mod salvage;
 mod scratch;
 mod secrets;
 mod self_tests;
+mod servers_clients;
 mod services;
 mod stack;
 mod symmetric;

@@ -81,10 +81,9 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
             "read the HSM's log, and check its host",
         )),
         Ok(status) => {
-            report.add(Finding::good(
-                "ports",
-                format!("the HSM responds on {}", hsm.admin_address()),
-            ));
+            let place =
+                hsm.location().map_or_else(|| hsm.admin_address().to_string(), ToString::to_string);
+            report.add(Finding::good("ports", format!("the HSM responds on {place}")));
             let config = client_config::read(region)
                 .unwrap_or_else(|_| Config::cluster(region.customer_ca().certificate, Vec::new()));
             if let ConnectTarget::Cluster(cluster) = &config.target

@@ -31,7 +31,7 @@ pub(crate) struct ConsoleOptions {
 /// Prints only the link on standard output, so that you can hand it to a browser.
 pub(crate) fn run(options: &ConsoleOptions) -> Result {
     let region = options.region.region();
-    if region.find()?.is_some_and(|description| description.has_servers()) {
+    if region.has_servers() {
         return serve(region, options);
     }
     if options.listen.is_some() {

@@ -100,15 +100,6 @@ fn nothing_is_written_for_an_hsm_that_is_not_the_owners() {
 /// The cluster key as the manual has it: SHA-256 of the cluster certificate's public key, here by
 /// `openssl` out of what the HSM shows.
 fn cluster_key(region: &Region) -> String {
-    let pem = cluster_certificate(region);
-    let key = program("openssl").args(["x509", "-pubkey", "-noout"]).input(pem).ok();
-    let der = program("openssl").args(["pkey", "-pubin", "-outform", "DER"]).input(key).ok();
-    let output = program("openssl").args(["dgst", "-sha256", "-r"]).input(der).text();
-    output.split_whitespace().next().expect("a digest").to_owned()
-}
-
-/// The cluster's certificate as the HSM shows it, in PEM.
-pub(crate) fn cluster_certificate(region: &Region) -> String {
     let shown = program("openssl")
         .args(["s_client", "-connect", &format!("{}:2223", region.address), "-showcerts"])
         .arg("-CAfile")
@@ -117,7 +108,11 @@ pub(crate) fn cluster_certificate(region: &Region) -> String {
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
     let cluster = shown.split("-----BEGIN CERTIFICATE-----").nth(2).expect("leaf, then cluster");
     let end = cluster.find("-----END").expect("PEM");
-    format!("-----BEGIN CERTIFICATE-----{}-----END CERTIFICATE-----\n", &cluster[..end])
+    let pem = format!("-----BEGIN CERTIFICATE-----{}-----END CERTIFICATE-----\n", &cluster[..end]);
+    let key = program("openssl").args(["x509", "-pubkey", "-noout"]).input(pem).ok();
+    let der = program("openssl").args(["pkey", "-pubin", "-outform", "DER"]).input(key).ok();
+    let output = program("openssl").args(["dgst", "-sha256", "-r"]).input(der).text();
+    output.split_whitespace().next().expect("a digest").to_owned()
 }
 
 #[test]

@@ -8,6 +8,6 @@
 
 pub(crate) mod calling;
 mod commands;
-pub(crate) mod configure;
+mod configure;
 mod prompts;
 mod users;

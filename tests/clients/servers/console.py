@@ -1,0 +1,73 @@
+"""`strongroom console` shows a cluster of servers from the owner's directory, and can change nothing."""
+
+import html
+import re
+import signal
+import subprocess
+import urllib.error
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+from harness import INIT, STRONGROOM, Server, refused, status, strongroom, wait_for
+
+browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+
+
+def request(path, form=None):
+    """The status and the page, after any redirects."""
+    body = form and urllib.parse.urlencode(form).encode()
+    try:
+        response = browser.open(urllib.request.Request(origin + path, body, {"Origin": origin}), timeout=60)
+    except urllib.error.HTTPError as error:
+        response = error
+    with response:
+        return response.status, html.unescape(response.read().decode())
+
+
+def page_with(path, *texts):
+    def find():
+        code, page = request(path)
+        assert code == 200, page
+        return all(text in page for text in texts) and page
+    return wait_for(f"{path} shows {texts}", find)
+
+
+servers = [Server() for _ in range(3)]
+strongroom("init", *servers, "--dir", "prod", *INIT)
+Path("prod/recovery-kit").unlink()
+refused("must be a loopback address", "console", "--dir", "prod", "--listen", "0.0.0.0:0")
+refused("leave out --user", "console", "--dir", "prod", "--user", "reader")
+
+console = subprocess.Popen([STRONGROOM, "console", "--dir", "prod"], stdout=subprocess.PIPE, text=True)
+try:
+    origin, code = console.stdout.readline().strip().split("/sign-in?code=")
+    assert origin.startswith("http://127.0.0.1:"), origin
+    assert request("/")[0] == 401
+    assert request("/sign-in", {"code": code})[0] == 200
+    assert request("/sign-in", {"code": code})[0] == 401
+
+    hsm_ids = {hsm["server"]: hsm["hsm-id"] for hsm in status("prod")["hsms"]}
+    page = page_with("/", "1 HSM can fail", ">Leader<", ">Voter<", "start it with --backup-to", *hsm_ids, *hsm_ids.values())
+    assert all(f"strongroom {command}" in page for command in ("add", "replace", "backup create")), page
+    hsm_path = re.search(rf'href="(/clusters/[^"]+/{hsm_ids[str(servers[0])]})"', page)[1]
+    hsm_page = page_with(hsm_path, f"the HSM responds on {servers[0]}", "<dt>Disk</dt>")
+    for shown in (page, hsm_page):
+        assert re.findall('<form[^>]* action="([^"]*)"', shown) == ["/sign-out"] and shown.count("<form") == 1, shown
+        assert "control plane" not in shown and "strongroom up" not in shown, shown
+        for link in set(re.findall('href="(/[^"]*)"', shown)):
+            assert request(link)[0] == 200, link
+    for path in ("/clusters/new", "/clusters/cluster-other", "/backups", "/events", "/audit", "/approvals"):
+        assert request(path)[0] == 404, path
+    token = re.search('name="token" value="([^"]+)"', page)[1]
+    code, refusal = request(hsm_path, {"token": token})
+    assert code == 403 and "read-only" in refusal, refusal
+
+    servers[0].kill()
+    page_with("/", "Changes stop if one more HSM fails", "A server does not respond")
+    servers[0].start()
+    page_with("/", "1 HSM can fail")
+    console.send_signal(signal.SIGINT)
+    assert console.wait() == 0
+finally:
+    console.kill()
