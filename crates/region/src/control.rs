@@ -198,6 +198,8 @@ pub fn how_to_start(folder: &Region) -> String {
     let region = clusters::region_of(folder);
     if clusters::is_api_managed(folder) && is_running(&region) {
         "the control plane restarts it".to_owned()
+    } else if folder.has_servers() {
+        "its server restarts it, and logs why it stopped".to_owned()
     } else if region.find().is_ok_and(|own| own.is_some()) {
         format!("`strongroom up{}` starts it", region.dir_option())
     } else {

@@ -28,7 +28,9 @@ pub(super) fn page(context: &RequestContext<'_>, cluster: &Cluster, hsm_id: &str
     };
     let body = html! {
         (heading(hsm_id, html! {
-            "In " a href=(cluster.path()) { (cluster.name()) } " · " (node.hsm.zone) " · " (node.hsm.address)
+            "In " a href=(cluster.path()) { (cluster.name()) }
+            @if !node.hsm.zone.is_empty() { " · " (node.hsm.zone) }
+            " · " (node.hsm.address)
         }))
         (banner(tone, condition, explanation(node)))
         div.columns.four {
