@@ -36,6 +36,7 @@ pub(super) const CLIENTS: &[Package] = &[
     ("binutils", "strings and nm"),
     ("procps", "kill"),
     ("xz-utils", "the stored data of releases"),
+    ("prometheus", "promtool, which checks the metrics and the alert rules"),
     ("systemd", "the services of the Debian package, checked"),
 ];
 

@@ -1,0 +1,154 @@
+# Alert rules for Prometheus. They fit servers and control planes alike; name the scrape job "strongroom".
+# docs/manual/monitoring.md describes the metrics.
+groups:
+  - name: strongroom
+    rules:
+      - alert: StrongroomTargetDown
+        expr: up{job="strongroom"} == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
+          cure: 'Start the server or control plane there, and check that Prometheus may reach its port.'
+
+      - alert: StrongroomHsmDown
+        expr: strongroom_hsm_up == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.hsm_id }} does not respond.'
+          cure: 'Run `strongroom status`, and read the HSM''s log. If its machine is lost, replace it.'
+
+      - alert: StrongroomHsmNotServing
+        expr: strongroom_hsm_serving == 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.hsm_id }} runs, but serves no client.'
+          cure: 'Run `strongroom status`, which names the cause and the command.'
+
+      - alert: StrongroomNoMajority
+        expr: strongroom_hsm_has_majority == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.hsm_id }} is cut off from the majority, so changes through it fail.'
+          cure: 'Open port 2225 between all HSMs, and start the stopped ones. If most are lost for good, run `strongroom recover`.'
+
+      - alert: StrongroomMemberUnreachable
+        expr: strongroom_hsm_members_unreachable > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The leader of {{ $labels.cluster_id }} does not hear all members, so the next failure may stop changes.'
+          cure: 'Run `strongroom status` to see which. Start it, open its port 2225, or replace it.'
+
+      - alert: StrongroomMemberLagging
+        expr: strongroom_hsm_member_lag_entries > 1000
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.member_id }} is more than 1,000 log entries behind.'
+          cure: 'Check its disk, and the network between it and the leader.'
+
+      - alert: StrongroomFrequentElections
+        expr: changes(strongroom_hsm_term[30m]) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.hsm_id }} has seen more than five elections in 30 minutes.'
+          cure: 'Look for a slow disk, an overloaded machine or packet loss on port 2225.'
+
+      - alert: StrongroomClusterKeyUnsigned
+        expr: max by (cluster_id) (strongroom_hsm_cluster_key_unsigned) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.cluster_id }} has lost an HSM that may still hold its key, and the new key is not signed.'
+          cure: 'On servers, finish `strongroom replace`. Otherwise sign the new request with customerCA, as the manual''s page on clusters says.'
+
+      - alert: StrongroomNoBackup
+        expr: max by (cluster_id) (strongroom_hsm_last_backup_timestamp_seconds) == 0 and max by (cluster_id) (strongroom_hsm_cluster_active) == 1
+        for: 1h
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.cluster_id }} has no backup.'
+          cure: 'Give the servers --backup-to, or the region file `backups`. Then run `strongroom backup create`.'
+
+      - alert: StrongroomBackupTooOld
+        expr: time() - (max by (cluster_id) (strongroom_hsm_last_backup_timestamp_seconds) > 0) > 26 * 3600
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The newest backup of {{ $labels.cluster_id }} is older than 26 hours.'
+          cure: 'Run `strongroom backup create`, and fix the error that it reports.'
+
+      - alert: StrongroomDiskAlmostFull
+        expr: strongroom_hsm_disk_free_bytes / strongroom_hsm_disk_bytes < 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The disk of {{ $labels.hsm_id }} is more than 90 % full.'
+          cure: 'Free space or enlarge the disk. On a full disk the HSM takes no part in changes.'
+
+      - alert: StrongroomAuditLogAlmostFull
+        expr: strongroom_hsm_audit_log_bytes / strongroom_hsm_audit_log_bytes_max > 0.7
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The audit log of {{ $labels.hsm_id }} is more than 70 % full. At 100 % it refuses all key operations.'
+          cure: 'On a server, fix the archive''s error in its log. Otherwise run `strongroom audit export --archive DIR --prune`.'
+
+      - alert: StrongroomUserLocked
+        expr: max by (cluster_id) (strongroom_hsm_locked_users) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Failed logins have locked a user of {{ $labels.cluster_id }}.'
+          cure: 'Run `strongroom status` for the name, and stop the program with the wrong password. Then have an admin run `cloudhsm-cli user change-password`, or for an admin `strongroom unlock`.'
+
+      - alert: StrongroomCertificateExpiring
+        expr: min by (cluster_id, certificate) (strongroom_hsm_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The certificate "{{ $labels.certificate }}" of {{ $labels.cluster_id }} expires within 30 days.'
+          cure: 'Run `strongroom renew`. For a trust anchor or a join certificate, `strongroom status` names the steps.'
+
+      - alert: StrongroomServerUnclaimed
+        expr: strongroom_server_claimed == 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The server {{ $labels.instance }} belongs to no cluster.'
+          cure: 'Run `strongroom init` or `strongroom add`. If it has lost its disk, run `strongroom replace`.'
+
+      - alert: StrongroomHsmRestarting
+        expr: increase(strongroom_server_hsm_restarts_total[30m]) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The server {{ $labels.instance }} keeps restarting its HSM.'
+          cure: 'Read the HSM''s log, and check the machine''s memory.'
+
+      - alert: StrongroomServerTaskFailing
+        expr: strongroom_server_task_failing == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The task "{{ $labels.task }}" fails on {{ $labels.instance }}.'
+          cure: 'Read the server''s log. For a backup or an archive, check the destination, its credentials and its space.'
