@@ -43,6 +43,12 @@ impl RegionAccess {
         self.0.backups.as_ref()?.folder.clone()
     }
 
+    /// The directory of the region's backup key, if it has one.
+    #[must_use]
+    pub fn backup_key_dir(&self) -> Option<PathBuf> {
+        self.0.backups.as_ref()?.fleet.clone()
+    }
+
     /// Whether the state is in PostgreSQL.
     #[must_use]
     pub fn has_database(&self) -> bool {

@@ -7,7 +7,7 @@
 //! It must never see a key, a password or anything that a client says to an HSM: clusters that run do not
 //! need it. It holds one kind of secret, those of access keys, in the region file.
 //!
-//! - `control_plane`: start and stop. `region_file`, `access`, `outbound`: the configuration.
+//! - `control_plane`: start and stop. `region_file`, `address_range`, `access`, `outbound`: the configuration.
 //! - `server`: HTTP, signatures, protocols (`query` is the oldest) and rate limits.
 //! - `api`: the operations; in `api::monitoring` those of CloudTrail and CloudWatch.
 //! - `state`: rows and journal, in SQLite or PostgreSQL.
@@ -26,6 +26,7 @@
 mod named_enum;
 
 mod access;
+mod address_range;
 mod api;
 mod api_error;
 mod backups;

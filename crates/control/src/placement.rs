@@ -57,7 +57,7 @@ pub(crate) fn elsewhere(
     subnets.sort_by_key(|(zone, _)| (*zone != hsm.zone, count(zone)));
     for (zone, subnet_id) in subnets {
         let Some((_, subnet)) = file.subnet(&cluster.account, subnet_id) else { continue };
-        let addresses: Vec<IpAddr> = subnet.addresses.usable().map(IpAddr::V4).collect();
+        let addresses = subnet.addresses.candidates(&provisioner.host_addresses());
         let request = PlacementRequest { cluster, kept: None, zone, subnet_id };
         if let Ok(address) = find(state, provisioner, &request, &addresses)? {
             let address_v6 = cluster.address_v6(subnet, address);

@@ -31,7 +31,7 @@ pub trait Provisioner: BackupOperations + HsmObserver {
         policy: JoinPolicy,
     ) -> Result<(), ProvisionError>;
 
-    /// Restarts a stopped member.
+    /// Restarts a stopped member, at another address if its host no longer has the old one.
     ///
     /// # Errors
     /// If it does not start; [`ProvisionError::HostUnreachable`] if its host does not answer.
@@ -109,6 +109,11 @@ pub trait Provisioner: BackupOperations + HsmObserver {
     /// No place is available.
     fn find_address(&self, search: &PlacementConstraints<'_>) -> Result<IpAddr, PlacementError>;
 
+    /// The addresses that enrolled hosts offer. It must not block either.
+    fn host_addresses(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
     /// Clusters that somebody else has made here and keeps running.
     fn existing_clusters(&self) -> Vec<ExistingCluster>;
 }
@@ -152,6 +157,8 @@ pub enum PlacementError {
     Taken,
     /// The HSM is parked on another host, which the message names.
     Elsewhere(String),
+    /// The only machine with room lacks the region's backup key. The message has the cure.
+    BackupKey(String),
 }
 
 /// An HSM's assigned place.
@@ -206,6 +213,8 @@ pub enum RemovalOutcome {
 pub struct ClusterHealth {
     /// The health of each known HSM.
     pub hsms: Vec<(String, HsmHealth)>,
+    /// Where the HSMs on enrolled hosts are now. They follow a host that comes back at other addresses.
+    pub places: Vec<HsmPlacement>,
     /// Whether an HSM says that the cluster is active: it has an admin.
     pub active: bool,
     /// The cluster's certificate as its leader has it, DER.

@@ -14,6 +14,7 @@ pub(crate) use strongroom_aws::sigv4::SecretAccessKey;
 pub(crate) use strongroom_aws::throttle::RateLimit;
 use zeroize::Zeroize;
 
+use crate::address_range::AddressRange;
 use crate::backups::BackupSettings;
 use crate::error::Error;
 use crate::ids;
@@ -126,8 +127,8 @@ pub(crate) struct Subnet {
     pub(crate) id: String,
     /// The availability zone, such as `us-east-1a`.
     pub(crate) zone: String,
-    /// The IPv4 range, such as `10.0.1.0/24`.
-    pub(crate) addresses: Ipv4Range,
+    /// The range of its HSMs' addresses, such as `10.0.1.0/24` or `fd00:0:0:1::/64`.
+    pub(crate) addresses: AddressRange,
     /// The IPv6 prefix, such as `fd00:0:0:1::/64`. DUALSTACK clusters need it.
     #[serde(default)]
     pub(crate) addresses_v6: Option<Ipv6Prefix>,
@@ -153,45 +154,6 @@ impl TryFrom<String> for Ipv6Prefix {
         address.filter(|address| address.to_bits() << 64 == 0).map(Self).ok_or_else(|| {
             format!("invalid IPv6 range `{text}`: expected a /64 such as fd00:0:0:1::/64")
         })
-    }
-}
-
-/// A range of IPv4 addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) struct Ipv4Range {
-    first: u32,
-    bits: u32,
-}
-
-impl Ipv4Range {
-    /// The addresses that an HSM may have: as in a VPC, not the first four and not the last.
-    pub(crate) fn usable(self) -> impl Iterator<Item = Ipv4Addr> {
-        let size = 1_u32 << self.bits;
-        (4..size.saturating_sub(1)).map(move |n| Ipv4Addr::from(self.first + n))
-    }
-
-    pub(crate) fn contains(self, address: Ipv4Addr) -> bool {
-        let number = u32::from(address);
-        let at = number.checked_sub(self.first);
-        at.is_some_and(|at| at >= 4 && at < (1_u32 << self.bits).saturating_sub(1))
-    }
-}
-
-impl TryFrom<String> for Ipv4Range {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        let bad =
-            || format!("invalid IPv4 range `{text}`: expected a /16 to /28 such as 10.0.1.0/24");
-        let (address, prefix) = text.split_once('/').ok_or_else(bad)?;
-        let address: Ipv4Addr = address.parse().map_err(|_| bad())?;
-        let prefix: u32 = prefix.parse().map_err(|_| bad())?;
-        if !(16..=28).contains(&prefix) {
-            return Err(bad());
-        }
-        let (first, bits) = (u32::from(address), 32 - prefix);
-        if first & ((1 << bits) - 1) == 0 { Ok(Self { first, bits }) } else { Err(bad()) }
     }
 }
 
@@ -355,6 +317,11 @@ impl RegionFile {
                     let is_ours = ids::is_zone(&subnet.zone)
                         && subnet.zone[..subnet.zone.len() - 1] == self.region;
                     ensure!(is_ours, "`{}` is not a zone of {}", subnet.zone, self.region);
+                    ensure!(
+                        !subnet.addresses.is_ipv6() || subnet.addresses_v6.is_none(),
+                        "{} has IPv6 `addresses`: remove its `addresses_v6`, which goes with an IPv4 range",
+                        subnet.id
+                    );
                 }
             }
         }
@@ -453,17 +420,5 @@ mod tests {
         assert!(RegionFile::read(&path).is_err());
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
         assert!(RegionFile::read(&path).is_ok());
-    }
-
-    #[test]
-    fn an_hsm_gets_neither_a_subnets_first_four_addresses_nor_its_last() {
-        let range = Ipv4Range::try_from("10.0.1.0/28".to_owned()).unwrap();
-        let usable: Vec<_> = range.usable().collect();
-        assert_eq!(usable.first(), Some(&Ipv4Addr::new(10, 0, 1, 4)));
-        assert_eq!(usable.last(), Some(&Ipv4Addr::new(10, 0, 1, 14)));
-        assert!(usable.iter().all(|address| range.contains(*address)));
-        assert!(!range.contains(Ipv4Addr::new(10, 0, 1, 3)));
-        assert!(!range.contains(Ipv4Addr::new(10, 0, 1, 15)));
-        assert!(!range.contains(Ipv4Addr::new(10, 0, 2, 4)));
     }
 }

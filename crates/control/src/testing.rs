@@ -63,8 +63,9 @@ impl BackupOperations for FakeProvisioner {
     }
 
     fn describe(&self, file: &Path) -> Result<BackupMetadata, String> {
-        std::fs::read(file).map_err(|e| e.to_string())?;
         Ok(BackupMetadata {
+            cluster_id: std::fs::read_to_string(file).map_err(|e| e.to_string())?,
+            made_ms: 1,
             mode: "NON_FIPS".to_owned(),
             cluster_certificate: "the cluster's".to_owned(),
             trust_anchor: "its owner's".to_owned(),

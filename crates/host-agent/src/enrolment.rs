@@ -1,20 +1,24 @@
 //! On the control plane's machine: enrols, lists and removes hosts.
 
 use std::io;
+use std::path::Path;
 
-use strongroom_provisioner::directory::{HsmDescription, Region};
+use strongroom_provisioner::directory::{HsmDescription, Region, markers};
 use strongroom_provisioner::driver::agent_protocol::{
-    AgentReply, AgentRequest, EnrolmentSecret, HostCapacity, unexpected_reply,
+    AgentRequest, BackupKeyFiles, EnrolmentSecret, HostBackupKey, HostCapacity,
 };
+use strongroom_provisioner::driver::host_backup_key::{self, RegionBackupKey};
 use strongroom_provisioner::driver::{EnrolledHost, HostRegistry};
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use zeroize::Zeroizing;
 
 use crate::token::EnrolmentToken;
 
-/// Enrols a host. `read_token` is called once the name is accepted.
+/// Enrols a host, or notes its new address. A host without a backup key gets the one in `backup_key_dir`, if the
+/// region has one. `read_token` is called once the name is accepted.
 pub fn add(
     region: &Region,
+    backup_key_dir: Option<&Path>,
     name: &str,
     read_token: impl FnOnce(&mut String) -> io::Result<usize>,
     progress: &Progress,
@@ -27,42 +31,98 @@ pub fn add(
     let mut line = Zeroizing::new(String::new());
     read_token(&mut line).map_err(Error::io("cannot read the token"))?;
     let token = EnrolmentToken::parse(&line)?;
-    let host = EnrolledHost {
+    let mut host = EnrolledHost {
         name: name.to_owned(),
-        address: token.address,
+        address: token.address.clone(),
         fingerprint: token.fingerprint.clone(),
         capacity: HostCapacity::default(),
     };
     // A host that enrols again must be the same machine, or its HSMs would be missing.
-    if let Some(known) = hosts.find(name)?
-        && known.fingerprint != host.fingerprint
-    {
+    let known = hosts.find(name)?;
+    if known.as_ref().is_some_and(|known| known.fingerprint != host.fingerprint) {
         bail!("a different host is already enrolled as {name}; remove it first");
     }
-    let AgentReply::Capacity(capacity) =
-        hosts.call_host(&host, &AgentRequest::Enrol(EnrolmentSecret(token.secret.clone())))?
-    else {
-        return Err(unexpected_reply(name));
-    };
-    progress.line(format_args!("{name} is enrolled: {}", describe(&capacity)));
-    hosts.save(&EnrolledHost { capacity, ..host })
+    let enrol = AgentRequest::Enrol(EnrolmentSecret(token.secret.clone()));
+    host.capacity = hosts.call_for_capacity(&host, &enrol)?;
+    if let Some(dir) = backup_key_dir {
+        let mut all = hosts.all()?;
+        all.retain(|other| other.name != name);
+        let mut all: Vec<_> = all.into_iter().map(|other| refreshed(&hosts, other).0).collect();
+        if host.capacity.backup_key == Some(HostBackupKey::Missing)
+            && let Some(files) = region_backup_key(region, dir, &all)?
+        {
+            host.capacity = hosts.call_for_capacity(&host, &AgentRequest::GiveBackupKey(files))?;
+            progress.line(format_args!("{name} has received the backup key of {}", dir.display()));
+        }
+        all.push(host.clone());
+        match RegionBackupKey::of(Some(dir), &all).problem(&host) {
+            // Its HSMs must be found at its new address all the same.
+            Some(problem) if known.is_some() => progress.line(format_args!("! {problem}")),
+            Some(problem) => bail!("{name} is not enrolled: {problem}"),
+            None if host.capacity.backup_key.is_none() => progress.line(unchecked_key(name)),
+            None => {}
+        }
+    }
+    // Only a running control plane needs the list, and asks for it.
+    host.capacity.supervised = None;
+    hosts.save(&host)?;
+    progress.line(format_args!("{name} is enrolled: {}", describe(&host.capacity)));
+    Ok(())
 }
 
-/// Reports each host: its HSMs, its capacity, and whether it responds.
-pub fn list(region: &Region, progress: &Progress) -> Result {
-    let (hosts, placed) = (HostRegistry::of(region), placed(region)?);
-    for host in hosts.all()? {
-        let count = placed.iter().filter(|hsm| hsm.host.as_ref() == Some(&host.name)).count();
-        let (capacity, answers) = match hosts.call_host(&host, &AgentRequest::Capacity) {
-            Ok(AgentReply::Capacity(capacity)) => (capacity, "responds".to_owned()),
-            Ok(_) => (host.capacity, "did not report its capacity".to_owned()),
-            Err(e) => (host.capacity, e.to_string()),
+/// The region's backup key, which is created if no machine can have one yet. `None` if only hosts may have it.
+fn region_backup_key(
+    region: &Region,
+    dir: &Path,
+    hosts: &[EnrolledHost],
+) -> Result<Option<BackupKeyFiles>> {
+    markers::check_backup_key(region, dir)?;
+    if host_backup_key::state(Some(dir)) == HostBackupKey::Missing {
+        let has_key = |host: &EnrolledHost| {
+            matches!(host.capacity.backup_key, Some(HostBackupKey::Present(_)))
         };
-        progress.line(format_args!(
-            "{}  {count} HSMs, {}; {answers}",
-            host.name,
-            describe(&capacity)
-        ));
+        let is_unknown = |host: &EnrolledHost| host.capacity.backup_key.is_none();
+        let placed = placed(region)?;
+        let has_hsm =
+            |host: &EnrolledHost| placed.iter().any(|hsm| hsm.host.as_ref() == Some(&host.name));
+        if hosts.iter().any(|host| has_key(host) || (is_unknown(host) && has_hsm(host))) {
+            return Ok(None);
+        }
+    }
+    strongroom_hsm::ensure_backup_key(dir)?;
+    markers::check_backup_key(region, dir)?;
+    host_backup_key::read(dir).map(Some)
+}
+
+/// A host with its present capacity; or as it was enrolled, and why it does not answer.
+fn refreshed(hosts: &HostRegistry, host: EnrolledHost) -> (EnrolledHost, Option<Error>) {
+    match hosts.call_for_capacity(&host, &AgentRequest::Capacity) {
+        Ok(capacity) => (EnrolledHost { capacity, ..host }, None),
+        Err(e) => (host, Some(e)),
+    }
+}
+
+fn unchecked_key(name: &str) -> String {
+    format!("! the agent of {name} is too old to report its backup key: upgrade it")
+}
+
+/// Reports each host: its HSMs, its capacity, whether it responds, and a backup key that is not the region's.
+pub fn list(region: &Region, backup_key_dir: Option<&Path>, progress: &Progress) -> Result {
+    let (registry, placed) = (HostRegistry::of(region), placed(region)?);
+    let (hosts, errors): (Vec<_>, Vec<_>) =
+        registry.all()?.into_iter().map(|host| refreshed(&registry, host)).unzip();
+    let key = RegionBackupKey::of(backup_key_dir, &hosts);
+    for (host, error) in hosts.iter().zip(errors) {
+        let count = placed.iter().filter(|hsm| hsm.host.as_ref() == Some(&host.name)).count();
+        let answers = error.as_ref().map_or_else(|| "responds".to_owned(), Error::to_string);
+        let capacity = describe(&host.capacity);
+        progress.line(format_args!("{}  {count} HSMs, {capacity}; {answers}", host.name));
+        if let Some(problem) = key.problem(host) {
+            progress.line(format_args!("! {problem}"));
+        } else if backup_key_dir.is_some() && error.is_none() && host.capacity.backup_key.is_none()
+        {
+            progress.line(unchecked_key(&host.name));
+        }
     }
     Ok(())
 }

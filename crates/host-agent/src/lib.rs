@@ -9,12 +9,16 @@
 //! DIR/listen.json       where it listens
 //! DIR/token.json        the valid enrolment token
 //! DIR/hsms/hsm-…/       each HSM's data
+//! DIR/supervised/hsm-…  how to start an HSM that should run
 //! ```
 //!
-//! Read [`token`] first, then [`enrolment`] and [`server`].
+//! Read [`token`] first, then [`enrolment`] and [`server`]. `supervision` starts and stops the HSMs, and `resolve`
+//! turns names into addresses.
 
 #![forbid(unsafe_code)]
 
 pub mod enrolment;
+mod resolve;
 pub mod server;
+mod supervision;
 pub mod token;

@@ -1,33 +1,33 @@
 //! The agent's server: starts, stops, inspects and erases HSMs on this machine, for the control plane that has enrolled
 //! it.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::Child;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use strongroom_hsm::LogDestination;
 use strongroom_provisioner::certificates::pinned_tls;
 use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, Region, create_private_dir, markers, read_json, write_json,
+    HsmDescription, Region, create_private_dir, read_json, write_json,
 };
 use strongroom_provisioner::driver::agent_protocol::{
-    AgentReply, AgentRequest, HostCapacity, HsmFiles, LINE_BYTES_MAX,
+    AgentReply, AgentRequest, BackupKeyFiles, HostCapacity, HsmFiles, LINE_BYTES_MAX,
 };
 use strongroom_provisioner::driver::deadline_stream::DeadlineStream;
-use strongroom_provisioner::driver::{Driver as _, Process, Supervisor};
+use strongroom_provisioner::driver::{Driver as _, Process, host_backup_key};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
-use strongroom_seal::write_atomically;
+use zeroize::Zeroizing;
 
-use crate::token;
+use crate::supervision::{Supervision, lock};
+use crate::{resolve, token};
 
 const CONTROL: &str = "control.json";
-/// A process that was killed a moment ago holds its lock for this long at most.
-const EXIT_GRACE: Duration = Duration::from_millis(200);
+/// The time after an enrolment in which the host accepts a backup key. Whoever chooses that key can read the backups,
+/// so it takes a token of this host.
+const KEY_HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A control plane needs one for each HSM at most; strangers could take them all, for [`IO_TIMEOUT`].
 const CONNECTIONS_MAX: usize = 64;
 /// The time for a caller to authenticate and send its request, and again to read the answer.
@@ -38,10 +38,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct AgentSettings {
     /// Its directory, with the data of its HSMs.
     pub dir: PathBuf,
-    /// Where the control plane reaches it.
-    pub listen: SocketAddr,
-    /// Its zone, addresses and number of HSMs.
-    pub capacity: HostCapacity,
+    /// Where the control plane reaches it: `IP:PORT` or `NAME:PORT`.
+    pub listen: String,
+    /// Its availability zone.
+    pub zone: String,
+    /// The addresses or names of this machine that HSMs may have, one each.
+    pub addresses: Vec<String>,
+    /// How many HSMs may run.
+    pub hsms_max: usize,
+    /// Whether it starts HSMs without an order of the control plane.
+    pub auto_start: bool,
     /// This machine's seal, which may differ from the control plane's.
     pub seal: SealSetting,
     /// The directory of the region's backup key on this machine.
@@ -52,18 +58,23 @@ pub struct AgentSettings {
 pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
     let region = Region::at(&settings.dir);
     create_private_dir(region.dir())?;
-    if settings.listen.ip().is_unspecified() {
-        let message = "--listen needs the address at which the control plane reaches this machine";
-        return Err(Error::Usage(message.to_owned()));
+    let listen = resolve::socket_address(&settings.listen)?;
+    if listen.ip().is_unspecified() {
+        bail!("--listen needs the address or name at which the control plane reaches this machine");
     }
+    let addresses = settings.addresses.iter().map(|name| resolve::ip_address(name));
+    let addresses: Vec<_> = addresses.collect::<Result<_>>()?;
     let files = token::identity(region.dir());
     certificates::create_identity(&files, "Strongroom host")?;
     let tls = pinned_tls::server(&files)?;
     let listening = format!("cannot listen on {}", settings.listen);
-    let listener = TcpListener::bind(settings.listen).map_err(Error::io(listening))?;
+    let listener = TcpListener::bind(listen).map_err(Error::io(listening))?;
     write_json(&region.dir().join(token::LISTEN), &settings.listen)?;
     progress.line(format_args!("This host's agent listens on {}", settings.listen));
-    let agent = Arc::new(Agent { region, settings, children: Mutex::default() });
+    let hsms = Arc::new(Supervision::new(region.clone(), &settings, addresses));
+    let watched = Arc::clone(&hsms);
+    std::thread::spawn(move || watched.run());
+    let agent = Arc::new(Agent { region, settings, hsms, enrolled: Mutex::default() });
     loop {
         match listener.accept() {
             // Each connection's thread has one.
@@ -89,20 +100,20 @@ pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
 struct Agent {
     region: Region,
     settings: AgentSettings,
-    /// The HSMs that this process started and must reap.
-    children: Mutex<Vec<Child>>,
+    hsms: Arc<Supervision>,
+    /// When it was enrolled, until it has been given a backup key.
+    enrolled: Mutex<Option<Instant>>,
 }
 
 impl Agent {
     fn serve(&self, socket: TcpStream, tls: Arc<ServerConfig>) -> std::io::Result<()> {
         let connection = ServerConnection::new(tls).map_err(std::io::Error::other)?;
         let mut stream = StreamOwned::new(connection, DeadlineStream::new(socket, IO_TIMEOUT));
-        let mut line = String::new();
-        BufReader::new((&mut stream).take(LINE_BYTES_MAX)).read_line(&mut line)?;
+        let line = read_line(&mut stream)?;
         let caller = stream.conn.peer_certificates().and_then(<[_]>::first);
         let caller = caller.map(|certificate| pinned_tls::fingerprint(certificate));
-        let request = serde_json::from_str(&line).map_err(std::io::Error::other);
-        zeroize::Zeroize::zeroize(&mut line);
+        let request = serde_json::from_slice(&line).map_err(std::io::Error::other);
+        drop(line);
         let reply = self.handle(&caller.unwrap_or_default(), request?).unwrap_or_else(|e| {
             tracing::warn!("{e}");
             AgentReply::Refused(e.to_string())
@@ -123,102 +134,71 @@ impl Agent {
             }
             write_json(&control, &caller)?;
             tracing::info!("enrolled by the control plane {caller}");
-            return Ok(AgentReply::Capacity(self.settings.capacity.clone()));
+            *lock(&self.enrolled) = Some(Instant::now());
+            return self.capacity();
         }
         if read_json::<String>(&control)?.is_none_or(|known| known != caller) {
             bail!("this host is not enrolled with this control plane");
         }
-        let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
-        children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
-        drop(children);
+        self.hsms.note_contact();
         match request {
-            AgentRequest::Enrol(_) | AgentRequest::Capacity => {
-                Ok(AgentReply::Capacity(self.settings.capacity.clone()))
+            AgentRequest::Enrol(_) | AgentRequest::Capacity => self.capacity(),
+            AgentRequest::GiveBackupKey(files) => {
+                self.take_backup_key(&files)?;
+                self.capacity()
             }
             AgentRequest::Start { cluster, hsm, provisioner, position } => {
                 check_id(&hsm)?;
-                let ran = self.start(cluster, &hsm, &provisioner, &position)?;
+                let ran = self.hsms.start(cluster, &hsm, &provisioner, &position)?;
                 self.files(&hsm, ran)
+            }
+            AgentRequest::Supervise { cluster, hsm } => {
+                check_id(&hsm)?;
+                let runs = self.hsms.adopt(cluster, &hsm)?;
+                self.files(&hsm, runs)
             }
             AgentRequest::Status(hsm) => {
                 check_id(&hsm)?;
-                self.files(&hsm, self.supervisor(&hsm).process().is_some())
+                self.files(&hsm, self.hsms.supervisor(&hsm).process().is_some())
             }
             AgentRequest::Report(hsm) => {
                 check_id(&hsm)?;
-                self.supervisor(&hsm).report().map(AgentReply::Report)
+                self.hsms.supervisor(&hsm).report().map(AgentReply::Report)
             }
             AgentRequest::Stop(hsm) => {
                 check_id(&hsm)?;
-                let ran = self.end(&hsm, Process::terminate)?;
+                let ran = self.hsms.end(&hsm, Process::terminate)?;
                 self.files(&hsm, ran)
             }
             AgentRequest::Erase(hsm) => {
                 check_id(&hsm)?;
-                let ran = self.end(&hsm, Process::kill)?;
-                self.supervisor(&hsm).erase()?;
+                let ran = self.hsms.end(&hsm, Process::kill)?;
+                self.hsms.supervisor(&hsm).erase()?;
                 tracing::info!("{} erased", hsm.hsm_id);
                 self.files(&hsm, ran)
             }
         }
     }
 
-    /// Starts an HSM, unless it runs. Returns whether it did.
-    fn start(
-        &self,
-        cluster: ClusterDescription,
-        hsm: &HsmDescription,
-        provisioner: &str,
-        position: &[u8],
-    ) -> Result<bool> {
-        if !self.settings.capacity.addresses.contains(&hsm.address) {
-            let message = format!(
-                "cannot start an HSM on {}: that address is not in the agent's --addresses",
-                hsm.address
-            );
-            return Err(Error::Usage(message));
-        }
-        if cluster.backup_key_dir.is_some() && self.settings.backup_key_dir.is_none() {
-            bail!(
-                "this host lacks the region's backup key: copy its directory here, and pass it as --fleet"
-            );
-        }
-        if let Some(process) = self.supervisor(hsm).process()
-            && !process.wait_for_exit(EXIT_GRACE)?
-        {
-            return Ok(true);
-        }
-        if !position.is_empty() {
-            let received =
-                prost::Message::decode(position).map_err(Error::io("the HSM's position"))?;
-            markers::merge(&self.region, hsm, &received)?;
-        }
-        let backup_key_dir = cluster.backup_key_dir.and(self.settings.backup_key_dir.clone());
-        let cluster =
-            ClusterDescription { backup_key_dir, seal: self.settings.seal.clone(), ..cluster };
-        let dir = self.region.hsm_dir(hsm);
-        create_private_dir(&dir)?;
-        let certificate = dir.join("provisioner.crt");
-        write_atomically(&certificate, provisioner.as_bytes())?;
-        let log = self.region.hsm_log(hsm);
-        let child =
-            self.supervisor(hsm).spawn(&cluster, &certificate, LogDestination::File(&log))?;
-        self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
-        tracing::info!("{} of {} started", hsm.hsm_id, cluster.cluster_id);
-        Ok(false)
+    fn capacity(&self) -> Result<AgentReply> {
+        Ok(AgentReply::Capacity(HostCapacity {
+            zone: self.settings.zone.clone(),
+            addresses: self.hsms.addresses().to_vec(),
+            hsms_max: self.settings.hsms_max,
+            backup_key: Some(host_backup_key::state(self.settings.backup_key_dir.as_deref())),
+            supervised: Some(self.hsms.ids()),
+        }))
     }
 
-    /// Ends an HSM's process. Returns whether there was one.
-    fn end(&self, hsm: &HsmDescription, how: fn(&Process) -> Result) -> Result<bool> {
-        let Some(process) = self.supervisor(hsm).process() else { return Ok(false) };
-        how(&process)?;
-        self.supervisor(hsm).await_exit(Some(&process))?;
-        tracing::info!("{} stopped", hsm.hsm_id);
-        Ok(true)
-    }
-
-    fn supervisor<'a>(&'a self, hsm: &'a HsmDescription) -> Supervisor<'a> {
-        Supervisor { region: &self.region, hsm }
+    fn take_backup_key(&self, files: &BackupKeyFiles) -> Result {
+        let enrolled = lock(&self.enrolled).take();
+        let is_enrolling = enrolled.is_some_and(|at| at.elapsed() < KEY_HANDOVER_TIMEOUT);
+        let Some(dir) = self.settings.backup_key_dir.as_ref().filter(|_| is_enrolling) else {
+            bail!("a host takes a backup key only while it is enrolled, and only with --fleet");
+        };
+        host_backup_key::install(dir, files)?;
+        tracing::info!("received the region's backup key, now in {}", dir.display());
+        Ok(())
     }
 
     fn files(&self, hsm: &HsmDescription, ran: bool) -> Result<AgentReply> {
@@ -236,6 +216,20 @@ impl Agent {
     }
 }
 
+/// Reads a request into a buffer that is wiped: it may hold a token's secret or a backup key.
+fn read_line(stream: &mut impl Read) -> std::io::Result<Zeroizing<Vec<u8>>> {
+    let (mut line, mut length) = (Zeroizing::new(vec![0; LINE_BYTES_MAX as usize]), 0);
+    loop {
+        let count = stream.read(&mut line[length..])?;
+        let end = line[length..length + count].iter().position(|byte| *byte == b'\n');
+        length += end.unwrap_or(count);
+        if end.is_some() || count == 0 || length == line.len() {
+            line.truncate(length);
+            return Ok(line);
+        }
+    }
+}
+
 /// An HSM's id is a directory's name here.
 fn check_id(hsm: &HsmDescription) -> Result {
     let id = hsm.hsm_id.strip_prefix("hsm-");
@@ -250,6 +244,12 @@ fn check_id(hsm: &HsmDescription) -> Result {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_ends_with_its_line_or_at_the_limit() {
+        assert_eq!(*read_line(&mut b"on".chain(&b"e\ntwo"[..])).unwrap(), b"one");
+        assert_eq!(read_line(&mut std::io::repeat(b'x')).unwrap().len() as u64, LINE_BYTES_MAX);
+    }
 
     #[test]
     fn hsm_id_cannot_escape_the_directory() {

@@ -1,7 +1,6 @@
 //! Enrolment tokens. A token holds the agent's address and fingerprint, and a one-time secret that is valid for some
 //! minutes. The first caller with that secret becomes its control plane.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use strongroom_pki::calendar::now;
 use strongroom_provisioner::certificates::pinned_tls;
 use strongroom_provisioner::directory::{KeyFiles, read_json, write_json};
 use strongroom_provisioner::driver::agent_protocol::EnrolmentSecret;
-use strongroom_provisioner::{Error, Result, certificates, usage};
+use strongroom_provisioner::{Error, Result, bail, certificates, usage};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub(crate) const LISTEN: &str = "listen.json";
@@ -33,8 +32,8 @@ struct TokenRecord {
 /// A token that was read.
 #[derive(Zeroize, ZeroizeOnDrop)]
 pub(crate) struct EnrolmentToken {
-    #[zeroize(skip)]
-    pub address: SocketAddr,
+    /// `IP:PORT` or `NAME:PORT`.
+    pub address: String,
     pub fingerprint: String,
     pub secret: String,
 }
@@ -44,7 +43,7 @@ pub(crate) struct EnrolmentToken {
 /// # Errors
 /// If no agent has run there.
 pub fn issue(dir: &Path) -> Result<Zeroizing<String>> {
-    let address: Option<SocketAddr> = read_json(&dir.join(LISTEN))?;
+    let address: Option<String> = read_json(&dir.join(LISTEN))?;
     let address = address.ok_or_else(|| {
         let dir = dir.display();
         usage!("no agent has run in {dir}: start `strongroom host run` first")
@@ -83,14 +82,12 @@ impl EnrolmentToken {
         let mut parts = text.trim().split('/');
         let mut next = || parts.next().unwrap_or_default().to_owned();
         let (address, fingerprint, secret) = (next(), next(), next());
-        match address.parse() {
-            Ok(address) if secret.len() == 2 * SECRET_BYTES => {
-                Ok(Self { address, fingerprint, secret })
-            }
-            _ => Err(usage!(
-                "invalid enrolment token: run `strongroom host token` on the host to get one"
-            )),
+        let has_port =
+            address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        if !has_port || secret.len() != 2 * SECRET_BYTES {
+            bail!("invalid enrolment token: run `strongroom host token` on the host to get one");
         }
+        Ok(Self { address, fingerprint, secret })
     }
 }
 
@@ -112,7 +109,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert!(issue(dir.path()).is_err(), "there is no agent");
         certificates::create_identity(&identity(dir.path()), "agent").unwrap();
-        let address: SocketAddr = "10.0.1.9:2226".parse().unwrap();
+        let address = "rack-1.example:2226";
         write_json(&dir.path().join(LISTEN), &address).unwrap();
 
         let older = EnrolmentToken::parse(&issue(dir.path()).unwrap()).unwrap();

@@ -43,7 +43,9 @@ mod process;
 mod server;
 mod service;
 
-pub use backup::{BACKUP_KEY_FILE, open_backup_file_key, open_backup_key};
+pub use backup::{
+    BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_file_key, open_backup_key,
+};
 pub use backup::{BackupDescription, BackupError, DomainDescription, describe_backup};
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};

@@ -34,7 +34,7 @@ try:
         lambda: until_backups(api, old, 2))
     backup = backups[0]["BackupId"]
     until_hsms(api, old, 2)
-    assert len(os.listdir(os.path.join(DIR, "region/control/backups"))) == 3, "arrivals, and two backups"
+    assert len(glob.glob(os.path.join(DIR, "region/control/backups/backup-*"))) == 2
 
     # You can see the changes since the backup before you restore.
     make_key("two")

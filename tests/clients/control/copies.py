@@ -57,7 +57,7 @@ try:
         lambda: east.create_hsm(ClusterId=cluster, AvailabilityZone=EAST + "b"),
         lambda: until_backups(east, cluster, 2), site="east")
     ids = [backup["BackupId"] for backup in backups]
-    assert sorted(os.listdir(SHELVES["east"])) == sorted(["arrivals", *ids])
+    assert set(os.listdir(SHELVES["east"])) - {"records"} == {"arrivals", *ids}
     control.kill()
 
     # The copy is sent twice, and has begun to arrive before the second time.
@@ -80,7 +80,7 @@ try:
     assert copy["SourceBackup"] == ids[0] and copy["SourceRegion"] == EAST and copy["SourceCluster"] == cluster
     until("the end of the letter", lambda: os.listdir(arrivals) == [])
     assert len(west.describe_backups()["Backups"]) == 1
-    assert sorted(os.listdir(SHELVES["west"])) == sorted(["arrivals", copy["BackupId"]])
+    assert set(os.listdir(SHELVES["west"])) - {"records"} == {"arrivals", copy["BackupId"]}
 
     # A restoring HSM accepts only the genuine backup.
     file = os.path.join(SHELVES["west"], copy["BackupId"])

@@ -1,83 +1,18 @@
 """Three machines, each a network namespace, run a cluster's HSMs: from their enrolment to the cluster's end, over
-the death of the control plane, of the agents, of an HSM and of a machine."""
+the death of the control plane, of the agents, of an HSM and of a machine, a reboot, and a change of all addresses.
+Then a new site, with IPv6 alone, begins from the backups."""
 
 import glob
 import json
 import os
 import shutil
+from pathlib import Path
 
 os.environ["SUBNETS"] = "10.0.1.0/24,10.0.2.0/24,10.0.3.0/24"
 
-from network import *
+from machines import *
+from monitoring import check_real_metrics, metric
 from region import *
-
-AS_SERVICE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../as-service.sh")
-
-
-def token_seal():
-    """A key in a new SoftHSM2 token, as a value of --seal."""
-    folder, module = os.path.join(DIR, "token"), "/usr/lib/softhsm/libsofthsm2.so"
-    subprocess.run(["sh", "-ec", f"""
-        mkdir -p {folder}/store; cd {folder}; echo 1234 > pin; echo directories.tokendir = $PWD/store > conf
-        export SOFTHSM2_CONF=conf
-        softhsm2-util --init-token --free --label root --pin 1234 --so-pin 12345
-        pkcs11-tool --module {module} --login --pin 1234 --keypairgen --key-type rsa:2048 --label seal"""], check=True)
-    return f"pkcs11:token=root;object=seal?module-path={module}&pin-source={folder}/pin&x-env=SOFTHSM2_CONF={folder}/conf"
-
-
-class Host:
-    """A machine with room for two HSMs, on the same wire as all others."""
-
-    def __init__(self, zone):
-        self.name, self.zone = f"rack-{zone + 1}", ZONES[zone]
-        self.dir = os.path.join(DIR, self.name)
-        self.fleet = os.path.join(DIR, f"{self.name}-fleet")
-        self.address = f"10.0.{zone + 1}.9"
-        self.addresses = [f"10.0.{zone + 1}.{last}" for last in (10, 11)]
-        self.seal = token_seal() if zone == 1 else "file"
-        self.holder, self.inside = machine()
-        ip(f"link add wire{zone} type veth peer name eth0 netns {self.holder.pid}")
-        ip(f"link set wire{zone} master switch up")
-        for address in [self.address, *self.addresses]:
-            ip(f"address add {address}/16 dev eth0", *self.inside)
-        ip("link set lo up", *self.inside)
-        ip("link set eth0 up", *self.inside)
-        self.start()
-
-    def start(self):
-        self.agent = subprocess.Popen(
-            [*self.inside, AS_SERVICE, STRONGROOM, "host", "run", "--dir", self.dir,
-             "--listen", f"{self.address}:2226", "--seal", self.seal,
-             "--zone", self.zone, "--addresses", ",".join(self.addresses), "--fleet", self.fleet],
-            stdout=subprocess.PIPE, stderr=open(os.path.join(DIR, "log"), "ab"),
-        )
-        assert b"listens" in self.agent.stdout.readline(), open(os.path.join(DIR, "log")).read()
-
-    def hsms(self):
-        """Its HSMs that run."""
-        own = lambda process: self.dir in open(f"/proc/{process}/cmdline").read()
-        return {hsm: process for hsm, process in hsm_processes().items() if own(process)}
-
-    def kill_agent(self):
-        self.agent.kill()
-        self.agent.wait()
-
-    def fail(self):
-        """The machine is gone at once; in the long form it does not even refuse connections, which takes longer."""
-        if os.environ.get("STRONGROOM_FULL") == "1":
-            ip("link set eth0 down", *self.inside)
-        self.kill_agent()
-        for process in self.hsms().values():
-            os.kill(process, signal.SIGKILL)
-
-    def data(self):
-        return os.listdir(os.path.join(self.dir, "hsms"))
-
-
-def add(name, token):
-    return subprocess.run([STRONGROOM, "host", "add", name, "--dir", os.path.join(DIR, "region")],
-                          input=token, capture_output=True, text=True)
-
 
 def sign():
     """A signature by the key `signer`, through whatever HSM answers."""
@@ -85,39 +20,68 @@ def sign():
          "--hash-function", "sha256", "--data", "SGVsbG8=", pin="alice:alice-password")
 
 
-leave_network()
-ip("link set lo up")
-ip("link add switch type bridge")
-ip("address add 10.0.1.1/16 dev switch")
-ip("link set switch up")
-hosts = []
-write_region_file(backups={"fleet": os.path.join(DIR, "fleet")}, hosts=[], host_lost_seconds=2)
+def listed():
+    return strongroom("host", "list", "--dir", os.path.join(DIR, "region"))
+
+
+def backup_key(folder):
+    return [Path(folder, name).read_bytes() for name in ("backup-key.sealed", "seal.key")]
+
+
+def follow(hsms):
+    tool("configure-cli", "-a", hsms[0]["EniIp"])
+
+
+make_switch()
+hosts, FLEET = [], os.path.join(DIR, "fleet")
+write_region_file(backups={"fleet": FLEET}, hosts=[])
 control = Control()
 try:
-    # A token enrols a host once, and no host does anything for a stranger.
     for zone in range(3):
-        host = Host(zone)
-        hosts.append(host)
-        token = strongroom("host", "token", "--dir", host.dir)
+        hosts.append(Host(zone, seal=token_seal() if zone == 1 else "file", by_name=zone == 0))
+    one, two, three = hosts
+
+    # A host with a backup key of its own is refused.
+    one.enrol()
+    os.mkdir(three.fleet, 0o700)
+    Path(three.fleet, "backup-key.sealed").write_bytes(b"another key")
+    ran = add(three.name, three.token())
+    assert ran.returncode == 1 and "has another backup key" in ran.stderr and three.name not in listed(), ran
+    shutil.rmtree(three.fleet)
+
+    # A token enrols a host once, and no host does anything for a stranger. Each host gets the region's backup key.
+    for host in (two, three):
+        token = host.token()
         ran = add(host.name, token)
         assert ran.returncode == 0 and f"room for 2 in {host.zone}" in ran.stdout, ran
         ran = add("again", token)
         assert ran.returncode == 1 and "wrong, used or expired" in ran.stderr, ran
-    one, two, three = hosts
-    assert strongroom("host", "list", "--dir", os.path.join(DIR, "region")).count("responds") == 3
+    assert all(backup_key(host.fleet) == backup_key(FLEET) for host in hosts)
+    assert listed().count("responds") == 3 and "!" not in listed(), listed()
+
+    # An enrolled host with another key is reported, and gets no HSM.
+    control.stop()
+    Path(three.fleet, "backup-key.sealed").write_bytes(b"another key")
+    assert f"! the host {three.name} has another backup key" in listed(), listed()
+    control = Control()
 
     api = client()
     made = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS)["Cluster"]["ClusterId"]
     until_state(api, made, "UNINITIALIZED")
     api.create_hsm(ClusterId=made, AvailabilityZone=ZONES[0])
     until_hsms(api, made, 1)
-    # The first HSM has made the region's backup key; the operator copies it.
-    for host in (two, three):
-        shutil.copytree(one.fleet, host.fleet)
     api.initialize_cluster(ClusterId=made, **owner_signs(describe(api, made)["Certificates"]["ClusterCsr"]))
     until_state(api, made, "INITIALIZED")
+    def is_placed(zone):
+        try:
+            return api.create_hsm(ClusterId=made, AvailabilityZone=zone)
+        except api.exceptions.CloudHsmInvalidRequestException as error:
+            assert "backup key" in str(error), error
+    assert not is_placed(ZONES[2])
+    shutil.rmtree(three.fleet)
+    assert "has received the backup key" in three.enrol()
     for zone in ZONES[1:]:
-        api.create_hsm(ClusterId=made, AvailabilityZone=zone)
+        until("a place", lambda: is_placed(zone))
     hsms = until_hsms(api, made, 3)
     assert [len(host.hsms()) for host in hosts] == [1, 1, 1]
     activate(hsms)
@@ -126,32 +90,88 @@ try:
          "--private-label", "signer", "--private-attributes", "sign=true", pin="alice:alice-password")
     until_backups(api, made, 1)
 
+    # A backup that a host has made opens with the key on the control plane's machine.
+    assert "The backup is good" in strongroom("backup", "drill", "--dir", os.path.join(DIR, "region"))
+
+    # The metrics show that port 2225 is blocked, although all HSMs respond.
+    until("healthy metrics", lambda: metric("is_leader", made) == [0, 0, 1] and min(metric("last_backup_timestamp_seconds", made)))
+    assert metric("has_majority", made) == metric("serving", made) == [1, 1, 1]
+    check_real_metrics()
+    for host in hosts:
+        host.firewall("table inet t { chain c { type filter hook input priority 0; tcp dport 2225 drop; }; }")
+    until("a lost majority", lambda: metric("has_majority", made) == [0, 0, 0])
+    assert metric("up", made) == [1, 1, 1] and metric("has_leader", made) == metric("is_leader", made) == [0, 0, 0]
+    for host in hosts:
+        host.firewall("delete table inet t")
+
     # Each host has its own seal. The second one's HSM asks the token again at each of the starts below.
     status = json.loads(strongroom("status", "--json", "--dir", os.path.join(DIR, "region/control/clusters", made)))
     assert {it["zone"]: it["seal"] for it in status["hsms"]} == dict(zip(ZONES, ["file", "pkcs11", "file"])), status
     assert [len(glob.glob(f"{host.dir}/**/seal.key", recursive=True)) for host in hosts] == [1, 0, 1]
+
+    # An agent that lacks the record of a running HSM, as after its upgrade, learns of it.
+    shutil.rmtree(os.path.join(one.dir, "supervised"))
+    until("its record", one.supervised)
 
     # Running HSMs need neither the control plane nor the agents.
     control.kill()
     two.kill_agent()
     sign()
     assert [len(host.hsms()) for host in hosts] == [1, 1, 1]
-    two.start()
+
+    # All machines reboot, and the control plane stays down. An HSM that dies is restarted too.
+    for host in hosts:
+        host.power_off()
+    for host in hosts:
+        host.start()
+    cluster_dir = os.path.join(DIR, "region/control/clusters", made)
+    current = lambda: run_tool("status", "--dir", cluster_dir).stdout.count("lag 0")
+    until("their start", lambda: len(hsm_processes()) == 3 and current() == 3)
+    make_key("after-reboot")
+
+    def kill_hsm(host):
+        (hsm, process), = host.hsms().items()
+        os.kill(process, signal.SIGKILL)
+        return lambda: host.hsms().get(hsm, process) != process
+
+    # A refused PIN is not tried again, in the time that another agent takes for two restarts.
+    pin = Path(DIR, "token/pin")
+    pin.write_text("4321")
+    kill_hsm(two)
+    until("the refusal", lambda: "was refused" in logged())
+    for _ in range(2):
+        until("its restart", kill_hsm(one))
+        until("its service", lambda: current() == 2)
+    assert logged().count("was refused") == 1 and not two.hsms(), logged()
+    pin.write_text("1234")
+
+    # All machines come back at other addresses, and one has the old address of another's HSM.
+    for host in hosts:
+        host.power_off()
+    for host, addresses in zip(hosts, [("1.29", "1.30", "1.31"), ("2.29", "1.10", "2.31"), ("3.29", "3.30", "3.31")]):
+        host.move(*(f"10.0.{it}" for it in addresses))
+        host.start()
+    ip("neighbour flush all")
     control = Control()
+    # The first host is known by its name.
+    two.enrol()
+    three.enrol()
+    moved = lambda: [hsm["EniIp"] for hsm in describe(api, made)["Hsms"]] == [host.addresses[0] for host in hosts]
+    until("the new addresses", lambda: moved() and current() == 3)
+    follow(until_hsms(api, made, 3))
+    make_key("after-move")
+    strongroom("backup", "create", "--dir", os.path.join(DIR, "region"))
+    assert sorted(hsm_processes()) == sorted(hsm["HsmId"] for hsm in hsms)
 
     # `down` reaches the other machines, and the next control plane starts their HSMs again.
     assert strongroom("down", "--dir", os.path.join(DIR, "region")).count("its keys are kept") == 3
     assert control.process.wait() == 0 and not hsm_processes()
+    assert [host.supervised() for host in hosts] == [[], [], []]
+    write_region_file(backups={"fleet": FLEET}, hosts=[], host_lost_seconds=2)
     control = Control()
     until("their start", lambda: len(hsm_processes()) == 3)
     until_hsms(api, made, 3)
     sign()
-
-    # An HSM whose process ends is started again where it was.
-    (hsm, process), = two.hsms().items()
-    os.kill(process, signal.SIGKILL)
-    until("its restart", lambda: two.hsms().get(hsm, process) != process)
-    until_hsms(api, made, 3)
 
     # A machine is lost: its HSM is replaced on another one, and its data is removed when it is back.
     lost, = three.hsms()
@@ -163,6 +183,7 @@ try:
     assert all(hsm["EniIp"] in one.addresses + two.addresses for hsm in now), now
     assert len(one.hsms()) + len(two.hsms()) == 3
     sign()
+    until("the warning of its key", lambda: 1 in metric("cluster_key_unsigned", made))
     assert three.data() == [lost]
     ip("link set eth0 up", *three.inside)
     three.start()
@@ -178,8 +199,7 @@ try:
 
     # A snapshot of the whole machine is put back, the HSM's own notes too. The control plane remembers better.
     def stop_three():
-        three.kill_agent()
-        os.kill(three.hsms()[restored["HsmId"]], signal.SIGKILL)
+        three.power_off()
         until("its end", lambda: describe(api, other)["Hsms"][0]["State"] == "DEGRADED")
 
     def noted():
@@ -201,6 +221,11 @@ try:
     strongroom("accept-loss", restored["HsmId"], "--dir", folder)
     until_hsms(api, other, 1)
 
+    # An HSM that has destroyed its secrets is not started again.
+    strongroom("zeroise", restored["HsmId"], "--force", "--dir", folder)
+    until("the end of its record", lambda: not three.supervised())
+    assert not three.hsms()
+
     for cluster in (made, other):
         for hsm in describe(api, cluster)["Hsms"]:
             api.delete_hsm(ClusterId=cluster, HsmId=hsm["HsmId"])
@@ -210,12 +235,38 @@ try:
     assert hsm_processes() == {} and [host.data() for host in hosts] == [[], [], []]
     strongroom("host", "remove", three.name, "--dir", os.path.join(DIR, "region"))
     control.stop()
+
+    # A new site has only the backup files, the backup key and a region file. Its hosts have only IPv6 addresses.
+    stored = Path(DIR, "stored")
+    stored.mkdir()
+    for file in Path(DIR, "region/control/backups").glob("backup-*"):
+        shutil.copy(file, stored)
+    shutil.rmtree(os.path.join(DIR, "region"))
+    SUBNETS[:] = [f"fd00:0:0:{n}::/64" for n in (1, 2, 3)]
+    write_region_file("second", backups={"fleet": FLEET, "folder": str(stored)}, hosts=[])
+    control = Control(site="second")
+    for n, host in [(1, one), (3, three)]:
+        host.power_off()
+        shutil.rmtree(host.dir)
+        shutil.rmtree(host.fleet)
+        host.move(*(f"fd00::{n}:a:b:c:{last}" for last in (9, 10, 11)))
+        host.start()
+        host.enrol(site="second")
+    until("all backups", lambda: len(api.describe_backups()["Backups"]) == len(list(stored.glob("backup-*"))))
+    found = api.describe_backups(Filters={"backupIds": [backup]})["Backups"][0]
+    assert (found["ClusterId"], found["BackupState"], found["NeverExpires"]) == (made, "READY", True), found
+    new = api.create_cluster(HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=backup)["Cluster"]["ClusterId"]
+    until_state(api, new, "ACTIVE")
+    for zone in (ZONES[0], ZONES[2]):
+        api.create_hsm(ClusterId=new, AvailabilityZone=zone)
+    hsms = until_hsms(api, new, 2)
+    assert sorted(hsm["EniIpV6"] for hsm in hsms) == [one.addresses[0], three.addresses[0]], hsms
+    follow(hsms)
+    make_key("second-site")
+    assert keys() == ["after-move", "after-reboot", "second-site", "signer", "signer"]
+    sign()
+    control.stop()
 finally:
     control.kill()
-    for host in hosts:
-        host.kill_agent()
-    end_all()
-    for host in hosts:
-        host.holder.kill()
-        host.holder.wait()
+    end_hosts(hosts)
 print("hosts: done")

@@ -108,7 +108,7 @@ def seventeen_days_later(api, cluster):
     kept = ["READY", "READY", "PENDING_DELETION", "READY"]
     until("the last of old backups", lambda: states(api, cluster) == kept)
     known = lambda: {one["BackupId"] for api in (client(), client("other")) for one in api.describe_backups()["Backups"]}
-    until("the end of their files", lambda: set(os.listdir(BACKUPS)) - {"arrivals"} == known())
+    until("the end of their files", lambda: set(os.listdir(BACKUPS)) - {"arrivals", "records"} == known())
 
 
 if len(sys.argv) > 1:

@@ -315,8 +315,8 @@ def strongroom(*arguments):
     return ran.stdout
 
 
-def hsm_processes():
-    """The HSMs of this region's clusters that run: their folders' names."""
+def hsm_processes(below=DIR):
+    """The HSMs that run below a folder: each one's id and process."""
     found = []
     for entry in os.listdir("/proc"):
         if not entry.isdigit():
@@ -327,7 +327,7 @@ def hsm_processes():
                 continue
         except (OSError, IndexError):
             continue
-        if "hsm" in words[1:2] and any(word.startswith(DIR) for word in words):
+        if "hsm" in words[1:2] and any(word.startswith(below) for word in words):
             at = words.index("--hsm-id")
             found.append((words[at + 1], int(entry)))
     return dict(found)

@@ -42,7 +42,7 @@ def bucket(name):
 
 def objects(name):
     listed = s3.list_objects_v2(Bucket=name, Prefix="backups/").get("Contents", [])
-    return sorted(found["Key"].removeprefix("backups/") for found in listed)
+    return sorted(found["Key"].removeprefix("backups/") for found in listed if "/records/" not in found["Key"])
 
 
 write_region_file("east", EAST, {
@@ -82,6 +82,21 @@ try:
     hsms = until_hsms(east, new, 1)
     tool("configure-cli", "-a", hsms[0]["EniIp"])
     assert keys() == ["one"]
+
+    # A new site finds the backups in the bucket. One that was deleted does not come back.
+    deleted, = set(ids) - {newest}
+    east.delete_backup(BackupId=deleted)
+    record = lambda: s3.get_object(Bucket="east", Key=f"backups/records/{deleted}.json")["Body"]
+    until("its record", lambda: s3.list_objects_v2(Bucket="east", Prefix=f"backups/records/{deleted}")["KeyCount"]
+          and json.load(record())["is_deleted"])
+    control.stop()
+    write_region_file("rebuilt", EAST, {"fleet": FLEET, "bucket": bucket("east")})
+    control = Control(site="rebuilt")
+    states = lambda: {it["BackupId"]: it["BackupState"] for it in east.describe_backups(Filters={"backupIds": ids})["Backups"]}
+    until("the stored backups", lambda: states() == {newest: "READY", deleted: "PENDING_DELETION"})
+    control.stop()
+    control = Control(site="east")
+    east.restore_backup(BackupId=deleted)
 
     # To another region, by its bucket.
     east.copy_backup_to_region(DestinationRegion=WEST, BackupId=newest)

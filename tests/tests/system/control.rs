@@ -130,6 +130,20 @@ fn hsms_on_other_machines_outlive_control_plane_and_agents_and_a_lost_one_is_rep
 }
 
 #[test]
+#[ignore = "needs root for a network namespace: cargo xtask test --full --system"]
+fn agents_and_control_planes_of_0_2_0_and_of_today_work_together() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = crate::released::released_program("0.2.0", &scratch) else { return };
+    let output = run_with("released_hosts", |program| program.env("RELEASED", &old));
+    assert!(output.contains("released_hosts: done"));
+}
+
+#[test]
+fn each_alert_rule_fires_on_its_fault_alone_and_the_dashboards_queries_parse() {
+    assert!(run("monitoring").contains("monitoring: done"));
+}
+
+#[test]
 #[ignore = "needs root for a network namespace: cargo xtask test --system"]
 fn a_cluster_of_two_networks_serves_ipv6_and_holds_what_its_type_says() {
     assert!(run("networks").contains("networks: done"));

@@ -233,7 +233,9 @@ impl Bucket {
 
     /// The objects in a directory: their relative names and sizes.
     pub fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
-        let directory = format!("{}/", self.key(directory));
+        // The empty name is the prefix itself.
+        let directory =
+            self.key(&format!("{directory}{}", if directory.is_empty() { "" } else { "/" }));
         let mut found = Vec::new();
         let mut next = None;
         loop {

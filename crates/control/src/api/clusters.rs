@@ -9,6 +9,7 @@ use strongroom_pki::{Certificate, calendar};
 use super::page::PageRequest;
 use super::{Api, CallContext, Result, output, shown};
 use crate::api_error::ApiError;
+use crate::backups::RETENTION_DAYS_DEFAULT;
 use crate::ids;
 use crate::provisioner::OwnerCertificates;
 use crate::state::clusters::STATES_OF_THE_MODEL;
@@ -20,7 +21,6 @@ const TYPE_PATTERN: &str = r"((p|)hsm[0-9][a-z.]*\.[a-zA-Z]+)";
 const CERTIFICATE_CHARS_MAX: usize = 20_000;
 const PAGE_MAX: i64 = 25;
 const RETENTION_DAYS: std::ops::RangeInclusive<u32> = 7..=379;
-const RETENTION_DAYS_DEFAULT: u32 = 90;
 
 /// A cluster of the caller's account that an input names.
 pub(super) fn named(context: CallContext<'_>) -> Result<Cluster> {
@@ -113,7 +113,7 @@ fn placed(
     subnet_ids: &[&str],
     dual_stack: bool,
 ) -> Result<(String, Vec<(String, String)>)> {
-    let mut vpc_id = None;
+    let (mut vpc_id, mut is_ipv6) = (None, None);
     let mut zones = BTreeMap::new();
     for id in subnet_ids {
         if !ids::is_hex_id(id, "subnet-") {
@@ -123,6 +123,14 @@ fn placed(
             .file
             .subnet(account, id)
             .ok_or_else(|| ApiError::invalid(format!("The subnet {id} does not exist.")))?;
+        if *is_ipv6.get_or_insert(subnet.addresses.is_ipv6()) != subnet.addresses.is_ipv6() {
+            bail!(
+                "The subnets of a cluster must all have IPv4 addresses, or all only IPv6; {id} differs."
+            );
+        }
+        if dual_stack && subnet.addresses.is_ipv6() {
+            bail!("A DUALSTACK cluster needs subnets with IPv4 addresses too; {id} has none.");
+        }
         if dual_stack && subnet.addresses_v6.is_none() {
             bail!("A DUALSTACK cluster needs subnets with IPv6 addresses; {id} has none.");
         }

@@ -1,6 +1,6 @@
 //! HSMs: made and deleted.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr};
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::input::Input;
@@ -20,7 +20,7 @@ pub(super) fn create(context: CallContext<'_>) -> Result<Document> {
     let CallContext { api, state, call, input } = context;
     let mut cluster = clusters::named(context)?;
     let zone = input.must_match("AvailabilityZone", ZONE_PATTERN, ids::is_zone)?;
-    let asked = ipv4_address(input, "IpAddress")?;
+    let asked = ip_address(input, "IpAddress")?;
     let hsms = Hsm::of_cluster(state, &cluster.id)?;
     may_grow(api, &cluster, &hsms)?;
     check_quotas(context, &hsms)?;
@@ -55,9 +55,10 @@ pub(super) fn create(context: CallContext<'_>) -> Result<Document> {
     Ok(DocumentBuilder::default().with("Hsm", output::hsm(&hsm, &cluster.hsm_type)).done())
 }
 
-fn ipv4_address<'a>(input: Input<'a>, name: &str) -> Result<Option<&'a str>> {
+/// AWS's pattern knows only IPv4. A subnet here may have only IPv6 addresses.
+fn ip_address<'a>(input: Input<'a>, name: &str) -> Result<Option<&'a str>> {
     let pattern = r"\d{1,3}\.\d{1,3}\.\d{1,3}\.\d{1,3}";
-    input.matching(name, pattern, |address| address.parse::<Ipv4Addr>().is_ok())
+    input.matching(name, pattern, |address| address.parse::<IpAddr>().is_ok())
 }
 
 /// Whether a cluster can have another HSM now.
@@ -106,13 +107,13 @@ fn address(
     let Some((_, subnet)) = context.api.file.subnet(&request.cluster.account, subnet_id) else {
         bail!("The subnet {subnet_id} does not exist any more.");
     };
-    let asked = asked.and_then(|asked| asked.parse::<Ipv4Addr>().ok());
+    let asked = asked.and_then(|asked| asked.parse::<IpAddr>().ok());
     if let Some(address) = asked.filter(|address| !subnet.addresses.contains(*address)) {
         bail!("The IP address {address} is not in the subnet {subnet_id}.");
     }
     let addresses = match asked {
-        Some(address) => vec![address.into()],
-        None => subnet.addresses.usable().map(IpAddr::V4).collect(),
+        Some(address) => vec![address],
+        None => subnet.addresses.candidates(&context.api.provisioner.host_addresses()),
     };
     let found = placement::find(context.state, &*context.api.provisioner, request, &addresses)?;
     let address = found.map_err(|why| match why {
@@ -122,6 +123,9 @@ fn address(
         PlacementError::Taken if asked.is_some() => ApiError::invalid("The IP address is in use."),
         PlacementError::Taken => {
             ApiError::invalid(format!("The subnet {subnet_id} has no free address."))
+        }
+        PlacementError::BackupKey(problem) => {
+            ApiError::invalid(format!("The HSM cannot be placed: {problem}."))
         }
         PlacementError::Elsewhere(host) => ApiError::invalid(format!(
             "The cluster's keys are stored on the host {host}. Create the HSM in that host's Availability Zone."
@@ -138,7 +142,7 @@ pub(super) fn delete(context: CallContext<'_>) -> Result<Document> {
         input.matching("HsmId", "hsm-[2-7a-zA-Z]{11,16}", |id| ids::is_base32_id(id, "hsm-"))?;
     let eni_id =
         input.matching("EniId", "eni-[0-9a-fA-F]{8,17}", |id| ids::is_hex_id(id, "eni-"))?;
-    let eni_ip = ipv4_address(input, "EniIp")?;
+    let eni_ip = ip_address(input, "EniIp")?;
     let named = [hsm_id, eni_id, eni_ip];
     if named.iter().flatten().count() != 1 {
         bail!("Specify exactly one of HsmId, EniId and EniIp.");
@@ -147,7 +151,7 @@ pub(super) fn delete(context: CallContext<'_>) -> Result<Document> {
     let is_named = |hsm: &&Hsm| {
         hsm_id.is_none_or(|id| hsm.id == id)
             && eni_id.is_none_or(|id| hsm.eni_id == id)
-            && eni_ip.is_none_or(|ip| hsm.address.to_string() == ip)
+            && eni_ip.is_none_or(|ip| ip.parse() == Ok(hsm.address))
     };
     let Some(mut hsm) = hsms.iter().find(is_named).cloned() else {
         let name = named.into_iter().flatten().next().unwrap_or_default();

@@ -64,13 +64,14 @@ fn certificates(api: &Api, cluster: &Cluster) -> Document {
 
 /// `Hsm`.
 pub(super) fn hsm(hsm: &Hsm, hsm_type: &str) -> Document {
+    let address_v6 = hsm.address_v6.map(Into::into).or(Some(hsm.address).filter(|it| it.is_ipv6()));
     DocumentBuilder::default()
         .text("AvailabilityZone", hsm.zone.as_str())
         .text("ClusterId", hsm.cluster_id.as_str())
         .text("SubnetId", hsm.subnet_id.as_str())
         .text("EniId", hsm.eni_id.as_str())
         .text("EniIp", hsm.address.to_string())
-        .text_if("EniIpV6", hsm.address_v6.map(|address| address.to_string()))
+        .text_if("EniIpV6", address_v6.map(|address| address.to_string()))
         .text("HsmId", hsm.id.as_str())
         .text("HsmType", hsm_type)
         .text("State", hsm.state.name())

@@ -8,12 +8,15 @@ mod settings;
 mod store;
 
 pub(crate) use settings::BackupSettings;
-pub(crate) use store::{BackupStore, CopiedBackup};
+pub(crate) use store::{BackupRecord, BackupStore, CopiedBackup};
 
 use std::path::Path;
 
 use crate::provisioner::{HsmPlacement, ProvisionError};
 use crate::region_file::JoinPolicy;
+
+/// AWS's default.
+pub(crate) const RETENTION_DAYS_DEFAULT: u32 = 90;
 
 /// A provisioner's backup operations. Each can be repeated.
 pub trait BackupOperations: Send + Sync {
@@ -45,6 +48,10 @@ pub trait BackupOperations: Send + Sync {
 /// A backup's public metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupMetadata {
+    /// The cluster, as its owner has certified it.
+    pub cluster_id: String,
+    /// When it was made, by the HSM's clock, in milliseconds since 1970.
+    pub made_ms: u64,
     /// The cluster's mode: `FIPS` or `NON_FIPS`.
     pub mode: String,
     /// The cluster's certificate, PEM.

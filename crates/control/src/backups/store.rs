@@ -2,15 +2,16 @@
 //! bucket, every finished file is there too under the same name, and the folder is a cache.
 //!
 //! ```text
-//! FOLDER/backup-…            a backup
-//! FOLDER/backup-….partial    one that is being made
-//! FOLDER/arrivals/NAME       a backup that another region has copied here
-//! FOLDER/arrivals/NAME.json  what it says of it: written last
+//! FOLDER/backup-…               a backup
+//! FOLDER/backup-….partial       one that is being made
+//! FOLDER/records/backup-….json  whose it is, and whether it was deleted; it outlives the backup
+//! FOLDER/arrivals/NAME          a backup that another region has copied here
+//! FOLDER/arrivals/NAME.json     what it says of it: written last
 //! ```
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -21,12 +22,13 @@ use strongroom_aws::Environment;
 use strongroom_aws::s3::Bucket;
 
 use super::BackupSettings;
-use crate::lock;
+use crate::{ids, lock};
 
 /// Each question to a bucket costs its owner money.
 const ARRIVALS_EVERY: Duration = Duration::from_secs(10);
 const PARTIAL: &str = "partial";
 const ARRIVALS: &str = "arrivals";
+const RECORDS: &str = "records";
 const METADATA: &str = "json";
 /// Room for 50 tags of 384 characters, and a margin.
 const METADATA_BYTES_MAX: u64 = 256 * 1024;
@@ -61,6 +63,19 @@ pub(crate) struct CopiedBackup {
     /// When the copy was asked for.
     pub(crate) copied_ms: u64,
     pub(crate) tags: Vec<(String, String)>,
+}
+
+/// What a control plane without the region's state must know of a backup, beyond the file's header.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BackupRecord {
+    pub(crate) region: String,
+    pub(crate) account: String,
+    /// As the API called it. A restored cluster's backups carry the original's id in their header.
+    pub(crate) cluster_id: String,
+    pub(crate) hsm_type: String,
+    pub(crate) created_ms: u64,
+    /// It waits for its deletion, or is gone.
+    pub(crate) is_deleted: bool,
 }
 
 impl BackupStore {
@@ -141,6 +156,60 @@ impl BackupStore {
         self.bucket.as_ref().map_or(Ok(()), |bucket| bucket.remove(backup_id))?;
         remove(&self.partial(backup_id))?;
         remove(&self.file(backup_id))
+    }
+
+    /// The ids and sizes of the backups in the folder, and on request of those in the bucket.
+    pub(crate) fn list(&self, with_bucket: bool) -> io::Result<BTreeMap<String, u64>> {
+        let mut found = BTreeMap::new();
+        if let Some(bucket) = self.bucket.as_ref().filter(|_| with_bucket) {
+            found.extend(bucket.list("")?);
+        }
+        for entry in fs::read_dir(&self.folder)? {
+            let entry = entry?;
+            // A file may be deleted meanwhile.
+            if let (Ok(name), Ok(file)) = (entry.file_name().into_string(), entry.path().metadata())
+            {
+                found.insert(name, file.len());
+            }
+        }
+        found.retain(|name, _| ids::is_base32_id(name, "backup-"));
+        Ok(found)
+    }
+
+    /// A backup's record, if it has one. The bucket's counts first: the folder may be an older copy.
+    pub(crate) fn record(&self, backup_id: &str) -> io::Result<Option<BackupRecord>> {
+        let name = record_name(backup_id);
+        let is_absent = |read: &io::Result<Vec<u8>>| {
+            read.as_ref().is_err_and(|e| e.kind() == ErrorKind::NotFound)
+        };
+        let of_bucket = self.bucket.as_ref().map(|bucket| bucket.read(&name));
+        match of_bucket.filter(|it| !is_absent(it)).unwrap_or_else(|| self.read_small(&name)) {
+            read if is_absent(&read) => Ok(None),
+            read => serde_json::from_slice(&read?).map_err(|e| {
+                io::Error::new(
+                    ErrorKind::InvalidData,
+                    format!("invalid {name}: {e}; remove that file"),
+                )
+            }),
+        }
+    }
+
+    /// Stores a backup's record, unless it is stored already.
+    pub(crate) fn save_record(&self, backup_id: &str, record: &BackupRecord) -> io::Result<()> {
+        let (name, bytes) = (record_name(backup_id), serde_json::to_vec(record)?);
+        if self.read_small(&name).is_ok_and(|stored| stored == bytes) {
+            return Ok(());
+        }
+        // The folder comes last, so that its copy shows that the bucket has it.
+        self.bucket.as_ref().map_or(Ok(()), |bucket| bucket.write(&name, &bytes, &[]))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(self.folder.join(RECORDS))?;
+        strongroom_seal::write_atomically(&self.folder.join(name), &bytes).map_err(io::Error::other)
+    }
+
+    fn read_small(&self, name: &str) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        File::open(self.folder.join(name))?.take(METADATA_BYTES_MAX).read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
     /// Puts a copy of a backup where another region finds it. Idempotent.
@@ -249,6 +318,10 @@ impl BackupStore {
         }
         Ok(())
     }
+}
+
+fn record_name(backup_id: &str) -> String {
+    format!("{RECORDS}/{backup_id}.{METADATA}")
 }
 
 fn sync(folder: &Path) -> io::Result<()> {

@@ -146,6 +146,12 @@ impl Backup {
         Ok(Self::select(db, "backup_id = ?1", values![id])?.pop())
     }
 
+    /// The id and state of every backup.
+    pub(crate) fn states(db: &Transaction<'_>) -> Result<Vec<(String, BackupState)>> {
+        let of = |row: &Row| Ok((row.get(0)?, row.known(1, BackupState::named)?));
+        db.rows("SELECT backup_id, state FROM backups", values![], of)
+    }
+
     /// The backups of a range. The database sorts only their ids, since a row has two certificates.
     pub(crate) fn range(db: &Transaction<'_>, range: &BackupRange<'_>) -> Result<Vec<Self>> {
         let (beyond, order, start) =

@@ -1,14 +1,12 @@
 //! The clusters of `strongroom up`: shown as they are, to the first account, and left alone.
 
 use super::WorkerState;
+use crate::backups::RETENTION_DAYS_DEFAULT;
 use crate::error::Error;
 use crate::ids;
 use crate::provisioner::{ExistingCluster, HsmPlacement};
 use crate::region_file::{ClusterMode, HsmType, Vpc};
 use crate::state::{Cluster, ClusterState, DatabaseError, Hsm, HsmState, Transaction};
-
-/// AWS's default.
-const RETENTION_DAYS: u32 = 90;
 
 impl WorkerState {
     /// Makes the rows match a cluster of `up`.
@@ -61,7 +59,7 @@ fn cluster(
         state: ClusterState::Initialized,
         hsm_type: hsm_type.name.clone(),
         mode: if found.fips { ClusterMode::Fips } else { ClusterMode::NonFips }.name().to_owned(),
-        retention_days: RETENTION_DAYS,
+        retention_days: RETENTION_DAYS_DEFAULT,
         vpc_id: vpc.id.clone(),
         security_group: ids::new_hex("sg-")?,
         created_ms: now_ms,

@@ -148,6 +148,7 @@ impl WorkerState {
                 held.push(backup.id);
                 continue;
             }
+            self.save_record(store, &backup)?;
             store.remove(&backup.id).map_err(Error::io(backup.id.clone()))?;
             self.state.change(|state| backup.delete(state))?;
             tracing::info!(cluster = backup.cluster_id, "deleted {}", backup.id);

@@ -3,10 +3,12 @@
 //!
 //! A killed process leaves its task in the journal. The next one runs it again, and skips the finished steps.
 //!
-//! Modules: `tasks` runs a task, `watch` checks health, `adopt` lists the clusters of `up`, `backups` does timed work.
+//! Modules: `tasks` runs a task, `watch` checks health, `adopt` lists the clusters of `up`, `backups` does timed work,
+//! and `catalog` keeps the list of backups and their store in step.
 
 mod adopt;
 mod backups;
+mod catalog;
 mod tasks;
 mod watch;
 
@@ -16,6 +18,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+pub(crate) use self::catalog::CatalogProgress;
 use crate::api::Api;
 use crate::backups::BackupStore;
 use crate::identity::HardwareIdentity;
@@ -97,13 +100,22 @@ impl WorkerState {
                 watcher.end.wait();
             }
         };
+        // Apart from the watch: fetching a bucket's backups can take minutes.
+        let cataloguer = Arc::clone(&self);
+        let catalog = move || {
+            let mut progress = CatalogProgress::default();
+            while !cataloguer.is_stopped() {
+                cataloguer.update_catalog(&mut progress);
+                thread::sleep(TICK);
+            }
+        };
         let work = move || {
             while !self.is_stopped() {
                 self.dispatch();
                 self.wake.wait();
             }
         };
-        vec![thread::spawn(watch), thread::spawn(work)]
+        vec![thread::spawn(watch), thread::spawn(catalog), thread::spawn(work)]
     }
 
     pub(crate) fn stop(&self) {

@@ -8,7 +8,7 @@ use super::tasks::state_message;
 use crate::ids;
 use crate::lock;
 use crate::placement;
-use crate::provisioner::{HsmHealth, ProvisionError};
+use crate::provisioner::{HsmHealth, HsmPlacement, ProvisionError};
 use crate::state::{self, Cluster, ClusterState, Hsm, HsmState, Task, TaskKind, Transaction};
 
 /// Failed restarts before an HSM is replaced.
@@ -91,6 +91,11 @@ impl WorkerState {
                 _ => Ok(()),
             })?;
         }
+        for place in &cluster_health.places {
+            if has_hsms.iter().any(|hsm| hsm.id == place.hsm_id && hsm.address != place.address) {
+                self.note_move(&cluster.id, place)?;
+            }
+        }
         for (hsm_id, health) in &cluster_health.hsms {
             let row = has_hsms.iter().find(|hsm| &hsm.id == hsm_id);
             match health {
@@ -122,6 +127,21 @@ impl WorkerState {
                     .update(state)
             }
             _ => Ok(()),
+        })
+    }
+
+    /// Shows the new address of an HSM whose host has moved.
+    fn note_move(&self, cluster_id: &str, place: &HsmPlacement) -> state::Result<()> {
+        self.state.change(|state| {
+            let hsms = Hsm::of_cluster(state, cluster_id)?;
+            match hsms.into_iter().find(|hsm| hsm.id == place.hsm_id) {
+                // With a task, the row may have the address that the HSM or its successor is about to get.
+                Some(hsm) if !Task::waits_for(state, &hsm.id)? => {
+                    Hsm { address: place.address, address_v6: place.address_v6, ..hsm }
+                        .update(state)
+                }
+                _ => Ok(()),
+            }
         })
     }
 

@@ -17,7 +17,8 @@ use crate::data_dir::check;
 
 /// The sealed key, in its folder.
 pub const BACKUP_KEY_FILE: &str = "backup-key.sealed";
-const SEAL: &str = "seal.key";
+/// The key that opens it, in the same folder.
+pub const BACKUP_KEY_SEAL_FILE: &str = "seal.key";
 const LOCK: &str = "lock";
 
 /// The region's key in `folder`, for an owner who moves a cluster onto servers. It changes nothing there.
@@ -27,16 +28,24 @@ const LOCK: &str = "lock";
 pub fn open_backup_key(folder: &Path) -> Result<SealingKeyPair, Error> {
     let missing = || {
         Error::Configuration(format!(
-            "{} lacks {BACKUP_KEY_FILE} or {SEAL}: name the region's backup key directory, by default DIR/fleet",
+            "{} lacks {BACKUP_KEY_FILE} or {BACKUP_KEY_SEAL_FILE}: name the region's backup key directory, by default DIR/fleet",
             folder.display()
         ))
     };
-    if !folder.join(SEAL).exists() {
+    if !folder.join(BACKUP_KEY_SEAL_FILE).exists() {
         return Err(missing());
     }
-    let seal = FileSeal::open_or_create(&folder.join(SEAL))?;
+    let seal = FileSeal::open_or_create(&folder.join(BACKUP_KEY_SEAL_FILE))?;
     let secret = fetch(&seal, &folder.join(BACKUP_KEY_FILE))?.ok_or_else(missing)?;
     Ok(SealingKeyPair::from_secret_bytes(secret.as_bytes())?)
+}
+
+/// Creates the region's key unless it exists, and checks that it opens.
+///
+/// # Errors
+/// If the folder is not this user's alone, or the key does not open.
+pub fn ensure_backup_key(folder: &Path) -> Result<(), Error> {
+    load(folder).map(drop)
 }
 
 /// The region's key. The first HSM that needs it creates it.
@@ -60,10 +69,11 @@ pub(super) fn load(folder: &Path) -> Result<SealingKeyPair, Error> {
             folder.display()
         ))
     };
-    if path.exists() && !folder.join(SEAL).exists() {
-        return Err(unusable(&format_args!("{SEAL} is missing")));
+    if path.exists() && !folder.join(BACKUP_KEY_SEAL_FILE).exists() {
+        return Err(unusable(&format_args!("{BACKUP_KEY_SEAL_FILE} is missing")));
     }
-    let seal = FileSeal::open_or_create(&folder.join(SEAL)).map_err(|e| unusable(&e))?;
+    let seal =
+        FileSeal::open_or_create(&folder.join(BACKUP_KEY_SEAL_FILE)).map_err(|e| unusable(&e))?;
     if let Some(secret) = fetch(&seal, &path).map_err(|e| unusable(&e))? {
         return Ok(SealingKeyPair::from_secret_bytes(secret.as_bytes())?);
     }

@@ -37,7 +37,9 @@ pub use format::{BackupDescription, BackupError, DomainDescription};
 pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
 
-pub use self::backup_key::{BACKUP_KEY_FILE, open_backup_key};
+pub use self::backup_key::{
+    BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_key,
+};
 use crate::Error;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::os::clock::now_ms;

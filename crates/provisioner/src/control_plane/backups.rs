@@ -29,6 +29,8 @@ impl BackupOperations for ProcessProvisioner {
     fn describe(&self, file: &Path) -> Result<BackupMetadata, String> {
         let backup = describe_backup(file).map_err(|e| e.to_string())?;
         Ok(BackupMetadata {
+            cluster_id: backup.cluster_id,
+            made_ms: backup.made_ms,
             mode: mode_name(backup.fips).to_owned(),
             cluster_certificate: pem::encode("CERTIFICATE", &backup.cluster_certificate),
             trust_anchor: pem::encode("CERTIFICATE", &backup.trust_anchor),

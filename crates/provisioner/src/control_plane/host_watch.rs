@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use strongroom_control::PlacementConstraints;
 
 use crate::Result;
-use crate::driver::agent_protocol::{AgentReply, AgentRequest, HostCapacity};
+use crate::driver::agent_protocol::{AgentRequest, HostCapacity};
 use crate::driver::{EnrolledHost, HostRegistry};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -55,18 +55,16 @@ impl HostWatch {
     }
 
     fn poll(&self, host: &EnrolledHost) {
-        let answer = self.hosts.call_host(host, &AgentRequest::Capacity);
+        let answer = self.hosts.call_for_capacity(host, &AgentRequest::Capacity);
         let answers = answer.is_ok();
         let mut all = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let state = all.entry(host.name.clone()).or_default();
         match answer {
-            Ok(reply) => {
+            Ok(capacity) => {
                 if state.silent.take().is_some() {
                     tracing::info!(host = host.name, "the host responds again");
                 }
-                if let AgentReply::Capacity(capacity) = reply {
-                    state.capacity = Some(capacity);
-                }
+                state.capacity = Some(capacity);
             }
             Err(e) if state.silent.is_none() => {
                 tracing::warn!("{e}");
@@ -111,6 +109,22 @@ impl HostWatch {
         Ok(self.all().into_iter().find(|host| host.has(address)).map(|host| host.name))
     }
 
+    /// The addresses that a host has right now; `None` if it does not answer. The last poll may be from before its move.
+    pub(super) fn addresses_now(&self, name: &str) -> Option<Vec<IpAddr>> {
+        let host = self.hosts.find(name).ok()??;
+        self.hosts
+            .call_for_capacity(&host, &AgentRequest::Capacity)
+            .ok()
+            .map(|capacity| capacity.addresses)
+    }
+
+    /// Whether a host's agent could restart this HSM, but does not know of it: an older agent has started it.
+    pub(super) fn is_unsupervised(&self, name: &str, hsm_id: &str) -> bool {
+        let state = self.state(name);
+        let supervised = state.capacity.and_then(|capacity| capacity.supervised);
+        state.silent.is_none() && supervised.is_some_and(|ids| ids.iter().all(|id| id != hsm_id))
+    }
+
     /// Whether a host did not answer its last poll.
     pub(super) fn is_silent(&self, name: Option<&str>) -> bool {
         name.is_some_and(|name| self.state(name).silent.is_some())
@@ -131,7 +145,7 @@ impl HostWatch {
 pub(crate) fn place_on(
     hosts: &[EnrolledHost],
     search: &PlacementConstraints<'_>,
-    only: Option<Option<&str>>,
+    only: Option<&str>,
 ) -> Option<IpAddr> {
     let count = |host: &EnrolledHost, of: &[IpAddr]| {
         of.iter().filter(|address| host.has(**address)).count()
@@ -142,7 +156,7 @@ pub(crate) fn place_on(
     };
     hosts
         .iter()
-        .filter(|host| only.is_none_or(|only| only == Some(host.name.as_str())))
+        .filter(|host| only.is_none_or(|only| only == host.name))
         .filter(|host| host.capacity.zone == search.zone)
         .filter(|host| count(host, search.taken) < host.capacity.hsms_max)
         .filter_map(|host| Some((host, free(host)?)))
@@ -158,9 +172,14 @@ mod tests {
         let addresses = (0..3).map(|n| IpAddr::from([10, 0, 1, last + n])).collect();
         EnrolledHost {
             name: name.to_owned(),
-            address: ([10, 0, 1, last], 2226).into(),
+            address: format!("10.0.1.{last}:2226"),
             fingerprint: String::new(),
-            capacity: HostCapacity { zone: zone.to_owned(), addresses, hsms_max },
+            capacity: HostCapacity {
+                zone: zone.to_owned(),
+                addresses,
+                hsms_max,
+                ..HostCapacity::default()
+            },
         }
     }
 
@@ -184,12 +203,7 @@ mod tests {
         assert_eq!(place("a", &[at(10)], &[at(10)], None), Some(at(20)), "spread over hosts");
         let others = [at(10), at(20), at(21)];
         assert_eq!(place("a", &others, &[at(10)], None), Some(at(11)), "the other one is full");
-        assert_eq!(place("a", &others, &others, Some(Some("two"))), None);
-        assert_eq!(
-            place("a", &[], &[], Some(None)),
-            None,
-            "it was kept on the control plane's machine"
-        );
+        assert_eq!(place("a", &others, &others, Some("two")), None);
         assert_eq!(place("b", &others, &[], None), Some(at(30)));
         assert_eq!(place("c", &[], &[], None), None);
     }

@@ -4,6 +4,7 @@
 
 mod backups;
 mod host_watch;
+mod moves;
 mod observer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +31,8 @@ use crate::directory::{
     ClusterDescription, HsmDescription, PendingRemoval, Region, addresses, clusters,
     create_private_dir, markers,
 };
-use crate::driver::{AgentClient, HostRegistry, StartOutcome, supervisor};
+use crate::driver::host_backup_key::RegionBackupKey;
+use crate::driver::{AgentClient, EnrolledHost, HostRegistry, StartOutcome, supervisor};
 use crate::reconcile::Reconciler;
 use crate::seal::SealSetting;
 use crate::{Error, Progress, Result, certificates, driver};
@@ -50,6 +52,8 @@ pub struct ProcessProvisioner {
     children: Mutex<Vec<Child>>,
     /// Each impaired HSM's problem at the last check, by id.
     impaired: Mutex<BTreeMap<String, String>>,
+    /// Held while an HSM gets another address: the clusters on a host share its addresses.
+    moving: Mutex<()>,
 }
 
 type TaskResult<T> = Result<T, ProvisionError>;
@@ -90,8 +94,8 @@ impl ProcessProvisioner {
         if let Err(e) = apply_seal(region, &seal) {
             tracing::error!("cannot change the seal of existing HSMs: {e}");
         }
-        let (children, impaired) = Default::default();
-        Self { region: region.clone(), settings, seal, hosts, children, impaired }
+        let (children, impaired, moving) = Default::default();
+        Self { region: region.clone(), settings, seal, hosts, children, impaired, moving }
     }
 
     /// Starts an HSM, and keeps its process to reap it later.
@@ -157,6 +161,7 @@ impl ProcessProvisioner {
 
     /// Makes a cluster match its description.
     fn reconcile(&self, region: &Region, description: &mut ClusterDescription) -> TaskResult<()> {
+        self.follow_hosts(region, description)?;
         let silent = Progress::new(|_| {});
         let mut reconciler = Reconciler::new(region, &silent, false);
         let started = reconciler.start(description);
@@ -164,6 +169,40 @@ impl ProcessProvisioner {
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         children.extend(reconciler.children.into_iter().map(|(_, child)| child));
         settled.map_err(Into::into)
+    }
+
+    /// Tells a host's agent of a running HSM that its older version has started.
+    fn ensure_supervised(
+        &self,
+        region: &Region,
+        cluster: &ClusterDescription,
+        hsm: &HsmDescription,
+    ) {
+        if let Some(host) = &hsm.host
+            && self.hosts.is_unsupervised(host, &hsm.hsm_id)
+            && let Err(e) = (AgentClient { region, hsm, host }).supervise(cluster)
+        {
+            tracing::warn!("{} will not start without the control plane: {e}", hsm.hsm_id);
+        }
+    }
+
+    /// An address on this machine for a new HSM.
+    fn find_local_address(
+        &self,
+        hosts: &[EnrolledHost],
+        search: &PlacementConstraints<'_>,
+    ) -> Result<IpAddr, PlacementError> {
+        let is_elsewhere = |address: &IpAddr| hosts.iter().any(|host| host.has(*address));
+        let here = search.taken.iter().filter(|address| !is_elsewhere(address)).count();
+        if here >= self.settings.local_hsms_max {
+            return Err(PlacementError::Full);
+        }
+        let is_free = |address: &&IpAddr| {
+            !search.taken.contains(address)
+                && !is_elsewhere(address)
+                && addresses::is_free(**address, self.settings.port_offset)
+        };
+        search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
     }
 
     /// Forgets processes that have ended.
@@ -249,8 +288,10 @@ impl Provisioner for ProcessProvisioner {
 
     fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<()> {
         let region = self.region.api_cluster(cluster_id);
-        let description = region.description()?;
-        description.hsm(hsm_id).map_or(Ok(()), |hsm| self.start(&region, &description, hsm))
+        let mut description = region.description()?;
+        self.follow_host(&region, &mut description, hsm_id)?;
+        let Ok(hsm) = description.hsm(hsm_id) else { return Ok(()) };
+        self.start(&region, &description, hsm)
     }
 
     fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> TaskResult<()> {
@@ -381,6 +422,8 @@ impl Provisioner for ProcessProvisioner {
         let hsms = description.serving();
         let statuses = driver::statuses(&region, &hsms);
         let in_contact = in_contact(&statuses);
+        moves::announce_addresses(&region, &hsms, &statuses);
+        look.places = hsms.iter().filter(|hsm| hsm.host.is_some()).cloned().map(place).collect();
         for (hsm, status) in hsms.iter().zip(statuses) {
             let away = match (&status, &hsm.host) {
                 (Err(_), Some(host)) => AgentClient { region: &region, hsm, host }.refresh().err(),
@@ -399,6 +442,7 @@ impl Provisioner for ProcessProvisioner {
                 }
                 Ok(status) => {
                     markers::record_position(&region, hsm, &status);
+                    self.ensure_supervised(&region, &description, hsm);
                     look.active |= status.phase() == ClusterPhase::Active;
                     if status.leader == status.hsm_id && !status.cluster_certificate.is_empty() {
                         look.certificate = Some(status.cluster_certificate.clone());
@@ -446,38 +490,47 @@ impl Provisioner for ProcessProvisioner {
             description.hsms.into_iter().find(|hsm| hsm.hsm_id == kept)
         });
         let hosts = self.hosts.all();
-        let only = kept.as_ref().map(|hsm| hsm.host.as_deref());
-        if let Some(address) = place_on(&hosts, search, only) {
+        // A parked HSM has the keys, so it comes back whatever its host's backup key is.
+        match kept.map(|hsm| hsm.host) {
+            Some(Some(host)) => {
+                return place_on(&hosts, search, Some(&host))
+                    .ok_or(PlacementError::Elsewhere(host));
+            }
+            Some(None) => return self.find_local_address(&hosts, search),
+            None => {}
+        }
+        let key = RegionBackupKey::of(self.settings.backup_key_dir.as_deref(), &hosts);
+        let (fit, unfit): (Vec<_>, Vec<_>) =
+            hosts.iter().cloned().partition(|host| key.problem(host).is_none());
+        if let Some(address) = place_on(&fit, search, None) {
             return Ok(address);
         }
-        if let Some(Some(host)) = only {
-            return Err(PlacementError::Elsewhere(host.to_owned()));
+        match self.find_local_address(&hosts, search) {
+            Ok(address) => {
+                key.local_problem().map_or(Ok(address), |it| Err(PlacementError::BackupKey(it)))
+            }
+            Err(e) => {
+                let address = place_on(&unfit, search, None);
+                let host = unfit.iter().find(|host| address.is_some_and(|it| host.has(it)));
+                Err(host.and_then(|host| key.problem(host)).map_or(e, PlacementError::BackupKey))
+            }
         }
-        let is_elsewhere = |address: &IpAddr| hosts.iter().any(|host| host.has(*address));
-        let here = search.taken.iter().filter(|address| !is_elsewhere(address)).count();
-        if here >= self.settings.local_hsms_max {
-            return Err(PlacementError::Full);
-        }
-        let is_free = |address: &&IpAddr| {
-            !search.taken.contains(address)
-                && !is_elsewhere(address)
-                && addresses::is_free(**address, self.settings.port_offset)
-        };
-        search.addresses.iter().find(is_free).copied().ok_or(PlacementError::Taken)
+    }
+
+    fn host_addresses(&self) -> Vec<IpAddr> {
+        self.hosts.all().into_iter().flat_map(|host| host.capacity.addresses).collect()
     }
 
     fn existing_clusters(&self) -> Vec<ExistingCluster> {
         let Ok(Some(description)) = self.region.find() else { return Vec::new() };
-        let place = |hsm: HsmDescription| HsmPlacement {
-            hsm_id: hsm.hsm_id,
-            address: hsm.address,
-            address_v6: hsm.address_v6,
-            port_offset: hsm.port_offset,
-            zone: hsm.zone,
-        };
         let hsms = description.serving().into_iter().map(place).collect();
         vec![ExistingCluster { cluster_id: description.cluster_id, fips: description.fips, hsms }]
     }
+}
+
+fn place(hsm: HsmDescription) -> HsmPlacement {
+    let HsmDescription { hsm_id, address, address_v6, port_offset, zone, .. } = hsm;
+    HsmPlacement { hsm_id, address, address_v6, port_offset, zone }
 }
 
 /// The HSMs that their cluster's leader has just heard.

@@ -44,7 +44,7 @@ pub fn merge(region: &Region, hsm: &HsmDescription, received: &DiskPosition) -> 
 ///
 /// # Errors
 /// If the region had one, and it is gone.
-pub(crate) fn check_backup_key(region: &Region, dir: &Path) -> Result {
+pub fn check_backup_key(region: &Region, dir: &Path) -> Result {
     let markers = clusters::region_of(region).markers_dir();
     let mark = markers.join(HAS_BACKUP_KEY);
     match (dir.join(BACKUP_KEY_FILE).exists(), mark.exists()) {

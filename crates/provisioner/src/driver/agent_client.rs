@@ -105,6 +105,12 @@ impl AgentClient<'_> {
         self.call(&AgentRequest::Status(self.hsm.clone())).map(drop)
     }
 
+    /// Has the agent restart the running HSM from now on.
+    pub(crate) fn supervise(&self, cluster: &ClusterDescription) -> Result {
+        let cluster = ClusterDescription { hsms: Vec::new(), ..cluster.clone() };
+        self.call(&AgentRequest::Supervise { cluster, hsm: self.hsm.clone() }).map(drop)
+    }
+
     /// Returns whether the HSM was running.
     fn call(&self, request: &AgentRequest) -> Result<bool> {
         let Self { region, hsm, host } = self;

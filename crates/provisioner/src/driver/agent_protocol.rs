@@ -18,6 +18,8 @@ pub const LINE_BYTES_MAX: u64 = 64 * 1024;
 pub enum AgentRequest {
     /// Enrols the host. It is the only request that a stranger may send.
     Enrol(EnrolmentSecret),
+    /// Gives the region's backup key to a host that has none. It is accepted only right after an enrolment.
+    GiveBackupKey(BackupKeyFiles),
     /// Asks for the host's capacity.
     #[serde(rename = "Offer")]
     Capacity,
@@ -33,6 +35,13 @@ pub enum AgentRequest {
         #[serde(rename = "remembered", default)]
         position: Vec<u8>,
     },
+    /// Has the agent restart an HSM from now on, if it runs. Released agents don't know this request.
+    Supervise {
+        /// Its cluster's description, without HSMs.
+        cluster: ClusterDescription,
+        /// The HSM.
+        hsm: HsmDescription,
+    },
     /// Asks for an HSM's state.
     #[serde(rename = "Look")]
     Status(HsmDescription),
@@ -47,7 +56,7 @@ pub enum AgentRequest {
 /// An agent's reply.
 #[derive(Serialize, Deserialize)]
 pub enum AgentReply {
-    /// Answer to [`AgentRequest::Enrol`] and [`AgentRequest::Capacity`].
+    /// Answer to [`AgentRequest::Enrol`], [`AgentRequest::GiveBackupKey`] and [`AgentRequest::Capacity`].
     #[serde(rename = "Offer")]
     Capacity(HostCapacity),
     /// To [`AgentRequest::Report`].
@@ -67,6 +76,32 @@ pub struct HostCapacity {
     pub addresses: Vec<IpAddr>,
     /// How many can run.
     pub hsms_max: usize,
+    /// Its backup key. Released agents don't report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_key: Option<HostBackupKey>,
+    /// The ids of the HSMs that its agent keeps running. Released agents don't report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub supervised: Option<Vec<String>>,
+}
+
+/// What a host has of a backup key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HostBackupKey {
+    /// Its agent runs without `--fleet`.
+    NoDirectory,
+    /// That directory has no key.
+    Missing,
+    /// The fingerprint of the key there.
+    Present(String),
+}
+
+/// The two files of a backup key's directory, in hex. Together they are the key.
+#[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+pub struct BackupKeyFiles {
+    /// The sealed key.
+    pub sealed: String,
+    /// The key that opens it.
+    pub seal: String,
 }
 
 /// The files of an HSM's directory that the provisioner needs.

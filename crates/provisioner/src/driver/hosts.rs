@@ -8,7 +8,7 @@
 //! ```
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,7 +20,9 @@ use crate::certificates::pinned_tls;
 use crate::directory::{
     HsmDescription, KeyFiles, Region, clusters, create_private_dir, read_json, write_json,
 };
-use crate::driver::agent_protocol::{AgentReply, AgentRequest, HostCapacity, LINE_BYTES_MAX};
+use crate::driver::agent_protocol::{
+    AgentReply, AgentRequest, HostCapacity, LINE_BYTES_MAX, unexpected_reply,
+};
 use crate::{Error, Result, certificates};
 
 /// A first packet that is lost is sent again after a second.
@@ -38,8 +40,8 @@ pub struct EnrolledHost {
     /// Its directory's name.
     #[serde(skip)]
     pub name: String,
-    /// Its agent's address.
-    pub address: SocketAddr,
+    /// Its agent's `IP:PORT` or `NAME:PORT`. A name is resolved for each request.
+    pub address: String,
     /// The fingerprint of its agent's certificate.
     pub fingerprint: String,
     /// Its capacity when it was enrolled.
@@ -87,6 +89,18 @@ impl HostRegistry {
         write_json(&dir.join(FILE), host)
     }
 
+    /// Sends a request that a host answers with its capacity.
+    pub fn call_for_capacity(
+        &self,
+        host: &EnrolledHost,
+        request: &AgentRequest,
+    ) -> Result<HostCapacity> {
+        match self.call_host(host, request)? {
+            AgentReply::Capacity(capacity) => Ok(capacity),
+            _ => Err(unexpected_reply(&host.name)),
+        }
+    }
+
     /// Removes a host.
     pub fn remove(&self, name: &str) -> Result {
         let dir = self.dir.join(name);
@@ -113,25 +127,29 @@ impl HostRegistry {
         let tls = pinned_tls::client(host.fingerprint.clone(), &own)?;
         let timeout = match request {
             AgentRequest::Enrol(_)
+            | AgentRequest::GiveBackupKey(_)
             | AgentRequest::Capacity
             | AgentRequest::Status(_)
             | AgentRequest::Report(_) => QUERY_TIMEOUT,
-            AgentRequest::Start { .. } | AgentRequest::Stop(_) | AgentRequest::Erase(_) => {
-                PROCESS_TIMEOUT
-            }
+            AgentRequest::Start { .. }
+            | AgentRequest::Supervise { .. }
+            | AgentRequest::Stop(_)
+            | AgentRequest::Erase(_) => PROCESS_TIMEOUT,
         };
         let unreachable = |e: std::io::Error| Error::HostUnreachable {
             host: host.name.clone(),
             problem: format!("{}: {e}", host.address),
         };
         let exchange = || {
-            let socket = TcpStream::connect_timeout(&host.address, CONNECT_TIMEOUT)?;
+            let socket = connect(&host.address)?;
             socket.set_read_timeout(Some(timeout))?;
             socket.set_write_timeout(Some(QUERY_TIMEOUT))?;
-            let name = ServerName::IpAddress(host.address.ip().into());
+            let name = ServerName::IpAddress(socket.peer_addr()?.ip().into());
             let connection = ClientConnection::new(tls, name).map_err(std::io::Error::other)?;
             let mut stream = StreamOwned::new(connection, socket);
-            let mut line = zeroize::Zeroizing::new(serde_json::to_vec(request)?);
+            // A vector that grows would leave copies of a secret behind.
+            let mut line = zeroize::Zeroizing::new(Vec::with_capacity(LINE_BYTES_MAX as usize));
+            serde_json::to_writer(&mut *line, request)?;
             line.push(b'\n');
             stream.write_all(&line)?;
             let mut answer = String::new();
@@ -168,6 +186,18 @@ impl HostRegistry {
         }
         Ok(())
     }
+}
+
+/// Connects to the first of a name's addresses that accepts. The pinned certificate decides whether it is the host.
+fn connect(address: &str) -> std::io::Result<TcpStream> {
+    let mut result = Err(std::io::Error::other("the name has no address"));
+    for candidate in address.to_socket_addrs()? {
+        result = TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT);
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
 }
 
 /// A directory's entries; empty if it is missing.

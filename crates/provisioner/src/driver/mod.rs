@@ -6,6 +6,7 @@
 mod agent_client;
 pub mod agent_protocol;
 pub mod deadline_stream;
+pub mod host_backup_key;
 mod hosts;
 mod process;
 mod server_client;

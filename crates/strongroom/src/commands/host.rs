@@ -1,15 +1,15 @@
 //! `strongroom host`: other machines that run the HSMs of a control plane.
 
-use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use strongroom_control::RegionAccess;
 use strongroom_host_agent::server::AgentSettings;
 use strongroom_host_agent::{enrolment, server, token};
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::driver::agent_protocol::HostCapacity;
 use strongroom_provisioner::seal::SealSetting;
+use strongroom_region::api::RegionApi;
 
 use super::{print, progress};
 use crate::commands::arguments::RegionOptions;
@@ -24,7 +24,7 @@ pub(crate) enum HostCommand {
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// On the control plane's machine: enrol a host, whose token is read from the standard input
+    /// On the control plane's machine: enrol a host or note its new address. Its token is read from the standard input
     Add {
         /// A name for the host
         name: String,
@@ -53,15 +53,15 @@ pub(crate) struct HostOptions {
     /// The agent's directory, with the data of its HSMs
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// Where the control plane reaches the agent
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:2226")]
-    pub(crate) listen: SocketAddr,
+    /// Where the control plane reaches the agent: an address or DNS name of this machine, and a port
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:2226")]
+    pub(crate) listen: String,
     /// This machine's availability zone
     #[arg(long, value_name = "ZONE")]
     pub(crate) zone: String,
-    /// Addresses of this machine that HSMs may have, one each
-    #[arg(long, value_name = "IP,…", value_delimiter = ',', required = true)]
-    pub(crate) addresses: Vec<IpAddr>,
+    /// Addresses or DNS names of this machine that HSMs may have, one each
+    #[arg(long, value_name = "HOST,…", value_delimiter = ',', required = true)]
+    pub(crate) addresses: Vec<String>,
     /// How many HSMs may run here [default: as many as there are addresses]
     #[arg(long, value_name = "N")]
     pub(crate) hsms_max: Option<usize>,
@@ -69,38 +69,54 @@ pub(crate) struct HostOptions {
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealSetting,
-    /// The directory with the region's backup key, copied from the control plane's machine
+    /// The directory of the region's backup key. If it is empty, the enrolment puts the key there
     #[arg(long = "fleet", visible_alias = "backup-key-dir", value_name = "DIR")]
     pub(crate) backup_key_dir: Option<PathBuf>,
+    /// Start HSMs only when the control plane says so. It notices if this machine was reset to a snapshot
+    #[arg(long)]
+    pub(crate) no_auto_start: bool,
 }
 
 pub(crate) fn run(command: HostCommand) -> Result {
     match command {
-        HostCommand::Run(HostOptions {
-            dir,
-            listen,
-            zone,
-            addresses,
-            hsms_max,
-            seal,
-            backup_key_dir,
-        }) => {
-            let capacity =
-                HostCapacity { zone, hsms_max: hsms_max.unwrap_or(addresses.len()), addresses };
-            server::run(AgentSettings { dir, listen, capacity, seal, backup_key_dir }, &progress())
+        HostCommand::Run(options) => {
+            let settings = AgentSettings {
+                dir: options.dir,
+                listen: options.listen,
+                zone: options.zone,
+                hsms_max: options.hsms_max.unwrap_or(options.addresses.len()),
+                addresses: options.addresses,
+                auto_start: !options.no_auto_start,
+                seal: options.seal,
+                backup_key_dir: options.backup_key_dir,
+            };
+            server::run(settings, &progress())
         }
         HostCommand::Token { dir } => {
             token::issue(Region::at(&dir).dir()).map(|token| print(&*token))
         }
-        HostCommand::Add { name, region } => enrolment::add(
-            &region.region(),
-            &name,
-            |line| std::io::stdin().read_line(line),
-            &progress(),
-        ),
-        HostCommand::List { region } => enrolment::list(&region.region(), &progress()),
+        HostCommand::Add { name, region } => {
+            let region = region.region();
+            let read_token = |line: &mut String| std::io::stdin().read_line(line);
+            let key_dir = backup_key_dir(&region)?;
+            enrolment::add(&region, key_dir.as_deref(), &name, read_token, &progress())
+        }
+        HostCommand::List { region } => {
+            let region = region.region();
+            enrolment::list(&region, backup_key_dir(&region)?.as_deref(), &progress())
+        }
         HostCommand::Remove { name, region, force } => {
             enrolment::remove(&region.region(), &name, force)
         }
     }
+}
+
+/// `backups.fleet` of the region file that the control plane last ran with, or else of the default one.
+fn backup_key_dir(region: &Region) -> Result<Option<PathBuf>> {
+    let file = match RegionApi::of(region)? {
+        Some(api) => api.region_file,
+        None if region.region_file().exists() => region.region_file(),
+        None => return Ok(None),
+    };
+    Ok(RegionAccess::read(&file)?.backup_key_dir())
 }

@@ -29,6 +29,8 @@ pub(crate) fn start(command: &Command) -> Result {
         Command::Hsm(_) | Command::Control(_) | Command::Server(_) => "info,openraft=off",
         Command::Kms(options) if options.command.is_none() => "info",
         Command::Host(HostCommand::Run(_)) => "info",
+        // The backup key's directory always has a file seal: the advice to choose another does not apply.
+        Command::Host(HostCommand::Add { .. }) => "warn,strongroom_seal=error",
         // Its report has the warnings of its client.
         Command::Doctor(_) => "warn,strongroom_client=error",
         _ => "warn",

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::*;
 use crate::api::backups::DELETION_MS;
+use crate::worker::CatalogProgress;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
@@ -316,5 +317,72 @@ fn pages_show_each_backup_once_in_both_orders_and_through_a_filter() {
             input["NextToken"] = serde_json::json!(page.member("NextToken"));
         }
         assert!(input["NextToken"].is_null());
+    }
+}
+
+/// A control plane without any state, whose folder has these files of another's.
+fn rebuilt_from(old: &World, files: &[&str]) -> World {
+    let new = world();
+    let [from, to] = [old, &new].map(|world| world.api.store.clone().unwrap());
+    std::fs::create_dir(to.file("records")).unwrap();
+    for file in files {
+        std::fs::copy(from.file(file), to.file(file)).unwrap();
+    }
+    new.work.update_catalog(&mut CatalogProgress::default());
+    new
+}
+
+#[test]
+fn a_stored_backup_is_listed_by_a_new_site_and_does_not_expire() {
+    let old = world();
+    let (cluster, backup) = old.backed_up();
+    let store = old.api.store.clone().unwrap();
+    std::fs::write(store.file("backup-22222222222"), &cluster).unwrap();
+    std::fs::write(store.file("backup-33333333333"), b"\xff").unwrap();
+    old.work.update_catalog(&mut CatalogProgress::default());
+    let record = format!("records/{backup}.json");
+    let new = rebuilt_from(&old, &[&backup, &record, "backup-22222222222", "backup-33333333333"]);
+    new.runs_for(100 * DAY_MS);
+    new.work.maintain_backups();
+    let listed = new.backups("{}");
+    let times: Vec<_> = listed.iter().map(|it| member(it, &["CreateTimestamp"]).cloned()).collect();
+    assert_eq!(
+        times,
+        [NOW, 1].map(|ms| Some(Document::Time(ms))),
+        "the record's, else the header's"
+    );
+    assert!(listed.iter().all(|it| text(it, &["BackupState"]) == "READY"));
+    new.ok("CreateCluster", &from("backup-22222222222", ""));
+}
+
+#[test]
+fn a_stored_backup_goes_only_to_the_account_of_its_record() {
+    let old = world();
+    let (_, backup) = old.backed_up();
+    old.work.update_catalog(&mut CatalogProgress::default());
+    let (store, name) = (old.api.store.clone().unwrap(), format!("records/{backup}.json"));
+    let mut record = store.record(&backup).unwrap().unwrap();
+    for (account, is_known) in [("444455556666", true), ("999999999999", false)] {
+        record.account = account.to_owned();
+        store.save_record(&backup, &record).unwrap();
+        let new = rebuilt_from(&old, &[&backup, &name]);
+        let row = new.api.state.read(|state| crate::state::Backup::find(state, &backup)).unwrap();
+        assert_eq!(row.map(|row| row.account).as_deref(), is_known.then_some(account));
+    }
+}
+
+#[test]
+fn a_deleted_backup_whose_file_returns_is_deleted_again() {
+    let world = world();
+    let (cluster, backup) = world.backed_up();
+    world.ok("DeleteBackup", &named(&backup));
+    let file = world.api.store.as_ref().unwrap().file(&backup);
+    for _ in 0..2 {
+        world.runs_for(DELETION_MS);
+        world.work.maintain_backups();
+        assert!(!file.exists());
+        std::fs::write(&file, &cluster).unwrap();
+        world.work.update_catalog(&mut CatalogProgress::default());
+        assert_eq!(world.state_of_backup(&backup), "PENDING_DELETION");
     }
 }
