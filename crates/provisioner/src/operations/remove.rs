@@ -61,7 +61,10 @@ pub fn zeroise(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
     let result = driver::connect(region, hsm)?.zeroise(&record);
     // A server's HSM leaves its record there.
     let fetched = ServerClient::of(region, hsm).map(|server| server.call(&ServerRequest::Describe));
-    if fetched.is_none() || !record.exists() {
+    // So does an HSM on a host.
+    let refreshed =
+        hsm.host.as_ref().map(|host| driver::AgentClient { region, hsm, host }.refresh());
+    if (fetched.is_none() && refreshed.is_none()) || !record.exists() {
         result?;
     }
     progress.line(format_args!(
