@@ -47,7 +47,7 @@ pub fn admission_warnings(
 
 /// The certificates in a cluster's directory: each one's name in metrics, and its expiry in seconds since 1970.
 pub fn of_directory(region: &Region) -> Vec<(&'static str, u64)> {
-    let files = [("customer-ca", region.customer_ca()), ("join", region.host())];
+    let files = [("customerCA", region.customer_ca()), ("join", region.host())];
     let chains = files.into_iter().flat_map(|(name, files)| {
         read_chain(&files.certificate).into_iter().map(move |it| (name, it.expires()))
     });
