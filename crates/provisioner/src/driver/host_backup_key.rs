@@ -93,8 +93,12 @@ pub fn read(dir: &Path) -> Result<BackupKeyFiles> {
 
 /// Stores a key that was handed over. It never replaces one.
 pub fn install(dir: &Path, files: &BackupKeyFiles) -> Result {
-    if dir.join(BACKUP_KEY_FILE).exists() {
-        bail!("{} has a backup key already", dir.display());
+    match std::fs::read(dir.join(BACKUP_KEY_FILE)) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+        Err(e) => return Err(Error::file(dir)(e)),
+        // An agent on the control plane's machine may share its directory.
+        Ok(sealed) if hex(&sealed) == files.sealed => return Ok(()),
+        Ok(_) => bail!("{} has another backup key already", dir.display()),
     }
     create_private_dir(dir)?;
     // The sealed key comes last: with it, the directory counts as complete.
