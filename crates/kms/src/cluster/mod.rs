@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use strongroom_client::pin::{token_user, user_and_password};
+use strongroom_client::pkcs11::CKR_USER_NOT_LOGGED_IN;
 use strongroom_client::{Call, CallOptions, Client, StoredPin, UnexpectedReply};
 use strongroom_wire::message::{Operation, Outcome, Personality, RecordVersion, Role};
 use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
@@ -158,7 +159,7 @@ enum AttemptValidity {
     Final,
     /// It has read a record that may be old.
     Unconfirmed,
-    /// An HSM has said that a record has changed.
+    /// An HSM has said that a record has changed, or that the login has ended.
     Stale,
 }
 
@@ -222,7 +223,14 @@ impl Call for Hsm<'_> {
         );
         let result = cluster.client.call_with(session.get(), operation, options);
         cluster.used.fetch_or(is_use, Ordering::Relaxed);
-        let is_stale = result.as_ref().is_err_and(|e| e.ckr() == CKR_STRONGROOM_RECORD_CHANGED);
+        let is_stale = result.as_ref().is_err_and(|e| match e.ckr() {
+            CKR_STRONGROOM_RECORD_CHANGED => true,
+            // The use of a key is safe to repeat under a new login. A write may have been made under the old one.
+            CKR_USER_NOT_LOGGED_IN => {
+                attempt.source == RecordSource::Cached && cluster.keep_login().is_none()
+            }
+            _ => false,
+        });
         attempt.set(if is_stale { AttemptValidity::Stale } else { AttemptValidity::Final });
         result.map_err(|e| HsmError(error::of_hsm(&e)))
     }
