@@ -73,11 +73,16 @@ impl Ownership {
                 dir.display()
             );
         }
+        Self::unclaimed(dir, settings.token_file.as_deref())
+    }
+
+    /// Without a token's file, it makes a token.
+    fn unclaimed(dir: &Path, token_file: Option<&Path>) -> Result<Self> {
         let files = identity(dir);
         certificates::create_identity(&files, "Strongroom unclaimed server")?;
         let certificate = certificates::parse_certificate(&files.certificate)?;
-        let file = settings.token_file.clone().unwrap_or_else(|| dir.join(TOKEN_FILE));
-        if settings.token_file.is_none() && !file.exists() {
+        let file = token_file.map_or_else(|| dir.join(TOKEN_FILE), Path::to_owned);
+        if token_file.is_none() && !file.exists() {
             let token = ClaimToken::generate(&certificate)?;
             write_atomically(&file, format!("{}\n", token.text()).as_bytes())?;
         }
@@ -110,7 +115,11 @@ impl Ownership {
         let KeyFiles { certificate, key } = identity(&settings.dir);
         let [token, claim] = [TOKEN_FILE, CLAIM_FILE].map(|name| settings.dir.join(name));
         [token, claim, certificate, key].into_iter().try_for_each(remove_if_present)?;
-        Self::load(settings)
+        // The owner may have deleted the token's file after the claim.
+        Self::load(settings).or_else(|e| {
+            tracing::warn!("{e}; making a new token instead");
+            Self::unclaimed(&settings.dir, None)
+        })
     }
 }
 
