@@ -33,6 +33,8 @@ const TAKEN: &[(&str, &str)] = &[
     ("deploy/systemd/strongroom-control.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-host.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-kms.service", "lib/systemd/system"),
+    ("deploy/systemd/strongroom-server.service", "lib/systemd/system"),
+    ("deploy/monitoring", "share/strongroom"),
     ("README.md", DOCUMENTS),
     ("ARCHITECTURE.md", DOCUMENTS),
     ("SECURITY.md", DOCUMENTS),
