@@ -29,7 +29,7 @@ pub(crate) fn cluster() -> &'static Signer {
 }
 
 impl Signer {
-    fn new(pkcs8: &[u8]) -> Self {
+    pub(crate) fn new(pkcs8: &[u8]) -> Self {
         let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8);
         Self(pair.expect("a P-256 key"))
     }

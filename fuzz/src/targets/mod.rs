@@ -13,6 +13,7 @@ mod import;
 mod kms;
 mod peer;
 mod seal;
+mod server;
 mod state;
 mod store;
 mod vault;
@@ -87,6 +88,7 @@ targets! {
     "hsm-provisioner", 5_000: hsm::provisioner, hsm::provisioner_seeds;
     "hsm-newcomer", 5_000: hsm::newcomer, hsm::newcomer_seeds;
     "hsm-backup", 10_000: hsm::backup, hsm::backup_seeds;
+    "server-authentication", 3_000: server::before_authentication, server::before_authentication_seeds;
     "client-chain", 5_000: client::chain, client::chain_seeds;
     "client-anchor", 5_000: client::anchor_file, client::anchor_file_seeds;
     "client-config", 5_000: client::config, client::config_seeds;

@@ -1,0 +1,74 @@
+//! Port 2226 before authentication: a caller's certificate, a token's proof, and the line that a server greets with.
+
+use std::sync::OnceLock;
+
+use strongroom_provisioner::driver::server_protocol::{
+    ClaimToken, ProverSide, ServerGreeting, read_line, write_line,
+};
+use strongroom_provisioner::kit::RecoveryKit;
+use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_server::authenticate_for_fuzzing;
+
+use crate::certificates::{Signer, signed_part};
+use crate::fixed;
+use crate::input::Fields;
+
+/// An owner, and all that it has given out.
+struct TestOwner {
+    kit: RecoveryKit,
+    signer: Signer,
+    token: ClaimToken,
+    viewer: Vec<u8>,
+}
+
+/// First a byte that says what the rest is: 1, a certificate's signed part, which the owner's CA signs; 2, a greeting;
+/// else what a stranger sends, who passes only with what the owner gave out.
+pub(super) fn before_authentication(data: &[u8]) -> bool {
+    let TestOwner { kit, signer, token, viewer } = owner();
+    let authenticates =
+        |bytes: &[u8]| authenticate_for_fuzzing(bytes, &kit.customer_ca().certificate, token);
+    let mut fields = Fields(data);
+    match (fields.byte(), fields.rest()) {
+        (1, signed) => authenticates(&signer.certificate(signed)),
+        (2, mut line) => read_line::<ServerGreeting>(&mut line).is_ok(),
+        (_, bytes) => {
+            let is_genuine =
+                bytes.starts_with(&proof()) || signed_part(bytes) == signed_part(viewer);
+            let is_accepted = authenticates(bytes);
+            assert!(is_genuine || !is_accepted, "a stranger was let in");
+            is_accepted
+        }
+    }
+}
+
+pub(super) fn before_authentication_seeds() -> Vec<Vec<u8>> {
+    let viewer = &owner().viewer;
+    let mut greeting = Vec::new();
+    write_line(&mut greeting, &ServerGreeting::Refused("why".to_owned())).expect("a line");
+    let seeds = [
+        (0, &viewer[..]),
+        (0, &proof()),
+        (0, fixed::LEAF),
+        (1, signed_part(viewer).expect("a certificate")),
+        (2, &greeting),
+    ];
+    seeds.map(|(kind, bytes)| [&[kind], bytes].concat()).into()
+}
+
+fn proof() -> [u8; 32] {
+    owner().token.prove(ProverSide::Owner, &[0; 32])
+}
+
+fn owner() -> &'static TestOwner {
+    static OWNER: OnceLock<TestOwner> = OnceLock::new();
+    OWNER.get_or_init(|| {
+        let kit = RecoveryKit::generate(fixed::CLUSTER_ID, Vec::new(), None).expect("a kit");
+        let viewer = kit.issue_caller(CallerRole::Viewer).expect("a certificate").certificate;
+        TestOwner {
+            signer: Signer::new(&kit.customer_ca().key.serialize_der()),
+            token: ClaimToken::parse("a token of enough characters").expect("a token"),
+            viewer: strongroom_files::pem::certificate(viewer.as_bytes()).expect("PEM"),
+            kit,
+        }
+    })
+}
