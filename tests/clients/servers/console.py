@@ -71,3 +71,4 @@ try:
     assert console.wait() == 0
 finally:
     console.kill()
+print("console: done")

@@ -70,7 +70,7 @@ def assert_healthy(directory, servers):
     """Exactly these servers are members, all serve, and the cluster's key is signed."""
     def is_healthy():
         found = status(directory)
-        roles = {hsm["server"]: hsm["role"] in ("leader", "voter") and hsm.get("condition") for hsm in found["hsms"]}
+        roles = {hsm["server"]: hsm["role"] != "none" and hsm.get("condition") for hsm in found["hsms"]}
         return roles == {str(server): "serving" for server in servers} and found
     found = wait_for(f"{directory} is healthy", is_healthy)
     assert found["join-policy"] == "owner" and not any("not signed" in it for it in found["warnings"]), found
@@ -103,8 +103,8 @@ def pkcs11_session(module, pin):
 class Server:
     """`strongroom server` on an address of its own. `str` gives the name that commands take."""
 
-    def __init__(self, *options, token="token", address=None, env=None):
-        self.address = address or f"{os.environ['NETWORK']}.{next(HOSTS) % 254 + 1}"
+    def __init__(self, *options, token="token", address=None, port=2226, env=None):
+        self.address, self.port = address or self.free_address(), port
         self.dir = Path(f"server-{secrets.token_hex(4)}")
         self.log = Path(f"{self.dir}.log")
         self.options = [*options, *(["--token-file", token] if token else [])]
@@ -114,10 +114,14 @@ class Server:
         self.start()
 
     def __str__(self):
-        return self.address
+        return self.address if self.port == 2226 else f"{self.address}:{self.port}"
+
+    @staticmethod
+    def free_address():
+        return f"{os.environ['NETWORK']}.{next(HOSTS) % 254 + 1}"
 
     def start(self):
-        command = [STRONGROOM, "server", "--dir", self.dir, "--listen", self.address, *self.options]
+        command = [STRONGROOM, "server", "--dir", self.dir, "--listen", str(self), *self.options]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={**os.environ, **self.env})
         wait_for("the server listens", lambda: self.get("/live")[0] == 200 or self.process.poll() is not None)
@@ -151,7 +155,7 @@ class Server:
     def get(self, path):
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            with direct.open(f"http://{self.address}:9226{path}", timeout=30) as response:
+            with direct.open(f"http://{self.address}:{self.port + 7000}{path}", timeout=30) as response:
                 return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()

@@ -1,6 +1,6 @@
 """A client with only a copy of `client.json` follows the cluster to its next key, and never goes back.
 
-$RELEASED lists released programs, which must accept the owner's claims in the cluster's certificate.
+$RELEASED_PROGRAMS lists released programs, which must accept the owner's claims in the cluster's certificate.
 """
 
 import json
@@ -21,7 +21,7 @@ shutil.copy("prod/client.json", "app")
 # The application has a home of its own, in which the owner's commands save nothing.
 APP = {"STRONGROOM_CONFIG": os.path.abspath("app/client.json"), "HOME": os.path.abspath("app"), "XDG_STATE_HOME": ""}
 
-for released in os.environ["RELEASED"].split():
+for released in os.environ["RELEASED_PROGRAMS"].split():
     env = {**os.environ, **LOGIN, "STRONGROOM_CONFIG": os.path.abspath("released.json")}
     for arguments in (["configure-cli", "-a", str(servers[0]), "--hsm-ca-cert", "prod/customerCA.crt"], ["cloudhsm-cli", "key", "list"]):
         ran = subprocess.run([released, *arguments], env=env, capture_output=True, text=True)
@@ -55,3 +55,4 @@ for server in servers:
 old.start()
 refusal = f"below the {sequence} that an HSM has already shown"
 wait_for(refusal, lambda: refusal in attempt("cloudhsm-cli", "key", "list", env={**APP, **LOGIN}).stdout)
+print("successor: done")

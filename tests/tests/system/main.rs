@@ -69,7 +69,7 @@ mod salvage;
 mod scratch;
 mod secrets;
 mod self_tests;
-mod servers_clients;
+mod servers;
 mod services;
 mod stack;
 mod symmetric;

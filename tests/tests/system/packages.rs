@@ -144,6 +144,12 @@ fn the_commands_of_the_page_on_installing_work() {
     crate::manual::pages(&Scratch::new("pages")).arg("install").ok();
 }
 
+#[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn production_page_takes_three_machines_from_empty_to_a_restore() {
+    crate::servers::run_with("production", |script| script.env("PACKAGE", made(".deb")));
+}
+
 /// One file is the product: copied alone, or made by `cargo install`, it has no libraries beside it.
 #[test]
 fn the_program_alone_runs_a_region_and_gives_programs_their_module() {
@@ -275,6 +281,7 @@ fn the_services_are_fenced_in() {
         "strongroom-control.service",
         "strongroom-host.service",
         "strongroom-kms.service",
+        "strongroom-server.service",
     ] {
         let unit = scratch.file("usr/lib/systemd/system").join(unit);
         let text = std::fs::read_to_string(&unit).expect("a unit");

@@ -291,3 +291,56 @@ pub fn pin_cluster_key(region: &Region, description: &ClusterDescription) -> Res
     document.set_cluster_keys(&[certificate.public_key_sha256()]);
     Ok(write_atomically(document.path(), document.to_json().as_bytes())?)
 }
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+
+    use super::*;
+    use crate::kit::certificates::CallerRole;
+
+    const CLUSTER: &str = "cluster-abcdefghijk";
+
+    fn request(common_name: &str) -> String {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, common_name);
+        params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+    }
+
+    fn parse(certificate: &str) -> Certificate {
+        Certificate::from_der(&pem::certificate(certificate.as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn backup_needs_a_cluster_certificate_under_the_kit() {
+        let [kit, stranger] =
+            [(); 2].map(|()| RecoveryKit::generate(CLUSTER, Vec::new(), None).unwrap());
+        let verifies = |cluster_certificate: String, owner: &RecoveryKit| {
+            let (cluster_id, trust_anchor) = (CLUSTER.to_owned(), owner.customer_ca().pem());
+            let contents = BackupContents {
+                cluster_id,
+                cluster_certificate,
+                trust_anchor,
+                ..BackupContents::default()
+            };
+            verify_backup(&contents, &kit.customer_ca().certificate, CLUSTER).is_ok()
+        };
+        let viewer = kit.issue_caller(CallerRole::Viewer).unwrap().certificate;
+        let [own, forged] =
+            [&kit, &stranger].map(|kit| kit.sign_cluster(&request(CLUSTER), 0).unwrap());
+        assert!(verifies(own.clone(), &kit));
+        assert!(!verifies(own, &stranger));
+        assert!(!verifies(forged.clone(), &stranger));
+        assert!(!verifies(forged, &kit));
+        assert!(!verifies(kit.sign_server(&parse(&viewer), "hsm-1").unwrap(), &kit));
+        assert!(!verifies(viewer, &kit));
+    }
+
+    #[test]
+    fn signing_ignores_the_requested_name_and_raises_the_sequence() {
+        let kit = RecoveryKit::generate(CLUSTER, Vec::new(), None).unwrap();
+        let signed = parse(&kit.sign_cluster(&request(chain::JOIN_NAME), 1 << 40).unwrap());
+        assert_eq!(signed.common_name(), Some(CLUSTER));
+        assert_eq!(ClusterClaims::of(&signed).sequence, Some((1 << 40) + 1));
+    }
+}

@@ -1,0 +1,74 @@
+"""Clusters of the released versions move onto servers, by their backup key or their key holders.
+
+Environment, beside that of harness.py: RELEASED, the directory with each release's stored data.
+"""
+
+import json
+import os
+import subprocess
+import tarfile
+from pathlib import Path
+
+import boto3
+from harness import KIT, OWNER, Server, assert_healthy, cli, labels, refused, strongroom, wait_for
+
+OAEP = "-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
+
+
+def shell(command):
+    subprocess.run(["sh", "-ec", command], check=True, capture_output=True)
+
+
+def unpack(version):
+    """The region's directory, its newest backup, and its users."""
+    with tarfile.open(Path(os.environ["RELEASED"], version, "stored.tar.xz")) as stored:
+        stored.extractall(version, filter="tar")
+    region = Path(version, "region")
+    backups = [file for file in (region / "control/backups").glob("backup-*") if not file.suffix]
+    return region, max(backups, key=lambda file: file.stat().st_size), json.loads((region / "dev-credentials").read_text())
+
+
+old, old_backup, old_users = unpack("0.1.0")
+region, backup, users = unpack("0.2.0")
+first, second, third = Server("--audit-every", "1s"), Server(), Server()
+
+refused("--backup-key-dir", "restore", old_backup, first, "--dir", "old", *OWNER)
+refused("another region's", "restore", old_backup, first, "--dir", "old", *OWNER, "--backup-key-dir", region / "fleet")
+move = ["restore", old_backup, first, "--dir", "old", *OWNER, "--backup-key-dir", old / "fleet", "--yes"]
+refused("not a backup of a cluster under", *move, "--ca", region / "customerCA.crt")
+strongroom(*move, "--ca", old / "customerCA.crt")
+assert labels("old", old_users["pin"]) >= {"example-p-256", "first aes"}
+wait_for("its audit log is archived under the new CA", lambda: any(first.dir.glob("backups/audit/*/*.audit")))
+
+# A stranger's backup is not this kit's, whatever key opens it.
+refused("under another owner", "restore", backup, second, "--dir", "new", "--kit", "old/recovery-kit", *OWNER,
+        "--backup-key-dir", region / "fleet", "--yes")
+
+Path("admin-password").write_text(users["admin"]["password"])
+strongroom("restore", backup, second, third, "--dir", "new", *OWNER, "--backup-key-dir", region / "fleet", "--kms", "--yes")
+assert_healthy("new", [second, third])
+access = json.loads(strongroom("kms", "access-key", "create", "--user", "new", "--rights", "full", "--dir", "new", *KIT))
+kms = boto3.client("kms", "sr-central-1", endpoint_url=f"https://{third}:8552", verify="new/kms-ca.crt",
+                   aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"])
+assert len(kms.generate_data_key(KeyId="alias/example", KeySpec="AES_256")["Plaintext"]) == 32
+keys = labels("new", users["pin"])
+
+# The kit is lost with the site. Two key holders open the backup, and the cluster gets a new kit.
+shell("for h in 1 2; do openssl genrsa -out $h.key 2048; openssl rsa -in $h.key -pubout -out $h.pem; done")
+admin = "admin:" + users["admin"]["password"]
+cli("new", admin, "cluster", "security-domain", "create", "--key-holder", "1.pem", "2.pem", "--threshold", "2")
+cli("new", admin, "cluster", "security-group", "set", "--networks", "127.0.0.0/8")
+strongroom("backup", "create", "--dir", "new")
+strongroom("backup", "fetch", "--dir", "new", "--out", "saved.backup")
+last = Server()
+restore = ["restore", "saved.backup", last, "--dir", "last", *OWNER, "--new-kit", "--clear-security-group", "--yes"]
+refused("waits for the key holders' shares", *restore)
+strongroom("backup", "show", "saved.backup", "--shares", "shares")
+Path("hsm.pem").write_text(strongroom("backup", "share", "--dir", "last"))
+shell(f"""for h in 1 2; do openssl pkeyutl -decrypt -inkey $h.key -in shares/share-$h.sealed {OAEP} |
+          openssl pkeyutl -encrypt -pubin -inkey hsm.pem {OAEP} -out $h.share; done""")
+strongroom("backup", "share", "1.share", "2.share", "--dir", "last")
+strongroom(*restore)
+assert labels("last", users["pin"]) == keys
+assert "The backup is good" in strongroom("backup", "drill", "--dir", "last", *KIT)
+print("moving: done")

@@ -1,0 +1,309 @@
+"""Runs every command of docs/manual/production.md, while a program signs and makes keys. Needs root.
+
+Each machine is a network namespace with its own /var/lib and settings. All run the files of the package $PACKAGE, as
+ordinary users. There is no systemd, so a machine runs its unit's ExecStart; the shared /etc/hosts stands in for DNS.
+"""
+
+import json
+import os
+import pty
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent / "manual"))
+
+import pages  # noqa: E402
+
+SERVICE_USER, OWNER, APPLICATION = 61001, 61002, 61003
+PATH = "/usr/sbin:/usr/bin:/bin"
+PRINTED = [it for block in pages.blocks(pages.ROOT / "docs/manual/production.md") for it in pages.commands(block)]
+UNUSED = set(PRINTED)
+ANSWERS = {"passphrase": "correct horse battery", "password of admin": "admin-password",
+           "password of crypto_user": "first-password", "[y/N]": "y", "assword": "second-password"}
+
+if os.getpid() != 1:
+    # All that it starts ends with it.
+    apart = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    os.execvp("unshare", [*apart, sys.executable, __file__])
+
+
+def shell(command, *inside):
+    return subprocess.run([*inside, "bash", "-eo", "pipefail", "-c", command], check=True, text=True,
+                          stdout=subprocess.PIPE, env={"PATH": PATH}).stdout
+
+
+def wait_for(what, condition):
+    deadline = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < deadline, f"never true: {what}"
+        time.sleep(0.05)
+
+
+def printed(words):
+    """The page's one command with these words."""
+    [command] = [it for it in PRINTED if words in it]
+    UNUSED.discard(command)
+    return command
+
+
+def laptop(command):
+    """Types a command on the owner's terminal, and answers its questions."""
+    print(f"$ {command}", flush=True)
+    process, terminal = pty.fork()
+    if process == 0:
+        os.chdir("/mnt/owner")
+        user = ["setpriv", f"--reuid={OWNER}", f"--regid={OWNER}", "--clear-groups"]
+        environment = {"PATH": PATH, "HOME": "/mnt/owner", "TERM": "dumb"}
+        os.execve("/usr/bin/setpriv", [*user, "bash", "-ec", f". .profile; {command}"], environment)
+    output, line, answer = "", "", None
+    while True:
+        try:
+            read = os.read(terminal, 4096).decode()
+        except OSError:
+            break
+        output, line = output + read, (line + read).rpartition("\n")[2]
+        if line.endswith((": ", "] ", "assword:")) and "ms  " not in line:
+            asked = (it for words, it in ANSWERS.items() if words in line)
+            answer = answer if re.search("Once more|Confirm", line) else next(asked, None)
+            if answer:
+                os.write(terminal, f"{answer}\n".encode())
+                line = ""
+    os.close(terminal)
+    assert os.waitpid(process, 0)[1] == 0, output
+    return output
+
+
+def install_package():
+    """As dpkg does, it puts each file in the place of the old one."""
+    shell(f"dpkg-deb --fsys-tarfile {os.environ['PACKAGE']} | tar -xC / --keep-directory-symlink --no-overwrite-dir ./usr")
+
+
+class Machine:
+    def __init__(self, name, address, behind_nat=False, advertise=False):
+        self.name, self.wire = name, f"wire{len(MACHINES)}"
+        self.holder = self.namespaces()
+        self.inside = ["nsenter", f"--target={self.holder.pid}", "--net", "--mount"]
+        # With NAT, a router has the machine's address, and forwards to a private one.
+        self.router = self.namespaces() if behind_nat else None
+        edge = (self.router or self.holder).pid
+        self.edge = ["nsenter", f"--target={edge}", "--net"]
+        shell(f"ip link add {self.wire} type veth peer name eth0 netns {edge}; ip link set {self.wire} master switch up")
+        shell("ip link set lo up; ip link set eth0 up", *self.edge)
+        if behind_nat:
+            shell(f"""ip link add inner type veth peer name eth0 netns {self.holder.pid}
+                      ip address add fd99::1/64 dev inner nodad; ip link set inner up
+                      echo 1 > /proc/sys/net/ipv6/conf/all/forwarding
+                      nft 'table ip6 nat {{ chain in {{ type nat hook prerouting priority -100; iif eth0 meta l4proto tcp dnat to fd99::2; }};
+                                           chain out {{ type nat hook postrouting priority 100; oif eth0 masquerade; }}; }}'""", *self.edge)
+            shell("""ip link set lo up; ip address add fd99::2/64 dev eth0 nodad; ip link set eth0 up
+                     ip route add default via fd99::1""", *self.inside)
+        MACHINES.append(self)
+        self.move(address)
+        shell("""for private in /var/lib /etc/default /etc/strongroom-server; do mount -t tmpfs -o mode=755 tmpfs $private; done""", *self.inside)
+        for words in ["apt install", "install -D", "install -d", "SERVER_OPTIONS"]:
+            self.type(printed(words))
+        if advertise:
+            shell(f"sed -i 's/--token-file/--advertise {address} &/' /etc/default/strongroom-server", *self.inside)
+        self.type(printed("systemctl enable"))
+
+    @staticmethod
+    def namespaces():
+        holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE)
+        holder.stdout.readline()
+        return holder
+
+    def type(self, command):
+        if command.startswith("sudo systemctl enable --now strongroom-server"):
+            self.boot()
+        elif not command.startswith("sudo apt install ./strongroom_"):
+            shell("cd /mnt/owner; " + command.replace("sudo ", ""), *self.inside)
+
+    def boot(self):
+        unit = Path("/usr/lib/systemd/system/strongroom-server.service").read_text()
+        [start], [state] = (re.findall(f"^{key}=(.*)", unit, re.M) for key in ["ExecStart", "StateDirectory"])
+        script = f"""install -d -m 700 -o strongroom -g strongroom /var/lib/{state}; . /etc/default/strongroom-server
+                     umask 077; exec setpriv --reuid=strongroom --regid=strongroom --clear-groups --no-new-privs {start}"""
+        with open(f"{self.name}.log", "ab") as log:
+            self.server = subprocess.Popen([*self.inside, "bash", "-ec", script], stderr=log, env={"PATH": PATH})
+        wait_for(f"{self.name} listens", lambda: ":2226" in shell("ss -Hltn", *self.inside))
+
+    def power_off(self):
+        own = os.readlink(f"/proc/{self.holder.pid}/ns/net")
+        self.server.kill()
+        self.server.wait()
+        for process in Path("/proc").glob("[0-9]*"):
+            try:
+                if int(process.name) != self.holder.pid and os.readlink(process / "ns/net") == own:
+                    os.kill(int(process.name), signal.SIGKILL)
+                    os.waitpid(int(process.name), 0)
+            except OSError:
+                pass
+
+    def lose(self):
+        """It does not even refuse connections."""
+        shell(f"ip link delete {self.wire}")
+        self.power_off()
+        self.holder.kill()
+
+    def move(self, address):
+        options = "/64 dev eth0 nodad" if ":" in address else "/24 dev eth0"
+        shell(f"ip address flush dev eth0 scope global; ip address add {address}{options}", *self.edge)
+        DNS[self.name] = address
+        # In place, so that each machine's mount sees it; and never empty in between.
+        with open("hosts", "r+") as hosts:
+            hosts.write("".join(f"{ip} {name}\n" for name, ip in DNS.items()).ljust(500) + "\n")
+
+    def get(self, path):
+        fetch = f"exec 3<>/dev/tcp/{self.name}/9226; printf 'GET {path} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3"
+        return shell(fetch)
+
+
+class Application:
+    def __init__(self):
+        shutil.copy("/mnt/owner/prod/client.json", "/mnt/application/client.json")
+        os.chown("/mnt/application/client.json", APPLICATION, APPLICATION)
+        environment = {"STRONGROOM_CONFIG": "/mnt/application/client.json", "HOME": "/mnt/application"}
+        with open("application.log", "w") as log:
+            command = [sys.executable, HERE / "application.py", str(APPLICATION), "crypto_user:first-password"]
+            self.process = subprocess.Popen(command, stdout=log, env=environment)
+        self.checked = 0
+
+    def lines(self):
+        assert self.process.poll() is None
+        return Path("application.log").read_text().split("\n")[:-1]
+
+    def keys(self):
+        return {line.split()[1] for line in self.lines() if line.startswith("made")}
+
+    def goes_on(self, what, had_a_majority=True):
+        """It makes keys again, and has seen no failure since the last check unless the majority was down."""
+        made = len(self.keys())
+        wait_for(f"new keys after {what}", lambda: len(self.keys()) >= made + 5)
+        lines = self.lines()
+        failures = [line for line in lines[self.checked:] if line.startswith("failed")]
+        assert not (had_a_majority and failures), (what, failures)
+        print(f"{what}: {len(failures)} calls failed; {len(self.keys())} keys so far", flush=True)
+        self.checked = len(lines)
+
+
+def wait_until_ready():
+    wait_for("all are ready", lambda: all(" 200 " in it.get("/ready").partition("\n")[0] for it in site.values()))
+
+
+def stored_keys(password):
+    """As a new program sees them, with the client.json of the first day."""
+    listed = shell(f"""HOME=/mnt/application STRONGROOM_CONFIG=/mnt/application/client.json setpriv --reuid={APPLICATION} \
+        pkcs11-tool --module /usr/lib/strongroom/libstrongroom_pkcs11.so --login --pin crypto_user:{password} -O --type secrkey""")
+    return set(re.findall(r"label: +(\S+)", listed))
+
+
+def prepare_laptop():
+    shell(f"""for folder in etc usr; do
+                  mkdir -p layers/$folder/{{upper,work}}
+                  mount -t overlay -o lowerdir=/$folder,upperdir=layers/$folder/upper,workdir=layers/$folder/work overlay /$folder
+              done
+              touch hosts; chmod 644 hosts; mount --bind hosts /etc/hosts; echo hosts: files > /etc/nsswitch.conf
+              sed -i /^strongroom:/d /etc/passwd /etc/group
+              echo strongroom:x:{SERVICE_USER}:{SERVICE_USER}::/:/bin/false >> /etc/passwd
+              echo strongroom:x:{SERVICE_USER}: >> /etc/group
+              mkdir -p /etc/strongroom-server /etc/default
+              mount -t tmpfs -o mode=755 tmpfs /var/backups
+              mount -t tmpfs -o mode=755 tmpfs /mnt
+              install -d -o {OWNER} /mnt/owner; install -d -o {APPLICATION} /mnt/application
+              install -o {OWNER} /dev/null /mnt/owner/.profile
+              ip link set lo up; ip link add switch type bridge; ip link set switch up
+              ip address add 10.0.0.254/24 dev switch; ip address add fd00::254/64 dev switch nodad""")
+    install_package()
+
+
+os.chdir(os.environ["WORK_DIR"])
+MACHINES, DNS = [], {"localhost": "127.0.0.1"}
+prepare_laptop()
+laptop(printed("> token"))
+site = {name: Machine(f"{name}.example", f"10.0.0.{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
+print(laptop(printed("strongroom init")))
+laptop("printf first-password > user-password; printf admin-password > admin-password; mkdir offline; cp prod/recovery-kit offline")
+laptop(f"{printed('export STRONGROOM_CONFIG')}; declare -p STRONGROOM_CONFIG > .profile")
+laptop(printed("generate-symmetric"))
+application = Application()
+application.goes_on("the start")
+for words in ["status --dir prod", "doctor", "backup list", "backup drill"]:
+    laptop(printed(words))
+
+for machine in site.values():
+    machine.power_off()
+for machine in site.values():
+    machine.boot()
+wait_until_ready()
+application.goes_on("a reboot of all", had_a_majority=False)
+
+for number, machine in enumerate(site.values(), 1):
+    machine.move(f"fd00::{number}")
+wait_for("new addresses", lambda: laptop("strongroom status --json --dir prod || true").count('"address": "[fd00::') == 3)
+wait_until_ready()
+application.goes_on("a move of all to IPv6", had_a_majority=False)
+
+for machine in site.values():
+    shell("nft 'table inet block { chain in { type filter hook input priority 0; tcp dport 2225 drop; }; }'", *machine.edge)
+wait_for("metrics show it", lambda: all(re.search(r"has_majority\S* 0", it.get("/metrics")) for it in site.values()))
+assert all(" 503 " in it.get("/ready") and " 200 " in it.get("/live") for it in site.values())
+for machine in site.values():
+    shell("nft delete table inet block", *machine.edge)
+wait_until_ready()
+application.goes_on("a block of port 2225", had_a_majority=False)
+
+same_name = printed("replace hsm1.example")
+for number, (old, new) in enumerate([("hsm1", "hsm1"), ("hsm2", "hsm2"), ("hsm3", "hsm4")], 1):
+    site.pop(old).lose()
+    application.goes_on(f"the loss of {old}")
+    site[new] = Machine(f"{new}.example", f"fd00::1{number}", behind_nat=new == "hsm2")
+    output = laptop(same_name.replace("hsm1", old) if old == new else printed("replace hsm3.example"))
+    assert ("clients need no change" if old == new else "before another name changes") in output, output
+    application.goes_on(f"the replacement of {old}")
+
+extra = Machine("hsm5.example", "fd00::5", behind_nat=True, advertise=True)
+laptop(printed("strongroom add"))
+application.goes_on("the addition of a server behind NAT")
+laptop(printed("strongroom leave"))
+# The security group closes port 2226 at once; otherwise the server waits for the handshake.
+probe = "exec 3<>/dev/tcp/hsm1.example/2226; read -t 3 <&3 || echo $?"
+assert int(shell(probe, *extra.inside)) > 128
+laptop("CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:admin-password cloudhsm-cli cluster security-group set --networks fd00::254")
+wait_for("a stranger is turned away", lambda: int(shell(probe, *extra.inside)) == 1)
+extra.lose()
+application.goes_on("add and leave")
+
+laptop(printed("change-password"))
+assert stored_keys("second-password") and stored_keys("first-password")
+application.goes_on("a new password")
+
+install_package()
+programs = [f"/proc/{machine.server.pid}/exe" for machine in site.values()]
+assert all(os.readlink(it).endswith("(deleted)") for it in programs)
+laptop(printed("strongroom upgrade"))
+assert all(os.readlink(it) == "/usr/bin/strongroom" for it in programs)
+laptop(printed("strongroom renew"))
+laptop(printed("--dir rebuilt"))
+application.goes_on("an upgrade")
+acknowledged = application.keys()
+assert acknowledged <= stored_keys("second-password")
+
+laptop("strongroom backup create --dir prod")
+newest = max(Path("/var/backups/strongroom").glob("cluster-*/*.backup"))
+shell(f"install -o {OWNER} {newest} /mnt/owner/newest.backup; rm -r /mnt/owner/{{prod,rebuilt}} /var/backups/strongroom")
+application.process.kill()
+for machine in site.values():
+    machine.lose()
+site = {name: Machine(f"{name}.example", f"10.0.0.2{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
+assert "security group allows only fd00::254" in laptop("! " + printed("strongroom restore"))
+print(laptop(printed("strongroom restore") + " --clear-security-group"))
+assert acknowledged | {"first"} <= stored_keys("second-password")
+assert [hsm["running"] for hsm in json.loads(laptop("strongroom status --json --dir new"))["hsms"]] == [True] * 3
+assert not UNUSED, UNUSED
+print("production: done")

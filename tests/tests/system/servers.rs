@@ -1,0 +1,84 @@
+//! `strongroom server` and its owner's commands, by the scripts in `tests/clients/servers`. `packages` runs the page on
+//! production.
+
+use std::path::Path;
+
+use strongroom_tests::{
+    Program, Scratch, kept, moto_server, program, python_with, release, unused_networks,
+};
+
+use crate::released::released_program;
+
+fn run(name: &str) {
+    run_with(name, |script| script);
+}
+
+/// Runs a script, with extra settings.
+pub(crate) fn run_with(name: &str, more: impl FnOnce(Program) -> Program) {
+    let (scratch, tests) = (Scratch::new(name), Path::new(env!("CARGO_MANIFEST_DIR")));
+    let (clients, kill_library) = (tests.join("clients/servers"), scratch.file("kill_at.so"));
+    program("cc")
+        .args(["-shared", "-fPIC", "-o"])
+        .arg(&kill_library)
+        .arg(clients.join("kill_at.c"))
+        .ok();
+    let python = python_with(&kept("servers-1"), &["PyKCS11==1.5.20", "boto3==1.43.11"]);
+    let [network, ..] = unused_networks();
+    let output = more(program(python.to_str().expect("a path")))
+        .arg(clients.join(format!("{name}.py")))
+        .env("STRONGROOM", release().join("strongroom"))
+        .env("WORK_DIR", scratch.path())
+        .env("NETWORK", network)
+        .env("KILL_LIBRARY", kill_library)
+        .env("RELEASED", tests.join("released"))
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .text();
+    assert!(output.contains(&format!("{name}: done")), "{output}");
+    println!("{output}");
+}
+
+#[test]
+fn wrong_tokens_false_servers_and_removed_servers_are_refused() {
+    run("guards");
+}
+
+#[test]
+fn init_add_replace_and_restore_finish_after_being_killed() {
+    run("kills");
+}
+
+#[test]
+fn servers_restart_back_up_archive_and_serve_kms() {
+    run_with("duties", |script| script.env("S3", moto_server()));
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn servers_move_are_pinned_zeroised_and_given_up() {
+    run("changes");
+}
+
+#[test]
+fn released_clusters_move_onto_servers() {
+    run("moving");
+}
+
+#[test]
+fn the_console_shows_a_cluster_of_servers_and_changes_nothing() {
+    run("console");
+}
+
+#[test]
+fn a_client_follows_the_successor_key_and_refuses_the_old_one() {
+    run_with("successor", |script| script.env("RELEASED_PROGRAMS", ""));
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn released_clients_accept_the_claims_in_a_cluster_certificate() {
+    let versions = ["0.1.0", "0.2.0"].map(|version| (version, Scratch::new("released-programs")));
+    let programs = versions.iter().map(|(version, scratch)| released_program(version, scratch));
+    let Some(programs) = programs.collect::<Option<Vec<_>>>() else { return };
+    run_with("successor", |script| script.env("RELEASED_PROGRAMS", programs.join(" ")));
+}
