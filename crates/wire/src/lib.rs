@@ -37,6 +37,7 @@ pub mod read_buffer;
 pub mod recent_handles;
 mod release;
 pub mod spin;
+mod status;
 pub mod supervision;
 pub mod vendor;
 pub mod wipe;

@@ -23,6 +23,8 @@ const SOURCES: &[&str] = &[
     "message/template.rs",
     "message/user.rs",
     "admin.rs",
+    "status.rs",
+    "supervision.rs",
     "backup.rs",
     "overrides.rs",
     "health.rs",
