@@ -111,7 +111,10 @@ refused("strongroom replace", "add", successor, "--dir", "prod", *OWNER)
 refused("--fingerprint", "replace", third, "--dir", "prod", *OWNER)
 refused("another fingerprint", "replace", third, "--dir", "prod", *OWNER, "--fingerprint", first.fingerprint())
 assert status("prod")["generation"] == 1
-replaced = strongroom("replace", third, "--dir", "prod", *OWNER, "--fingerprint", successor.fingerprint())
+replace = ["replace", third, "--dir", "prod", *OWNER, "--fingerprint", successor.fingerprint()]
+refused("", *replace, env={**killed, "KILL_AT_TEXT": "joined the cluster"})
+wait_for("an alert can fire", lambda: first.metric("strongroom_hsm_cluster_key_unsigned") == 1)
+replaced = strongroom(*replace)
 assert "clients need no change" in replaced and labels("before") == {"kept"}
 assert_healthy("prod", [first, second, successor])
 assert [hsm["running"] for hsm in status("before")["hsms"]] == [True] * 3, "an older directory follows the members"

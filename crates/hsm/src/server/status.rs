@@ -5,6 +5,7 @@ use std::time::Duration;
 use strongroom_cluster::{ExitReason, NodeStatus};
 use strongroom_vault::{JoinPolicy, LEVEL, MajorityContact, Phase, Replicator, State};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::health::UNSIGNED_KEY_WARNING;
 use strongroom_wire::message::{
     ClusterPhase, JoinPolicy as WireJoinPolicy, JoinRequestInfo, MemberRole as WireRole,
     SetJoinPolicy,
@@ -26,8 +27,6 @@ const CATCHING_UP: u64 = 1000;
 pub const SETUP_WARNINGS: [&str; 2] = [AUTOMATIC_JOIN, ONE_HSM];
 const AUTOMATIC_JOIN: &str = "join policy automatic: whoever operates this cluster can add an HSM of its own, and so read keys";
 const ONE_HSM: &str = "one HSM only: its keys are lost with it";
-const UNSIGNED_KEY: &str = "the cluster's new key is not signed yet, and a lost server may still have the old one: run \
-                            `strongroom renew` with the recovery kit";
 
 /// The HSM's status, with a digest of its state on request.
 pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
@@ -219,10 +218,13 @@ fn warnings(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<String> {
             }
         }
     }
-    warnings.extend(
-        ownership::warning(state)
-            .map(|warning| if hsm.is_supervised() { UNSIGNED_KEY.to_owned() } else { warning }),
-    );
+    warnings.extend(ownership::warning(state).map(|warning| match hsm.is_supervised() {
+        true => format!(
+            "{UNSIGNED_KEY_WARNING}: the cluster's new key is not signed yet, and a lost server may still have the \
+             old one; run `strongroom renew` with the recovery kit"
+        ),
+        false => warning,
+    }));
     if state.rotation_due() {
         warnings.push("the cluster's secrets are being rotated after a removal".to_owned());
     }
