@@ -201,7 +201,7 @@ fn sign_and_verify(region: &Region, prompts: &dyn OwnerPrompts) -> Result {
     };
     let pair = session.generate_key_pair(GenerateKeyPair {
         mechanism: mechanism(CKM_EC_KEY_PAIR_GEN),
-        public_template: template(&[(CKA_EC_PARAMS, &Curve::P256.params()), (CKA_VERIFY, &[1])]),
+        public_template: template(&[(CKA_EC_PARAMS, Curve::P256.params()), (CKA_VERIFY, &[1])]),
         private_template: template(&[(CKA_SIGN, &[1])]),
     })?;
     let data = Hash::Sha256.digest(MESSAGE);

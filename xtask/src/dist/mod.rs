@@ -34,7 +34,7 @@ const TAKEN: &[(&str, &str)] = &[
     ("deploy/systemd/strongroom-host.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-kms.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-server.service", "lib/systemd/system"),
-    ("deploy/monitoring", "share/strongroom"),
+    ("deploy/monitoring", "share/doc/strongroom/deploy"),
     ("README.md", DOCUMENTS),
     ("ARCHITECTURE.md", DOCUMENTS),
     ("SECURITY.md", DOCUMENTS),

@@ -15,6 +15,7 @@ pub const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// A request of the control plane. Each can be repeated.
 #[derive(Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "there is one at a time")]
 pub enum AgentRequest {
     /// Enrols the host. It is the only request that a stranger may send.
     Enrol(EnrolmentSecret),
