@@ -31,6 +31,10 @@ struct PeerRecord {
     /// Its clock in milliseconds since 1970, and when we learned that.
     clock: Option<(u64, Instant)>,
     seen: PeerObservation,
+    /// The term in which it voted for this node, and the index up to which their logs were equal then.
+    shared_log: Option<(u64, u64)>,
+    /// The last term in which it refused this node as its leader.
+    rejected: Option<u64>,
 }
 
 #[derive(Default)]
@@ -153,6 +157,29 @@ impl PeerContacts {
         if seen.vote.as_ref().is_none_or(|known| order(&ballot) > order(known)) {
             seen.vote = Some(ballot);
         }
+    }
+
+    /// `node` voted for this node in `term`, and had its log up to `index`.
+    pub(crate) fn shares_log(&self, node: u64, term: u64, index: u64) {
+        lock(&self.inner).others.entry(node).or_default().shared_log = Some((term, index));
+    }
+
+    /// That index, if `node` voted in `term`.
+    pub(crate) fn shared_log(&self, node: u64, term: u64) -> Option<u64> {
+        let (voted_in, index) = lock(&self.inner).others.get(&node)?.shared_log?;
+        (voted_in == term).then_some(index)
+    }
+
+    /// `node` has a higher vote than this node's as the leader of `term`.
+    pub(crate) fn rejected(&self, node: u64, term: u64) {
+        let mut inner = lock(&self.inner);
+        let other = inner.others.entry(node).or_default();
+        other.rejected = other.rejected.max(Some(term));
+    }
+
+    /// Whether it has said so.
+    pub(crate) fn has_rejected(&self, node: u64, term: u64) -> bool {
+        lock(&self.inner).others.get(&node).is_some_and(|other| other.rejected >= Some(term))
     }
 
     /// `node` started for the `boot`th time.

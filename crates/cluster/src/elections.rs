@@ -4,6 +4,8 @@
 //! Here each attempt draws a fresh one, and asks for pre-votes before it uses up a term. A node that hears a leader
 //! refuses, so a returning node disturbs nobody.
 //!
+//! A voter that is far from a majority stands later than the others, so that a near one leads if it can.
+//!
 //! A node neither stands nor grants before [`crate::startup_check`] has cleared it, or while its disk is full.
 
 use std::collections::BTreeSet;
@@ -11,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::ServerState;
 use openraft::error::Fatal;
+use openraft::{LeaderId, ServerState};
 use strongroom_wire::limits::CUT_OFF_MS;
 use strongroom_wire::peer::{PeerOperation, PeerResult, PreVote, PreVoteReply};
 use tokio::time::Instant;
@@ -20,6 +22,7 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::convert::{from_wire_log_id, to_wire_log_id};
 use crate::log::RaftLog;
+use crate::network::send_distant_heartbeats;
 use crate::options::ExitReason;
 use crate::raft::{LogId, Metrics, Raft};
 use crate::shared::{NodeShared, is_quorum, is_witness, known_voters, voters};
@@ -37,6 +40,8 @@ pub(crate) struct ElectionDriver {
     /// The time-out runs from here or from a leader's last message.
     quiet_since: Instant,
     timeout: Duration,
+    /// The term and candidate of this node's vote, and when it first saw that vote.
+    candidacy: (LeaderId<u64>, Instant),
     next_heartbeat: Instant,
     startup_check: StartupCheck,
 }
@@ -53,6 +58,7 @@ impl ElectionDriver {
             started: now,
             quiet_since: now,
             timeout,
+            candidacy: (LeaderId::default(), now),
             next_heartbeat: now,
         }
     }
@@ -77,12 +83,15 @@ impl ElectionDriver {
                 return;
             }
             self.look_around(&metrics);
+            if self.candidacy.0 != metrics.vote.leader_id {
+                self.candidacy = (metrics.vote.leader_id, Instant::now());
+            }
             if self.shared.storage.is_full() {
                 self.quiet_since = Instant::now();
                 continue;
             }
             if metrics.state == ServerState::Leader {
-                self.heartbeat().await;
+                self.heartbeat(&metrics).await;
                 continue;
             }
             if self.startup_check.advance(&metrics).await {
@@ -128,11 +137,12 @@ impl ElectionDriver {
         })
     }
 
-    async fn heartbeat(&mut self) {
+    async fn heartbeat(&mut self, metrics: &Metrics) {
         let now = Instant::now();
         self.quiet_since = now;
         if now >= self.next_heartbeat && !self.shared.yielding.load(Ordering::Acquire) {
             self.next_heartbeat = now + self.shared.timing.heartbeat;
+            send_distant_heartbeats(&self.shared, metrics);
             // The caller notices if the node has ended.
             let _ = self.raft.trigger().heartbeat().await;
         }
@@ -149,13 +159,18 @@ impl ElectionDriver {
         // An HSM that has all of the log should be first.
         let witness = is_witness(metrics, self.shared.node);
         let after_hsms = if witness { self.shared.timing.election_max } else { Duration::ZERO };
-        silence >= self.timeout + after_hsms
+        let after_nearer = self.shared.distances.of_majority(metrics);
+        // Votes take a round trip, and the winner's first heartbeat half of another.
+        let votes_under_way = !metrics.vote.committed
+            && self.candidacy.1.elapsed() < 2 * self.shared.distances.farthest();
+        (silence >= self.timeout + after_hsms + after_nearer && !votes_under_way)
             || (only_voter && metrics.state != ServerState::Candidate)
     }
 
     async fn stand(&mut self, metrics: &Metrics) {
         let timing = &self.shared.timing;
-        if self.would_win(metrics).await {
+        let asked = Instant::now();
+        if self.would_win(metrics).await && !self.is_overtaken(metrics, asked) {
             self.timeout = self.shared.jitter.between(timing.election_min, timing.election_max);
             let _ = self.raft.trigger().elect().await;
         } else {
@@ -163,6 +178,12 @@ impl ElectionDriver {
             self.timeout = self.shared.jitter.between(timing.heartbeat, timing.election_min);
         }
         self.quiet_since = Instant::now();
+    }
+
+    /// Whether this node has voted or heard a leader since it `asked` for pre-votes.
+    fn is_overtaken(&self, before: &Metrics, asked: Instant) -> bool {
+        self.raft.metrics().borrow().vote != before.vote
+            || self.shared.contacts.leader_silence().is_some_and(|heard| heard < asked.elapsed())
     }
 
     /// Runs a pre-vote.

@@ -13,7 +13,8 @@
 //!
 //! openraft implements Raft. We add the rest: `log`, `storage`, `state_machine` and `snapshot` are its disk; `network`,
 //! `handler` and `convert` its network; `elections` its clock; `startup_check` checks a disk before it votes; `proposals`
-//! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes.
+//! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes;
+//! `distance` measures round trips, and `runtime` leaves the time-outs to us.
 
 #![forbid(unsafe_code)]
 
@@ -22,6 +23,7 @@ mod backup;
 mod contacts;
 mod convert;
 pub mod disk;
+mod distance;
 mod elections;
 mod error;
 #[doc(hidden)]
@@ -39,6 +41,7 @@ mod proposer;
 mod raft;
 mod random;
 mod reads;
+mod runtime;
 pub mod sealing;
 mod secret_rotation;
 mod shared;

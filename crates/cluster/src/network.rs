@@ -14,9 +14,8 @@ use openraft::raft::{
 };
 use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot};
 use strongroom_wire::peer::{AppendEntries, PeerOperation, PeerResult};
-use tokio::sync::Mutex;
 
-use crate::raft::{LogId, TypeConfig, Vote};
+use crate::raft::{LogId, Metrics, TypeConfig, Vote};
 use crate::shared::NodeShared;
 use crate::{Error, Peer, TransportError, convert, snapshot};
 
@@ -38,6 +37,8 @@ impl RaftNetworkFactory<TypeConfig> for Arc<NodeShared> {
             shared: self.clone(),
             to: target,
             peer: peer.clone(),
+            acknowledged: None,
+            #[cfg(feature = "early-ack")]
             on_its_way: Arc::default(),
         }
     }
@@ -48,9 +49,11 @@ pub(crate) struct PeerLink {
     shared: Arc<NodeShared>,
     to: u64,
     peer: Peer,
-    /// openraft gives an append up after a time and sends it again. The first one goes on, and the
-    /// second waits for it: a long entry over a slow network arrives once.
-    on_its_way: Arc<Mutex<()>>,
+    /// The last entry that the peer acknowledged on this link, and the commit index that it was told last.
+    acknowledged: Option<(Option<LogId>, Option<LogId>)>,
+    /// Keeps the mutant's appends in order.
+    #[cfg(feature = "early-ack")]
+    on_its_way: Arc<tokio::sync::Mutex<()>>,
 }
 
 fn append_timeout(append: &AppendEntries) -> Duration {
@@ -92,8 +95,40 @@ async fn append(
             shared.contacts.acknowledged(to, term, convert::to_wire_log_id(last));
         }
         shared.contacts.voted(to, convert::to_wire_vote(&vote));
+    } else if let AppendEntriesResponse::HigherVote(_) = response {
+        shared.contacts.rejected(to, vote.leader_id.term);
     }
     Ok(response)
+}
+
+/// Sends a heartbeat to each distant member, without waiting for the last one's answer. openraft has one request under
+/// way for each peer, so it would leave a distant one without news for longer than the election time-out.
+pub(crate) fn send_distant_heartbeats(shared: &Arc<NodeShared>, metrics: &Metrics) {
+    if !metrics.vote.committed || metrics.vote.leader_id.node_id != shared.node {
+        return;
+    }
+    let members = metrics.membership_config.membership().nodes();
+    for (to, peer) in members.filter(|(node, _)| !shared.distances.of(**node).is_zero()) {
+        // It matches any log. The peer commits no more than it has accepted from this leader.
+        let heartbeat = AppendEntriesRequest {
+            vote: metrics.vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: metrics.last_applied,
+        };
+        spawn_append(shared, *to, peer, heartbeat);
+    }
+}
+
+fn spawn_append(
+    shared: &Arc<NodeShared>,
+    to: u64,
+    peer: &Peer,
+    request: AppendEntriesRequest<TypeConfig>,
+) {
+    let (shared, peer) = (shared.clone(), peer.clone());
+    // The contacts keep what matters of the answer.
+    tokio::spawn(async move { drop(append(&shared, to, &peer, request).await) });
 }
 
 /// A mutant for the simulation to catch: a peer is believed to have entries that were only sent, so that a change is
@@ -120,40 +155,81 @@ fn unexpected_reply() -> RpcError {
     )))
 }
 
+impl PeerLink {
+    /// Whether this is a heartbeat whose answer is known, to a distant peer. New entries would wait a round trip behind
+    /// it, and [`send_distant_heartbeats`] does its work. openraft confirms reads over new links, so never by this.
+    fn is_repeated_heartbeat(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        request.entries.is_empty()
+            && self.acknowledged.is_some_and(|(last, _)| last == request.prev_log_id)
+            && !self.shared.distances.of(self.to).is_zero()
+            && !self.shared.contacts.has_rejected(self.to, request.vote.leader_id.term)
+    }
+
+    /// A new leader finds the end of each peer's log by bisection, a round trip for each step. A distant peer's vote
+    /// has answered most steps already. Such entries are of earlier terms, so the answer commits nothing.
+    fn is_known_to_have(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let Some(last) = request.entries.last() else { return false };
+        !self.shared.distances.of(self.to).is_zero()
+            && (self.shared.contacts.shared_log(self.to, request.vote.leader_id.term))
+                .is_some_and(|index| last.log_id.index <= index)
+    }
+}
+
 impl RaftNetwork<TypeConfig> for PeerLink {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
-        let turn = self.on_its_way.clone().lock_owned().await;
-        let (shared, to, peer) = (self.shared.clone(), self.to, self.peer.clone());
         #[cfg(feature = "early-ack")]
-        if !request.entries.is_empty() {
-            tokio::spawn(early_ack(shared, to, peer, request, turn));
+        {
+            let turn = self.on_its_way.clone().lock_owned().await;
+            if !request.entries.is_empty() {
+                let (shared, peer) = (self.shared.clone(), self.peer.clone());
+                tokio::spawn(early_ack(shared, self.to, peer, request, turn));
+                return Ok(AppendEntriesResponse::Success);
+            }
+        }
+        if self.is_known_to_have(&request) {
             return Ok(AppendEntriesResponse::Success);
         }
-        let call = tokio::spawn(async move {
-            let _turn = turn;
-            append(&shared, to, &peer, request).await
-        });
-        call.await.map_err(|_| unexpected_reply())?
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let sent = (last, request.leader_commit);
+        let response = if self.is_repeated_heartbeat(&request) {
+            if self.acknowledged != Some(sent) {
+                spawn_append(&self.shared, self.to, &self.peer, request);
+            }
+            AppendEntriesResponse::Success
+        } else {
+            append(&self.shared, self.to, &self.peer, request).await?
+        };
+        self.acknowledged = response.is_success().then_some(sent);
+        Ok(response)
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<u64>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcError> {
         let vote = PeerOperation::Vote(convert::to_request_vote(&request));
-        let result = self.shared.call(self.to, &self.peer, vote, option.hard_ttl()).await;
+        let result = self.shared.call(self.to, &self.peer, vote, self.shared.timing.answer).await;
         let PeerResult::Vote(reply) = result.map_err(|error| rpc(&error))? else {
             return Err(unexpected_reply());
         };
         if let Some(vote) = reply.vote {
             self.shared.contacts.voted(self.to, vote);
         }
-        convert::from_vote_reply(&reply).map_err(|_| unexpected_reply())
+        let response = convert::from_vote_reply(&reply).map_err(|_| unexpected_reply())?;
+        // Of two logs that end with one leader's entries, the shorter is a prefix of the longer.
+        if let (true, Some(theirs), Some(ours)) =
+            (response.vote_granted, response.last_log_id, request.last_log_id)
+            && theirs.leader_id == ours.leader_id
+        {
+            let index = theirs.index.min(ours.index);
+            self.shared.contacts.shares_log(self.to, request.vote.leader_id.term, index);
+        }
+        Ok(response)
     }
 
     async fn full_snapshot(

@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::contacts::PeerContacts;
 use crate::disk::Disk;
+use crate::distance::{self, PeerDistances};
 use crate::elections::ElectionDriver;
 use crate::handler::PeerHandler;
 use crate::log::RaftLog;
@@ -119,6 +120,7 @@ impl Node {
             keys: secrets.map(|secrets| LogKeys::new(secrets, boot)).transpose()?,
             proposals,
             contacts: PeerContacts::default(),
+            distances: PeerDistances::default(),
             fence,
             jitter: Jitter::new(options.seed, node)?,
             transport,
@@ -153,6 +155,7 @@ impl Node {
         let mut tasks = vec![
             tokio::spawn(proposer::run(shared.clone(), raft.clone())),
             tokio::spawn(reads.clone().run(shared.clone(), raft.clone())),
+            tokio::spawn(distance::run(shared.clone(), raft.clone())),
             tokio::spawn(ElectionDriver::new(shared.clone(), raft.clone(), log.clone()).run()),
         ];
         if options.manage_membership {
@@ -506,7 +509,11 @@ impl Node {
 
     /// Waits for the majority's answer to a client, but not once the others may have elected another leader.
     fn wait_in_touch<T>(&self, answer: &PendingResult<T>, timeout_ms: u64) -> Option<T> {
-        let slices = (0..timeout_ms / WAIT_SLICE_MS).take_while(|_| !self.is_in_doubt());
+        // A read may wait for the round before its own.
+        let timeout =
+            Duration::from_millis(timeout_ms) + 2 * self.shared.distances.majority_allowance();
+        let slices = (0..timeout.as_millis() / u128::from(WAIT_SLICE_MS))
+            .take_while(|_| !self.is_in_doubt());
         slices.filter_map(|_| answer.wait(Duration::from_millis(WAIT_SLICE_MS))).next()
     }
 
@@ -591,7 +598,9 @@ impl Replicator for Node {
         let answer = if of_client {
             self.wait_in_touch(&answer, PROPOSAL_MS_MAX)
         } else {
-            answer.wait(Duration::from_millis(PROPOSAL_MS_MAX))
+            answer.wait(
+                Duration::from_millis(PROPOSAL_MS_MAX) + self.shared.distances.majority_allowance(),
+            )
         };
         answer.unwrap_or_else(|| {
             self.shared.proposals.forget(counter);

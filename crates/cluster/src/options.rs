@@ -26,7 +26,7 @@ pub enum StorageExecutor {
     Task(DiskLatency),
 }
 
-/// Raft's intervals and time-outs.
+/// Raft's intervals and time-outs on a local network. A node adds to them for a distant peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftTiming {
     /// The leader's heartbeat interval.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::runtime::RaftRuntime;
 use crate::snapshot::SnapshotData;
 use crate::{Error, Peer, RaftTiming};
 
@@ -26,7 +27,7 @@ openraft::declare_raft_types!(
         Entry = openraft::Entry<TypeConfig>,
         SnapshotData = SnapshotData,
         Responder = openraft::impls::OneshotResponder<TypeConfig>,
-        AsyncRuntime = openraft::TokioRuntime,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub(crate) type Raft = openraft::Raft<TypeConfig>;
@@ -39,17 +40,16 @@ pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Peer>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type Metrics = openraft::RaftMetrics<u64, Peer>;
 
-/// Raft entries sent at a time; their bytes are limited by the reader.
-const ENTRIES_SENT_MAX: u64 = 512;
+/// Raft entries sent at a time, so in one round trip; their bytes are limited by the reader.
+pub(crate) const ENTRIES_SENT_MAX: u64 = 2048;
 /// Enough to send and install a snapshot of a million objects.
 const SNAPSHOT_MS_MAX: u64 = 30 * 60 * 1000;
 
 /// openraft's settings.
 ///
-/// Heartbeats and elections are ours ([`crate::elections`]), so openraft's own numbers mean other things here:
-/// `heartbeat_interval` is its time-out of an append, and `election_timeout_max` its lease, for which a voter grants
-/// nobody a vote after it heard a leader. The lease must have passed when our shortest time-out has; the pre-vote keeps
-/// a leader in place.
+/// Heartbeats, elections ([`crate::elections`]) and time-outs ([`crate::runtime`]) are ours. So of openraft's own
+/// numbers only `election_timeout_max` matters. It is the lease, for which a voter grants nobody a vote after it heard a
+/// leader. The lease must have passed when our shortest time-out has; the pre-vote keeps a leader in place.
 ///
 /// # Errors
 /// If the timing contradicts itself.

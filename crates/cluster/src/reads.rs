@@ -15,7 +15,7 @@ use crate::shared::NodeShared;
 
 /// A round that failed is tried again after this long.
 const RETRY: Duration = Duration::from_millis(20);
-/// The time-out of a round.
+/// The time-out of a round among near members.
 const ROUND: Duration = Duration::from_millis(400);
 
 pub(crate) type ReadIndexResult = Result<LogIndex, ReplicationError>;
@@ -52,8 +52,7 @@ impl PendingReads {
             self.arrived.notified().await;
             let mut waiting = self.take();
             while !waiting.is_empty() {
-                let confirmed = tokio::time::timeout(ROUND, confirm(&shared, &raft)).await;
-                if let Ok(Some(index)) = confirmed {
+                if let Some(index) = confirm_in_time(&shared, &raft).await {
                     for answer in waiting.drain(..) {
                         answer.give(Ok(index));
                     }
@@ -68,8 +67,23 @@ impl PendingReads {
     }
 }
 
+/// Gives a round more time for distant members, unless another leader has come meanwhile.
+async fn confirm_in_time(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
+    let vote = || raft.server_metrics().borrow().vote;
+    let (began_under, extra) = (vote(), shared.distances.majority_allowance());
+    let mut round = std::pin::pin!(confirm(shared, raft, ROUND + extra));
+    for _ in 0..=extra.as_millis().div_ceil(ROUND.as_millis()) {
+        match tokio::time::timeout(ROUND, &mut round).await {
+            Ok(confirmed) => return confirmed,
+            Err(_) if vote() != began_under => break,
+            Err(_) => {}
+        }
+    }
+    None
+}
+
 /// One round: everything acknowledged before it is applied here.
-async fn confirm(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
+async fn confirm(shared: &NodeShared, raft: &Raft, timeout: Duration) -> Option<LogIndex> {
     let (leader, peer) = {
         let metrics = raft.server_metrics().borrow().clone();
         let leader = metrics.current_leader?;
@@ -80,7 +94,7 @@ async fn confirm(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
         read.map_or(0, |id| id.index + 1)
     } else {
         let ask = PeerOperation::ReadIndex(ReadIndex {});
-        let PeerResult::ReadIndex(reply) = shared.call(leader, &peer, ask, ROUND).await.ok()?
+        let PeerResult::ReadIndex(reply) = shared.call(leader, &peer, ask, timeout).await.ok()?
         else {
             return None;
         };

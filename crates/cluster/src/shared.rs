@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use prost::Message;
 use strongroom_store::{BootInfo, RootSecrets};
 use strongroom_vault::{ReplicationError, SharedState, State};
 use strongroom_wire::limits::CLOCK_APART_MS_MAX;
@@ -14,6 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::contacts::PeerContacts;
 use crate::disk::DiskReader;
+use crate::distance::PeerDistances;
 use crate::options::{Clock, ExitReason, NodeObserver, RaftTiming};
 use crate::overlay::WriteOverlay;
 use crate::proposals::ProposalQueue;
@@ -64,6 +66,7 @@ pub(crate) struct NodeShared {
     pub(crate) keys: Option<LogKeys>,
     pub(crate) proposals: Arc<ProposalQueue>,
     pub(crate) contacts: PeerContacts,
+    pub(crate) distances: PeerDistances,
     pub(crate) fence: Arc<RecoveryFence>,
     pub(crate) jitter: Jitter,
     pub(crate) transport: Arc<dyn Transport>,
@@ -99,7 +102,7 @@ pub(crate) struct NodeShared {
 }
 
 impl NodeShared {
-    /// Asks another member.
+    /// Asks another member. `timeout` holds for a near one.
     pub(crate) async fn call(
         &self,
         to: u64,
@@ -111,10 +114,17 @@ impl NodeShared {
             return Err(TransportError::Unreachable(reason.to_owned()));
         }
         let request = self.request(to, operation);
+        let timeout = timeout + self.distances.allowance(to, request.encoded_len());
+        let sent = tokio::time::Instant::now();
         let call = self.transport.call(strongroom_vault::NodeId(to), peer, request, timeout);
         let reply =
-            tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::TimedOut))?;
-        self.take(to, reply)
+            tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::TimedOut));
+        match &reply {
+            Ok(_) => self.distances.answered(to, sent.elapsed()),
+            Err(TransportError::TimedOut) => self.distances.timed_out(to, peer),
+            Err(_) => {}
+        }
+        self.take(to, reply?)
     }
 
     /// Asks several members at once.

@@ -4,6 +4,7 @@
 //! promotes them when they have caught up, demotes long-absent voters, spreads the votes over zones, and drops removed
 //! members.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -17,7 +18,7 @@ use strongroom_wire::peer::{PeerOperation, PeerResult, TimeoutNow};
 use tokio::time::Instant;
 
 use crate::convert::{to_wire_log_id, to_wire_vote};
-use crate::raft::{Metrics, Raft};
+use crate::raft::{ENTRIES_SENT_MAX, Metrics, Raft};
 use crate::shared::{NodeShared, is_witness, voters};
 use crate::storage::DiskJob;
 use crate::{Error, Peer, lock, snapshot};
@@ -26,6 +27,8 @@ use crate::{Error, Peer, lock, snapshot};
 const PERIOD: Duration = Duration::from_millis(250);
 /// A learner is caught up when it is at most this many Raft entries behind.
 const LAG_MAX: u64 = 50;
+/// A distant one always lacks the entries of up to two round trips.
+const DISTANT_LAG_MAX: u64 = 2 * ENTRIES_SENT_MAX;
 /// And has answered within this time.
 const ALIVE: Duration = Duration::from_secs(1);
 /// A membership change that takes longer is reconsidered.
@@ -222,12 +225,13 @@ fn candidates(shared: &NodeShared, metrics: &Metrics) -> Vec<VoterCandidate> {
         let this = *node == shared.node;
         let silence = shared.contacts.silence(*node);
         let matched = metrics.replication.as_ref().and_then(|all| all.get(node)).copied().flatten();
-        let near = matched.is_some_and(|id| id.index + LAG_MAX >= last);
+        let lag_max = if shared.distances.of(*node).is_zero() { LAG_MAX } else { DISTANT_LAG_MAX };
+        let caught_up = matched.is_some_and(|id| id.index + lag_max >= last);
         VoterCandidate {
             node: *node,
             voter: voters.contains(node),
             witness: peer.witness,
-            fit: this || (near && silence.is_some_and(|silence| silence < ALIVE)),
+            fit: this || (caught_up && silence.is_some_and(|silence| silence < ALIVE)),
             lost: !this && silence.is_none_or(|silence| silence > shared.timing.voter_lost),
             this,
             zone: peer.zone.clone(),
@@ -359,7 +363,9 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
         .ok_or_else(|| Error::not_now("no other HSM is ready to become the leader"))?;
     let peer = metrics.membership_config.membership().get_node(&successor).cloned();
     let peer = peer.ok_or_else(|| Error::not_now("the chosen new leader is no longer a member"))?;
-    tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat).await;
+    // An append may be under way to a distant successor, and another has to follow it.
+    let allowance = shared.distances.allowance(successor, 0);
+    tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat + allowance).await;
     let metrics = raft.metrics().borrow().clone();
     let last =
         metrics.replication.as_ref().and_then(|all| all.get(&shared.node)).copied().flatten();
@@ -377,7 +383,7 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let leads = || raft.server_metrics().borrow().current_leader == Some(shared.node);
     let asked = Instant::now();
     while leads() {
-        if asked.elapsed() > TRANSFER_TIMEOUT {
+        if asked.elapsed() > TRANSFER_TIMEOUT + allowance {
             return Err(Error::not_now("timed out waiting for another HSM to become the leader"));
         }
         tokio::time::sleep(TRANSFER_LOOK).await;
@@ -385,7 +391,7 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     Ok(())
 }
 
-/// The voter that has most of the log; no witness.
+/// The nearest voter, and of those the one that has most of the log; no witness.
 fn successor(shared: &NodeShared, metrics: &Metrics) -> Option<u64> {
     let replication = metrics.replication.as_ref()?;
     let state = shared.state.read();
@@ -395,7 +401,8 @@ fn successor(shared: &NodeShared, metrics: &Metrics) -> Option<u64> {
         .into_iter()
         .filter(|member| member.voter && !member.this && !member.witness && member.fit)
         .max_by_key(|member| {
-            (has_room(member.node), replication.get(&member.node).copied().flatten())
+            let nearness = Reverse(shared.distances.of(member.node));
+            (has_room(member.node), nearness, replication.get(&member.node).copied().flatten())
         })
         .map(|member| member.node)
 }

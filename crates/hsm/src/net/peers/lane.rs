@@ -236,8 +236,10 @@ impl Destination {
                     let _ = answer.send(Ok(reply));
                 }
                 _ = ticks.tick() => {
-                    let oldest = lock(waiting).front().map(|(deadline, _)| *deadline);
-                    if oldest.is_some_and(|deadline| deadline + OVERDUE <= Instant::now()) {
+                    // Raft's requests are answered at once. On other lanes a slow one may hold up those behind it.
+                    let watched = if self.lane == Lane::Raft { usize::MAX } else { 1 };
+                    let first = lock(waiting).iter().take(watched).map(|(deadline, _)| *deadline).min();
+                    if first.is_some_and(|deadline| deadline + OVERDUE <= Instant::now()) {
                         return io::Error::from(io::ErrorKind::TimedOut).into();
                     }
                 }
