@@ -21,7 +21,7 @@ impl Client {
     /// If the HSM refuses or does not answer.
     pub fn audit_status(&self, hsm_id: &str, sign: bool) -> Result<AuditStatusReply, Error> {
         let request = AuditStatus { hsm_id: hsm_id.to_owned(), sign, ..AuditStatus::default() };
-        self.prefer(hsm_id).audit_status(request)
+        self.prefer(hsm_id)?.audit_status(request)
     }
 
     /// Has an HSM record an inventory in its log. False if the HSM is too old for that, or its log is full.
@@ -35,7 +35,7 @@ impl Client {
             inventory: true,
             inventory_keys: with_keys,
         };
-        Ok(self.prefer(hsm_id).audit_status(request)?.inventory)
+        Ok(self.prefer(hsm_id)?.audit_status(request)?.inventory)
     }
 
     /// Records from `from` on, as many as one reply holds; none if the log ends before.
@@ -44,7 +44,7 @@ impl Client {
     /// As [`Client::audit_status`].
     pub fn audit_records(&self, hsm_id: &str, from: u64) -> Result<Vec<AuditRecord>, Error> {
         let request = ReadAudit { hsm_id: hsm_id.to_owned(), from };
-        Ok(self.prefer(hsm_id).read_audit(request)?.records)
+        Ok(self.prefer(hsm_id)?.read_audit(request)?.records)
     }
 
     /// Prunes an HSM's log up to a checkpoint whose hash the caller knows.
@@ -52,16 +52,18 @@ impl Client {
     /// # Errors
     /// As [`Client::audit_status`].
     pub fn prune_audit(&self, request: PruneAudit) -> Result<(), Error> {
-        self.prefer(&request.hsm_id).prune_audit(request)
+        self.prefer(&request.hsm_id)?.prune_audit(request)
     }
 
     /// Sends this thread's next request to one HSM first. In a large cluster, redirections would use up the retries.
-    fn prefer(&self, hsm_id: &str) -> Session<'_> {
+    fn prefer(&self, hsm_id: &str) -> Result<Session<'_>, Error> {
         let key = self.0.balancer().named(hsm_id);
         // If there is no connection, the request finds that out and reports it.
-        if let Some(Ok(lease)) = key.map(|key| self.0.lease(key)) {
+        if let Some(key) = key
+            && let Some(lease) = self.0.lease_exactly(key, hsm_id)?
+        {
             lease.put_back();
         }
-        self.session(0)
+        Ok(self.session(0))
     }
 }

@@ -30,12 +30,10 @@ use crate::{
     transport::{
         connection::{
             Connection, Deadline, PingResult, RequestFailure, as_unsent, broken, check_retry,
-            check_status, unsent,
+            check_status,
         },
-        endpoint::ConnectTimeout,
-        pool::{AcquireResult, PooledConnection},
-        socket::{IoDirection, Socket},
-        target::{HsmTarget, PING_IDLE_MAX},
+        pool::PooledConnection,
+        target::PING_IDLE_MAX,
     },
 };
 
@@ -81,12 +79,12 @@ impl ClientState {
                 Err(current) => match self.step(&mut retry_state, current) {
                     (RetryDecision::Go(key), chosen) => {
                         chosen_anew = current.is_some();
-                        let lease = self.lease(key);
+                        let lease = self.lease(key, retry_state.timeout_factor(key));
                         // From here on the lease's connection counts.
                         drop(chosen);
                         match lease {
                             Ok(lease) => self.run(lease, &mut attempt),
-                            Err(failure) => (key, Err(failure)),
+                            Err((key, failure)) => (key, Err(failure)),
                         }
                     }
                     (RetryDecision::Pause(pause), _) => {
@@ -165,49 +163,6 @@ impl ClientState {
         (key, result)
     }
 
-    /// An idle connection to an HSM, or a new one.
-    pub(crate) fn lease(&self, key: HsmKey) -> Result<PooledConnection<'_>, RequestFailure> {
-        match self.pool.take(key) {
-            AcquireResult::Idle(lease) => Ok(lease),
-            AcquireResult::Permit(permit) => {
-                let alternative = self.balancer().has_alternative(key, self.now());
-                let timeout =
-                    if alternative { ConnectTimeout::Short } else { ConnectTimeout::Full };
-                Ok(permit.fill(self.connect(key, timeout)?))
-            }
-        }
-    }
-
-    pub(crate) fn connect(
-        &self,
-        key: HsmKey,
-        timeout: ConnectTimeout,
-    ) -> Result<Connection, RequestFailure> {
-        let (address, load) = {
-            let balancer = self.balancer();
-            (balancer.address(key), balancer.load(key))
-        };
-        let load = load.ok_or_else(|| unsent("the HSM is no longer in the cluster"))?;
-        let target = self.targets.find(key, load);
-        let (mut connection, hello) =
-            self.endpoint.connect(target, address.as_ref(), timeout, &self.program)?;
-        self.check_identity(&hello).map_err(|error| match error {
-            Error::Trust(_) if self.endpoint.is_cluster() => RequestFailure::Untrusted(error),
-            other => RequestFailure::Final(other),
-        })?;
-        let (known, load) = {
-            let mut balancer = self.balancer();
-            let known = balancer.greeted(key, &hello.hsm_id, &hello.zone);
-            (known, balancer.load(known))
-        };
-        if let Some(load) = load.filter(|_| known != key) {
-            connection.target = self.targets.find(known, load);
-        }
-        connection.target.batches.set_cores(hello.cores);
-        self.mark_alive(known);
-        Ok(connection)
-    }
-
     /// An HSM gave a sign of life.
     pub(crate) fn mark_alive(&self, key: HsmKey) {
         let event = self.balancer().answered(key, self.now());
@@ -238,7 +193,7 @@ impl ClientState {
         if !self.endpoint.is_cluster() || !connection.is_long_idle() {
             return Ok(());
         }
-        let timeout = self.config.ping_timeout + connection.target.batches.quickest_round_trip();
+        let timeout = self.ping_timeout(&connection.target);
         if let Ok(PingResult::Answered) =
             connection.ping(self.sequences.begin(false).number(), None, timeout)
         {
@@ -274,6 +229,7 @@ impl ClientState {
         }
         check_status(&reply)?;
         connection.set_attached(generation, login.is_some());
+        self.report_round_trip(&connection.target);
         self.follow_topology(connection, reply.topology)
     }
 
@@ -464,56 +420,18 @@ impl ClientState {
         if alone {
             return;
         }
-        let load = self.balancer().load(key);
+        let (load, is_balanced) = {
+            let balancer = self.balancer();
+            (balancer.load(key), balancer.shared_entry_point(key).is_some())
+        };
         let Some(load) = load else { return };
         let target = self.targets.find(key, load);
+        self.report_round_trip(&target);
         let Some(mut slot) = target.try_ping() else { return };
         let rested = slot.as_ref().map(|connection| connection.last_used.elapsed());
-        if rested.is_none_or(|rested| rested > PING_IDLE_MAX) {
+        // Through a shared entry point it takes several connections to find the HSM. That can wait for a stall.
+        if rested.map_or(!is_balanced, |rested| rested > PING_IDLE_MAX) {
             self.ping(&target, &mut slot, None);
-        }
-    }
-
-    fn probe(&self, key: HsmKey) {
-        let Some(permit) = self.pool.permit() else { return };
-        match self.connect(key, ConnectTimeout::Probe) {
-            Ok(connection) => permit.fill(connection).put_aside(),
-            Err(RequestFailure::Untrusted(_) | RequestFailure::Final(_)) => {
-                self.mark_failed(key, AttemptError::Untrusted);
-            }
-            Err(RequestFailure::Outdated(_)) => self.mark_failed(key, AttemptError::Elsewhere),
-            Err(_) => self.mark_failed(key, AttemptError::NotConnected),
-        }
-    }
-
-    /// Asks an HSM whether it is there, and tells the load balancer. Ends early if `other` is ready.
-    pub(crate) fn ping(
-        &self,
-        target: &HsmTarget,
-        slot: &mut Option<Connection>,
-        other: Option<(&Socket, IoDirection)>,
-    ) {
-        let sequence = self.sequences.begin(false).number();
-        if let Some(connection) = slot {
-            match connection.ping(sequence, other, self.config.ping_timeout) {
-                Ok(PingResult::Answered) => return self.mark_alive(target.key),
-                Ok(PingResult::OtherReady) => {
-                    *slot = None;
-                    return self.mark_alive(target.key);
-                }
-                Ok(PingResult::Silence) => {
-                    *slot = None;
-                    return self.mark_failed(target.key, AttemptError::Silent);
-                }
-                // The HSM closes idle connections, so try a new one.
-                Err(_) => *slot = None,
-            }
-        }
-        match self.connect(target.key, ConnectTimeout::Ping(self.config.ping_timeout)) {
-            Ok(connection) => *slot = Some(connection),
-            // It is there, which is all that a ping asks.
-            Err(RequestFailure::Outdated(_)) => self.mark_alive(target.key),
-            Err(_) => self.mark_failed(target.key, AttemptError::Silent),
         }
     }
 }

@@ -7,10 +7,12 @@
 //! - `session`: the typed operations of a session.
 //! - `login`: login, logout and re-login.
 //! - `dispatch`, `pending`: sending one request, waiting for it, and failover.
+//! - `connect`: new connections, pings and probes.
 //! - `pipeline`: many requests of one thread, without waiting for each.
 //! - `audit`, `key_value`: tasks that take several requests.
 
 mod audit;
+mod connect;
 mod dispatch;
 mod key_value;
 mod login;

@@ -12,6 +12,9 @@ use crate::{
     },
 };
 
+/// The wait for the ping connection, if another thread has it.
+const PING_POSTPONED: Duration = Duration::from_millis(2);
+
 /// The wait for one answer.
 pub(crate) struct PendingRequest {
     sent_at: Timestamp,
@@ -53,10 +56,12 @@ impl PendingRequest {
                 Err(RequestFailure::Lost { kind: AttemptError::Silent, sent: true, reason })
             }
             StallAction::Ping => {
-                // If another thread is pinging, it will tell the load balancer.
-                if let Some(mut slot) = target.try_ping() {
-                    client.ping(target, &mut slot, Some(awaited));
-                }
+                let Some(mut slot) = target.try_ping() else {
+                    // The thread that has the connection may only be looking at it.
+                    client.balancer().ping_postponed(target.key);
+                    return Ok(PING_POSTPONED);
+                };
+                client.ping(target, &mut slot, Some(awaited));
                 Ok(Duration::ZERO)
             }
         }

@@ -158,9 +158,9 @@ impl Pipeline {
         while !self.queue.is_empty() && self.in_flight.len() < self.width {
             let client = &self.client.0;
             let key = client.balancer().choose(client.now(), random(), None, &[]);
-            match key.map(|key| (key, self.prepare(key))) {
-                Some((_, Ok(batch))) => self.send_batch(batch),
-                Some((key, Err(failure))) => self.fail_over(key, &failure),
+            match key.map(|key| self.prepare(key)) {
+                Some(Ok(batch)) => self.send_batch(batch),
+                Some(Err((key, failure))) => self.fail_over(key, &failure),
                 None => self.call_first(),
             }
         }
@@ -184,13 +184,14 @@ impl Pipeline {
     }
 
     /// An empty batch, whose connection has the login and the session objects.
-    fn prepare(&self, key: HsmKey) -> Result<InFlightBatch, RequestFailure> {
+    fn prepare(&self, key: HsmKey) -> Result<InFlightBatch, (HsmKey, RequestFailure)> {
         let client = &*self.client.0;
-        let mut connection = client.lease(key)?.detach();
+        let mut connection = client.lease(key, 1)?.detach();
+        let key = connection.target.key;
         connection.begin();
-        client.make_ready(&mut connection)?;
+        client.make_ready(&mut connection).map_err(|failure| (key, failure))?;
         if client.objects.is_behind(&connection.target.objects) {
-            client.sync_objects(&mut connection)?;
+            client.sync_objects(&mut connection).map_err(|failure| (key, failure))?;
         }
         let pending = PendingRequest::new(client.now(), connection.answers);
         Ok(InFlightBatch { connection, entries: VecDeque::new(), pending })

@@ -5,6 +5,7 @@
 //! programs and in the simulation.
 //!
 //! - [`LoadBalancer`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
+//! - `routes`: which address leads to which HSM, also through a TCP load balancer.
 //! - [`HsmLoad`]: the state of one HSM that threads read without that lock.
 //! - [`StallDetector`]: for one request that waits: when to ping, when to leave.
 //! - [`RetryState`]: for one request that met trouble: where to go next, when to give up.
@@ -16,13 +17,16 @@
 mod budget;
 mod load;
 mod retry;
+mod routes;
+#[cfg(test)]
+mod routes_tests;
 mod stall;
 #[cfg(test)]
 mod tests;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv6Addr},
+    net::{IpAddr, Ipv6Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -33,6 +37,7 @@ use self::budget::RetryBudget;
 pub use self::{
     load::{HsmLoad, Liveness},
     retry::{AttemptError, GiveUpReason, RetryDecision, RetryState},
+    routes::HsmGreeting,
     stall::{OVERDUE, PONG, StallAction, StallDetector},
 };
 use crate::config::ServerAddress;
@@ -50,6 +55,8 @@ const PROBE_TAKEN: Duration = Duration::from_secs(1);
 pub const CHOSEN_FOR: Duration = Duration::from_secs(3);
 /// The first check comes sooner: a program that lives this long is worth a ping connection.
 pub const CHOSEN_FIRST_FOR: Duration = Duration::from_millis(250);
+/// An HSM whose round trip is longer than another's by this much is used only if it has to be.
+const FARTHER: Duration = Duration::from_millis(50);
 /// Addresses remembered for one HSM: as configured, and as the cluster says.
 const ADDRESSES_MAX: usize = 4;
 
@@ -80,6 +87,8 @@ pub struct TopologyChanges {
 pub struct LoadBalancer {
     hsms: BTreeMap<HsmKey, HsmEntry>,
     next_key: u32,
+    /// The configured addresses.
+    configured: Vec<ServerAddress>,
     /// The client's zone; empty if not configured.
     zone: String,
     /// All configured addresses are IPv6, so IPv4 may not work.
@@ -96,8 +105,14 @@ struct HsmEntry {
     /// Known once it has greeted, or from a topology.
     hsm_id: Option<String>,
     zone: String,
-    /// Named by the configuration.
-    configured: bool,
+    /// The addresses at which it has answered, each with what it resolved to.
+    reached: Vec<(ServerAddress, SocketAddr)>,
+    /// Its sockets in the newest topology.
+    listed_at: Vec<SocketAddr>,
+    /// This is no HSM but a way to some: see [`routes`].
+    entry_point: bool,
+    /// The quickest round trip; zero until it is measured.
+    round_trip: Duration,
     /// Named by the newest topology.
     listed: bool,
     health: HsmHealth,
@@ -127,7 +142,7 @@ struct ProbeSchedule {
 }
 
 /// An HSM's rank; the lowest wins.
-type HsmRank = (u8, bool, u32, u64);
+type HsmRank = (u8, (bool, bool), u32, u64);
 
 impl LoadBalancer {
     /// The configured HSMs of a cluster, for a client in `zone` (empty for none).
@@ -138,16 +153,17 @@ impl LoadBalancer {
             over_v6: !servers.is_empty() && servers.iter().all(is_v6),
             hsms: BTreeMap::new(),
             next_key: 0,
+            configured: Vec::new(),
             zone: zone.to_owned(),
             topology: 0,
             budget: RetryBudget::new(),
         };
         for server in servers {
-            if !balancer.hsms.values().any(|hsm| hsm.addresses.contains(server)) {
-                let addresses = vec![server.clone()];
-                balancer.insert(HsmEntry { addresses, configured: true, ..HsmEntry::default() });
+            if !balancer.configured.contains(server) {
+                balancer.configured.push(server.clone());
             }
         }
+        balancer.update_entry_points();
         balancer
     }
 
@@ -155,7 +171,7 @@ impl LoadBalancer {
     #[must_use]
     pub fn local() -> Self {
         let mut balancer = Self::new(&[], "");
-        balancer.insert(HsmEntry { configured: true, ..HsmEntry::default() });
+        balancer.insert(HsmEntry::default());
         balancer
     }
 
@@ -169,12 +185,6 @@ impl LoadBalancer {
     /// The known HSMs, in no particular order.
     pub fn keys(&self) -> impl Iterator<Item = HsmKey> {
         self.hsms.keys().copied()
-    }
-
-    /// The next address to try; `None` for the local HSM, and for one that is gone.
-    #[must_use]
-    pub fn address(&self, key: HsmKey) -> Option<ServerAddress> {
-        self.hsms.get(&key)?.addresses.first().cloned()
     }
 
     /// Its load, while it is known.
@@ -208,12 +218,14 @@ impl LoadBalancer {
             else {
                 continue;
             };
-            let v6 = told.address_v6.parse::<Ipv6Addr>().ok().filter(|_| self.over_v6);
-            let address = v6.map_or(address, IpAddr::V6);
+            let v6 = told.address_v6.parse().ok().map(IpAddr::V6);
+            let sockets = [address].into_iter().chain(v6).map(|ip| (ip, port).into()).collect();
+            let address = v6.filter(|_| self.over_v6).unwrap_or(address);
             let server = ServerAddress::new(address.to_string(), port);
             let by_id = |hsm: &HsmEntry| hsm.hsm_id.as_ref() == Some(&told.hsm_id);
-            let by_address =
-                |hsm: &HsmEntry| hsm.hsm_id.is_none() && hsm.addresses.contains(&server);
+            let by_address = |hsm: &HsmEntry| {
+                hsm.hsm_id.is_none() && !hsm.entry_point && hsm.addresses.contains(&server)
+            };
             let known = self.find(by_id).or_else(|| self.find(by_address));
             let key = known.unwrap_or_else(|| {
                 learned.added.push(format!("{} ({server})", told.hsm_id));
@@ -223,6 +235,7 @@ impl LoadBalancer {
             hsm.hsm_id = Some(told.hsm_id.clone());
             hsm.zone.clone_from(&told.zone);
             hsm.listed = true;
+            hsm.list_at(sockets, &self.configured);
             if hsm.load.standing() == Liveness::Gone && !matches!(hsm.health, HsmHealth::Dead(_)) {
                 hsm.load.set_standing(Liveness::Good);
             }
@@ -233,19 +246,22 @@ impl LoadBalancer {
             }
         }
         self.let_go(&mut learned);
+        self.update_entry_points();
         learned
     }
 
-    /// Forgets HSMs that have left the cluster. Configured ones stay as entry points.
+    /// Forgets HSMs that have left the cluster. Configured ones stay as a last resort.
     fn let_go(&mut self, learned: &mut TopologyChanges) {
-        self.hsms.retain(|_, hsm| {
+        let kept = self.hsms.iter().filter(|(_, hsm)| hsm.listed || self.is_configured(hsm));
+        let kept: Vec<HsmKey> = kept.map(|(key, _)| *key).collect();
+        self.hsms.retain(|key, hsm| {
             // A configured HSM that has not identified itself may be any of those listed.
             let known_as_gone = !hsm.listed && hsm.hsm_id.is_some();
             if known_as_gone && hsm.load.standing() != Liveness::Gone {
                 hsm.load.set_standing(Liveness::Gone);
                 learned.removed.push(hsm.name());
             }
-            hsm.listed || hsm.configured
+            kept.contains(key)
         });
     }
 
@@ -257,39 +273,8 @@ impl LoadBalancer {
         self.hsms.iter().find(|(_, hsm)| fits(hsm)).map(|(key, _)| *key)
     }
 
-    /// Records the identity of the HSM that answered at [`LoadBalancer::address`] of `key`. Returns its key from now
-    /// on, which differs if two addresses lead to one HSM.
-    pub fn greeted(&mut self, key: HsmKey, hsm_id: &str, zone: &str) -> HsmKey {
-        let same = self.named(hsm_id);
-        let Some(hsm) = self.hsms.get_mut(&key) else { return same.unwrap_or(key) };
-        match same {
-            Some(same) if same != key => {
-                let address = (!hsm.addresses.is_empty()).then(|| hsm.addresses.remove(0));
-                let configured = hsm.configured;
-                if hsm.addresses.is_empty() {
-                    hsm.load.set_standing(Liveness::Gone);
-                    self.hsms.remove(&key);
-                }
-                if let Some(known) = self.hsms.get_mut(&same) {
-                    known.configured |= configured;
-                    known.addresses.retain(|other| Some(other) != address.as_ref());
-                    known.addresses.truncate(ADDRESSES_MAX - 1);
-                    known.addresses.splice(0..0, address);
-                }
-                same
-            }
-            _ => {
-                hsm.hsm_id = Some(hsm_id.to_owned());
-                if !zone.is_empty() {
-                    zone.clone_into(&mut hsm.zone);
-                }
-                key
-            }
-        }
-    }
-
-    /// Chooses an HSM outside `avoid`: own zone first, then fewest requests under way. A request that is on `current`
-    /// stays there unless another HSM is clearly better. `None` if `avoid` has them all.
+    /// Chooses an HSM outside `avoid`: own zone first, then a near one, then fewest requests under way. A request that
+    /// is on `current` stays there unless another HSM is clearly better. `None` if `avoid` has them all.
     pub fn choose(
         &self,
         now: Timestamp,
@@ -297,11 +282,21 @@ impl LoadBalancer {
         current: Option<HsmKey>,
         avoid: &[HsmKey],
     ) -> Option<HsmKey> {
-        let candidates = self.hsms.iter().filter(|(key, _)| !avoid.contains(key));
+        // Behind a shared entry point, a new connection is as good as the present one.
+        let stays = |key: &HsmKey| {
+            let hsm = self.hsms.get(key).filter(|_| self.is_alive(*key) && !avoid.contains(key));
+            hsm.is_some_and(|hsm| hsm.listed && self.is_balanced(hsm))
+        };
+        if let Some(current) = current.filter(stays) {
+            return Some(current);
+        }
+        let is_candidate =
+            |key: &HsmKey| !avoid.contains(key) && self.shared_entry_point(*key).is_none();
+        let candidates = self.hsms.iter().filter(|(key, _)| is_candidate(key));
         let (best, best_rank) = candidates
             .map(|(key, hsm)| (*key, self.rank(*key, hsm, now, random)))
             .min_by_key(|(_, rank)| *rank)?;
-        let Some(current) = current.filter(|key| *key != best && !avoid.contains(key)) else {
+        let Some(current) = current.filter(|key| *key != best && is_candidate(key)) else {
             return Some(best);
         };
         let Some(hsm) = self.hsms.get(&current) else { return Some(best) };
@@ -319,26 +314,42 @@ impl LoadBalancer {
             HsmHealth::Dead(probe) if probe.at <= now => 3,
             HsmHealth::Dead(_) => 4,
         };
-        // An HSM that the topology does not list is a last resort.
-        let tier = if self.topology > 0 && !hsm.listed { health + 2 } else { health };
+        let tier = if hsm.entry_point {
+            (health + 1).min(4)
+        } else if self.is_out_of_reach(key) {
+            health + 7
+        } else if self.may_be_member(hsm) {
+            health
+        } else {
+            health + 2
+        };
         let elsewhere = !self.zone.is_empty() && hsm.zone != self.zone;
-        (tier, elsewhere, hsm.load.under_way(), mix(random, key))
+        // One that is not measured yet counts as near, so that it is tried.
+        let is_nearer =
+            |other: &HsmEntry| other.listed && other.round_trip + FARTHER < hsm.round_trip;
+        let farther = self.hsms.values().any(is_nearer);
+        (tier, (elsewhere, farther), hsm.load.under_way(), mix(random, key))
+    }
+
+    /// An HSM that the topology does not list is a last resort, unless the listed addresses may be out of reach.
+    fn may_be_member(&self, hsm: &HsmEntry) -> bool {
+        hsm.listed || self.topology == 0 || (hsm.hsm_id.is_none() && self.has_entry_points())
     }
 
     /// Hands one caller a suspect or dead HSM whose probe is due; others get it only after a pause. The caller
     /// connects, then calls [`LoadBalancer::answered`] or [`LoadBalancer::failed`].
     pub fn due_probe(&mut self, now: Timestamp, random: u64) -> Option<HsmKey> {
-        let named = |topology: u64, hsm: &HsmEntry| hsm.listed || topology == 0;
-        let topology = self.topology;
-        let due = self.hsms.iter_mut().find(|(_, hsm)| {
-            named(topology, hsm)
-                && matches!(hsm.health, HsmHealth::Suspect(probe) | HsmHealth::Dead(probe) if probe.at <= now)
-        });
-        let (key, hsm) = due?;
+        let (&key, _) = self.hsms.iter().find(|(key, hsm)| {
+            matches!(hsm.health, HsmHealth::Suspect(probe) | HsmHealth::Dead(probe) if probe.at <= now)
+                && self.may_be_member(hsm)
+                && !self.is_out_of_reach(**key)
+                && self.shared_entry_point(**key).is_none()
+        })?;
+        let hsm = self.hsms.get_mut(&key)?;
         if let HsmHealth::Suspect(probe) | HsmHealth::Dead(probe) = &mut hsm.health {
             probe.at = now + jittered(PROBE_TAKEN, random);
         }
-        Some(*key)
+        Some(key)
     }
 
     /// An HSM has answered, on whatever connection.
@@ -360,6 +371,12 @@ impl LoadBalancer {
         random: u64,
         error: AttemptError,
     ) -> Option<HealthEvent> {
+        if matches!(error, AttemptError::NotConnected | AttemptError::Untrusted) {
+            // The HSM's next address may be out of reach. Then probes of its entry point have to find it again.
+            for entry_point in self.entry_points_of(key).into_iter().filter(|other| *other != key) {
+                self.failed(entry_point, now, random, AttemptError::Broken);
+            }
+        }
         let hsm = self.hsms.get_mut(&key)?;
         match error {
             AttemptError::Again => None,
@@ -389,6 +406,11 @@ impl LoadBalancer {
                 last.is_none().then(|| HealthEvent::Died(hsm.name()))
             }
         }
+    }
+
+    /// The ping that a [`StallDetector`] asked for was not sent.
+    pub(crate) fn ping_postponed(&mut self, key: HsmKey) {
+        self.hsms.entry(key).and_modify(|hsm| hsm.pinged = None);
     }
 
     /// Whether there is somewhere else to go than `key`.

@@ -4,7 +4,7 @@
 //! the cluster knows that it has been made. So a failed request moves to another HSM at once. After trying all, it
 //! backs off and starts over, until its retry timeout runs out.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{HealthEvent, HsmKey, LoadBalancer, Timestamp, jittered};
 use crate::config::RetryMode;
@@ -16,6 +16,11 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(2_200);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// No pause is longer.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// Connect time-outs grow by these factors with each round in which no HSM answered: all may be far away.
+const TIMEOUT_FACTORS: [u32; 3] = [1, 4, 8];
+/// An entry point's time-out grows after this many attempts: the machines may be busy.
+const ATTEMPTS_PER_TIMEOUT: usize = 3;
 
 /// How an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +71,10 @@ pub struct RetryState {
     retry: RetryMode,
     /// The HSMs tried in this round.
     pub(super) tried: Vec<HsmKey>,
+    /// The attempts through each entry point in this round.
+    entry_attempts: BTreeMap<HsmKey, usize>,
+    /// The rounds in a row in which no HSM answered.
+    silent_rounds: usize,
     refused: bool,
     untrusted: bool,
     first_failure: Option<Timestamp>,
@@ -88,6 +97,14 @@ impl RetryState {
     #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.first_failure.is_none()
+    }
+
+    /// The factor for the time-out of a new connection to `key`.
+    #[must_use]
+    pub fn timeout_factor(&self, key: HsmKey) -> u32 {
+        let attempts = self.entry_attempts.get(&key).copied().unwrap_or(0);
+        let of_round = TIMEOUT_FACTORS[self.silent_rounds.min(TIMEOUT_FACTORS.len() - 1)];
+        of_round + u32::try_from(attempts / ATTEMPTS_PER_TIMEOUT).unwrap_or(0)
     }
 
     /// Decides the next step. `current` is the HSM that the caller's thread was on.
@@ -114,7 +131,15 @@ impl RetryState {
         }
         let choice = balancer.choose(now, random, current, &self.tried);
         // While some HSMs answer, skip the dead ones until their probe is due.
-        let choice = choice.filter(|key| !(self.refused && balancer.is_dead_for_now(*key, now)));
+        // Those that are out of reach need both: that none answers, and that their probe is due.
+        let choice = choice.filter(|key| {
+            let is_resting = balancer.is_dead_for_now(*key, now);
+            if balancer.is_out_of_reach(*key) {
+                !self.refused && !is_resting
+            } else {
+                !self.refused || !is_resting
+            }
+        });
         match choice {
             Some(key) if self.free || balancer.pay_for_retry() => {
                 self.free = false;
@@ -128,7 +153,9 @@ impl RetryState {
                 if !self.refused {
                     self.refused_since = None;
                 }
+                self.silent_rounds = if self.refused { 0 } else { self.silent_rounds + 1 };
                 self.tried.clear();
+                self.entry_attempts.clear();
                 self.refused = false;
                 self.untrusted = false;
                 self.wait(left, random)
@@ -147,7 +174,7 @@ impl RetryState {
         (error, sent): (AttemptError, bool),
     ) -> Option<HealthEvent> {
         self.first_failure.get_or_insert(now);
-        self.tried.push(key);
+        let has_attempts_left = self.count_attempt(balancer, key, error);
         match error {
             AttemptError::Elsewhere | AttemptError::Again => {
                 self.refused = true;
@@ -158,8 +185,27 @@ impl RetryState {
         }
         self.stop = sent && self.retry == RetryMode::Off;
         // The first failure of a healthy HSM earns a free retry.
-        self.free = balancer.is_alive(key);
+        self.free = balancer.is_alive(key) || has_attempts_left;
+        // An entry point is not dead because one HSM behind it is.
+        let error = if has_attempts_left { AttemptError::Broken } else { error };
         balancer.failed(key, now, random, error)
+    }
+
+    /// Takes what has been tried enough out of this round. Returns whether `key` is an entry point that stays in.
+    fn count_attempt(&mut self, balancer: &LoadBalancer, key: HsmKey, error: AttemptError) -> bool {
+        if !balancer.is_entry_point(key) {
+            self.tried.push(key);
+        }
+        for entry_point in balancer.entry_points_of(key) {
+            let attempts = self.entry_attempts.entry(entry_point).or_default();
+            // During an election all HSMs refuse, and each attempt costs a handshake.
+            let is_refusal = matches!(error, AttemptError::Elsewhere | AttemptError::Again);
+            *attempts += if is_refusal { 2 } else { 1 };
+            if *attempts >= balancer.attempts_max(entry_point) {
+                self.tried.push(entry_point);
+            }
+        }
+        !self.tried.contains(&key)
     }
 
     fn reason(&self) -> GiveUpReason {

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::{HsmKey, LoadBalancer, Timestamp};
 
-/// The client pings an HSM that has been silent for this long.
+/// The client pings an HSM that has been silent for this long, plus two round trips.
 pub const OVERDUE: Duration = Duration::from_millis(50);
-/// The HSM is dead if a ping takes longer.
+/// The HSM is dead if a ping takes longer than this, plus two round trips.
 pub const PONG: Duration = crate::config::PING_TIMEOUT_DEFAULT;
 /// The check interval grows to the request's waiting time divided by this, so that a queue does not flood a busy HSM
 /// with pings.
@@ -66,7 +66,8 @@ impl StallDetector {
         }
         self.quiet_since = self.quiet_since.max(hsm.heard);
         let quiet = now.saturating_sub(self.quiet_since);
-        let overdue = OVERDUE.max(now.saturating_sub(self.begun) / OF_ITS_TIME);
+        let overdue =
+            (OVERDUE + 2 * hsm.round_trip).max(now.saturating_sub(self.begun) / OF_ITS_TIME);
         if quiet < overdue {
             return StallAction::Wait(overdue - quiet);
         }
@@ -76,7 +77,7 @@ impl StallDetector {
                 StallAction::Ping
             }
             Some(since) => {
-                let left = (since + PONG).saturating_sub(now);
+                let left = (since + PONG + 2 * hsm.round_trip).saturating_sub(now);
                 StallAction::Wait(left.clamp(Duration::from_millis(1), RECHECK))
             }
         }

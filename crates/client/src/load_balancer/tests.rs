@@ -8,15 +8,15 @@ use crate::config::RetryMode;
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn ms(milliseconds: u64) -> Timestamp {
+pub(super) fn ms(milliseconds: u64) -> Timestamp {
     Duration::from_millis(milliseconds)
 }
 
-fn server(number: u16) -> ServerAddress {
+pub(super) fn server(number: u16) -> ServerAddress {
     ServerAddress::new(format!("127.0.{number}.10"), 2223)
 }
 
-fn hsm(number: u16, zone: &str) -> TopologyHsm {
+pub(super) fn hsm(number: u16, zone: &str) -> TopologyHsm {
     TopologyHsm {
         hsm_id: format!("hsm-{number}"),
         address: format!("127.0.{number}.10"),
@@ -26,12 +26,12 @@ fn hsm(number: u16, zone: &str) -> TopologyHsm {
     }
 }
 
-fn topology(version: u64, hsms: Vec<TopologyHsm>) -> TopologyReply {
+pub(super) fn topology(version: u64, hsms: Vec<TopologyHsm>) -> TopologyReply {
     TopologyReply { version, hsms }
 }
 
 /// HSMs 1 to 3, in zones a to c.
-fn three() -> (LoadBalancer, [HsmKey; 3]) {
+pub(super) fn three() -> (LoadBalancer, [HsmKey; 3]) {
     three_in("")
 }
 
@@ -42,21 +42,37 @@ fn three_in(zone: &str) -> (LoadBalancer, [HsmKey; 3]) {
     (balancer, keys)
 }
 
-fn key(balancer: &LoadBalancer, number: u16) -> HsmKey {
+pub(super) fn key(balancer: &LoadBalancer, number: u16) -> HsmKey {
     balancer.find(|hsm| hsm.hsm_id == Some(format!("hsm-{number}"))).unwrap()
 }
 
-fn retry_state() -> RetryState {
+/// HSM `number` answers at the address of `key`, which has resolved to `peer`.
+pub(super) fn greet(
+    balancer: &mut LoadBalancer,
+    key: HsmKey,
+    number: u16,
+    peer: &ServerAddress,
+) -> HsmKey {
+    let greeting = HsmGreeting {
+        hsm_id: &format!("hsm-{number}"),
+        zone: "",
+        address: balancer.address(key),
+        peer: peer.to_string().parse().ok(),
+    };
+    balancer.greeted(key, &greeting)
+}
+
+pub(super) fn retry_state() -> RetryState {
     RetryState::new(RETRY_TIMEOUT, RetryMode::Standard)
 }
 
-fn go(step: RetryDecision) -> HsmKey {
+pub(super) fn go(step: RetryDecision) -> HsmKey {
     let RetryDecision::Go(key) = step else { panic!("{step:?}") };
     key
 }
 
 /// The next HSM, after any pauses.
-fn go_in_time(
+pub(super) fn go_in_time(
     retry_state: &mut RetryState,
     balancer: &mut LoadBalancer,
     now: &mut Timestamp,
@@ -117,7 +133,7 @@ fn two_addresses_of_one_hsm_are_one_hsm() {
     let by_name = balancer.find(|hsm| hsm.addresses[0].hostname == "localhost").unwrap();
     balancer.learn(&topology(1, vec![hsm(1, ""), hsm(2, "")]));
     assert_eq!(balancer.keys().count(), 3);
-    let known = balancer.greeted(by_name, "hsm-1", "a");
+    let known = greet(&mut balancer, by_name, 1, &server(1));
     assert_eq!(known, key(&balancer, 1));
     assert_eq!(balancer.keys().count(), 2);
     // The address that worked comes first; the other is the fallback.
@@ -549,7 +565,7 @@ proptest! {
                     balancer.learn(&topology(version, hsms));
                 }
                 Happening::Greeting(number) => {
-                    let key = balancer.greeted(chosen, &format!("hsm-{number}"), "");
+                    let key = greet(&mut balancer, chosen, number, &server(number));
                     prop_assert!(balancer.load(key).is_some());
                 }
                 Happening::Time(passed) => now += ms(passed),

@@ -100,6 +100,10 @@ impl BatchQueues {
         }
     }
 
+    pub(crate) fn forget_round_trips(&self) {
+        self.quickest_microseconds.store(0, Relaxed);
+    }
+
     pub(crate) fn quickest_round_trip(&self) -> Duration {
         Duration::from_micros(self.quickest_microseconds.load(Relaxed))
     }

@@ -7,6 +7,7 @@
 
 use std::{
     io::ErrorKind,
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -131,6 +132,10 @@ pub(crate) struct Connection {
     pub(crate) short: ShortUses,
     /// The HSM that it leads to.
     pub(crate) target: Arc<HsmTarget>,
+    /// The other end, if it is over TCP.
+    pub(crate) peer: Option<SocketAddr>,
+    /// How long its first request took.
+    pub(crate) hello_round_trip: Duration,
     /// Whether a request is under way on it, as the target counts them.
     under_way: bool,
     /// The HSM's answer count when that request began.
@@ -162,9 +167,10 @@ impl Connection {
         program: &str,
         deadlines: (Instant, Instant),
     ) -> Result<(Self, HelloReply), RequestFailure> {
-        let (stream, identity) = handshake(server, tls, deadlines)?;
+        let (stream, identity, peer) = handshake(server, tls, deadlines)?;
         let binding = stream.binding()?;
         let mut connection = Self::new(target, Stream::Tls(Box::new(stream)), binding);
+        connection.peer = Some(peer);
         let hello = connection.hello(program, deadlines.1)?;
         if hello.cluster_id != identity.cluster_id || hello.hsm_id != identity.hsm_id {
             return Err(RequestFailure::Untrusted(Error::Trust(format!(
@@ -203,6 +209,8 @@ impl Connection {
             last_sequence: 0,
             short: ShortUses::default(),
             target,
+            peer: None,
+            hello_round_trip: Duration::ZERO,
             under_way: false,
             answers: 0,
             choose_again: now,
@@ -230,7 +238,7 @@ impl Connection {
     }
 
     fn hello(&mut self, program: &str, deadline: Instant) -> Result<HelloReply, RequestFailure> {
-        let mut request = Request {
+        let request = Request {
             api_level: API_LEVEL_MIN,
             operation: Some(Operation::Hello(Hello {
                 api_level_min: API_LEVEL_MIN,
@@ -242,7 +250,12 @@ impl Connection {
         let left = deadline.saturating_duration_since(Instant::now());
         let slice = left.clamp(Duration::from_millis(1), SLICE);
         self.socket().set_timeout(slice).map_err(unsent)?;
-        let reply = self.exchange(&mut request, &mut Deadline(deadline)).map_err(as_unsent)?;
+        // Not by `exchange`, which would credit the round trip to a target that may turn out to be another HSM.
+        let (begun, wait) = (Instant::now(), &mut Deadline(deadline));
+        self.queue(&request)?;
+        let reply = self.send(wait).and_then(|()| self.receive(0, wait)).map_err(as_unsent)?;
+        self.last_used = Instant::now();
+        self.hello_round_trip = self.last_used - begun;
         self.socket().set_timeout(SLICE).map_err(unsent)?;
         check_status(&reply)?;
         let Some(Outcome::Hello(hello)) = reply.outcome else {

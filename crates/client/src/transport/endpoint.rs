@@ -26,8 +26,12 @@ use crate::{
 pub(crate) enum ConnectTimeout {
     /// There is nowhere else to go.
     Full,
-    /// Another HSM would do.
-    Short,
+    /// The program's first connection, to the only address. A load balancer there may lead it to an HSM that hangs.
+    First,
+    /// Another HSM would do. It has a factor for requests that have failed everywhere.
+    Short(u32),
+    /// The next connection to the same address may reach another HSM. It has the same factor.
+    EntryPoint(u32),
     /// For a ping, if no ping connection is open. A loaded machine is slow to shake hands, but its kernel accepts
     /// within this time.
     Ping(Duration),
@@ -36,17 +40,20 @@ pub(crate) enum ConnectTimeout {
 }
 
 impl ConnectTimeout {
-    /// Two deadlines: for the socket, and for everything including TLS and the first request.
-    fn deadlines(self) -> (Instant, Instant) {
+    /// Two deadlines: for the socket, and for everything including TLS and the first request. These take one round
+    /// trip and three.
+    pub(crate) fn deadlines(self, round_trip: Duration) -> (Instant, Instant) {
         let ms = Duration::from_millis;
         let (connect, all) = match self {
             Self::Full => (ms(3_000), ms(HANDSHAKE_MS_MAX)),
-            Self::Short => (ms(100), ms(500)),
+            Self::First => (ms(1_000), ms(1_000)),
+            Self::Short(factor) => (ms(100) * factor, ms(200) + ms(300) * factor),
+            Self::EntryPoint(factor) => (ms(100) * factor, ms(100) * factor),
             Self::Ping(timeout) => (timeout, timeout.max(ms(250))),
             Self::Probe => (ms(30), ms(60)),
         };
         let now = Instant::now();
-        (now + connect, now + all)
+        (now + connect + 2 * round_trip, now + all + 5 * round_trip)
     }
 }
 
@@ -90,10 +97,9 @@ impl Endpoint {
         &self,
         target: Arc<HsmTarget>,
         address: Option<&ServerAddress>,
-        timeout: ConnectTimeout,
+        deadlines: (Instant, Instant),
         program: &str,
     ) -> Result<(Connection, HelloReply), RequestFailure> {
-        let deadlines = timeout.deadlines();
         match (self, address) {
             (Self::Local(local), _) => {
                 Connection::unix(target, local.connect()?, program, deadlines.1)

@@ -98,38 +98,38 @@ impl ConnectionPool {
         }
     }
 
-    /// An idle connection to one HSM, or the right to open one; waits if all are in use.
-    pub(crate) fn take(&self, key: HsmKey) -> AcquireResult<'_> {
-        let mut taken = self.take_any(key);
+    /// An idle connection to one of these HSMs, or the right to open one; waits if all are in use.
+    pub(crate) fn take(&self, keys: &[HsmKey]) -> AcquireResult<'_> {
+        let mut taken = self.take_any(keys);
         if let AcquireResult::Idle(lease) = &mut taken {
             lease.chosen();
         }
         taken
     }
 
-    fn take_any(&self, key: HsmKey) -> AcquireResult<'_> {
+    fn take_any(&self, keys: &[HsmKey]) -> AcquireResult<'_> {
         let shard = own_shard();
         loop {
-            while let Some(connection) = take_to(key, &mut lock(&self.shards[shard].0)) {
+            while let Some(connection) = take_to(keys, &mut lock(&self.shards[shard].0)) {
                 let stale = connection.is_long_idle();
                 if !stale || connection.is_alive() {
                     return AcquireResult::Idle(self.lease(connection));
                 }
                 drop(self.lease(connection));
             }
-            if let Some(connection) = self.take_from_others(shard, Some(key), LEFT_ALONE) {
+            if let Some(connection) = self.take_from_others(shard, Some(keys), LEFT_ALONE) {
                 return AcquireResult::Idle(self.lease(connection));
             }
             if let Some(permit) = self.permit() {
                 return AcquireResult::Permit(permit);
             }
-            if let Some(connection) = self.take_from_others(shard, Some(key), Duration::ZERO) {
+            if let Some(connection) = self.take_from_others(shard, Some(keys), Duration::ZERO) {
                 return AcquireResult::Idle(self.lease(connection));
             }
             // Close a connection to another HSM to make room, or use one to this HSM that has just come back.
             let own = lock(&self.shards[shard].0).pop();
             if let Some(idle) = own.or_else(|| self.take_from_others(shard, None, Duration::ZERO)) {
-                if idle.target.key == key && idle.is_alive() {
+                if keys.contains(&idle.target.key) && idle.is_alive() {
                     return AcquireResult::Idle(self.lease(idle));
                 }
                 self.gone(1);
@@ -156,6 +156,14 @@ impl ConnectionPool {
             connection.target.key != key
                 || (connection.target.load.standing() != Liveness::Gone && connection.is_alive())
         });
+    }
+
+    /// Closes this thread's idle connections to one HSM.
+    pub(crate) fn close_own(&self, key: HsmKey) {
+        let is_to_hsm = |connection: &mut Connection| connection.target.key == key;
+        let idle: Vec<_> = lock(&self.shards[own_shard()].0).extract_if(.., is_to_hsm).collect();
+        self.gone(idle.len());
+        idle.into_iter().for_each(Connection::close);
     }
 
     /// Closes the idle connections that `keep` does not want.
@@ -191,11 +199,11 @@ impl ConnectionPool {
         PooledConnection { connection, permit: PoolPermit(self) }
     }
 
-    /// Takes a connection to `key`, or to any HSM, from another shard.
+    /// Takes a connection to one of `keys`, or to any HSM, from another shard.
     fn take_from_others(
         &self,
         own: usize,
-        key: Option<HsmKey>,
+        keys: Option<&[HsmKey]>,
         idle_for: Duration,
     ) -> Option<Connection> {
         for step in 1..SHARDS {
@@ -203,7 +211,7 @@ impl ConnectionPool {
             let Ok(mut idle) = self.shards[(own + step) % SHARDS].0.try_lock() else { continue };
             // The first has been idle for longest.
             let fits = |connection: &Connection| {
-                key.is_none_or(|key| connection.target.key == key)
+                keys.is_none_or(|keys| keys.contains(&connection.target.key))
                     && connection.last_used.elapsed() >= idle_for
             };
             if let Some(place) = idle.iter().position(fits) {
@@ -315,8 +323,8 @@ fn own_shard() -> usize {
     })
 }
 
-/// Takes the most recently used connection to one HSM.
-fn take_to(key: HsmKey, idle: &mut Vec<Connection>) -> Option<Connection> {
-    let place = idle.iter().rposition(|connection| connection.target.key == key)?;
+/// Takes the most recently used connection to one of these HSMs.
+fn take_to(keys: &[HsmKey], idle: &mut Vec<Connection>) -> Option<Connection> {
+    let place = idle.iter().rposition(|connection| keys.contains(&connection.target.key))?;
     Some(idle.remove(place))
 }

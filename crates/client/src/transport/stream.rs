@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
+    net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -91,7 +92,7 @@ pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerI
     let tls = TlsSettings::new(TrustAnchor::open(cluster)?, cluster)?;
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
     match handshake(server, &tls, (deadline, deadline)) {
-        Ok((_, identity)) => Ok(identity),
+        Ok((_, identity, _)) => Ok(identity),
         Err(
             RequestFailure::Final(error)
             | RequestFailure::Untrusted(error)
@@ -103,14 +104,15 @@ pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerI
     }
 }
 
-/// Connects and verifies the peer, each before its deadline. Errors name the address.
+/// Connects and verifies the peer, each before its deadline. Also returns the peer's socket address. Errors name the
+/// configured one.
 pub(crate) fn handshake(
     server: &ServerAddress,
     tls: &TlsSettings,
     (connect, deadline): (Instant, Instant),
-) -> Result<(TlsStream, PeerIdentity), RequestFailure> {
+) -> Result<(TlsStream, PeerIdentity, SocketAddr), RequestFailure> {
     let at = |what: String| format!("{server}: {what}");
-    let socket = Socket::tcp(server, connect).map_err(|e| unsent(at(e.to_string())))?;
+    let (socket, peer) = Socket::tcp(server, connect).map_err(|e| unsent(at(e.to_string())))?;
     let (stream, identity) =
         TlsStream::handshake(socket, tls, deadline).map_err(|failure| match failure {
             RequestFailure::Lost { kind, sent, reason } => {
@@ -123,7 +125,7 @@ pub(crate) fn handshake(
         })?;
     let outdated = |why| RequestFailure::Outdated(Error::Trust(at(format!("key sequence: {why}"))));
     tls.anchor.admit_sequence(&identity).map_err(outdated)?;
-    Ok((stream, identity))
+    Ok((stream, identity, peer))
 }
 
 impl TlsStream {

@@ -33,7 +33,7 @@ pub(crate) struct Cluster {
 }
 
 /// Certificates are made once for all tests.
-fn pki() -> &'static Pki {
+pub(crate) fn pki() -> &'static Pki {
     static PKI: OnceLock<Pki> = OnceLock::new();
     PKI.get_or_init(|| {
         let pki = Pki::new();
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// The HSM that this thread is on.
-    fn home(&self, client: &Client) -> usize {
+    pub(crate) fn home(&self, client: &Client) -> usize {
         let before = self.counts("Random");
         client.call(0, random()).unwrap();
         let after = self.counts("Random");

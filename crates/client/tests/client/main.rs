@@ -9,6 +9,7 @@ mod local;
 mod login;
 mod pins;
 mod pki;
+mod proxied;
 mod retry;
 mod session_objects;
 mod tls;

@@ -40,8 +40,9 @@ pub(crate) enum IoDirection {
 pub(crate) struct Socket(Handle);
 
 impl Socket {
-    /// Connects over TCP, to the first address that answers before the deadline.
-    pub(crate) fn tcp(server: &ServerAddress, deadline: Instant) -> io::Result<Self> {
+    /// Connects over TCP, to the first address that answers before the deadline, and returns that too. A name is
+    /// resolved anew each time.
+    pub(crate) fn tcp(server: &ServerAddress, deadline: Instant) -> io::Result<(Self, SocketAddr)> {
         let mut last =
             io::Error::new(ErrorKind::NotFound, "the host name does not resolve to any address");
         for address in file_cache::ADDRESSES.of(server, look_up)? {
@@ -50,7 +51,7 @@ impl Socket {
                 return Err(io::Error::new(ErrorKind::TimedOut, "connection timed out"));
             }
             match TcpStream::connect_timeout(&address, left) {
-                Ok(stream) => return Self::tuned(stream),
+                Ok(stream) => return Ok((Self::tuned(stream)?, address)),
                 Err(e) => last = e,
             }
         }
