@@ -10,7 +10,8 @@ use std::time::Duration;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use strongroom_client::config::{RetryMode, ServerAddress};
 use strongroom_client::load_balancer::{
-    AttemptError, HsmKey, LoadBalancer, PONG, RetryDecision, RetryState, StallAction, StallDetector,
+    AttemptError, HsmGreeting, HsmKey, LoadBalancer, PONG, RetryDecision, RetryState, StallAction,
+    StallDetector,
 };
 use strongroom_client::{IndexWatermarks, RequestIndices};
 use strongroom_wire::message::{
@@ -27,7 +28,7 @@ use crate::world::{ClientConnection, HsmResponse, World};
 
 /// A client gives a request up after this long without any HSM that serves it.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The time limit for connecting.
+/// The time limit for connecting to a near HSM.
 const CONNECT: Duration = Duration::from_millis(500);
 /// An HSM's port for clients.
 const PORT: u16 = 2223;
@@ -168,7 +169,7 @@ impl Client {
             let load = self.fleet.load(key);
             self.answers = load.as_ref().map_or(0, |load| load.begin());
             let from = self.world.history.moment();
-            let attempt = self.attempt(key, operation);
+            let attempt = self.attempt(key, retry_state.timeout_factor(key), operation);
             let until = self.world.history.moment();
             let setback = match attempt {
                 Ok(answer) => {
@@ -240,23 +241,29 @@ impl Client {
         crate::network::machine_at(&self.fleet.address(key)?.to_string())
     }
 
+    fn ping_timeout(&self, key: HsmKey) -> Duration {
+        PONG + 2 * self.fleet.round_trip(key)
+    }
+
     fn ping(&self, key: HsmKey) -> bool {
         let Some(to) = self.machine_of(key) else { return false };
         let (world, from) = (Arc::clone(&self.world), self.machine);
-        block_on(async move { timeout(PONG, world.ping(from, to)).await }).is_ok_and(|pong| pong)
+        let limit = self.ping_timeout(key);
+        block_on(async move { timeout(limit, world.ping(from, to)).await }).is_ok_and(|pong| pong)
     }
 
     /// Sends the request to one HSM.
     fn attempt(
         &mut self,
         key: HsmKey,
+        timeout_factor: u32,
         operation: &dyn Fn() -> Operation,
     ) -> Result<HsmResponse, (AttemptError, bool)> {
         if self.lines.get(&key).is_some_and(|line| !line.is_open()) {
             self.lines.remove(&key);
         }
         if !self.lines.contains_key(&key) {
-            self.connect(key)?;
+            self.connect(key, timeout_factor)?;
         }
         let ticket = self.ticket.clone();
         if self.lines.get(&key).is_some_and(|line| line.attached_with.as_ref() != Some(&ticket))
@@ -267,18 +274,22 @@ impl Client {
         self.exchange(key, self.sequence, operation())
     }
 
-    fn connect(&mut self, key: HsmKey) -> Result<(), (AttemptError, bool)> {
+    fn connect(&mut self, key: HsmKey, timeout_factor: u32) -> Result<(), (AttemptError, bool)> {
         let to = self.machine_of(key).ok_or((AttemptError::NotConnected, false))?;
         let (world, from) = (Arc::clone(&self.world), self.machine);
-        let line = block_on(async move { timeout(CONNECT, world.connect(from, to)).await });
+        let limit = CONNECT * timeout_factor + 2 * self.fleet.round_trip(key);
+        let line = block_on(async move { timeout(limit, world.connect(from, to)).await });
         let line = line.ok().flatten().ok_or((AttemptError::NotConnected, false))?;
         self.lines.insert(key, line);
+        // A client keeps the quickest of all its round trips.
+        self.fleet.measured(key, self.world.network.round_trip(self.machine, to));
         let hello =
             Hello { api_level_min: 1, api_level_max: 1, client_name: "simulated".to_owned() };
         let not_connected = |(setback, _)| (setback, false);
         let answer = self.exchange(key, 0, Operation::Hello(hello)).map_err(not_connected)?;
         if let Some(Outcome::Hello(hello)) = answer.reply.outcome {
-            let now = self.fleet.greeted(key, &hello.hsm_id, &hello.zone);
+            let (hsm_id, zone, address) = (&hello.hsm_id, &hello.zone, self.fleet.address(key));
+            let now = self.fleet.greeted(key, &HsmGreeting { hsm_id, zone, address, peer: None });
             if now != key
                 && let Some(line) = self.lines.remove(&key)
             {
@@ -347,9 +358,10 @@ impl Client {
                 StallAction::Ping => {
                     let (world, from) = (Arc::clone(&self.world), self.machine);
                     let to = self.machine_of(key).unwrap_or(0);
+                    let limit = self.ping_timeout(key);
                     let (back, pong);
                     (back, pong, waiting) = block_on(async move {
-                        let ping = timeout(PONG, world.ping(from, to));
+                        let ping = timeout(limit, world.ping(from, to));
                         tokio::select! {
                             biased;
                             answer = &mut waiting => (Some(answer), None, waiting),

@@ -12,7 +12,7 @@ use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
 use crate::random::SeededRng;
 use crate::world::World;
-use crate::{clocks, cluster, disasters, disk_copies};
+use crate::{clocks, cluster, disasters, disk_copies, distance};
 
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +65,8 @@ pub enum Fault {
     LeaveBehind,
     /// A majority is lost, the rest goes on, and the majority returns. Once in a run.
     LoseMajority,
+    /// One of two near HSMs is lost, and the other goes on with the far one.
+    LoseNearMember,
     /// All HSMs get newer software.
     Upgrade,
 }
@@ -207,6 +209,7 @@ impl FaultInjector {
                     disasters::lose_majority(&self.world, &mut self.rng).await;
                 }
             }
+            Fault::LoseNearMember => distance::lose_near_member(&self.world, &mut self.rng).await,
             Fault::Upgrade => {
                 disasters::upgrade(&self.world, &mut self.rng).await;
                 self.restart_all().await;

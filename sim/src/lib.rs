@@ -4,7 +4,7 @@
 //! vault, cluster, engine and the client's choice of HSMs. Time, network and disks are virtual. It must never use real
 //! time, real randomness or the order of a hash map for anything that a trace shows.
 //!
-//! - [`scenario`]: the runs; [`faults`] and [`disasters`]: the failures; [`workload`]: the clients' work.
+//! - [`scenario`]: the runs; [`faults`], [`disasters`] and [`distance`]: the failures; [`workload`]: the clients' work.
 //! - [`world`], [`hsm`], [`client`], [`cluster`]: the participants.
 //! - [`lockstep`], [`network`], [`disk`], [`random`], [`trace`]: the virtual parts.
 //! - [`history`], [`check`]: the checks.
@@ -20,6 +20,7 @@ pub mod cluster;
 pub mod disasters;
 pub mod disk;
 pub mod disk_copies;
+pub mod distance;
 pub mod faults;
 pub mod history;
 pub mod hsm;

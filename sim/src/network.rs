@@ -52,6 +52,34 @@ impl NetworkConditions {
     pub const FOUL: Self = Self { delay_ms: (0, 12), lost: 20, late: 30, twice: 20 };
 }
 
+/// Where the machines are, clients' too. A message between two sites takes half of the round trip longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sites {
+    /// All are at one site.
+    One,
+    /// Every third machine is at a second site.
+    OneFar {
+        /// The round trip between the sites.
+        round_trip_ms: u64,
+    },
+    /// The machines take turns among three sites.
+    Three {
+        /// The round trip between any two.
+        round_trip_ms: u64,
+    },
+}
+
+impl Sites {
+    fn delay_ms(self, way: Route) -> u64 {
+        let (from, to) = (way.from % 3, way.to % 3);
+        match self {
+            Self::OneFar { round_trip_ms } if (from == 0) != (to == 0) => round_trip_ms / 2,
+            Self::Three { round_trip_ms } if from != to => round_trip_ms / 2,
+            _ => 0,
+        }
+    }
+}
+
 /// The server on a machine.
 pub trait Host: Send + Sync {
     /// Answers a request of the HSM with this device key.
@@ -72,6 +100,7 @@ pub struct Network {
 struct NetworkState {
     rng: SeededRng,
     conditions: NetworkConditions,
+    sites: Sites,
     /// The blocked links, as (sender, receiver).
     cut: BTreeSet<(MachineId, MachineId)>,
     machines: BTreeMap<MachineId, MachineState>,
@@ -110,6 +139,7 @@ impl Network {
         let inner = NetworkState {
             rng,
             conditions,
+            sites: Sites::One,
             cut: BTreeSet::new(),
             machines: BTreeMap::new(),
             mutant: None,
@@ -185,6 +215,24 @@ impl Network {
         self.lock().conditions = conditions;
     }
 
+    /// Moves the machines.
+    pub fn set_sites(&self, sites: Sites) {
+        self.lock().sites = sites;
+    }
+
+    /// Where the machines are.
+    #[must_use]
+    pub fn sites(&self) -> Sites {
+        self.lock().sites
+    }
+
+    /// The quickest round trip between two machines.
+    #[must_use]
+    pub fn round_trip(&self, from: MachineId, to: MachineId) -> Duration {
+        let delay_ms = self.sites().delay_ms(Route { from, from_life: 0, to });
+        Duration::from_millis(2 * delay_ms) + Duration::from_micros(100)
+    }
+
     /// Blocks one direction between two machines.
     pub fn cut(&self, from: MachineId, to: MachineId) {
         self.lock().cut.insert((from, to));
@@ -216,6 +264,7 @@ impl Network {
         if late {
             delay = (delay + 1) * 10;
         }
+        delay += inner.sites.delay_ms(way);
         let gone = lost || inner.cut.contains(&(way.from, way.to)) || !inner.sends(way);
         ((!gone).then(|| Duration::from_millis(delay)), twice)
     }

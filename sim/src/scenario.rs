@@ -13,7 +13,7 @@ use crate::faults::{Fault, FaultInjector};
 use crate::history::Totals;
 use crate::logins::{LoginHistory, PasswordChanger};
 use crate::mutant::Mutant;
-use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions};
+use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions, Sites};
 use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
 use crate::world::World;
 use crate::{cluster, lockstep};
@@ -34,6 +34,7 @@ pub struct Scenario {
     /// Whether HSMs note their disks' positions outside the disks.
     notes: bool,
     conditions: NetworkConditions,
+    sites: Sites,
     faults: &'static [Fault],
     /// Programs that make and use keys.
     key_users: u8,
@@ -54,12 +55,23 @@ const CALM: Scenario = Scenario {
     witness: false,
     notes: true,
     conditions: NetworkConditions::FAIR,
+    sites: Sites::One,
     faults: &[],
     key_users: 3,
     guessers: 2,
     unsettled: 0,
     troubled_ms: 4_000,
     leaders_killed: 0,
+};
+
+const FAR: Scenario = Scenario {
+    name: "far",
+    about: "one HSM is 200 ms away: it stays current, and goes on with either near one",
+    sites: Sites::OneFar { round_trip_ms: 200 },
+    faults: &[Fault::LoseNearMember],
+    guessers: 0,
+    troubled_ms: 10_000,
+    ..CALM
 };
 
 /// All scenarios.
@@ -237,6 +249,31 @@ pub const SCENARIOS: &[Scenario] = &[
         troubled_ms: 30_000,
         ..CALM
     },
+    FAR,
+    Scenario {
+        name: "very-far",
+        about: "the same at 500 ms",
+        sites: Sites::OneFar { round_trip_ms: 500 },
+        ..FAR
+    },
+    Scenario {
+        name: "regions",
+        about: "all HSMs are 200 ms apart, while they crash, part, join and leave",
+        sites: Sites::Three { round_trip_ms: 200 },
+        faults: &[
+            Fault::Crash,
+            Fault::CrashLeader,
+            Fault::CrashLeader,
+            Fault::PowerCut,
+            Fault::PauseLeader,
+            Fault::Part,
+            Fault::OneWay,
+            Fault::Join,
+            Fault::Remove,
+        ],
+        troubled_ms: 25_000,
+        ..CALM
+    },
     Scenario {
         name: "leader-loss",
         about: "the leader is killed 1,000 times in a row",
@@ -326,6 +363,7 @@ impl Scenario {
             world.plant(mutant);
         }
         world.network.set_conditions(self.conditions);
+        world.network.set_sites(self.sites);
         tokio::spawn(watch(Arc::clone(&world)));
         if self.leaders_killed > 0 {
             return kill_leaders(&world, self.leaders_killed).await;
@@ -340,6 +378,7 @@ impl Scenario {
             }
         }
         world.network.set_conditions(NetworkConditions::FAIR);
+        world.network.set_sites(Sites::One);
         world.trace.note("the troubles are over");
         final_checks(&world, &pool).await;
         Vec::new()

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use strongroom_client::config::{RetryMode, ServerAddress};
 use strongroom_client::load_balancer::{
-    CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmKey, LoadBalancer, RetryDecision, RetryState,
+    CHOSEN_FIRST_FOR, CHOSEN_FOR, HsmGreeting, HsmKey, LoadBalancer, RetryDecision, RetryState,
 };
 
 use crate::random::SeededRng;
@@ -133,7 +133,8 @@ fn program(hsms: usize, zone: usize) -> Program {
     for key in keys {
         let address = fleet.address(key);
         let hsm = servers.iter().position(|server| Some(server) == address.as_ref()).unwrap_or(0);
-        let now = fleet.greeted(key, &format!("hsm-{hsm}"), &format!("zone-{}", hsm % ZONES));
+        let (hsm_id, zone) = (&format!("hsm-{hsm}"), &format!("zone-{}", hsm % ZONES));
+        let now = fleet.greeted(key, &HsmGreeting { hsm_id, zone, address, peer: None });
         known.insert(now, hsm);
     }
     Program { fleet, hsms: known }

@@ -120,6 +120,11 @@ fn behind_a_firewall_a_change_is_made_within_a_second_or_refused_within_three() 
 }
 
 #[test]
+fn a_far_member_stays_current_and_goes_on_with_one_near_one() {
+    run("far", 1);
+}
+
+#[test]
 fn a_hundred_leaders_in_a_row_are_replaced_within_a_second_each() {
     let scenario = scenario::named("leader-loss").unwrap().with_leaders_killed(100);
     let report = scenario.run(1, None, false);

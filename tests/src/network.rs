@@ -32,6 +32,25 @@ impl Network {
         self.nft(&format!("add rule inet test input ip saddr {from} ip daddr {to} drop"));
     }
 
+    /// Drops what programs on this machine send to the client port of the HSM at `to`.
+    ///
+    /// # Panics
+    /// If the firewall refuses.
+    pub fn cut_clients(&self, to: &str) {
+        self.cut("127.0.0.1", &format!("{to} tcp dport 2223"));
+    }
+
+    /// Sends new connections from `from` to a port of `to` to another port there.
+    ///
+    /// # Panics
+    /// If the firewall refuses.
+    pub fn divert(&self, from: &str, to: &str, port: u16, other_port: u16) {
+        self.nft(&format!(
+            "add table ip nat; add chain ip nat output {{ type nat hook output priority -100; }}; \
+             add rule ip nat output ip saddr {from} ip daddr {to} tcp dport {port} dnat to {to}:{other_port}"
+        ));
+    }
+
     /// Cuts both ways between these addresses and those, in one step.
     ///
     /// # Panics
