@@ -442,7 +442,8 @@ impl Shared {
 
     fn login(&self, public_key: &[u8]) -> Outcome {
         let mut tickets = self.common.tickets.lock().unwrap();
-        let ticket = format!("ticket {}", tickets.len()).into_bytes();
+        // Not by a count: a thread may still attach with a ticket from before `end_logins`.
+        let ticket = [b"ticket ", public_key].concat();
         tickets.insert(ticket.clone(), public_key.to_vec());
         Outcome::Login(LoginReply { ticket, user_id: 3, role: 3 })
     }
