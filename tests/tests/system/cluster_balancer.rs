@@ -27,21 +27,14 @@ fn behind_a_load_balancer_calls_fail_over_and_every_audit_log_is_exported() {
     assert_eq!(refused.matches("not by source address").count(), 2, "{refused}");
 
     let module = logged_in(&config(&region, ROUND_ROBIN), region.variable("CLOUDHSM_PIN"));
-    // The program has connections to all HSMs.
     let report = Load::on(&module).with_short_rounds().run(|load| {
         let process = region.process_of(region.leader());
         signal(process, "-STOP");
         load.everybody_goes_on();
         signal(process, "-CONT");
         region.wait_until("the HSM is back", |hsms| hsms.iter().all(|hsm| hsm["cut-off"] == false));
-    });
-    println!("frozen: {}", report.summary());
-    report.assert_nobody_noticed();
-    region.wait_until_equal();
-    let report = Load::on(&module).with_short_rounds().run(|_| {
         kill_hard(region.process_of(region.leader()));
     });
-    println!("killed: {}", report.summary());
     report.assert_nobody_noticed();
     module.finalize().expect("C_Finalize");
 }

@@ -14,7 +14,7 @@ const PROXY_PORT: u16 = 3225;
 const FAR: usize = 2;
 
 #[test]
-#[ignore = "needs root for a network namespace: cargo xtask test --system"]
+#[ignore = "needs root for a network namespace: cargo xtask test --full --system"]
 fn a_distant_member_joins_stays_current_and_carries_on_with_one_other() {
     let network = Network::of_its_own();
     let mut region = Region::cluster("distance", 3);
@@ -29,29 +29,22 @@ fn a_distant_member_joins_stays_current_and_carries_on_with_one_other() {
     }
     region.resize(3);
     assert_eq!(region.address_of(FAR), addresses[FAR]);
+    // After a restart, its start-up check has to hear the others.
+    stop(region.process_of(FAR));
+    region.start();
+    region.wait_until_equal();
     let leader = region.leader();
+    assert_ne!(leader, FAR);
 
     // This program is on the far side: it has no other HSM.
     addresses[..FAR].iter().for_each(|near| network.cut_clients(near));
     let module = logged_in(&region.config_beginning_at(FAR), region.variable("CLOUDHSM_PIN"));
-    let report = Load::on(&module).with_short_rounds().run(Load::everybody_goes_on);
-    println!("three HSMs: {}", report.summary());
-    report.assert_nobody_noticed();
-    region.wait_until_equal();
-    assert_eq!(region.leader(), leader);
-
-    // A restart: the start-up check has to hear the others.
-    stop(region.process_of(FAR));
-    region.start();
-    region.wait_until_equal();
-
-    let lost = region.leader();
-    assert_ne!(lost, FAR);
     let report = Load::on(&module).with_short_rounds().run(|load| {
-        kill_hard(region.process_of(lost));
+        load.everybody_goes_on();
+        assert_eq!(region.leader(), leader);
+        kill_hard(region.process_of(leader));
         load.everybody_goes_on();
     });
-    println!("the leader is lost: {}", report.summary());
     report.assert_nobody_noticed();
     module.finalize().expect("C_Finalize");
 }

@@ -3,7 +3,7 @@
 use std::{
     io::{Read, Write},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
-    sync::{Mutex, mpsc},
+    sync::{Arc, Mutex, mpsc},
     thread,
     time::Duration,
 };
@@ -80,34 +80,33 @@ fn behind_a_balancer_dead_and_frozen_hsms_are_left_without_trying_listed_address
 }
 
 #[test]
-fn behind_a_balancer_a_slow_operation_is_not_taken_for_death() {
+fn behind_a_balancer_pings_go_to_the_hsm_that_has_the_request() {
     let (release, released) = mpsc::channel::<()>();
-    let released = Mutex::new(released);
-    let cluster = Cluster::new(move |_, _, operation| {
+    let (released, busy) = (Mutex::new(released), Arc::new(Mutex::new(Vec::new())));
+    let asked = Arc::clone(&busy);
+    let cluster = Cluster::new(move |number, _, operation| {
         if matches!(operation, Operation::GenerateKey(_)) {
+            asked.lock().unwrap().push(number);
             let _ = released.lock().unwrap().recv();
         }
         willing(operation)
     });
     let (client, _unreachable) = balanced(&cluster);
+    let pinged = || {
+        let is_pinged = |hsm: &usize| cluster.hsms[*hsm].seen().iter().any(|r| r.name == "Ping");
+        (0..3).filter(is_pinged).collect::<Vec<usize>>()
+    };
     thread::scope(|scope| {
-        scope.spawn(|| {
-            // Pings have to find the HSM that has the request, whichever a busy machine makes that.
-            while !cluster
-                .requests("GenerateKey")
-                .iter()
-                .any(|(hsm, _)| cluster.hsms[*hsm].seen().iter().any(|seen| seen.name == "Ping"))
-            {
-                thread::sleep(Duration::from_millis(5));
-            }
-            drop(release);
-        });
-        client.call(0, Operation::GenerateKey(GenerateKey::default())).unwrap();
+        let caller = scope.spawn(|| client.call(0, Operation::GenerateKey(GenerateKey::default())));
+        while pinged().is_empty() {
+            thread::sleep(Duration::from_millis(5));
+        }
+        drop(release);
+        caller.join().unwrap().unwrap();
     });
-    for (number, hsm) in cluster.hsms.iter().enumerate() {
-        let has = |name| hsm.seen().iter().any(|seen| seen.name == name);
-        assert!(has("GenerateKey") || !has("Ping"), "HSM {number} got another's ping");
-    }
+    // On a busy machine a ping may be late, and the request may move.
+    let (pinged, busy) = (pinged(), busy.lock().unwrap());
+    assert!(pinged.iter().all(|hsm| busy.contains(hsm)), "pinged {pinged:?}, busy {busy:?}");
 }
 
 #[test]
