@@ -72,6 +72,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
         let measured = start::measure(ROUNDS);
         println!("start, seconds (median of {ROUNDS}):");
         println!("  strongroom up to its end                       {:.3}", median(&measured.up));
+        println!("  strongroom init on three servers, to its end   {:.3}", median(&measured.init));
         println!(
             "  pkcs11-tool signs, local HSM started on demand {:.3}",
             median(&measured.on_demand)
@@ -81,9 +82,11 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
             median(&measured.running)
         );
         starts = json!({
-            "up": measured.up, "on_demand": measured.on_demand, "running": measured.running,
+            "up": measured.up, "init": measured.init,
+            "on_demand": measured.on_demand, "running": measured.running,
         });
         budget("up ≤ 5 s", median(&measured.up), |s| s <= 5.0);
+        budget("init ≤ 10 s", median(&measured.init), |s| s <= 10.0);
         budget("on demand ≤ 0.3 s", median(&measured.on_demand), |s| s <= 0.3);
     }
     budgets(&figures);
