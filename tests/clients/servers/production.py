@@ -74,8 +74,10 @@ def laptop(command):
             if answer:
                 os.write(terminal, f"{answer}\n".encode())
                 line = ""
+    # Closed earlier, the terminal would hang up on a command that has closed its output and not yet exited.
+    status = os.waitpid(process, 0)[1]
     os.close(terminal)
-    assert os.waitpid(process, 0)[1] == 0, output
+    assert status == 0, output
     return output
 
 
