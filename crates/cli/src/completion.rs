@@ -85,8 +85,8 @@ mod tests {
         assert_eq!(at("cluster hsm"), ["hsm-info"]);
         assert_eq!(at("key wrap aes-n"), ["aes-no-pad"]);
         assert_eq!(at("login --u"), ["--username"]);
-        assert_eq!(at("login --username alice --role "), ["crypto-user", "admin"]);
-        assert_eq!(at("login --username alice --role a"), ["admin"]);
+        assert_eq!(at("login --username alice --role "), ["crypto-user", "admin", "auditor"]);
+        assert_eq!(at("login --username alice --role ad"), ["admin"]);
         assert_eq!(at("login --username "), [""; 0], "a name is nobody's to guess");
         assert!(!at("login --username alice --").contains(&"--username".to_owned()));
         assert!(at("key list --filter attr.label=x --v").contains(&"--verbose".to_owned()));
