@@ -16,8 +16,14 @@ fn run(name: &str, seed: u64) -> Report {
     report
 }
 
+/// All of the cases with `cargo xtask test --full`, and otherwise the first.
+fn selected<T>(cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    let is_full = std::env::var("STRONGROOM_FULL").is_ok_and(|value| value == "1");
+    cases.into_iter().take(if is_full { usize::MAX } else { 1 })
+}
+
 fn holds(name: &str, seeds: std::ops::Range<u64>) {
-    for seed in seeds {
+    for seed in selected(seeds) {
         let report = run(name, seed);
         assert!(report.totals.changes > 20 && report.totals.uses > 20, "{:?}", report.totals);
     }
@@ -25,8 +31,8 @@ fn holds(name: &str, seeds: std::ops::Range<u64>) {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for name in ["crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade"]
-    {
+    let names = ["crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade"];
+    for name in selected(names) {
         let trace = run(name, 11).trace;
         assert_eq!(trace, run(name, 11).trace, "{name}");
         // One scenario shows that a trace depends on its seed.

@@ -12,7 +12,7 @@ const ROUND_ROBIN: u16 = 3001;
 const STICKY: u16 = 3002;
 
 #[test]
-#[ignore = "needs root for a network namespace: cargo xtask test --system"]
+#[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn behind_a_load_balancer_calls_fail_over_and_every_audit_log_is_exported() {
     let network = Network::of_its_own();
     let region = Region::cluster("balancer", 3);

@@ -43,7 +43,7 @@ fn three_hsms_on_one_full_disk_use_keys_and_come_back() {
 }
 
 #[test]
-#[ignore = "needs root to mount: cargo xtask test --system"]
+#[ignore = "a long form that needs root to mount: cargo xtask test --full --system"]
 fn a_lone_hsm_on_a_full_disk_uses_keys_and_comes_back() {
     a_region_survives_its_full_disk(1);
 }

@@ -28,7 +28,7 @@ fn a_person_gets_from_an_empty_region_to_a_signature() {
 }
 
 #[test]
-#[ignore = "needs root for a network namespace: cargo xtask test --system"]
+#[ignore = "a long form that needs root for a network namespace: cargo xtask test --full --system"]
 fn an_open_page_shows_load_and_hsms_that_die_or_hang() {
     run("live.py");
 }

@@ -150,6 +150,7 @@ fn a_cluster_of_two_networks_serves_ipv6_and_holds_what_its_type_says() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn awss_cli_finds_who_called_what_and_what_the_hsms_logged() {
     assert!(run("records").contains("records: done"));
 }
@@ -187,7 +188,7 @@ fn the_same_tests_pass_with_the_state_in_postgresql() {
     let also = if full() {
         "operations cli lifecycle kills owner records backups keeping copies clones"
     } else {
-        "operations kills"
+        "operations"
     };
     assert!(run_with("postgres", |program| program.env("ALSO", also)).contains("postgres: done"));
 }
@@ -261,6 +262,7 @@ fn an_sdk_for_php_finds_the_cluster() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn the_sdks_for_javascript_and_java_make_find_and_delete_clusters() {
     let region = Region::up("other-sdks");
     let output = "made, found, refused, deleted";

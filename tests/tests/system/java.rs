@@ -104,6 +104,7 @@ const KEYS: [(&str, [&str; 4]); 2] =
     [("rsa", ["-keyalg", "RSA", "-keysize", "2048"]), ("ec", P256)];
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn keytool_makes_keys_in_the_token_and_jarsigner_and_jsign_sign_with_them() {
     let java = Java::new("java");
     java.make_pairs();

@@ -45,6 +45,7 @@ impl Store {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn keytool_and_jarsigner_and_tls_servers_have_their_keys_in_the_hsm() {
     let region = Region::up("jce-tools");
     let store = Store { file: region.scratch.file("certificates.p12"), region };

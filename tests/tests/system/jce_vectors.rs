@@ -17,6 +17,7 @@ const OTHER_HASH: &str = "a hash that is not offered there";
 const OTHER_KEY: &str = "a key that the HSM does not take";
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn no_vector_gets_a_wrong_answer_from_java() {
     let region = Region::up("jce-vectors");
     // Unwrapped and agreed keys are checked outside.

@@ -23,6 +23,7 @@ fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
     pytest(&Region::with_kms_in_fips_mode("kms-fips"), &["fips"]);
 }
@@ -55,6 +56,7 @@ fn no_key_is_destroyed_by_a_wrong_clock_or_a_restored_order() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn a_gateway_on_a_local_token_has_every_algorithm() {
     let token = LocalToken::initialised("kms-token");
     let kms = || token.program("strongroom").env("STRONGROOM_KMS_PIN", USER_PIN).arg("kms");

@@ -16,13 +16,13 @@ pub(crate) fn pages(scratch: &Scratch) -> Program {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_commands_of_the_pages_on_the_api_work() {
     pages(&Scratch::new("pages")).args(ON_THE_API).ok();
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_commands_of_the_pages_on_clusters_work() {
     pages(&Scratch::new("pages")).args(ON_CLUSTERS).ok();
 }
@@ -52,7 +52,7 @@ fn another_token_seals_hsms_and_key_holders_recover_from_its_loss() {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
     pages(&Scratch::new("pages")).arg("report").env("S3", strongroom_tests::moto_server()).ok();
 }
