@@ -116,7 +116,9 @@ class Machine:
 
     @staticmethod
     def namespaces():
-        holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE)
+        # A router forwards nothing for the seconds in which it checks its link-local address for duplicates.
+        script = "echo 0 > /proc/sys/net/ipv6/conf/default/accept_dad; echo; exec sleep infinity"
+        holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", script], stdout=subprocess.PIPE)
         holder.stdout.readline()
         return holder
 
