@@ -152,8 +152,9 @@ fn tests(text: &str) -> impl Iterator<Item = String> {
         if line.starts_with("mod tests {") {
             inside = "tests::";
         }
-        is_test |= line.starts_with("#[test]");
-        let name = line.strip_prefix("fn ")?.split(['(', '<']).next()?;
+        is_test |= line.starts_with("#[test]") || line.starts_with("#[tokio::test");
+        let name =
+            line.trim_start_matches("async ").strip_prefix("fn ")?.split(['(', '<']).next()?;
         std::mem::take(&mut is_test).then(|| format!("{inside}{name}"))
     })
 }
@@ -202,6 +203,8 @@ mod tests {
         let text =
             "fn helper() {}\n    #[test]\n    fn one() {}\nmod tests {\n#[test]\nfn two() {}\n";
         assert_eq!(tests(text).collect::<Vec<_>>(), ["one", "tests::two"]);
+        let text = "#[tokio::test(start_paused = true)]\nasync fn one() {}\nasync fn helper() {}";
+        assert_eq!(tests(text).collect::<Vec<_>>(), ["one"]);
     }
 
     #[test]
