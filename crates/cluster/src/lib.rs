@@ -30,6 +30,7 @@ mod error;
 pub mod fuzzing;
 mod handler;
 mod log;
+mod log_expiry;
 mod network;
 mod node;
 mod options;

@@ -13,11 +13,10 @@ use strongroom_wire::peer::EntryDigest;
 
 use crate::convert::to_wire_log_id;
 use crate::disk::{Disk, DiskReader};
-use crate::payload;
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
 use crate::shared::RecoveryFence;
 use crate::storage::{DiskJob, Storage};
-use crate::{Error, lock};
+use crate::{Error, lock, payload, sealing};
 
 /// Entries in memory, in bytes: they are read at once to be sent and applied.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -111,6 +110,15 @@ impl RaftLog {
             EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
         };
         Some(EntryDigest { place: Some(to_wire_log_id(&entry.log_id)), sha256 })
+    }
+
+    /// The epoch of the key that sealed the oldest committed entry; `None` if there is no such entry.
+    pub(crate) fn oldest_epoch(&self) -> Option<u64> {
+        let first = lock(&self.inner.state).purged.map_or(0, |purged| purged.index + 1);
+        (first..).map_while(|index| self.committed_entry(index)).find_map(|entry| {
+            let EntryPayload::Normal(batch) = &entry.payload else { return None };
+            sealing::epoch_of(&payload::open_batch(batch).ok()?.entries.first()?.sealed)
+        })
     }
 
     /// `None` if it is not committed, is purged, or does not read; Raft reports the last when it needs the entry.

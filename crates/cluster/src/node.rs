@@ -25,6 +25,7 @@ use crate::distance::{self, PeerDistances};
 use crate::elections::ElectionDriver;
 use crate::handler::PeerHandler;
 use crate::log::RaftLog;
+use crate::log_expiry;
 use crate::options::{MemberRole, MemberStatus, NodeOptions, NodeStatus};
 use crate::overlay::{OverlayLookup, WriteOverlay};
 use crate::proposals::{PendingResult, ProposalQueue};
@@ -156,6 +157,7 @@ impl Node {
             tokio::spawn(proposer::run(shared.clone(), raft.clone())),
             tokio::spawn(reads.clone().run(shared.clone(), raft.clone())),
             tokio::spawn(distance::run(shared.clone(), raft.clone())),
+            tokio::spawn(log_expiry::run(shared.clone(), raft.clone(), log.clone())),
             tokio::spawn(ElectionDriver::new(shared.clone(), raft.clone(), log.clone()).run()),
         ];
         if options.manage_membership {

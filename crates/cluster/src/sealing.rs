@@ -149,6 +149,11 @@ pub(crate) fn open_entry(log_keys: &KeyRing, sealed: &[u8]) -> Result<Entry, Err
         .map_err(|_| Error::Entry("newer software wrote the entry; upgrade this HSM"))
 }
 
+/// The epoch in a sealed entry's header.
+pub(crate) fn epoch_of(sealed: &[u8]) -> Option<u64> {
+    ParsedEntry::of(sealed).map(|parsed| parsed.origin.epoch)
+}
+
 /// A sealed entry taken apart.
 struct ParsedEntry<'a> {
     origin: EntryOrigin<'a>,

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use strongroom_cluster::{ExitReason, MemberRole, Node, NodeOptions, RaftTiming, SecretRotator};
+use strongroom_store::ClusterSecrets;
 use strongroom_vault::{Actor, Command, Endorsement, Member, NodeId, Replicator};
 
 use super::support::{Cluster, TIMEOUT, member, peer};
@@ -285,4 +286,25 @@ fn new_secrets_wait_for_room_on_a_full_disk() {
     cluster.create(1, owner, "meanwhile");
     *cluster.hsms[&2].watch.full.lock().unwrap() = false;
     cluster.eventually("it goes on", |cluster| cluster.node(2).state().read().object_count() == 1);
+}
+
+#[test]
+fn an_hsm_joins_a_quiet_cluster_whose_first_log_key_is_gone() {
+    let (mut cluster, owner) = of(1);
+    cluster.create(1, owner, "early");
+    let secrets = || cluster.hsms[&1].secrets.cluster().unwrap();
+    while secrets().log.at(1).is_some() {
+        cluster.rotate(1);
+    }
+    let newest = ClusterSecrets::from_bytes(secrets().to_bytes().as_bytes()).unwrap();
+    cluster.eventually("the log is purged", |cluster| cluster.node(1).status().first_log > 0);
+
+    cluster.add_member(1, 2);
+    cluster.prepare(2);
+    cluster.hsms[&2].secrets.add_epoch(newest).unwrap();
+    assert!(cluster.hsms[&2].secrets.cluster().unwrap().log.at(1).is_none());
+    cluster.start(2);
+    assert!(cluster.node(2).ready(TIMEOUT));
+    cluster.same_everywhere();
+    assert_eq!(cluster.node(2).state().read().object_count(), 1);
 }
