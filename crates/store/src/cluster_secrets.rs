@@ -13,7 +13,7 @@ use crate::{Error, KeyRing};
 pub(crate) const NAME: &str = "the cluster's secrets";
 const FORMAT: u32 = 1;
 /// Epochs whose log and ticket keys are kept, so that secrets stay short enough to be sealed to each
-/// member in one log entry. An entry that is opened is a few epochs old at most.
+/// member in one log entry. `cluster::log_expiry` purges entries before their key is dropped.
 const EPOCHS_KEPT: u64 = 32;
 /// Generations of the cluster key that are kept: the certified one is among them unless the owner has left this many
 /// removals unanswered.
