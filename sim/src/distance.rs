@@ -8,12 +8,12 @@ use strongroom_vault::{Command, MajorityContact, Replicator};
 use tokio::time::{Instant, sleep};
 
 use crate::hsm::Hsm;
-use crate::network::{MachineId, Sites};
+use crate::network::{MachineId, SiteLayout};
 use crate::random::SeededRng;
 use crate::world::World;
 use crate::{cluster, disasters, lockstep};
 
-/// The HSM that [`Sites::OneFar`] puts far away.
+/// The HSM that [`SiteLayout::OneFar`] puts far away.
 const FAR: MachineId = 3;
 /// Time for the HSMs to measure their distances, and for a change of leaders to be over.
 const CALM_DOWN: Duration = Duration::from_secs(4);
@@ -28,7 +28,7 @@ fn change() -> Command {
 
 /// Checks the far HSM under load, then without one near HSM, then after its own restart.
 pub async fn lose_near_member(world: &Arc<World>, rng: &mut SeededRng) {
-    let (Sites::OneFar { round_trip_ms }, Some(far)) = (world.network.sites(), world.hsm(FAR))
+    let (SiteLayout::OneFar { round_trip_ms }, Some(far)) = (world.network.sites(), world.hsm(FAR))
     else {
         return;
     };

@@ -54,7 +54,7 @@ impl NetworkConditions {
 
 /// Where the machines are, clients' too. A message between two sites takes half of the round trip longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sites {
+pub enum SiteLayout {
     /// All are at one site.
     One,
     /// Every third machine is at a second site.
@@ -69,7 +69,7 @@ pub enum Sites {
     },
 }
 
-impl Sites {
+impl SiteLayout {
     fn delay_ms(self, way: Route) -> u64 {
         let (from, to) = (way.from % 3, way.to % 3);
         match self {
@@ -100,7 +100,7 @@ pub struct Network {
 struct NetworkState {
     rng: SeededRng,
     conditions: NetworkConditions,
-    sites: Sites,
+    sites: SiteLayout,
     /// The blocked links, as (sender, receiver).
     cut: BTreeSet<(MachineId, MachineId)>,
     machines: BTreeMap<MachineId, MachineState>,
@@ -139,7 +139,7 @@ impl Network {
         let inner = NetworkState {
             rng,
             conditions,
-            sites: Sites::One,
+            sites: SiteLayout::One,
             cut: BTreeSet::new(),
             machines: BTreeMap::new(),
             mutant: None,
@@ -216,13 +216,13 @@ impl Network {
     }
 
     /// Moves the machines.
-    pub fn set_sites(&self, sites: Sites) {
+    pub fn set_sites(&self, sites: SiteLayout) {
         self.lock().sites = sites;
     }
 
     /// Where the machines are.
     #[must_use]
-    pub fn sites(&self) -> Sites {
+    pub fn sites(&self) -> SiteLayout {
         self.lock().sites
     }
 

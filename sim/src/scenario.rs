@@ -13,7 +13,7 @@ use crate::faults::{Fault, FaultInjector};
 use crate::history::Totals;
 use crate::logins::{LoginHistory, PasswordChanger};
 use crate::mutant::Mutant;
-use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions, Sites};
+use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions, SiteLayout};
 use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
 use crate::world::World;
 use crate::{cluster, lockstep};
@@ -34,7 +34,7 @@ pub struct Scenario {
     /// Whether HSMs note their disks' positions outside the disks.
     notes: bool,
     conditions: NetworkConditions,
-    sites: Sites,
+    sites: SiteLayout,
     faults: &'static [Fault],
     /// Programs that make and use keys.
     key_users: u8,
@@ -55,7 +55,7 @@ const CALM: Scenario = Scenario {
     witness: false,
     notes: true,
     conditions: NetworkConditions::FAIR,
-    sites: Sites::One,
+    sites: SiteLayout::One,
     faults: &[],
     key_users: 3,
     guessers: 2,
@@ -67,7 +67,7 @@ const CALM: Scenario = Scenario {
 const FAR: Scenario = Scenario {
     name: "far",
     about: "one HSM is 200 ms away: it stays current, and goes on with either near one",
-    sites: Sites::OneFar { round_trip_ms: 200 },
+    sites: SiteLayout::OneFar { round_trip_ms: 200 },
     faults: &[Fault::LoseNearMember],
     guessers: 0,
     troubled_ms: 10_000,
@@ -253,13 +253,13 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "very-far",
         about: "the same at 500 ms",
-        sites: Sites::OneFar { round_trip_ms: 500 },
+        sites: SiteLayout::OneFar { round_trip_ms: 500 },
         ..FAR
     },
     Scenario {
         name: "regions",
         about: "all HSMs are 200 ms apart, while they crash, part, join and leave",
-        sites: Sites::Three { round_trip_ms: 200 },
+        sites: SiteLayout::Three { round_trip_ms: 200 },
         faults: &[
             Fault::Crash,
             Fault::CrashLeader,
@@ -378,7 +378,7 @@ impl Scenario {
             }
         }
         world.network.set_conditions(NetworkConditions::FAIR);
-        world.network.set_sites(Sites::One);
+        world.network.set_sites(SiteLayout::One);
         world.trace.note("the troubles are over");
         final_checks(&world, &pool).await;
         Vec::new()

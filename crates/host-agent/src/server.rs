@@ -21,7 +21,7 @@ use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
 use zeroize::Zeroizing;
 
-use crate::supervision::{Supervision, lock};
+use crate::supervision::{HsmSupervisor, lock};
 use crate::{resolve, token};
 
 const CONTROL: &str = "control.json";
@@ -71,7 +71,7 @@ pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
     let listener = TcpListener::bind(listen).map_err(Error::io(listening))?;
     write_json(&region.dir().join(token::LISTEN), &settings.listen)?;
     progress.line(format_args!("This host's agent listens on {}", settings.listen));
-    let hsms = Arc::new(Supervision::new(region.clone(), &settings, addresses));
+    let hsms = Arc::new(HsmSupervisor::new(region.clone(), &settings, addresses));
     let watched = Arc::clone(&hsms);
     std::thread::spawn(move || watched.run());
     let agent = Arc::new(Agent { region, settings, hsms, enrolled: Mutex::default() });
@@ -100,7 +100,7 @@ pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
 struct Agent {
     region: Region,
     settings: AgentSettings,
-    hsms: Arc<Supervision>,
+    hsms: Arc<HsmSupervisor>,
     /// When it was enrolled, until it has been given a backup key.
     enrolled: Mutex<Option<Instant>>,
 }

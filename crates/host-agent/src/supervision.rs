@@ -41,7 +41,7 @@ const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The HSMs of a host.
-pub(crate) struct Supervision {
+pub(crate) struct HsmSupervisor {
     region: Region,
     addresses: Vec<IpAddr>,
     seal: SealSetting,
@@ -74,7 +74,7 @@ struct RestartState {
     is_refused: bool,
 }
 
-impl Supervision {
+impl HsmSupervisor {
     pub(crate) fn new(region: Region, settings: &AgentSettings, addresses: Vec<IpAddr>) -> Self {
         Self {
             region,

@@ -48,7 +48,7 @@ pub(crate) enum HsmStart {
 
 /// A server's owner, and the TLS configuration that goes with that.
 #[derive(Clone)]
-pub(crate) enum Ownership {
+pub(crate) enum ClaimState {
     Unclaimed { token: Arc<ClaimToken>, tls: Arc<ServerConfig> },
     Claimed(Arc<ClaimedServer>),
 }
@@ -60,7 +60,7 @@ pub(crate) struct ClaimedServer {
     pub tls: Arc<ServerConfig>,
 }
 
-impl Ownership {
+impl ClaimState {
     /// Reads the directory. An unclaimed server logs what its owner needs.
     pub(crate) fn load(settings: &ServerSettings) -> Result<Self> {
         let dir = &settings.dir;

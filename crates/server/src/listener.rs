@@ -20,7 +20,7 @@ use strongroom_provisioner::driver::server_protocol::{
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::{Result, bail};
 
-use crate::claim::{ClaimRecord, ClaimedServer, HsmStart, Ownership};
+use crate::claim::{ClaimRecord, ClaimState, ClaimedServer, HsmStart};
 use crate::requests::{self, FollowUp};
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
 use crate::{lock, relay};
@@ -88,8 +88,8 @@ fn serve_connection(
     let local = socket.local_addr()?.ip().to_canonical();
     let ownership = lock(&server.ownership).clone();
     let tls = match &ownership {
-        Ownership::Unclaimed { tls, .. } => tls,
-        Ownership::Claimed(claimed) => &claimed.tls,
+        ClaimState::Unclaimed { tls, .. } => tls,
+        ClaimState::Claimed(claimed) => &claimed.tls,
     };
     let mut connection = ServerConnection::new(Arc::clone(tls)).map_err(io::Error::other)?;
     let mut socket = DeadlineStream::new(socket, REQUEST_TIMEOUT);
@@ -98,8 +98,8 @@ fn serve_connection(
     }
     let stream = StreamOwned::new(connection, socket);
     match ownership {
-        Ownership::Unclaimed { token, .. } => serve_claim(server, &token, stream, (caller, local)),
-        Ownership::Claimed(claimed) => serve_request(server, &claimed, stream, caller, pending),
+        ClaimState::Unclaimed { token, .. } => serve_claim(server, &token, stream, (caller, local)),
+        ClaimState::Claimed(claimed) => serve_request(server, &claimed, stream, caller, pending),
     }
 }
 
@@ -117,14 +117,14 @@ fn serve_claim(
     let take_claim = |request| -> Result {
         let ServerRequest::Claim(claim) = request else { bail!("it has no owner yet") };
         let mut ownership = lock(&server.ownership);
-        if !matches!(&*ownership, Ownership::Unclaimed { token: current, .. } if Arc::ptr_eq(current, token))
+        if !matches!(&*ownership, ClaimState::Unclaimed { token: current, .. } if Arc::ptr_eq(current, token))
         {
             bail!("somebody else has just claimed it");
         }
         let message =
             format!("claimed as {} of {}, named {}", claim.hsm_id, claim.cluster_id, claim.name);
         let record = ClaimRecord { claim, claimed_on, claimed_from, start: HsmStart::NotYet };
-        *ownership = Ownership::save(&server.settings.dir, record)?;
+        *ownership = ClaimState::save(&server.settings.dir, record)?;
         tracing::info!(caller = %claimed_from, "{message}");
         Ok(())
     };
@@ -213,13 +213,13 @@ pub fn authenticate_for_fuzzing(
     customer_ca: &Certificate,
     token: &ClaimToken,
 ) -> bool {
-    struct Replay<'a>(&'a [u8]);
-    impl Read for Replay<'_> {
+    struct FuzzStream<'a>(&'a [u8]);
+    impl Read for FuzzStream<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
             self.0.read(into)
         }
     }
-    impl Write for Replay<'_> {
+    impl Write for FuzzStream<'_> {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             Ok(bytes.len())
         }
@@ -229,5 +229,5 @@ pub fn authenticate_for_fuzzing(
         }
     }
     accept_certificate(&mut io::sink(), bytes, customer_ca).is_ok_and(|role| role.is_some())
-        || accept_token(&mut Replay(bytes), token, &[0; 32]).unwrap_or(false)
+        || accept_token(&mut FuzzStream(bytes), token, &[0; 32]).unwrap_or(false)
 }

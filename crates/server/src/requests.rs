@@ -10,7 +10,7 @@ use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::admin::HsmState;
 
-use crate::claim::{ClaimedServer, HsmStart, Ownership};
+use crate::claim::{ClaimState, ClaimedServer, HsmStart};
 use crate::health::{ServerHealth, ServerTask};
 use crate::supervisor::ServerSupervisor;
 use crate::{backups, gateway, hsm_process, lock, relay};
@@ -141,7 +141,7 @@ fn erase(server: &ServerSupervisor, claimed: &ClaimedServer, force: bool) -> Res
     process.stop();
     server.driver(&hsm).erase()?;
     tracing::warn!("{} is erased at the owner's request", hsm.hsm_id);
-    *lock(&server.ownership) = Ownership::reset(&server.settings)?;
+    *lock(&server.ownership) = ClaimState::reset(&server.settings)?;
     *lock(&server.advertised) = None;
     *lock(&server.health) = ServerHealth::default();
     Ok(())

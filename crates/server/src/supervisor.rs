@@ -13,7 +13,7 @@ use strongroom_provisioner::{Result, usage};
 
 use crate::backup_store::BackupStore;
 use crate::child::SupervisedChild;
-use crate::claim::{ClaimRecord, ClaimedServer, Ownership};
+use crate::claim::{ClaimRecord, ClaimState, ClaimedServer};
 use crate::health::{HsmSample, ServerHealth, ServerTask};
 use crate::{ServerSettings, lock};
 
@@ -37,7 +37,7 @@ pub(crate) struct ServerSupervisor {
     pub backup_turn: Mutex<()>,
     pub hsm_process: Mutex<SupervisedChild>,
     pub gateway_process: Mutex<SupervisedChild>,
-    pub ownership: Mutex<Ownership>,
+    pub ownership: Mutex<ClaimState>,
     /// The address that the HSM was last started with.
     pub advertised: Mutex<Option<IpAddr>>,
     pub health: Mutex<ServerHealth>,
@@ -53,7 +53,7 @@ impl ServerSupervisor {
             backup_turn: Mutex::default(),
             hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
             gateway_process: Mutex::new(SupervisedChild::new("the KMS gateway")),
-            ownership: Mutex::new(Ownership::load(&settings)?),
+            ownership: Mutex::new(ClaimState::load(&settings)?),
             advertised: Mutex::default(),
             health: Mutex::default(),
             is_shutting_down: AtomicBool::new(false),
@@ -65,20 +65,20 @@ impl ServerSupervisor {
     /// Its owner and cluster, if it has them.
     pub(crate) fn claimed(&self) -> Option<Arc<ClaimedServer>> {
         match &*lock(&self.ownership) {
-            Ownership::Claimed(claimed) => Some(Arc::clone(claimed)),
-            Ownership::Unclaimed { .. } => None,
+            ClaimState::Claimed(claimed) => Some(Arc::clone(claimed)),
+            ClaimState::Unclaimed { .. } => None,
         }
     }
 
     /// Changes the stored claim.
     pub(crate) fn update_claim(&self, change: impl FnOnce(&mut ClaimRecord)) -> Result {
         let mut ownership = lock(&self.ownership);
-        let Ownership::Claimed(claimed) = &*ownership else {
+        let ClaimState::Claimed(claimed) = &*ownership else {
             return Err(usage!("it has no owner"));
         };
         let mut record = claimed.record.clone();
         change(&mut record);
-        *ownership = Ownership::save(&self.settings.dir, record)?;
+        *ownership = ClaimState::save(&self.settings.dir, record)?;
         Ok(())
     }
 

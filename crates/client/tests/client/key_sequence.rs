@@ -30,12 +30,12 @@ use crate::{
 
 /// Shows its chains in turn, one for each handshake, and stays with the last.
 #[derive(Debug, Default)]
-struct Chains {
+struct CertificateChains {
     next: Mutex<Vec<ServerConfig>>,
     handshakes: AtomicUsize,
 }
 
-impl ResolvesServerCert for Chains {
+impl ResolvesServerCert for CertificateChains {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.handshakes.fetch_add(1, Ordering::Relaxed);
         let mut next = self.next.lock().unwrap();
@@ -45,13 +45,13 @@ impl ResolvesServerCert for Chains {
 }
 
 /// One HSM with the cluster certificates `10`, `20` and `cluster`, which has no sequence.
-struct Successors {
+struct SuccessorFixture {
     pki: Pki,
-    chains: Arc<Chains>,
+    chains: Arc<CertificateChains>,
     hsm: FakeHsm,
 }
 
-impl Successors {
+impl SuccessorFixture {
     /// The HSM shows 10, and the file asks for 10.
     fn new() -> Self {
         let pki = Pki::new();
@@ -64,7 +64,7 @@ impl Successors {
             pki.sign(name, "ca", Some(&extensions), &[]);
             pki.hsm(&format!("{name}-hsm"), name);
         }
-        let chains = Arc::<Chains>::default();
+        let chains = Arc::<CertificateChains>::default();
         let mut config = server_config(&pki, &["hsm", "cluster"]);
         config.cert_resolver = Arc::clone(&chains) as _;
         let hsm = FakeHsm::tls(config, |_, operation| willing(operation));
@@ -128,7 +128,7 @@ fn cluster(config: &mut Config) -> &mut ClusterConfig {
 
 #[test]
 fn a_key_sequence_below_the_configured_one_or_none_is_refused() {
-    let successors = Successors::new();
+    let successors = SuccessorFixture::new();
     successors.write(Some(20));
     let why = successors.identify("10").unwrap_err();
     assert!(why.contains("is 10, below the 20 that cluster_key_sequence requires"), "{why}");
@@ -144,7 +144,7 @@ fn a_key_sequence_below_the_configured_one_or_none_is_refused() {
 
 #[test]
 fn a_new_program_refuses_a_key_sequence_below_the_saved_one() {
-    let successors = Successors::new();
+    let successors = SuccessorFixture::new();
     assert_eq!(successors.identify("10"), Ok(Some(10)));
     assert_eq!(successors.identify("20"), Ok(Some(20)));
     let why = successors.identify("10").unwrap_err();
@@ -161,7 +161,7 @@ fn a_new_program_refuses_a_key_sequence_below_the_saved_one() {
 
 #[test]
 fn a_key_sequence_counts_only_from_an_hsm_that_passed_every_check() {
-    let successors = Successors::new();
+    let successors = SuccessorFixture::new();
     let mut pinned = successors.config();
     cluster(&mut pinned).cluster_keys = vec![successors.pki.pin("10")];
     assert!(successors.identify_with("20", pinned).unwrap_err().contains("pinned key"));
@@ -175,7 +175,7 @@ fn a_key_sequence_counts_only_from_an_hsm_that_passed_every_check() {
 
 #[test]
 fn a_running_program_follows_the_key_sequence_even_if_it_cannot_save_it() {
-    let successors = Successors::new();
+    let successors = SuccessorFixture::new();
     fs::write(successors.state_dir(), "a file in the directory's place").unwrap();
     let client = Client::open(successors.config(), "test").unwrap();
     successors.call(&client, &["20"]).unwrap();
@@ -196,7 +196,7 @@ fn a_running_program_follows_the_key_sequence_even_if_it_cannot_save_it() {
 
 #[test]
 fn a_running_program_takes_a_higher_key_sequence_from_its_file_and_never_a_lower() {
-    let successors = Successors::new();
+    let successors = SuccessorFixture::new();
     let mut config = successors.config();
     config.retry_timeout = Duration::from_millis(50);
     let client = Client::open(config, "test").unwrap();

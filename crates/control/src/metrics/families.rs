@@ -7,7 +7,7 @@ use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::health::{Problem, UNSIGNED_KEY_WARNING};
 use strongroom_wire::message::ClusterPhase;
 
-use self::Source::{Labelled, Load, Sample, Status};
+use self::MetricSource::{Labelled, Load, Sample, Status};
 
 /// Everything that is known about one HSM. A metric whose source is missing is left out.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,7 +43,7 @@ pub(super) struct MetricFamily {
     /// Without the prefix `strongroom_hsm_`.
     pub(super) name: &'static str,
     pub(super) help: &'static str,
-    source: Source,
+    source: MetricSource,
 }
 
 /// One value of a family.
@@ -54,7 +54,7 @@ pub(super) struct Series<'a> {
 }
 
 /// Where a family's values come from.
-enum Source {
+enum MetricSource {
     Status(fn(&StatusReply) -> u64),
     Load(fn(&LoadReply) -> f64),
     Sample(fn(&HsmMetricsInput<'_>) -> Option<u64>),
@@ -182,7 +182,7 @@ pub(super) const FAMILIES: &[MetricFamily] = &[
     family("key_uses_total", "Operations that used a key.", Load(|it| it.key_uses as f64)),
 ];
 
-const fn family(name: &'static str, help: &'static str, source: Source) -> MetricFamily {
+const fn family(name: &'static str, help: &'static str, source: MetricSource) -> MetricFamily {
     MetricFamily { name, help, source }
 }
 
