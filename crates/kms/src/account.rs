@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use strongroom_aws::document::DocumentBuilder;
+use strongroom_aws::error::shown;
 use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_wire::message::RecordContent;
 use zeroize::Zeroizing;
@@ -18,14 +19,20 @@ use crate::stored_keys::{PolicyFinding, review_policies};
 use crate::{operations, policy, xks};
 
 const ACCOUNT: &str = "account";
+/// The start of the names of an emulator's regional records.
+const REGIONS: &str = "region/";
 
 /// The record `account`. It never changes, because users store ARNs.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Account {
     #[prost(string, tag = "1")]
     pub(crate) id: String,
+    /// An emulator gives each request a copy with the request's region.
     #[prost(string, tag = "2")]
     pub(crate) region: String,
+    /// It takes any credentials, and has keys in every region.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_emulator: bool,
 }
 
 impl RecordValue for Account {
@@ -40,14 +47,43 @@ impl Account {
         Ok(attempt.get::<Self>(ACCOUNT)?.ok_or_else(missing)?.value.clone())
     }
 
-    /// The ARN of `key/…` or `alias/…`.
-    pub(crate) fn arn(&self, resource: &str) -> String {
-        ["arn:aws:kms:", &self.region, ":", &self.id, ":", resource].concat()
+    /// An emulator's account as seen from `region`.
+    pub(crate) fn in_region(&self, region: &str) -> error::Result<Self> {
+        if !is_word(region, 32, "-") || region != region.to_lowercase() {
+            bail!(
+                "invalid region {:?}: use lower-case letters, digits and hyphens, as in eu-central-1",
+                shown(region)
+            );
+        }
+        Ok(Self { region: region.to_owned(), ..self.clone() })
+    }
+
+    /// The name of the record `key/…`, `alias/…` or `grant/…` in this region.
+    pub(crate) fn record_name(&self, resource: &str) -> String {
+        if self.is_emulator {
+            [REGIONS, &self.region, "/", resource].concat()
+        } else {
+            resource.to_owned()
+        }
+    }
+
+    /// The ARN of `key/…` or `alias/…`, or of the record of one in any region.
+    pub(crate) fn arn(&self, name: &str) -> String {
+        let (region, resource) = split_region(name);
+        ["arn:aws:kms:", region.unwrap_or(&self.region), ":", &self.id, ":", resource].concat()
     }
 
     /// The ARN of `root`, `user/…` or `role/…`.
     pub(crate) fn principal(&self, name: &str) -> String {
         ["arn:aws:iam::", &self.id, ":", name].concat()
+    }
+}
+
+/// The region in a record's name, if it has one, and the rest of the name.
+pub(crate) fn split_region(name: &str) -> (Option<&str>, &str) {
+    match name.strip_prefix(REGIONS).and_then(|rest| rest.split_once('/')) {
+        Some((region, resource)) => (Some(region), resource),
+        None => (None, name),
     }
 }
 
@@ -68,15 +104,10 @@ impl AccountOwner {
         if id.len() != 12 || !id.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(Error(format!("invalid account id {id:?}: expected 12 digits")));
         }
-        if !is_word(region, 32, "-") || region != region.to_lowercase() {
-            return Err(Error(format!(
-                "invalid region {region:?}: use lower-case letters, digits and hyphens, as in eu-central-1"
-            )));
-        }
-        let wanted = Account { id: id.to_owned(), region: region.to_owned() };
+        let wanted = Account { id: id.to_owned(), ..Account::default() }.in_region(region)?;
         Ok(self.0.run(RecordSource::Fresh, |attempt| match attempt.get::<Account>(ACCOUNT)? {
             None => attempt.put(wanted.put(ACCOUNT, RecordContent::default())),
-            Some(known) if known.value == wanted => Ok(()),
+            Some(known) if known.value.id == id && known.value.region == region => Ok(()),
             Some(known) => Err(ApiError::invalid(format!(
                 "this crypto user already has the KMS account {} in {}, and ARNs never change: use another crypto \
                  user",
@@ -91,10 +122,11 @@ impl AccountOwner {
         &self,
         id: &str,
         region: &str,
+        is_emulator: bool,
         access: (&str, &str),
         alias: &str,
     ) -> Result<(), Error> {
-        let account = Account { id: id.to_owned(), region: region.to_owned() };
+        let account = Account { id: id.to_owned(), region: region.to_owned(), is_emulator };
         let admin = AccessKey {
             user: "admin".to_owned(),
             rights: UserRights::Full.into(),
@@ -117,7 +149,7 @@ impl AccountOwner {
                 admin.with_secret(attempt, &name, &SecretAccessKey::of(access.1))?,
                 put,
                 Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
-                    .put(alias, key.record.child()),
+                    .put(account.record_name(alias), key.record.child()),
             ];
             attempt.write(puts, Vec::new())
         })?)

@@ -12,7 +12,7 @@ use strongroom_crypto::Hash;
 use strongroom_files::hex;
 use strongroom_wire::message::HeldKey;
 
-use crate::account::Account;
+use crate::account::{Account, split_region};
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordValue};
 use crate::error::{
@@ -101,6 +101,18 @@ pub(crate) struct Alias {
 
 impl RecordValue for Alias {
     type Derived = ();
+}
+
+impl Record<Alias> {
+    /// `alias/NAME`.
+    pub(crate) fn alias_name(&self) -> &str {
+        split_region(&self.name).1
+    }
+
+    /// The id of its key.
+    pub(crate) fn key_id(&self) -> &str {
+        split_region(&self.content.parent).1.trim_start_matches(KEYS)
+    }
 }
 
 /// KMS's `KeyState`, under the same names.

@@ -209,8 +209,8 @@ fn encrypt(
             bail!("The plaintext must be 1 to {PLAINTEXT_BYTES_MAX} bytes long.");
         }
         let cipher = AuthorizedCipher::for_encryption(ctx)?;
-        let alias =
-            key.find(ALIASES).map_or(Ok(None), |start| ctx.attempt.get::<Alias>(&key[start..]))?;
+        let alias = key.find(ALIASES).map(|start| ctx.account.record_name(&key[start..]));
+        let alias = alias.map_or(Ok(None), |name| ctx.attempt.get::<Alias>(&name))?;
         let moved = alias.map(|alias| format!("/{}", alias.version)).unwrap_or_default();
         let id = format!("{}/{}{moved}", cipher.key.arn, cipher.material_id().unwrap_or_default());
         Ok(Payload { data: cipher.encrypt(plaintext)?, id })

@@ -70,6 +70,11 @@ impl<'a> RequestContext<'a> {
         Self { action, ..self }
     }
 
+    /// The same call, in another of an emulator's regions.
+    pub(crate) fn in_account(self, account: &'a Account) -> Self {
+        Self { account, ..self }
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         self.event.time_ms
     }
@@ -111,9 +116,8 @@ impl<'a> RequestContext<'a> {
         let request_alias = Some(resource.unwrap_or(name)).filter(|it| it.starts_with(ALIASES));
         let id = match (resource, request_alias) {
             (_, Some(alias)) => {
-                let found =
-                    self.attempt.get::<Alias>(alias)?.ok_or_else(|| self.no_alias(alias))?;
-                found.content.parent.strip_prefix(KEYS).and_then(KeyId::parse)
+                let found = self.attempt.get::<Alias>(&self.account.record_name(alias))?;
+                KeyId::parse(found.ok_or_else(|| self.no_alias(alias))?.key_id())
             }
             (Some(resource), _) => resource.strip_prefix(KEYS).and_then(KeyId::parse),
             (None, _) => KeyId::parse(name),
@@ -125,7 +129,7 @@ impl<'a> RequestContext<'a> {
     }
 
     pub(crate) fn key(&self, id: KeyId) -> Result<Key> {
-        let name = format!("{KEYS}{id}");
+        let name = self.account.record_name(&format!("{KEYS}{id}"));
         let missing =
             || ApiError::not_found(format!("Key '{}' does not exist", self.account.arn(&name)));
         let key =
@@ -177,7 +181,8 @@ impl<'a> RequestContext<'a> {
             let fits = |grant: &Grant| {
                 grant.grantee == grantee && grant.lists(self.action) && suffices(grant)
             };
-            if self.attempt.any(&Grant::prefix(key.id, &grantee), fits)? {
+            let prefix = self.account.record_name(&Grant::prefix(key.id, &grantee));
+            if self.attempt.any(&prefix, fits)? {
                 return Ok(());
             }
         }
@@ -200,9 +205,10 @@ impl<'a> RequestContext<'a> {
     ) -> Result<PolicyDecision> {
         let mut aliases = Vec::new();
         if policy.needs_aliases() {
-            let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
+            let prefix = &self.account.record_name(ALIASES);
+            let listing = RecordFilter { prefix, parent: &key.record.name, after: "" };
             let records = self.attempt.list::<Alias>(listing, usize::MAX, |_| true)?;
-            aliases.extend(records.into_iter().map(|alias| alias.name));
+            aliases.extend(records.iter().map(|alias| alias.alias_name().to_owned()));
         }
         Ok(policy.decide(&AccessRequest {
             account: &self.account.id,

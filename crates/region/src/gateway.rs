@@ -199,7 +199,7 @@ fn set_up(region: &Region, address: IpAddr) -> Result {
         let key =
             access.keys().next().ok_or_else(|| usage!("the region file has no access key"))?;
         log_in(region)?
-            .init_with_example(control::ACCOUNT, access.region(), key, EXAMPLE)
+            .init_with_example(control::ACCOUNT, access.region(), false, key, EXAMPLE)
             .map_err(Error::other)?;
     }
     if state.address != Some(address) {

@@ -9,7 +9,7 @@ use super::page::PageRequest;
 use crate::account::is_word;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ALREADY_EXISTS, ErrorCode, INVALID_ALIAS_NAME, Result, bail};
-use crate::key::{ALIASES, Alias, KEYS, Key};
+use crate::key::{ALIASES, Alias, Key};
 use crate::request_context::RequestContext;
 
 const PER_KEY_MAX: usize = 50;
@@ -19,6 +19,7 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     if name.starts_with("alias/aws/") {
         bail!(INVALID_ALIAS_NAME, "Aliases that begin with alias/aws/ are reserved.");
     }
+    let name = &ctx.account.record_name(name);
     let key = target(ctx, name)?;
     if ctx.attempt.get::<Alias>(name)?.is_some() {
         bail!(ALREADY_EXISTS, "An alias with the name {} already exists", ctx.account.arn(name));
@@ -48,13 +49,13 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let parent = key.as_ref().map_or("", |key| &key.record.name);
     let show = |alias: &Record<Alias>| {
         DocumentBuilder::default()
-            .text("AliasName", &alias.name)
+            .text("AliasName", alias.alias_name())
             .text("AliasArn", ctx.account.arn(&alias.name))
-            .text("TargetKeyId", key_id(alias))
+            .text("TargetKeyId", alias.key_id())
             .with("CreationDate", Document::Time(alias.value.created_ms))
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };
-    let listing = RecordFilter { prefix: ALIASES, parent, after: "" };
+    let listing = RecordFilter { prefix: &ctx.account.record_name(ALIASES), parent, after: "" };
     PageRequest::of_records(ctx, "Aliases", listing, |_| true, show)
 }
 
@@ -68,8 +69,9 @@ fn name<'a>(ctx: &RequestContext<'a>) -> Result<&'a str> {
 /// The alias of the request, and its present key.
 fn existing(ctx: &RequestContext<'_>) -> Result<(Arc<Record<Alias>>, Key)> {
     let name = name(ctx)?;
-    let alias = ctx.attempt.get(name)?.ok_or_else(|| ctx.no_alias(name))?;
-    let key = ctx.find(key_id(&alias))?;
+    let alias = ctx.attempt.get::<Alias>(&ctx.account.record_name(name))?;
+    let alias = alias.ok_or_else(|| ctx.no_alias(name))?;
+    let key = ctx.find(alias.key_id())?;
     ctx.authorise(&key, None)?;
     Ok((alias, key))
 }
@@ -79,7 +81,8 @@ fn target(ctx: &RequestContext<'_>, name: &str) -> Result<Key> {
     let key = ctx.named_by_id("TargetKeyId")?;
     ctx.authorise(&key, None)?;
     key.check_not_pending_deletion()?;
-    let listing = RecordFilter { prefix: ALIASES, parent: &key.record.name, after: "" };
+    let prefix = &ctx.account.record_name(ALIASES);
+    let listing = RecordFilter { prefix, parent: &key.record.name, after: "" };
     let others = ctx.attempt.list::<Alias>(listing, PER_KEY_MAX, |other| other.name != name)?;
     if others.len() == PER_KEY_MAX {
         bail!(
@@ -88,8 +91,4 @@ fn target(ctx: &RequestContext<'_>, name: &str) -> Result<Key> {
         );
     }
     Ok(key)
-}
-
-fn key_id(alias: &Record<Alias>) -> &str {
-    alias.content.parent.trim_start_matches(KEYS)
 }

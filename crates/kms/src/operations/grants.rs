@@ -7,7 +7,7 @@ use strongroom_aws::input::{Input, missing};
 
 use super::nothing;
 use super::page::PageRequest;
-use crate::account::is_word;
+use crate::account::{is_word, split_region};
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ApiError, ErrorCode, INVALID_ARN, INVALID_GRANT_ID, Result, bail, refuse};
 use crate::grant::{self, ContextPairs, GRANTS, Grant};
@@ -39,12 +39,10 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
         bail!(INVALID_ARN, "The grant is invalid: {fault}.");
     }
-    let name = grant.record_name(key.id)?;
+    let name = ctx.account.record_name(&grant.record_name(key.id)?);
     let is_new = ctx.attempt.get::<Grant>(&name)?.is_none();
-    if is_new
-        && ctx.attempt.all::<Grant>(&Grant::prefix(key.id, &grant.grantee))?.len()
-            >= PER_GRANTEE_MAX
-    {
+    let prefix = ctx.account.record_name(&Grant::prefix(key.id, &grant.grantee));
+    if is_new && ctx.attempt.all::<Grant>(&prefix)?.len() >= PER_GRANTEE_MAX {
         bail!(
             ErrorCode::ResourceLimitExceeded,
             "The grantee is at its limit of {PER_GRANTEE_MAX} grants for this key."
@@ -55,7 +53,7 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         ctx.attempt.put(grant.put(&name, key.record.child()))?;
     }
     Ok(DocumentBuilder::default()
-        .text("GrantToken", grant::token(&name)?)
+        .text("GrantToken", grant::token(split_region(&name).1)?)
         .text_if("GrantId", name.rsplit('/').next()))
 }
 
@@ -127,7 +125,8 @@ fn page(
             .list("Operations", operations.iter().map(Document::text))
             .with_if("Constraints", is_constrained.then(|| constraints.done()))
     };
-    let listing = RecordFilter::prefix(prefix);
+    let prefix = ctx.account.record_name(prefix);
+    let listing = RecordFilter::prefix(&prefix);
     PageRequest::of_records(ctx, "Grants", listing, |record| fits(&record.value), show)
 }
 
@@ -193,7 +192,8 @@ fn can_be_granted(key: &Key, operation: &str) -> bool {
 }
 
 fn existing(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {
-    let record = ctx.attempt.get(&format!("{GRANTS}{}/{}", key.id, checked_id(id)?))?;
+    let name = format!("{GRANTS}{}/{}", key.id, checked_id(id)?);
+    let record = ctx.attempt.get(&ctx.account.record_name(&name))?;
     record.ok_or_else(|| ApiError::not_found(format!("Grant ID {id} not found")))
 }
 

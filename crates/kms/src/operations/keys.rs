@@ -39,7 +39,7 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
             .to_string(),
         None => uuid(crate::random()?),
     };
-    let name = format!("{KEYS}{id}");
+    let name = ctx.account.record_name(&format!("{KEYS}{id}"));
     if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
         bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
     }
@@ -133,7 +133,8 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             .text("KeyId", key.id())
             .text("KeyArn", ctx.account.arn(&key.name))
     };
-    PageRequest::of_records(ctx, "Keys", RecordFilter::prefix(KEYS), |_| true, show)
+    let prefix = ctx.account.record_name(KEYS);
+    PageRequest::of_records(ctx, "Keys", RecordFilter::prefix(&prefix), |_| true, show)
 }
 
 pub(super) fn update_description(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
