@@ -8,7 +8,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use serde::Serialize;
@@ -17,6 +17,8 @@ use strongroom_aws::encoding::uuid;
 use strongroom_pki::calendar::{basic_time, extended_time};
 
 use crate::account::Account;
+use crate::cluster::Record;
+use crate::key::{Key, KeyValue};
 use crate::lock;
 
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -66,6 +68,8 @@ pub(crate) struct RequestEvent {
     /// Only requests with a principal are written: strangers must not fill the disk.
     pub(crate) principal: OnceCell<String>,
     pub(crate) resources: RefCell<Vec<String>>,
+    /// The keys that it may use in a cryptographic operation.
+    pub(crate) key_records: RefCell<Vec<Arc<Record<KeyValue>>>>,
 }
 
 impl RequestEvent {
@@ -83,6 +87,7 @@ impl RequestEvent {
             access_key: OnceCell::new(),
             principal: OnceCell::new(),
             resources: RefCell::default(),
+            key_records: RefCell::default(),
         }
     }
 
@@ -91,6 +96,11 @@ impl RequestEvent {
         if !resources.iter().any(|known| known == key) {
             resources.push(key.to_owned());
         }
+    }
+
+    /// Notes a key for GetKeyLastUsage, in case the request succeeds.
+    pub(crate) fn uses(&self, key: &Key) {
+        self.key_records.borrow_mut().push(Arc::clone(&key.record));
     }
 
     /// The line for an output, or for an error's name and message.

@@ -23,6 +23,7 @@ pub(crate) struct Grant {
     pub(crate) retiring: String,
     #[prost(string, tag = "3")]
     pub(crate) name: String,
+    /// Empty if the grant has a `source`.
     #[prost(string, repeated, tag = "4")]
     pub(crate) operations: Vec<String>,
     /// The encryption context must be just this.
@@ -33,6 +34,25 @@ pub(crate) struct Grant {
     pub(crate) subset: Option<ContextPairs>,
     #[prost(uint64, tag = "7")]
     pub(crate) created_ms: u64,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) source: Option<SourceConstraint>,
+    /// Whether the grantee was given as `GranteeServicePrincipal`.
+    #[prost(bool, tag = "9")]
+    pub(crate) is_grantee_service: bool,
+    /// Whether the retiring principal was given as `RetiringServicePrincipal`.
+    #[prost(bool, tag = "10")]
+    pub(crate) is_retiring_service: bool,
+}
+
+/// The constraint `SourceArn`. Only AWS's services make requests on behalf of a resource, so no request here meets it.
+///
+/// The operations are in here because version 0.2.0 ignores this member. It must see a grant that allows nothing.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SourceConstraint {
+    #[prost(string, tag = "1")]
+    pub(crate) arn: String,
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) operations: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -75,8 +95,15 @@ impl Grant {
             + &hex(&Hash::Sha256.digest(&[&salt, &parameters[..]].concat())[..24]))
     }
 
+    /// The operations as CreateGrant got them.
+    pub(crate) fn listed_operations(&self) -> &[String] {
+        self.source.as_ref().map_or(&self.operations, |source| &source.operations)
+    }
+
+    /// Whether it allows an operation to a request that has no source. `SourceArn` does not constrain RetireGrant.
     pub(crate) fn lists(&self, operation: &str) -> bool {
-        self.operations.iter().any(|listed| listed == operation)
+        (self.source.is_none() || operation == "RetireGrant")
+            && self.listed_operations().iter().any(|listed| listed == operation)
     }
 
     /// Whether a context meets the constraints.
@@ -92,7 +119,7 @@ impl Grant {
     pub(crate) fn covers(&self, child: &Self) -> bool {
         let least =
             child.equals.as_ref().or(child.subset.as_ref()).into_iter().flat_map(|it| &it.pairs);
-        child.operations.iter().all(|operation| self.lists(operation))
+        child.listed_operations().iter().all(|operation| self.lists(operation))
             && (self.equals.is_none() || child.equals.is_some())
             && self.admits(&least.map(|(key, value)| (key.as_str(), value.as_str())).collect())
     }

@@ -24,6 +24,7 @@ mod grant;
 mod housekeeping;
 mod key;
 mod kubernetes;
+mod last_usage;
 mod metrics;
 mod operations;
 mod policy;

@@ -50,6 +50,8 @@ impl<'a> RequestContext<'a> {
         caller: &'a Caller,
         event: &'a RequestEvent,
     ) -> Self {
+        // An earlier attempt may have followed an alias to another key.
+        event.key_records.take();
         let has_right = operations::find(event.name).is_ok_and(|row| caller.rights >= row.needs);
         let (action, input) = (event.name, Input::of(&event.input));
         Self { attempt, account, caller, action, has_right, input, event, parameter: None }
@@ -241,6 +243,7 @@ impl<'a> RequestContext<'a> {
             .ok_or_else(|| missing(member))?;
         self.with_parameter(usage.member(), name).authorise(key, context)?;
         key.check_state(&[])?;
+        self.event.uses(key);
         if key.usage != usage {
             let (arn, usage, action) = (&key.arn, key.usage.name(), self.action);
             bail!(INVALID_KEY_USAGE, "{arn} key usage is {usage} which is not valid for {action}.");

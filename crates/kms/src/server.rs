@@ -3,7 +3,8 @@
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
+use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -26,7 +27,7 @@ use crate::frontend::KMS;
 use crate::housekeeping::{self, HealthListener};
 use crate::metrics::Metrics;
 use crate::xks::{self, XKS};
-use crate::{kubernetes, lock};
+use crate::{kubernetes, last_usage, lock};
 
 /// A policy of 32 KiB, escaped for JSON, with tags and a description.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -35,6 +36,8 @@ const CONNECTIONS_MAX: u32 = 4096;
 const OWN_THREADS_MAX: usize = 96;
 /// Threads that are always left for the requests of all other connections.
 const SHARED_THREADS_MIN: usize = 64;
+/// How long a stopping gateway tries to store the last uses of keys. The cluster may be gone.
+const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 type OptionalTls = Option<Arc<rustls::ServerConfig>>;
 
@@ -154,9 +157,19 @@ impl BoundGateway {
         std::thread::Builder::new()
             .name("housekeeping".to_owned())
             .spawn(move || housekeeping::run(&gateway, &problems, on_health.as_ref()))?;
+        let ((stop_storing, stop), (finish, finished)) = (mpsc::channel(), mpsc::channel());
+        let gateway = Arc::clone(&self.gateway);
+        std::thread::Builder::new().name("last-usage".to_owned()).spawn(move || {
+            last_usage::store_until_stopped(&gateway.cluster, &stop);
+            // The last owner logs out, which must not be left to this thread.
+            drop(gateway);
+            finish.send(())
+        })?;
         wait();
         drop(stopper);
         runtime.block_on(servers.join_all());
+        drop(stop_storing);
+        let _ = finished.recv_timeout(LAST_STORE_TIMEOUT);
         Ok(())
     }
 }
@@ -264,6 +277,9 @@ impl Gateway {
         event: &RequestEvent,
         result: Result<&Document, (&'static str, &str)>,
     ) {
+        if result.is_ok() {
+            self.cluster.usage.note(event);
+        }
         let written = self.events.as_ref().and_then(|files| {
             Some(files.append(&event.line(&self.account, front, result)?, event.time_ms))
         });

@@ -15,9 +15,9 @@ pub(crate) const SYMMETRIC_DEFAULT: &str = "SYMMETRIC_DEFAULT";
 pub(crate) const ORIGINS: [&str; 4] = ["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"];
 
 /// The key specs that AWS has and Strongroom lacks.
-pub(crate) const UNSUPPORTED_SPECS: [&str; 4] = ["SM2", "ML_KEM_512", "ML_KEM_768", "ML_KEM_1024"];
+pub(crate) const UNSUPPORTED_SPECS: [&str; 1] = ["SM2"];
 
-pub(crate) const SPECS: [(&str, KeySpec); 16] = [
+pub(crate) const SPECS: [(&str, KeySpec); 19] = [
     (SYMMETRIC_DEFAULT, KeySpec::Aes),
     ("RSA_2048", KeySpec::Rsa(2048)),
     ("RSA_3072", KeySpec::Rsa(3072)),
@@ -30,6 +30,9 @@ pub(crate) const SPECS: [(&str, KeySpec); 16] = [
     ("ML_DSA_44", KeySpec::MlDsa(CKP_ML_DSA_44)),
     ("ML_DSA_65", KeySpec::MlDsa(CKP_ML_DSA_65)),
     ("ML_DSA_87", KeySpec::MlDsa(CKP_ML_DSA_87)),
+    ("ML_KEM_512", KeySpec::MlKem(CKP_ML_KEM_512)),
+    ("ML_KEM_768", KeySpec::MlKem(CKP_ML_KEM_768)),
+    ("ML_KEM_1024", KeySpec::MlKem(CKP_ML_KEM_1024)),
     ("HMAC_224", KeySpec::Hmac(28)),
     ("HMAC_256", KeySpec::Hmac(32)),
     ("HMAC_384", KeySpec::Hmac(48)),
@@ -37,8 +40,8 @@ pub(crate) const SPECS: [(&str, KeySpec); 16] = [
 ];
 
 /// In the order of DescribeKey: cosign takes the first.
-const ALGORITHMS: [Algorithm; 20] = {
-    use KeyUsage::{Agree, Encrypt, Mac, Sign};
+const ALGORITHMS: [Algorithm; 21] = {
+    use KeyUsage::{Agree, Encapsulate, Encrypt, Mac, Sign};
     use ParameterForm::{Oaep, Plain, Prehash, Pss};
     const RSA: fn(KeySpec) -> bool = |spec| matches!(spec, KeySpec::Rsa(_));
     const fn row(
@@ -70,6 +73,7 @@ const ALGORITHMS: [Algorithm; 20] = {
         row("HMAC_SHA_256", Mac, |spec| spec == KeySpec::Hmac(32), CKM_SHA256_HMAC, Plain),
         row("HMAC_SHA_384", Mac, |spec| spec == KeySpec::Hmac(48), CKM_SHA384_HMAC, Plain),
         row("HMAC_SHA_512", Mac, |spec| spec == KeySpec::Hmac(64), CKM_SHA512_HMAC, Plain),
+        row("ML_KEM", Encapsulate, |spec| matches!(spec, KeySpec::MlKem(_)), CKM_ML_KEM, Plain),
         row(
             "ECDH",
             Agree,
@@ -92,6 +96,8 @@ pub(crate) enum KeySpec {
     Ed25519,
     /// `CKP_ML_DSA_…`
     MlDsa(u64),
+    /// `CKP_ML_KEM_…`
+    MlKem(u64),
 }
 
 impl KeySpec {
@@ -120,7 +126,7 @@ impl KeySpec {
         match self {
             Self::Aes => Some(32),
             Self::Hmac(bytes) => Some(bytes),
-            Self::Rsa(_) | Self::Ec(_) | Self::Ed25519 | Self::MlDsa(_) => None,
+            Self::Rsa(_) | Self::Ec(_) | Self::Ed25519 | Self::MlDsa(_) | Self::MlKem(_) => None,
         }
     }
 
@@ -179,7 +185,7 @@ impl KeySpec {
             Self::Ed25519 => {
                 public.bytes(CKA_EC_PARAMS, Scheme::Ed25519.params().unwrap_or_default())
             }
-            Self::MlDsa(set) => public.number(CKA_PARAMETER_SET, set),
+            Self::MlDsa(set) | Self::MlKem(set) => public.number(CKA_PARAMETER_SET, set),
             Self::Aes | Self::Hmac(_) | Self::Rsa(_) => public,
         }
     }
@@ -192,6 +198,7 @@ impl KeySpec {
             Self::Ec(_) => (CKK_EC, CKM_EC_KEY_PAIR_GEN),
             Self::Ed25519 => (CKK_EC_EDWARDS, CKM_EC_EDWARDS_KEY_PAIR_GEN),
             Self::MlDsa(_) => (CKK_ML_DSA, CKM_ML_DSA_KEY_PAIR_GEN),
+            Self::MlKem(_) => (CKK_ML_KEM, CKM_ML_KEM_KEY_PAIR_GEN),
         }
     }
 
@@ -207,10 +214,12 @@ pub(crate) enum KeyUsage {
     Sign,
     Mac,
     Agree,
+    Encapsulate,
 }
 
 impl KeyUsage {
-    pub(crate) const ALL: [Self; 4] = [Self::Encrypt, Self::Sign, Self::Mac, Self::Agree];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Encrypt, Self::Sign, Self::Mac, Self::Agree, Self::Encapsulate];
 
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|usage| usage.name() == name)
@@ -222,6 +231,7 @@ impl KeyUsage {
             Self::Sign => "SIGN_VERIFY",
             Self::Mac => "GENERATE_VERIFY_MAC",
             Self::Agree => "KEY_AGREEMENT",
+            Self::Encapsulate => "ENCAPSULATE_DECAPSULATE",
         }
     }
 
@@ -232,6 +242,7 @@ impl KeyUsage {
             Self::Sign => "SigningAlgorithm",
             Self::Mac => "MacAlgorithm",
             Self::Agree => "KeyAgreementAlgorithm",
+            Self::Encapsulate => "EncapsulationAlgorithm",
         }
     }
 
@@ -241,6 +252,7 @@ impl KeyUsage {
             Self::Encrypt => &[CKA_ENCRYPT, CKA_DECRYPT],
             Self::Sign | Self::Mac => &[CKA_SIGN, CKA_VERIFY],
             Self::Agree => &[CKA_DERIVE],
+            Self::Encapsulate => &[CKA_ENCAPSULATE, CKA_DECAPSULATE],
         }
     }
 

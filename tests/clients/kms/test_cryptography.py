@@ -7,6 +7,7 @@ from support import *
 
 DER = serialization.Encoding.DER
 spki = lambda key: key.public_bytes(DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+pkcs8 = lambda key: key.private_bytes(DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -26,6 +27,10 @@ def test_a_ciphertext_opens_with_any_name_of_its_key_or_none_and_with_no_other_k
     assert opened["KeyMaterialId"] == described(key)["CurrentKeyMaterialId"]
     assert decrypted(made["CiphertextBlob"]) == b"secret"
     refused("IncorrectKey", decrypted, blob=made["CiphertextBlob"], KeyId=EXAMPLE)
+    for other in [new_key("HMAC_256", "GENERATE_VERIFY_MAC"), new_key("ECC_NIST_P256", "SIGN_VERIFY")]:
+        refused("IncorrectKey", decrypted, blob=made["CiphertextBlob"], KeyId=other)
+        refused("IncorrectKey", kms.re_encrypt, CiphertextBlob=made["CiphertextBlob"], SourceKeyId=other, DestinationKeyId=key)
+        refused("InvalidKeyUsage", decrypted, blob=b"no ciphertext", KeyId=other)
     for name in ["alias/none", str(uuid.uuid4()), "x", key.replace("sr-central", "us-east"), ARN + "account"]:
         refused("NotFound", encrypted, key=name)
 
@@ -77,7 +82,7 @@ def test_data_keys_and_pairs_are_what_their_ciphertexts_hold():
         assert len(made["Plaintext"]) == len(kms.generate_random(NumberOfBytes=length)["Plaintext"]) == length
     for members in [{}, {"KeySpec": "AES_256", "NumberOfBytes": 32}, {"NumberOfBytes": 1025}, {"NumberOfBytes": 0}]:
         refused("Validation", kms.generate_data_key, KeyId=EXAMPLE, **members)
-    for spec in ["RSA_2048", "ECC_NIST_P521", "ECC_SECG_P256K1", "ECC_NIST_EDWARDS25519"]:
+    for spec in ["RSA_2048", "ECC_NIST_P521", "ECC_SECG_P256K1", "ECC_NIST_EDWARDS25519", "ML_DSA_44", "ML_KEM_768"]:
         made = kms.generate_data_key_pair_without_plaintext(KeyId=EXAMPLE, KeyPairSpec=spec)
         private = serialization.load_der_private_key(decrypted(made["PrivateKeyCiphertextBlob"]), None)
         assert spki(private.public_key()) == made["PublicKey"]
@@ -129,7 +134,7 @@ def test_ed25519_and_ml_dsa_take_their_own_message_types():
     members = {"KeyId": new_key("ECC_NIST_EDWARDS25519", "SIGN_VERIFY"), "Message": bytes(64)}
     public_key(members["KeyId"]).verify(kms.sign(SigningAlgorithm="ED25519_SHA_512", **members)["Signature"], bytes(64))
     refused("Validation", kms.sign, SigningAlgorithm="ED25519_SHA_512", MessageType="DIGEST", **members)
-    refused("Validation", kms.sign, SigningAlgorithm="ED25519_PH_SHA_512", **members)
+    refused("Validation", kms.sign, SigningAlgorithm="ED25519_SHA_512", MessageType="PRE_HASH", **members)
     prehashed = {**members, "SigningAlgorithm": "ED25519_PH_SHA_512", "MessageType": "DIGEST"}
     signature = kms.sign(**prehashed)["Signature"]
     assert kms.verify(Signature=signature, **prehashed)["SignatureValid"]
@@ -142,6 +147,40 @@ def test_ed25519_and_ml_dsa_take_their_own_message_types():
             signature = kms.sign(Message=message, MessageType=kind, **members)["Signature"]
             public.verify(signature, b"m")
             assert kms.verify(Message=message, MessageType=kind, Signature=signature, **members)["SignatureValid"]
+
+
+def test_ed25519ph_gives_the_signature_of_rfc_8032_for_a_message_and_for_its_hash():
+    # Section 7.3.
+    private = ed25519.Ed25519PrivateKey.from_private_bytes(bytes.fromhex("833fe62409237b9d62ec77587520911e9a759cec1d19755b7da901b96dca3d42"))
+    signature = bytes.fromhex("98a70222f0b8121aa9d30f813d683f809e462b469c7ff87639499bb94e6dae41"
+                              "31f85042463c2a355a2003d062adf5aaa10b8c61e636062aaad11c2a26083406")
+    key, digest = new_key("ECC_NIST_EDWARDS25519", "SIGN_VERIFY", Origin="EXTERNAL"), hashlib.sha512(b"abc").digest()
+    bring(key, pkcs8(private))
+    members = {"KeyId": key, "SigningAlgorithm": "ED25519_PH_SHA_512"}
+    for message in [{"Message": b"abc"}, {"Message": digest, "MessageType": "PRE_HASH"}]:
+        assert kms.sign(**message, **members)["Signature"] == signature
+        assert kms.verify(Signature=signature, **message, **members)["SignatureValid"]
+    # As at AWS, a DIGEST is hashed again.
+    assert kms.sign(Message=digest, MessageType="DIGEST", **members)["Signature"] == kms.sign(Message=digest, **members)["Signature"]
+    refused("Validation", kms.sign, Message=b"abc", MessageType="PRE_HASH", **members)
+
+
+@pytest.mark.parametrize(("spec", "length"), [("ML_KEM_512", 768), ("ML_KEM_768", 1088), ("ML_KEM_1024", 1568)])
+def test_ml_kem_secrets_are_the_peers(spec, length):
+    key = new_key(spec, "ENCAPSULATE_DECAPSULATE")
+    members = {"KeyId": key, "EncapsulationAlgorithm": "ML_KEM"}
+    assert described(key)["EncapsulationAlgorithms"] == ["ML_KEM"]
+    opened = lambda blob: kms.decapsulate(SharedSecretCiphertextBlob=blob, **members)["SharedSecret"]
+    made = kms.encapsulate(**members)
+    blob, secret = made["SharedSecretCiphertextBlob"], made["SharedSecret"]
+    assert (len(blob), len(secret)) == (length, 32) and opened(blob) == secret != opened(blob[::-1])
+    refused("InvalidCiphertext", opened, blob=blob[1:])
+    refused("InvalidKeyUsage", kms.encapsulate, **{**members, "KeyId": EXAMPLE})
+    kms.create_grant(KeyId=key, GranteePrincipal=IAM + "user/bob", Operations=["Encapsulate", "Decapsulate"])
+    # The package cryptography lacks the smallest set.
+    if spec != "ML_KEM_512":
+        secret, blob = public_key(key).encapsulate()
+        assert opened(blob) == secret
 
 
 def test_a_shared_secret_is_the_peers():
@@ -165,7 +204,6 @@ def test_macs_are_hmacs(bits):
 
 
 def test_imported_private_keys_sign_and_must_have_their_keys_spec():
-    pkcs8 = lambda key: key.private_bytes(DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     for spec, private, algorithm in [
         ("RSA_2048", rsa.generate_private_key(65537, 2048), "RSA_AES_KEY_WRAP_SHA_256"),
         ("ECC_NIST_EDWARDS25519", ed25519.Ed25519PrivateKey.generate(), "RSA_AES_KEY_WRAP_SHA_1"),

@@ -6,6 +6,7 @@ from support import *
 from test_cryptography import (  # noqa: F401
     test_a_shared_secret_is_the_peers,
     test_macs_are_hmacs,
+    test_ml_kem_secrets_are_the_peers,
     test_rsa_ciphertexts_that_openssl_makes_offline_open,
     test_the_context_must_be_the_same_in_all_but_its_order,
     test_the_specifications_vectors_open_under_a_key_with_a_chosen_id,

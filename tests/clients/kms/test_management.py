@@ -1,6 +1,10 @@
 """States, aliases, tags, imports, policies and grants. It runs after test_cryptography.py."""
 
+import functools
+
 from support import *
+
+EMULATOR_ONLY = ["ReplicateKey", "UpdatePrimaryRegion"]
 
 
 def policy(*statements):
@@ -11,6 +15,24 @@ def policy(*statements):
 def listed(operation, member, **members):
     pages = kms.get_paginator(operation).paginate(PaginationConfig={"PageSize": 7}, **members)
     return [item for page in pages for item in page[member]]
+
+
+def members_for(key):
+    """A valid value for each required member of any operation."""
+    return dict(
+        KeyId=key, TargetKeyId=key, DestinationKeyId=key, Policy=policy(), Plaintext=b"x", Message=b"x", PublicKey=b"x",
+        NumberOfBytes=1, Description="", Tags=[], TagKeys=[], Operations=["Decrypt"], GranteePrincipal=IAM + "user/alice",
+        RetiringPrincipal=IAM + "user/alice", KeyPairSpec="RSA_2048", WrappingKeySpec="RSA_2048",
+        WrappingAlgorithm="RSAES_OAEP_SHA_1", SigningAlgorithm="ECDSA_SHA_256", MacAlgorithm="HMAC_SHA_256",
+        KeyAgreementAlgorithm="ECDH", EncapsulationAlgorithm="ML_KEM", SharedSecretCiphertextBlob=b"x",
+        ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE")
+
+
+def operations(by, given):
+    """Each operation's name, its model, and a call with those of the given members that it has."""
+    for method, name in by.meta.method_to_api_mapping.items():
+        model = by.meta.service_model.operation_model(name)
+        yield name, model, functools.partial(getattr(by, method), **{it: given[it] for it in model.input_shape.members if it in given})
 
 
 @pytest.fixture(scope="module")
@@ -44,6 +66,18 @@ def test_each_state_allows_what_it_allows_at_aws():
     assert not kms.get_key_rotation_status(KeyId=key)["KeyRotationEnabled"]
 
 
+@pytest.mark.parametrize("kind", [(), ("HMAC_256", "GENERATE_VERIFY_MAC"), ("ECC_NIST_P256", "SIGN_VERIFY")])
+def test_a_keys_state_is_reported_before_its_kind(kind):
+    """Each operation for which the model has DisabledException, whether or not it fits the key."""
+    key = new_key(*kind)
+    given = {**members_for(key), "CiphertextBlob": encrypted(EXAMPLE), "SourceKeyId": key}
+    for change, error in [(kms.disable_key, "Disabled"), (kms.schedule_key_deletion, "KMSInvalidState")]:
+        change(KeyId=key)
+        for name, model, call in operations(kms, given):
+            if "DisabledException" in [it.name for it in model.error_shapes] and name not in EMULATOR_ONLY:
+                refused(error, call)
+
+
 def test_aliases_and_tags_have_limits_and_come_in_pages():
     key, other = new_key(), new_key()
     names = sorted(new_alias(key) for _ in range(50))
@@ -53,18 +87,25 @@ def test_aliases_and_tags_have_limits_and_come_in_pages():
     assert [it["AliasName"] for it in listed("list_aliases", "Aliases", KeyId=key)] == names[2:]
     assert described(names[0])["Arn"] == other
     assert {key, other} < {it["KeyArn"] for it in listed("list_keys", "Keys")}
+    assert kms.list_keys(ResourceOwners=["OTHER_ACCOUNTS_VIA_RAM"])["Keys"] == []
     for error, name in [("AlreadyExists", names[0]), ("InvalidAliasName", "alias/aws/s3"), ("Validation", "key/x")]:
         refused(error, kms.create_alias, AliasName=name, TargetKeyId=other)
     refused("Validation", kms.update_alias, AliasName=names[0], TargetKeyId=new_key("HMAC_256", "GENERATE_VERIFY_MAC"))
     refused("NotFound", kms.delete_alias, AliasName=names[1])
     refused("InvalidArn", kms.disable_key, KeyId=names[0])
+    refused("InvalidArn", kms.describe_key, KeyId="arn:aws:kms:key/1")
+    refused("NotFound", encrypted, key="arn:aws:kms:key/1")
     refused("InvalidMarker", kms.list_keys, Marker=kms.list_aliases(Limit=1)["NextMarker"])
 
     tags = [{"TagKey": f"tag {number:02}", "TagValue": "ü"} for number in range(51)]
     kms.tag_resource(KeyId=key, Tags=tags[:50])
-    refused("LimitExceeded", kms.tag_resource, KeyId=key, Tags=tags[50:])
+    refused("Tag", kms.tag_resource, KeyId=key, Tags=tags[50:])
+    refused("Tag", new_key, Tags=tags)
     kms.untag_resource(KeyId=key, TagKeys=["tag 00", "none"])
-    refused("Tag", kms.tag_resource, KeyId=key, Tags=[{"TagKey": "aws:x", "TagValue": ""}])
+    for error, name in [("Tag", "aws:x"), ("Tag", "a*"), ("Validation", ""), ("Validation", "x" * 129)]:
+        refused(error, kms.tag_resource, KeyId=key, Tags=[{"TagKey": name, "TagValue": ""}])
+    refused("Tag", kms.untag_resource, KeyId=key, TagKeys=["aws:x"])
+    refused("Validation", kms.untag_resource, KeyId=key, TagKeys=[""])
     assert listed("list_resource_tags", "Tags", KeyId=key) == tags[1:50]
     longest = [{"TagKey": "𠮷" * 127 + end, "TagValue": ""} for end in "ab"]
     kms.tag_resource(KeyId=other, Tags=longest)
@@ -116,17 +157,9 @@ def test_no_operation_lets_a_user_without_rights_through(alice):
     key = new_key()
     alias, blob = new_alias(key), encrypted(key)
     grant = kms.create_grant(KeyId=key, GranteePrincipal=IAM + "user/bob", Operations=["Decrypt", "RetireGrant"])["GrantId"]
-    given = dict(
-        KeyId=key, TargetKeyId=key, DestinationKeyId=key, AliasName=alias, CiphertextBlob=blob, GrantId=grant, Policy=policy(),
-        Plaintext=b"x", Message=b"x", PublicKey=b"x", NumberOfBytes=1, Description="", Tags=[], TagKeys=[], Operations=["Decrypt"],
-        GranteePrincipal=IAM + "user/alice", RetiringPrincipal=IAM + "user/alice", KeyPairSpec="RSA_2048", WrappingKeySpec="RSA_2048",
-        WrappingAlgorithm="RSAES_OAEP_SHA_1", SigningAlgorithm="ECDSA_SHA_256", MacAlgorithm="HMAC_SHA_256",
-        KeyAgreementAlgorithm="ECDH", ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE")
-    for method, name in alice.meta.method_to_api_mapping.items():
-        members = alice.meta.service_model.operation_model(name).input_shape.members
-        left_out = "CustomKeyStore" in name or name in ["ReplicateKey", "UpdatePrimaryRegion", "GetKeyLastUsage"]
-        refused("UnsupportedOperation" if left_out else "AccessDenied", getattr(alice, method),
-                **{member: given[member] for member in members if member in given})
+    given = {**members_for(key), "AliasName": alias, "CiphertextBlob": blob, "GrantId": grant}
+    for name, _, call in operations(alice, given):
+        refused("UnsupportedOperation" if "CustomKeyStore" in name or name in EMULATOR_ONLY else "AccessDenied", call)
 
 
 def test_a_policy_decides_and_an_unknown_condition_denies(alice):
@@ -184,6 +217,50 @@ def test_a_grant_holds_at_once_and_passes_on_no_more_than_it_has(alice):
     refused("Validation", kms.create_grant, **{**grant, "Operations": ["PutKeyPolicy"]})
 
 
+def test_a_grant_for_a_service_or_a_source_is_kept_and_allows_a_user_nothing(alice):
+    key, her, service = new_key(), IAM + "user/alice", "logs.sr-central-1.amazonaws.com"
+    source = {"SourceArn": "arn:aws:logs:sr-central-1:111122223333:log-group:a"}
+    grant = dict(KeyId=key, GranteeServicePrincipal=service, RetiringServicePrincipal=service, Operations=["Encrypt"],
+                 Constraints={**source, "EncryptionContextSubset": {"a": "b"}})
+    kms.create_grant(**grant)
+    hers = dict(KeyId=key, GranteePrincipal=her, Operations=["Encrypt", "CreateGrant", "RetireGrant"], Constraints=source)
+    token = kms.create_grant(**hers)["GrantToken"]
+    for wanted, found in [(grant, kms.list_grants(KeyId=key, GranteeServicePrincipal=service)),
+                          (grant, kms.list_retirable_grants(RetiringServicePrincipal=service)),
+                          (hers, kms.list_grants(KeyId=key, GranteePrincipal=her))]:
+        found, = found["Grants"]
+        assert {it: found[it] for it in found.keys() - {"GrantId", "Name", "CreationDate", "IssuingAccount"}} == wanted
+    refused("AccessDenied", encrypted, key=key, by=alice)
+    refused("AccessDenied", alice.create_grant, **hers)
+    alice.retire_grant(GrantToken=token)
+    # A source must not hide a child grant's operations from its parent.
+    kms.create_grant(KeyId=key, GranteePrincipal=her, Operations=["CreateGrant"])
+    refused("AccessDenied", alice.create_grant, **hers)
+    kms.create_grant(KeyId=key, GranteePrincipal=service, Operations=["Encrypt"])
+    refused("InvalidArn", kms.create_grant, KeyId=key, GranteePrincipal="alice.b.example", Operations=["Encrypt"])
+    for bad in [{"GranteePrincipal": her}, {"RetiringPrincipal": her}, {"GranteeServicePrincipal": "logs"}, {"Constraints": {}},
+                {"Constraints": {"SourceArn": "arn:aws:s3:::a-bucket-without-account"}}, {"RetiringServicePrincipal": None},
+                {"GranteeServicePrincipal": None}, {"Operations": ["Sign"]}]:
+        refused("Validation", kms.create_grant, **{name: it for name, it in {**grant, **bad}.items() if it is not None})
+
+
+def test_the_last_usage_is_the_last_successful_cryptographic_operation():
+    key, other = new_key(), new_key()
+    last = lambda key: kms.get_key_last_usage(KeyId=key)["KeyLastUsage"]
+    unused = kms.get_key_last_usage(KeyId=key)
+    assert (unused["KeyId"], unused["KeyLastUsage"]) == (key[-36:], {})
+    assert unused["TrackingStartDate"] == unused["KeyCreationDate"] == described(key)["CreationDate"]
+    made = kms.encrypt(KeyId=new_alias(key), Plaintext=b"x")
+    refused("InvalidCiphertext", decrypted, blob=made["CiphertextBlob"], EncryptionContext={"a": "b"})
+    refused("DryRunOperation", decrypted, blob=made["CiphertextBlob"], DryRun=True)
+    kms.disable_key_rotation(KeyId=key)
+    assert (last(key)["Operation"], last(key)["KmsRequestId"]) == ("Encrypt", made["ResponseMetadata"]["RequestId"])
+    assert last(key)["CloudTrailEventId"] in [it["eventID"] for it in events(REGION_DIR / "kms/events") if it["eventName"] == "Encrypt"]
+    kms.re_encrypt(CiphertextBlob=made["CiphertextBlob"], DestinationKeyId=other)
+    assert last(key) == last(other) and last(key)["Operation"] == "ReEncrypt"
+    refused("InvalidArn", last, key=EXAMPLE)
+
+
 def test_input_at_and_beyond_the_limits_gets_the_models_error():
     largest = {"EncryptionContext": {"k": "v" * 8187}}
     assert decrypted(encrypted(EXAMPLE, bytes(4096), **largest), **largest) == bytes(4096)
@@ -212,5 +289,5 @@ def test_input_at_and_beyond_the_limits_gets_the_models_error():
         assert (answer[0], json.loads(answer[1])["__type"]) == (status, error + "Exception")
 
 
-def test_all_45_operations_have_succeeded():
-    assert len(SUCCEEDED) == 45
+def test_all_48_operations_have_succeeded():
+    assert len(SUCCEEDED) == 48

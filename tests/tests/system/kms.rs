@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
-    ByHand, LocalToken, Program, Region, Scratch, USER_PIN, conda, free_port, jars, moto_server,
-    program, release,
+    ByHand, LocalToken, Program, Region, Scratch, USER_PIN, conda, free_port, jars, kept,
+    moto_server, program, python_with, release,
 };
 
 use crate::control::{python_and, without_aws};
@@ -13,6 +13,8 @@ use crate::manual::{pages, providers};
 
 /// The pages whose commands run here.
 pub(crate) const PAGES: [&str; 5] = ["kms", "envelope", "xks", "kms-clients", "kubernetes"];
+
+const ENCRYPTION_SDK: &str = "aws-encryption-sdk==4.0.7";
 
 /// Part of the name of the one test in `test_gateways.py` that needs root.
 const READS_MEMORY: &str = "nothing_keeps_a_plaintext";
@@ -83,7 +85,7 @@ fn a_gateway_on_a_local_token_has_every_algorithm() {
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_the_pages_on_kms_work() {
     // The pages' Python needs the Encryption SDK.
-    python();
+    python_and(&[ENCRYPTION_SDK]);
     pages(&Scratch::new("pages")).args(&PAGES[..3]).env("PATH", path_with(&[moto_server()])).ok();
 }
 
@@ -128,14 +130,20 @@ fn run_pytest(python_program: Program, names: &[&str]) {
         .ok();
 }
 
+/// Its botocore is newer than that of the other tests: older models of KMS lack ML-KEM.
 fn python() -> PathBuf {
-    python_and(&[
-        "pytest==9.2.0",
-        "cryptography==50.0.2",
-        "aws-encryption-sdk==4.0.7",
-        "grpcio==1.86.1",
-        "protobuf==7.37.1",
-    ])
+    python_with(
+        &kept("kms-boto3-1.45.8"),
+        &[
+            "awscli==1.46.3",
+            "boto3==1.45.8",
+            "pytest==9.2.0",
+            "cryptography==50.0.2",
+            ENCRYPTION_SDK,
+            "grpcio==1.86.1",
+            "protobuf==7.37.1",
+        ],
+    )
 }
 
 /// `PATH` with the folders of these programs first.

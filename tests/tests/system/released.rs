@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use strongroom_tests::{
-    Load, Region, Scratch, alone_in, full, hsm_process, kept, logged_in, program, python_with,
-    release, skip, stop,
+    ByHand, Load, Program, Region, Scratch, alone_in, free_port, full, hsm_process, kept,
+    logged_in, program, python_with, release, skip, stop,
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");
@@ -122,10 +122,47 @@ fn policies_that_0_2_0_accepted_stay_in_force_and_are_listed() {
     assert!(check().status.success());
 }
 
+#[test]
+fn a_gateway_of_0_2_0_allows_nothing_by_a_grant_with_a_source() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let region = Region::with_kms("released-grants", 1);
+    let address = format!("127.0.0.1:{}", free_port());
+    let gateway = region.program(&old).args(["kms", "--listen", &address]);
+    let _gateway = ByHand(gateway.into_command().spawn().expect("a gateway"));
+    let endpoint = format!("http://{address}");
+    let ping = format!("{endpoint}/ping");
+    program("curl").args(["-sf", "--retry", "6", "--retry-connrefused", &ping]).ok();
+
+    let statement =
+        json!({ "Effect": "Allow", "Principal": "*", "NotAction": "kms:Encrypt", "Resource": "*" });
+    let policy = json!({ "Statement": [statement] }).to_string();
+    let key = &call_kms(&region, "CreateKey", &json!({ "Policy": policy }))["KeyMetadata"]["Arn"];
+    let encrypt_with_grant = |constraints| {
+        let grantee = "arn:aws:iam::111122223333:user/admin";
+        let grant = json!({ "KeyId": key, "GranteePrincipal": grantee, "Operations": ["Encrypt"], "Constraints": constraints });
+        call_kms(&region, "CreateGrant", &grant);
+        let request = json!({ "KeyId": key, "Plaintext": "AAAA" });
+        let reply = kms_request(&region, &endpoint, "Encrypt", &request).output();
+        String::from_utf8_lossy(&reply.stdout).into_owned()
+    };
+    let source = "arn:aws:logs:sr-central-1:111122223333:log-group:a";
+    let reply = encrypt_with_grant(json!({ "SourceArn": source }));
+    assert!(reply.contains("AccessDeniedException"), "{reply}");
+    let reply = encrypt_with_grant(json!({}));
+    assert!(reply.contains("CiphertextBlob"), "{reply}");
+}
+
 /// A request that must succeed.
 fn call_kms(region: &Region, operation: &str, request: &Value) -> Value {
+    let reply =
+        kms_request(region, region.variable("AWS_ENDPOINT_URL_KMS"), operation, request).ok();
+    serde_json::from_slice(&reply).unwrap_or_default()
+}
+
+fn kms_request(region: &Region, endpoint: &str, operation: &str, request: &Value) -> Program {
     let [id, secret] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|it| region.variable(it));
-    let reply = program("curl")
+    program("curl")
         .args([
             "-s",
             "--fail-with-body",
@@ -136,10 +173,8 @@ fn call_kms(region: &Region, operation: &str, request: &Value) -> Value {
         ])
         .args(["-H", "Content-Type: application/x-amz-json-1.1", "-d", &request.to_string()])
         .args(["-H", &format!("X-Amz-Target: TrentService.{operation}")])
-        .arg(region.variable("AWS_ENDPOINT_URL_KMS"))
+        .arg(endpoint)
         .input(format!("user = {id}:{secret}"))
-        .ok();
-    serde_json::from_slice(&reply).unwrap_or_default()
 }
 
 fn stored_data_opens(version: &str) {

@@ -3,8 +3,8 @@
 use cryptoki_sys::*;
 use strongroom_client::{Call as _, NewKey};
 use strongroom_wire::message::{
-    Attribute, Decrypt, Encrypt, GenerateKeyPair, HeldKey, Mechanism, Operation, SaltedDecrypt,
-    SaltedEncrypt, SaltedReply, Sign, Template,
+    Attribute, Decrypt, EncapsulateKey, EncapsulatedReply, Encrypt, GenerateKeyPair, HeldKey,
+    Mechanism, Operation, SaltedDecrypt, SaltedEncrypt, SaltedReply, Sign, Template,
 };
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 use strongroom_wire::wipe::Wiped;
@@ -29,7 +29,20 @@ impl TemplateBuilder {
         if class != CKO_PRIVATE_KEY {
             possible.extend([CKA_ENCRYPT, CKA_VERIFY, CKA_WRAP]);
         }
+        if key_type == CKK_ML_KEM {
+            possible.push(if class == CKO_PUBLIC_KEY { CKA_ENCAPSULATE } else { CKA_DECAPSULATE });
+        }
         possible.into_iter().fold(all, |all, kind| all.flag(kind, uses.contains(&kind)))
+    }
+
+    /// A shared secret, as a session key whose value the gateway can read.
+    pub(crate) fn readable_secret(bytes: u64) -> Self {
+        Self::default()
+            .number(CKA_CLASS, CKO_SECRET_KEY)
+            .number(CKA_KEY_TYPE, CKK_GENERIC_SECRET)
+            .number(CKA_VALUE_LEN, bytes)
+            .flag(CKA_TOKEN, false)
+            .flag(CKA_EXTRACTABLE, true)
     }
 
     pub(crate) fn bytes(mut self, kind: u64, value: impl Into<Vec<u8>>) -> Self {
@@ -72,6 +85,18 @@ impl Attempt<'_> {
             NewKey::Single(handle) => (handle, None),
             NewKey::Pair(pair) => (pair.private_handle, Some(pair.public_handle)),
         })
+    }
+
+    /// Makes a shared secret for a public key, as a session key.
+    pub(crate) fn encapsulate(
+        &self,
+        handle: u64,
+        mechanism: Mechanism,
+        secret: TemplateBuilder,
+    ) -> Result<EncapsulatedReply> {
+        self.open_session();
+        let (mechanism, template) = (Some(mechanism), secret.template());
+        Ok(self.hsm().encapsulate_key(EncapsulateKey { handle, mechanism, template })?)
     }
 
     pub(crate) fn attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>> {

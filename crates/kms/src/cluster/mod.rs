@@ -20,6 +20,7 @@ use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 use zeroize::Zeroizing;
 
 use crate::error::{self, ApiError, ErrorCode, Result, refuse};
+use crate::last_usage::UsageTracker;
 use cache::RecordCache;
 pub(crate) use keys::{Plaintext, TemplateBuilder, held};
 pub(crate) use records::{Record, RecordFilter, RecordValue};
@@ -38,6 +39,8 @@ pub(crate) struct Cluster {
     /// The log's level at the last read.
     level: AtomicU32,
     cache: RecordCache,
+    /// Uses of keys that may not be in the records yet.
+    pub(crate) usage: UsageTracker,
     sessions: AtomicU64,
     /// How many attempts have session keys now.
     open_sessions: AtomicU64,
@@ -71,6 +74,7 @@ impl Cluster {
             pin: StoredPin::new(pin.as_bytes()),
             level: AtomicU32::new(0),
             cache: RecordCache::default(),
+            usage: UsageTracker::new(),
             sessions: AtomicU64::new(1),
             open_sessions: AtomicU64::new(0),
             used: AtomicBool::new(false),
@@ -166,6 +170,10 @@ enum AttemptValidity {
 impl Attempt<'_> {
     pub(crate) fn hsm(&self) -> Hsm<'_> {
         Hsm(self)
+    }
+
+    pub(crate) fn usage(&self) -> &UsageTracker {
+        &self.cluster.usage
     }
 
     /// Says that the refusal that follows does not depend on records.

@@ -58,6 +58,12 @@ impl<T: RecordValue> Record<T> {
         Ok(Self { name, version, value, content, keys, derived: OnceLock::new() })
     }
 
+    /// A record that is not yet written.
+    pub(crate) fn unstored(name: String, value: T) -> Self {
+        let content = RecordContent::default();
+        Self { name, version: 0, value, content, keys: Vec::new(), derived: OnceLock::new() }
+    }
+
     /// The last part of the name.
     pub(crate) fn id(&self) -> &str {
         self.name.rsplit('/').next().unwrap_or_default()

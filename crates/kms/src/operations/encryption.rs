@@ -1,6 +1,6 @@
 //! Encryption, data keys and shared secrets.
 
-use cryptoki_sys::*;
+use cryptoki_sys::CKD_NULL;
 use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::input::missing;
 use strongroom_client::Call as _;
@@ -89,9 +89,8 @@ pub(super) fn data_key(ctx: &RequestContext<'_>, reveal: bool) -> Result<Documen
 
 pub(super) fn data_key_pair(ctx: &RequestContext<'_>, reveal: bool) -> Result<DocumentBuilder> {
     let name = spec_name(ctx.input, "KeyPairSpec")?.ok_or_else(|| missing("KeyPairSpec"))?;
-    let Some(spec @ (KeySpec::Rsa(_) | KeySpec::Ec(_) | KeySpec::Ed25519)) = KeySpec::named(name)
-    else {
-        bail!("KeyPairSpec must name an RSA or ECC key.");
+    let Some(spec) = KeySpec::named(name).filter(|spec| spec.secret_bytes().is_none()) else {
+        bail!("KeyPairSpec must name an RSA, ECC, ML-DSA or ML-KEM key.");
     };
     let cipher = AuthorizedCipher::for_encryption(ctx)?;
     let made = cipher.seal(Plaintext::PrivateKey(spec.generate_pair("", &[])), reveal)?;
@@ -126,14 +125,10 @@ pub(super) fn shared_secret(ctx: &RequestContext<'_>) -> Result<DocumentBuilder>
     };
     let parameter =
         Parameter::Ecdh(EcdhParameter { kdf: CKD_NULL, shared_data: Vec::new(), public_data });
-    let secret = TemplateBuilder::default()
-        .number(CKA_CLASS, CKO_SECRET_KEY)
-        .number(CKA_KEY_TYPE, CKK_GENERIC_SECRET)
-        .number(CKA_VALUE_LEN, curve.field_bytes() as u64);
     let (secret, _) = ctx.attempt.make(Operation::DeriveKey(DeriveKey {
         handle: key.handle(key.current())?,
         mechanism: Some(Mechanism { parameter: Some(parameter), ..algorithm.mechanism() }),
-        template: secret.flag(CKA_TOKEN, false).flag(CKA_EXTRACTABLE, true).template(),
+        template: TemplateBuilder::readable_secret(curve.field_bytes() as u64).template(),
     }))?;
     Ok(key
         .output()
@@ -160,7 +155,24 @@ fn source<'a>(
     } else {
         ctx.named(key_member)?
     };
-    Ok((AuthorizedCipher::new(ctx, key, names)?, Some(ciphertext)))
+    match AuthorizedCipher::new(ctx, key, names) {
+        // Any key but the ciphertext's is the incorrect one, even if it can't decrypt at all.
+        Err(error)
+            if error.code == INVALID_KEY_USAGE
+                && is_symmetric
+                && key_of(ctx, &ciphertext).is_ok_and(|key| key.spec == KeySpec::Aes) =>
+        {
+            Err(incorrect_key())
+        }
+        cipher => Ok((cipher?, Some(ciphertext))),
+    }
+}
+
+fn incorrect_key() -> ApiError {
+    ApiError::new(
+        INCORRECT_KEY,
+        "The key ID in the request does not identify a CMK that can perform this operation.",
+    )
 }
 
 /// The key that a symmetric ciphertext names.
@@ -230,10 +242,7 @@ impl<'a> AuthorizedCipher<'a> {
         }
         let (header, sealed) = CiphertextHeader::split(ciphertext)?;
         if header.key != key.id {
-            bail!(
-                INCORRECT_KEY,
-                "The key ID in the request does not identify a CMK that can perform this operation."
-            );
+            return Err(incorrect_key());
         }
         let material = key
             .material(header.material)

@@ -10,15 +10,21 @@ use super::page::PageRequest;
 use crate::account::{is_word, split_region};
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ApiError, ErrorCode, INVALID_ARN, INVALID_GRANT_ID, Result, bail, refuse};
-use crate::grant::{self, ContextPairs, GRANTS, Grant};
+use crate::grant::{self, ContextPairs, GRANTS, Grant, SourceConstraint};
 use crate::key::Key;
-use crate::policy::KnownPrincipals;
+use crate::policy::{KnownPrincipals, is_account_id};
 use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage};
 
 /// A request may have to look at all of them.
 const PER_GRANTEE_MAX: usize = 500;
 const CONSTRAINTS: [&str; 2] = ["EncryptionContextEquals", "EncryptionContextSubset"];
+const SOURCE_ARN: &str = "SourceArn";
+
+/// The two members that can name a principal: by its ARN, or as a service.
+type PrincipalMembers = [&'static str; 2];
+const GRANTEE: PrincipalMembers = ["GranteePrincipal", "GranteeServicePrincipal"];
+const RETIRING: PrincipalMembers = ["RetiringPrincipal", "RetiringServicePrincipal"];
 
 pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let grant = requested(ctx)?;
@@ -26,7 +32,7 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ctx.authorise_with(&key, None, |parent| parent.covers(&grant))?;
     key.check_state(&[])?;
     if let Some(operation) =
-        grant.operations.iter().find(|operation| !can_be_granted(&key, operation))
+        grant.listed_operations().iter().find(|operation| !can_be_granted(&key, operation))
     {
         let operation = strongroom_aws::error::shown(operation);
         bail!("{operation} is not a valid grant operation for this kind of key.");
@@ -35,7 +41,8 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         bail!("Encryption context constraints need a symmetric encryption key.");
     }
     let principals = KnownPrincipals::read(ctx.attempt, ctx.account)?;
-    let mut named = [&grant.grantee, &grant.retiring].into_iter().filter(|arn| !arn.is_empty());
+    let mut named =
+        [&grant.grantee, &grant.retiring].into_iter().filter(|name| name.starts_with("arn:"));
     if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
         bail!(INVALID_ARN, "The grant is invalid: {fault}.");
     }
@@ -84,15 +91,17 @@ pub(super) fn revoke(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
     let id = ctx.input.text("GrantId")?.map(checked_id).transpose()?;
-    let grantee = ctx.input.text("GranteePrincipal")?;
+    let grantee = match GRANTEE.map(|member| ctx.input.text(member)) {
+        [Ok(Some(_)), Ok(Some(_))] => return Err(both(GRANTEE)),
+        [arn, service] => arn?.or(service?),
+    };
     let prefix = format!("{GRANTS}{}/{}", key.id, id.unwrap_or_default());
     page(ctx, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
 }
 
 pub(super) fn list_retirable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ctx.authorise_in_account()?;
-    let retiring =
-        principal(ctx.input, "RetiringPrincipal")?.ok_or_else(|| missing("RetiringPrincipal"))?;
+    let retiring = principal(ctx.input, RETIRING)?.ok_or_else(|| missing(RETIRING[0]))?;
     page(ctx, GRANTS, |grant| grant.retiring == retiring)
 }
 
@@ -102,27 +111,30 @@ fn page(
     fits: impl Fn(&Grant) -> bool,
 ) -> Result<DocumentBuilder> {
     let show = |record: &Record<Grant>| {
-        let Grant { grantee, retiring, name, operations, equals, subset, created_ms } =
-            &record.value;
+        let grant @ Grant { grantee, retiring, name, equals, subset, source, .. } = &record.value;
         let map = |it: &ContextPairs| {
             it.pairs
                 .iter()
                 .fold(DocumentBuilder::default(), |all, (key, value)| all.text(key, value))
                 .done()
         };
-        let is_constrained = equals.is_some() || subset.is_some();
+        let is_constrained = equals.is_some() || subset.is_some() || source.is_some();
         let constraints = DocumentBuilder::default()
             .with_if(CONSTRAINTS[0], equals.as_ref().map(map))
-            .with_if(CONSTRAINTS[1], subset.as_ref().map(map));
+            .with_if(CONSTRAINTS[1], subset.as_ref().map(map))
+            .text_if(SOURCE_ARN, source.as_ref().map(|source| &source.arn));
         DocumentBuilder::default()
             .text("KeyId", ctx.account.arn(&record.content.parent))
             .text("GrantId", record.id())
             .text("Name", name)
-            .with("CreationDate", Document::Time(*created_ms))
-            .text("GranteePrincipal", grantee)
-            .text_if("RetiringPrincipal", Some(retiring).filter(|arn| !arn.is_empty()))
+            .with("CreationDate", Document::Time(grant.created_ms))
+            .text(GRANTEE[usize::from(grant.is_grantee_service)], grantee)
+            .text_if(
+                RETIRING[usize::from(grant.is_retiring_service)],
+                Some(retiring).filter(|it| !it.is_empty()),
+            )
             .text("IssuingAccount", ctx.account.principal("root"))
-            .list("Operations", operations.iter().map(Document::text))
+            .list("Operations", grant.listed_operations().iter().map(Document::text))
             .with_if("Constraints", is_constrained.then(|| constraints.done()))
     };
     let prefix = ctx.account.record_name(prefix);
@@ -135,22 +147,54 @@ fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
     let operations = input.texts("Operations", 1..=32)?.ok_or_else(|| missing("Operations"))?;
     let constraints = input.structure("Constraints")?;
     // An ignored constraint would allow more than the caller meant.
-    if constraints.is_some_and(|given| given.names().any(|name| !CONSTRAINTS.contains(&name))) {
-        bail!("Unknown grant constraint: expected {}.", CONSTRAINTS.join(" and "));
+    let is_known = |name| name == SOURCE_ARN || CONSTRAINTS.contains(&name);
+    if constraints.is_some_and(|given| !given.names().all(is_known)) {
+        bail!("Unknown grant constraint: expected {} or {SOURCE_ARN}.", CONSTRAINTS.join(", "));
     }
     let [equals, subset] =
         CONSTRAINTS.map(|name| constraints.map_or(Ok(None), |given| pairs(given, name)));
     let name =
         input.matching("Name", "^[a-zA-Z0-9:/_-]{1,256}$", |name| is_word(name, 256, ":/_-"))?;
-    Ok(Grant {
-        grantee: principal(input, "GranteePrincipal")?
-            .ok_or_else(|| missing("GranteePrincipal"))?,
-        retiring: principal(input, "RetiringPrincipal")?.unwrap_or_default(),
+    let mut operations = operations.into_iter().map(str::to_owned).collect();
+    let source = constraints.map_or(Ok(None), source_arn)?.map(|arn| SourceConstraint {
+        arn: arn.to_owned(),
+        operations: std::mem::take(&mut operations),
+    });
+    let grant = Grant {
+        grantee: principal(input, GRANTEE)?.ok_or_else(|| missing(GRANTEE[0]))?,
+        retiring: principal(input, RETIRING)?.unwrap_or_default(),
         name: name.unwrap_or_default().to_owned(),
-        operations: operations.into_iter().map(str::to_owned).collect(),
+        operations,
         equals: equals?,
         subset: subset?,
         created_ms: ctx.now_ms(),
+        source,
+        is_grantee_service: input.has(GRANTEE[1]),
+        is_retiring_service: input.has(RETIRING[1]),
+    };
+    if grant.is_grantee_service && (grant.source.is_none() || grant.retiring.is_empty()) {
+        bail!(
+            "GranteeServicePrincipal needs the constraint SourceArn, and a RetiringPrincipal or \
+             RetiringServicePrincipal."
+        );
+    }
+    Ok(grant)
+}
+
+fn source_arn(constraints: Input<'_>) -> Result<Option<&str>> {
+    const PATTERN: &str = "^arn:aws[a-z0-9-]*:[a-z0-9-]+:[a-z0-9-]*:[0-9]{12}:.+$";
+    let is_lower = |part: &str| part.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    constraints.sized(SOURCE_ARN, 20..=512)?;
+    constraints.matching(SOURCE_ARN, PATTERN, |arn| {
+        match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
+            ["arn", partition, service, region, account, resource] => {
+                partition.starts_with("aws")
+                    && [partition, service, region].into_iter().all(is_lower)
+                    && is_account_id(account)
+                    && !(service.is_empty() || resource.is_empty())
+            }
+            _ => false,
+        }
     })
 }
 
@@ -166,13 +210,30 @@ fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<ContextPairs>> {
     }))
 }
 
-fn principal(input: Input<'_>, member: &str) -> Result<Option<String>> {
-    match input.text(member)? {
-        Some(arn) if !arn.starts_with("arn:") || !is_word(arn, 256, "_+=,.@:/-") => {
-            refuse(INVALID_ARN, format!("{member} must be an ARN: arn:aws:iam::ACCOUNT:user/NAME."))
-        }
-        arn => Ok(arn.map(str::to_owned)),
+/// An ARN or a service's name. As at AWS, the member for ARNs also takes the names of AWS's own services.
+fn principal(input: Input<'_>, members: PrincipalMembers) -> Result<Option<String>> {
+    const PATTERN: &str = r"^([A-Za-z0-9\-]+)\.([A-Za-z0-9\-]+)(\.[A-Za-z0-9\-]+)+$";
+    let is_service = |name: &str| {
+        name.len() <= 128
+            && name.split('.').count() >= 3
+            && name.split('.').all(|label| is_word(label, 128, "-"))
+    };
+    let is_principal = |name: &str| {
+        (name.starts_with("arn:") && is_word(name, 256, "_+=,.@:/-"))
+            || (name.ends_with(".amazonaws.com") && is_service(name))
+    };
+    match (input.text(members[0])?, input.matching(members[1], PATTERN, is_service)?) {
+        (Some(_), Some(_)) => Err(both(members)),
+        (Some(name), None) if !is_principal(name) => refuse(
+            INVALID_ARN,
+            format!("{} must be an ARN: arn:aws:iam::ACCOUNT:user/NAME.", members[0]),
+        ),
+        (arn, service) => Ok(arn.or(service).map(str::to_owned)),
     }
+}
+
+fn both([arn, service]: PrincipalMembers) -> ApiError {
+    ApiError::invalid(format!("Specify {arn} or {service}, not both."))
 }
 
 fn can_be_granted(key: &Key, operation: &str) -> bool {
@@ -187,6 +248,7 @@ fn can_be_granted(key: &Key, operation: &str) -> bool {
         "Sign" | "Verify" => key.usage == KeyUsage::Sign,
         "GenerateMac" | "VerifyMac" => key.usage == KeyUsage::Mac,
         "DeriveSharedSecret" => key.usage == KeyUsage::Agree,
+        "Encapsulate" | "Decapsulate" => key.usage == KeyUsage::Encapsulate,
         _ => false,
     }
 }

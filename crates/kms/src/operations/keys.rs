@@ -1,12 +1,12 @@
 //! A key's life: making, describing, disabling and deleting it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use cryptoki_sys::CKA_PUBLIC_KEY_INFO;
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::encoding::uuid;
 use strongroom_aws::input::{Input, missing, tag_error};
-use strongroom_wire::message::{PutRecord, RecordContent};
+use strongroom_wire::message::PutRecord;
 
 use super::page::PageRequest;
 use super::{import, nothing, policies, rotation, tags, time, unsupported};
@@ -43,10 +43,7 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
         bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
     }
-    let content = RecordContent::default();
-    let record =
-        Record { name, version: 0, value, content, keys: Vec::new(), derived: OnceLock::new() };
-    let key = Key::new(Arc::new(record), ctx.account, ctx.now_ms())?;
+    let key = Key::new(Arc::new(Record::unstored(name, value)), ctx.account, ctx.now_ms())?;
     if key.spec.algorithms(key.usage).next().is_none() {
         let KeyValue { spec, usage, .. } = key.value();
         bail!("KeyUsage {usage} is not compatible with KeySpec {spec}.");
@@ -61,8 +58,8 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
             public_key = ctx.attempt.attribute(public, CKA_PUBLIC_KEY_INFO)?;
             add.push(held(PUBLIC, public));
         }
-    } else if matches!(key.spec, KeySpec::MlDsa(_)) {
-        return unsupported("importing ML-DSA keys");
+    } else if matches!(key.spec, KeySpec::MlDsa(_) | KeySpec::MlKem(_)) {
+        return unsupported("importing ML-DSA and ML-KEM keys");
     }
     let put = PutRecord { add, ..key.record.changed(|value, _| value.public_key = public_key) };
     Ok((key, put))
@@ -126,8 +123,34 @@ pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     Ok(with_kind(key.output().blob("PublicKey", &key.value().public_key), &key))
 }
 
+pub(super) fn last_usage(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
+    let (key, tracker) = (ctx.managed()?, ctx.attempt.usage());
+    let mut usage = DocumentBuilder::default();
+    if let Some(last) = tracker.last(ctx.attempt, &key)? {
+        usage = usage
+            .text("Operation", &last.operation)
+            .with("Timestamp", Document::Time(last.time_ms))
+            .text("CloudTrailEventId", &last.request_id)
+            .text("KmsRequestId", &last.request_id);
+    }
+    let created_ms = key.value().created_ms;
+    Ok(DocumentBuilder::default()
+        .text("KeyId", key.id.to_string())
+        .with("KeyLastUsage", usage.done())
+        .with("TrackingStartDate", Document::Time(tracker.start_ms(ctx.attempt)?.max(created_ms)))
+        .with("KeyCreationDate", Document::Time(created_ms)))
+}
+
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ctx.authorise_in_account()?;
+    let owners = ctx.input.texts("ResourceOwners", 1..=2)?.unwrap_or_else(|| vec!["SELF"]);
+    if owners.iter().any(|owner| !["SELF", "OTHER_ACCOUNTS_VIA_RAM"].contains(owner)) {
+        bail!("ResourceOwners may have only SELF and OTHER_ACCOUNTS_VIA_RAM.");
+    }
+    if !owners.contains(&"SELF") {
+        // No other account can share a key.
+        return Ok(PageRequest::of(ctx)?.cut("Keys", std::iter::empty()));
+    }
     let show = |key: &Record<KeyValue>| {
         DocumentBuilder::default()
             .text("KeyId", key.id())

@@ -4,6 +4,7 @@
 //! writes at most once, at its end.
 
 mod aliases;
+mod encapsulation;
 pub(crate) mod encryption;
 mod grants;
 mod import;
@@ -19,7 +20,7 @@ use strongroom_aws::error::shown;
 
 use crate::cluster::RecordSource;
 use crate::credential::UserRights::{self, Full, ReadOnly, Use};
-use crate::error::{ErrorCode, Result, UNSUPPORTED, refuse};
+use crate::error::{ErrorCode, INVALID_ARN, Result, UNSUPPORTED, bail, refuse};
 use crate::grant;
 use crate::request_context::RequestContext;
 pub(crate) use import::WRAPPING_ALGORITHMS;
@@ -35,6 +36,8 @@ const OPERATIONS: &[Operation] = &[
     row("GenerateDataKeyPairWithoutPlaintext", Use, |ctx| encryption::data_key_pair(ctx, false)),
     row("GenerateRandom", Use, encryption::random),
     row("DeriveSharedSecret", Use, encryption::shared_secret),
+    row("Encapsulate", Use, encapsulation::encapsulate),
+    row("Decapsulate", Use, encapsulation::decapsulate),
     row("Sign", Use, signing::sign),
     row("Verify", Use, signing::verify),
     row("GenerateMac", Use, signing::generate_mac),
@@ -42,6 +45,7 @@ const OPERATIONS: &[Operation] = &[
     row("CreateKey", Full, keys::create),
     row("DescribeKey", ReadOnly, keys::describe),
     row("GetPublicKey", ReadOnly, keys::public_key),
+    row("GetKeyLastUsage", ReadOnly, keys::last_usage),
     row("ListKeys", ReadOnly, keys::list),
     row("UpdateKeyDescription", Full, keys::update_description),
     row("EnableKey", Full, |ctx| keys::set_disabled(ctx, false)),
@@ -74,7 +78,7 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// AWS has these, and Strongroom does not.
-const LEFT_OUT: [&str; 11] = [
+const LEFT_OUT: [&str; 8] = [
     "ConnectCustomKeyStore",
     "CreateCustomKeyStore",
     "DeleteCustomKeyStore",
@@ -83,9 +87,6 @@ const LEFT_OUT: [&str; 11] = [
     "UpdateCustomKeyStore",
     "ReplicateKey",
     "UpdatePrimaryRegion",
-    "GetKeyLastUsage",
-    "Encapsulate",
-    "Decapsulate",
 ];
 
 /// Operations that no key policy decides.
@@ -144,8 +145,20 @@ impl Operation {
         {
             return unsupported(member);
         }
-        for token in ctx.input.texts("GrantTokens", 0..=10)?.unwrap_or_default() {
+        let tokens = ctx.input.texts("GrantTokens", 0..=10)?.unwrap_or_default();
+        // DescribeKey takes tokens, but AWS's model gives it no InvalidGrantTokenException.
+        for token in tokens.into_iter().filter(|_| self.name != "DescribeKey") {
             grant::open_token(token)?;
+        }
+        // Cryptographic operations have no InvalidArnException: they don't find such a key.
+        let is_cut = |name: &&str| name.starts_with("arn:") && name.split(':').count() < 6;
+        if let Some(arn) = ctx.input.text("KeyId")?.filter(|name| self.needs != Use && is_cut(name))
+        {
+            bail!(
+                INVALID_ARN,
+                "Invalid arn {}: expected arn:aws:kms:REGION:ACCOUNT:key/ID.",
+                shown(arn)
+            );
         }
         let output = (self.function)(ctx)?;
         if self.needs == Use {

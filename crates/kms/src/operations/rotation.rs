@@ -45,11 +45,12 @@ pub(super) fn disable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 }
 
 fn schedule(ctx: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
-    let key = symmetric(ctx)?;
+    let key = ctx.managed()?;
+    key.check_state(&[KeyState::PendingImport])?;
+    check_symmetric(&key)?;
     if key.value().external {
         bail!(UNSUPPORTED, "{} origin is EXTERNAL which is not valid for this operation.", key.arn);
     }
-    key.check_state(&[])?;
     let put = key.record.changed(|value, content| {
         // A script that enables rotation every day must not put it off.
         let since_ms = match value.rotation_days {
@@ -64,8 +65,9 @@ fn schedule(ctx: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
 }
 
 pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let key = symmetric(ctx)?;
+    let key = ctx.managed()?;
     key.check_state(&[])?;
+    check_symmetric(&key)?;
     let next = key.current() + 1;
     if key.record.keys.iter().filter(|it| (2..next).contains(&it.number) && !it.scheduled).count()
         >= ON_DEMAND_MAX
@@ -99,7 +101,10 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let wanted = ctx.input.one_of("IncludeKeyMaterial", &["ALL_KEY_MATERIAL", "ROTATIONS_ONLY"])?;
-    let key = if wanted.is_some() { symmetric(ctx)? } else { ctx.managed()? };
+    let key = ctx.managed()?;
+    if wanted.is_some() {
+        check_symmetric(&key)?;
+    }
     let last = if key.value().external { key.value().imported.len() as u32 } else { key.current() };
     let numbers = if wanted == Some("ALL_KEY_MATERIAL") { 1..=last } else { 2..=key.current() };
     Ok(PageRequest::of(ctx)?
@@ -128,8 +133,8 @@ fn entry(key: &Key, number: u32) -> DocumentBuilder {
         .text("KeyMaterialDescription", &imported.description)
 }
 
-fn symmetric(ctx: &RequestContext<'_>) -> Result<Key> {
-    let key = ctx.managed()?;
+/// As at AWS, a wrong state is reported before this.
+fn check_symmetric(key: &Key) -> Result<()> {
     if key.spec != KeySpec::Aes {
         bail!(
             UNSUPPORTED,
@@ -137,5 +142,5 @@ fn symmetric(ctx: &RequestContext<'_>) -> Result<Key> {
             key.arn
         );
     }
-    Ok(key)
+    Ok(())
 }

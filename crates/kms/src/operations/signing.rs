@@ -13,6 +13,7 @@ use crate::spec::{KeySpec, KeyUsage, ParameterForm, plain};
 
 const MESSAGE_BYTES_MAX: usize = 4096;
 const SIGNATURE_BYTES_MAX: usize = 6144;
+const MESSAGE_TYPES: [&str; 4] = ["RAW", "DIGEST", "EXTERNAL_MU", "PRE_HASH"];
 
 pub(super) fn sign(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     SigningRequest::of(ctx, KeyUsage::Sign)?.sign(ctx, "Signature")
@@ -42,8 +43,7 @@ struct SigningRequest {
 impl SigningRequest {
     fn of(ctx: &RequestContext<'_>, usage: KeyUsage) -> Result<Self> {
         let data = ctx.input.must_blob("Message", 1..=MESSAGE_BYTES_MAX)?;
-        let kind =
-            ctx.input.one_of("MessageType", &["RAW", "DIGEST", "EXTERNAL_MU"])?.unwrap_or("RAW");
+        let kind = ctx.input.one_of("MessageType", &MESSAGE_TYPES)?.unwrap_or("RAW");
         let key = ctx.named("KeyId")?;
         let algorithm = ctx.allow_use(&key, usage, usage.member(), None)?;
         let (mechanism, prehashed) = match (kind, key.spec, algorithm.form) {
@@ -51,13 +51,14 @@ impl SigningRequest {
             ("DIGEST", _, ParameterForm::Prehash) if data.len() == 64 => {
                 (algorithm.mechanism(), false)
             }
+            ("PRE_HASH", _, ParameterForm::Prehash) if data.len() == 64 => {
+                (algorithm.mechanism(), true)
+            }
             ("DIGEST", KeySpec::Rsa(_) | KeySpec::Ec(_), _) => (algorithm.mechanism(), true),
             ("EXTERNAL_MU", KeySpec::MlDsa(_), _) if data.len() == 64 => {
                 (plain(CKM_CLOUDHSM_EXT_MU_ML_DSA), false)
             }
-            ("RAW", _, ParameterForm::Plain | ParameterForm::Pss(_)) => {
-                (algorithm.mechanism(), false)
-            }
+            ("RAW", ..) => (algorithm.mechanism(), false),
             _ => {
                 let (name, bytes) = (algorithm.name, data.len());
                 bail!("{name} does not take MessageType {kind} with {bytes} bytes.");

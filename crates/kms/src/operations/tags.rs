@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use strongroom_aws::document::DocumentBuilder;
-use strongroom_aws::input::{Input, TAGS_MAX, missing};
+use strongroom_aws::input::{Input, TAGS_MAX, missing, tag_error};
 
 use super::nothing;
 use super::page::PageRequest;
-use crate::error::{ErrorCode, Result, bail};
+use crate::error::{Result, bail};
 use crate::request_context::RequestContext;
+
+const KEY_CHARS_MAX: usize = 128;
+const VALUE_CHARS_MAX: usize = 256;
 
 type Tags = BTreeMap<String, String>;
 
@@ -20,7 +23,13 @@ pub(super) fn tag(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 }
 
 pub(super) fn untag(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let gone = ctx.input.texts("TagKeys", 0..=TAGS_MAX)?.ok_or_else(|| missing("TagKeys"))?;
+    let gone = ctx.input.texts("TagKeys", 0..=usize::MAX)?.ok_or_else(|| missing("TagKeys"))?;
+    if gone.iter().any(|key| !(1..=KEY_CHARS_MAX).contains(&key.chars().count())) {
+        bail!("Each of TagKeys must have 1 to {KEY_CHARS_MAX} characters.");
+    }
+    if gone.iter().any(|key| key.to_ascii_lowercase().starts_with("aws:")) {
+        return Err(tag_error("Tag keys that begin with aws: are reserved."));
+    }
     change(ctx, |tags| {
         Ok(tags.into_iter().filter(|(key, _)| !gone.contains(&key.as_str())).collect())
     })
@@ -37,11 +46,20 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 
 /// `tags` with those of the request.
 pub(super) fn added(input: Input<'_>, mut tags: Tags) -> Result<Tags> {
-    let given = input.list("Tags", 0..=TAGS_MAX)?.unwrap_or_default();
-    let given = Input::tags_of(given, ["TagKey", "TagValue"])?;
+    let too_many = || tag_error(&format!("Too many tags: a key may have at most {TAGS_MAX}."));
+    let given = input.list("Tags", 0..=usize::MAX)?.unwrap_or_default();
+    if given.len() > TAGS_MAX {
+        return Err(too_many());
+    }
+    // KMS's model limits only the lengths. Every other fault is a TagException.
+    for tag in given.iter().map(Input::of) {
+        tag.sized("TagKey", 1..=KEY_CHARS_MAX)?.ok_or_else(|| missing("TagKey"))?;
+        tag.sized("TagValue", 0..=VALUE_CHARS_MAX)?.ok_or_else(|| missing("TagValue"))?;
+    }
+    let given = Input::tags_of(given, ["TagKey", "TagValue"]).map_err(|e| tag_error(&e.message))?;
     tags.extend(given.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
     if tags.len() > TAGS_MAX {
-        bail!(ErrorCode::ResourceLimitExceeded, "A key may have at most {TAGS_MAX} tags.");
+        return Err(too_many());
     }
     Ok(tags)
 }

@@ -66,6 +66,7 @@ impl ConditionKey {
             "kms:signingalgorithm" => Self::Algorithm(KeyUsage::Sign),
             "kms:macalgorithm" => Self::Algorithm(KeyUsage::Mac),
             "kms:keyagreementalgorithm" => Self::Algorithm(KeyUsage::Agree),
+            "kms:encapsulationalgorithm" => Self::Algorithm(KeyUsage::Encapsulate),
             "kms:wrappingalgorithm" => Self::WrappingAlgorithm,
             "kms:schedulekeydeletionpendingwindowindays" => Self::PendingWindow,
             "aws:securetransport" => Self::SecureTransport,
@@ -117,9 +118,7 @@ impl ConditionKey {
     pub(super) fn domain(&self) -> Option<Vec<String>> {
         let names: Vec<&str> = match self {
             Self::KeySpec => SPECS.iter().map(|(name, _)| *name).chain(UNSUPPORTED_SPECS).collect(),
-            Self::KeyUsage => {
-                [&KeyUsage::ALL.map(KeyUsage::name)[..], &["ENCAPSULATE_DECAPSULATE"]].concat()
-            }
+            Self::KeyUsage => KeyUsage::ALL.map(KeyUsage::name).to_vec(),
             Self::KeyOrigin => ORIGINS.to_vec(),
             Self::Algorithm(usage) => [usage.algorithm_names(), vec!["SM2PKE", "SM2DSA"]].concat(),
             Self::WrappingAlgorithm => {
@@ -185,9 +184,10 @@ pub(super) fn exists_at_aws(name: &str) -> bool {
         sourceaccount sourcearn sourceidentity sourceorgid sourceorgpaths sourceowner sourcevpc sourcevpcarn sourcevpce \
         tagkeys tokenissuetime useragent userid viaawsservice vpceaccount vpceorgid vpceorgpaths vpcsourceip";
     const OF_KMS: &str = "bypasspolicylockoutsafetycheck customermasterkeyspec customermasterkeyusage datakeypairspec \
-        expirationmodel grantconstrainttype granteeprincipal grantoperations messagetype multiregion multiregionkeytype \
-        primaryregion recipientattestation: reencryptonsamekey replicaregion retiringprincipal rotationperiodindays \
-        validto wrappingkeyspec";
+        expirationmodel grantconstraintsourcearn grantconstrainttype granteeprincipal granteeserviceprincipal \
+        grantoperations messagetype multiregion multiregionkeytype primaryregion recipientattestation: \
+        reencryptonsamekey replicaregion retiringprincipal retiringserviceprincipal rotationperiodindays \
+        trailingdayswithoutkeyusage validto wrappingkeyspec";
     let name = name.to_lowercase();
     let is_in = |list: &str, name: &str| {
         let is_named =

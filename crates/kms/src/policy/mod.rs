@@ -28,8 +28,7 @@ use keys::ConditionKey;
 pub(crate) use keys::{PENDING_WINDOW, WRAPPING_ALGORITHM};
 pub(crate) use pattern::matches_arn;
 use pattern::{ValueTemplate, VariableError, matches, matches_tokens};
-pub(crate) use principal::KnownPrincipals;
-use principal::is_account_id;
+pub(crate) use principal::{KnownPrincipals, is_account_id};
 
 /// The policy of a key that was given none: it trusts the account.
 pub(crate) fn default(account: &Account) -> String {

@@ -1,0 +1,202 @@
+//! When each key was last used, for GetKeyLastUsage.
+//!
+//! A use only changes the gateway's memory. A thread stores a key's first use within seconds, later ones once an hour,
+//! and the rest when the gateway stops. The key's own record is never written: that would expire every gateway's cache.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use strongroom_wire::message::RecordContent;
+
+use crate::cluster::{Attempt, Cluster, RecordFilter, RecordSource, RecordValue};
+use crate::error::Result;
+use crate::events::RequestEvent;
+use crate::key::{Key, KeyValue};
+use crate::lock;
+
+const TRACKING: &str = "tracking";
+const USAGES: &str = "usage/";
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+/// The least time between two writes for one key.
+const KEY_INTERVAL: Duration = Duration::from_secs(3600);
+/// The most records that one log entry can change.
+const KEYS_PER_WRITE: usize = 16;
+
+/// The record `usage/key/ID`. Its parent is its key.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct LastUsage {
+    #[prost(string, tag = "1")]
+    pub(crate) operation: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) time_ms: u64,
+    #[prost(string, tag = "3")]
+    pub(crate) request_id: String,
+}
+
+impl RecordValue for LastUsage {
+    type Derived = ();
+}
+
+/// The record `tracking`: when the account's first gateway that tracks uses has started.
+#[derive(Clone, PartialEq, Message)]
+struct TrackingStart {
+    #[prost(uint64, tag = "1")]
+    time_ms: u64,
+}
+
+impl RecordValue for TrackingStart {
+    type Derived = ();
+}
+
+/// The recent uses through this gateway.
+pub(crate) struct UsageTracker {
+    started_ms: u64,
+    /// By the name of the key's record.
+    recent: Mutex<BTreeMap<String, RecentUsage>>,
+}
+
+#[derive(Default)]
+struct RecentUsage {
+    usage: LastUsage,
+    is_stored: bool,
+    written_at: Option<Instant>,
+}
+
+impl UsageTracker {
+    pub(crate) fn new() -> Self {
+        Self { started_ms: crate::now_ms(), recent: Mutex::default() }
+    }
+
+    /// Notes a successful cryptographic operation. It allocates only for a key that it does not know.
+    pub(crate) fn note(&self, event: &RequestEvent) {
+        let mut recent = lock(&self.recent);
+        for key in event.key_records.borrow().iter() {
+            let entry = match recent.get_mut(&key.name) {
+                Some(entry) => entry,
+                None => recent.entry(key.name.clone()).or_default(),
+            };
+            event.name.clone_into(&mut entry.usage.operation);
+            entry.usage.request_id.clone_from(&event.id);
+            (entry.usage.time_ms, entry.is_stored) = (event.time_ms, false);
+        }
+    }
+
+    /// The latest use that is stored, or that this gateway has seen.
+    pub(crate) fn last(&self, attempt: &Attempt<'_>, key: &Key) -> Result<Option<LastUsage>> {
+        let name = &key.record.name;
+        let own = lock(&self.recent).get(name).map(|entry| entry.usage.clone());
+        let stored = attempt.get::<LastUsage>(&record_name(name))?.map(|it| it.value.clone());
+        Ok(stored.into_iter().chain(own).max_by_key(|usage| usage.time_ms))
+    }
+
+    /// The time before which no use was tracked.
+    pub(crate) fn start_ms(&self, attempt: &Attempt<'_>) -> Result<u64> {
+        Ok(attempt.get::<TrackingStart>(TRACKING)?.map_or(self.started_ms, |it| it.value.time_ms))
+    }
+
+    /// The unstored uses of the keys that were not written within `interval`. Forgets keys that are no longer used.
+    fn due(&self, now: Instant, interval: Duration) -> Vec<(String, LastUsage)> {
+        let may_write =
+            |entry: &RecentUsage| entry.written_at.is_none_or(|at| at + interval <= now);
+        let mut recent = lock(&self.recent);
+        recent.retain(|_, entry| !(entry.is_stored && may_write(entry)));
+        let due = recent.iter().filter(|(_, entry)| may_write(entry));
+        due.map(|(name, entry)| (name.clone(), entry.usage.clone())).collect()
+    }
+
+    fn mark_written(&self, written: &[(String, LastUsage)], now: Instant) {
+        let mut recent = lock(&self.recent);
+        for (name, usage) in written {
+            if let Some(entry) = recent.get_mut(name) {
+                (entry.is_stored, entry.written_at) = (entry.usage == *usage, Some(now));
+            }
+        }
+    }
+}
+
+/// Stores uses until the sender of `stop` is dropped, and then once more.
+pub(crate) fn store_until_stopped(cluster: &Cluster, stop: &Receiver<()>) {
+    let (mut has_start, mut has_failed) = (false, false);
+    loop {
+        let is_last = stop.recv_timeout(ROUND_INTERVAL) != Err(RecvTimeoutError::Timeout);
+        has_start = has_start || cluster.run(RecordSource::Fresh, store_start).is_ok();
+        let result = store_due(cluster, if is_last { Duration::ZERO } else { KEY_INTERVAL });
+        if let (Err(error), false) = (&result, has_failed) {
+            tracing::warn!("cannot store when keys were last used: {}", error.message);
+        }
+        has_failed = result.is_err();
+        if is_last {
+            return;
+        }
+    }
+}
+
+fn store_start(attempt: &Attempt<'_>) -> Result<()> {
+    if attempt.get::<TrackingStart>(TRACKING)?.is_some() {
+        return Ok(());
+    }
+    let start = TrackingStart { time_ms: attempt.usage().started_ms };
+    attempt.put(start.put(TRACKING, RecordContent::default()))
+}
+
+fn store_due(cluster: &Cluster, interval: Duration) -> Result<()> {
+    for batch in cluster.usage.due(Instant::now(), interval).chunks(KEYS_PER_WRITE) {
+        cluster.run(RecordSource::Fresh, |attempt| store(attempt, batch))?;
+        cluster.usage.mark_written(batch, Instant::now());
+    }
+    Ok(())
+}
+
+/// Skips keys that are deleted, or for which another gateway has stored a later use.
+fn store(attempt: &Attempt<'_>, batch: &[(String, LastUsage)]) -> Result<()> {
+    let mut puts = Vec::new();
+    for (key, usage) in batch {
+        let name = record_name(key);
+        let is_news = match attempt.get::<LastUsage>(&name)? {
+            Some(stored) => stored.value.time_ms <= usage.time_ms,
+            // A list adds no condition, of which a write may have only as many as it has records.
+            None => !attempt.list::<KeyValue>(RecordFilter::prefix(key), 1, |_| true)?.is_empty(),
+        };
+        let content = RecordContent { parent: key.clone(), ..RecordContent::default() };
+        puts.extend(is_news.then(|| usage.put(name, content)));
+    }
+    if puts.is_empty() { Ok(()) } else { attempt.write(puts, Vec::new()) }
+}
+
+fn record_name(key_record: &str) -> String {
+    [USAGES, key_record].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::cluster::Record;
+
+    #[test]
+    fn a_busy_key_is_written_once_an_hour_and_an_idle_one_is_forgotten() {
+        let (tracker, start) = (UsageTracker::new(), Instant::now());
+        let note = |name| {
+            let event = RequestEvent { name, ..RequestEvent::begin() };
+            let key = Record::unstored("key/1".to_owned(), KeyValue::default());
+            event.key_records.borrow_mut().push(Arc::new(key));
+            tracker.note(&event);
+        };
+        note("Encrypt");
+        let first = tracker.due(start, KEY_INTERVAL);
+        assert_eq!(first[0].1.operation, "Encrypt");
+        // This use comes while the first one is being written.
+        note("Decrypt");
+        tracker.mark_written(&first, start);
+        assert!(tracker.due(start + KEY_INTERVAL / 2, KEY_INTERVAL).is_empty());
+        let second = tracker.due(start + KEY_INTERVAL, KEY_INTERVAL);
+        assert_eq!(second[0].1.operation, "Decrypt");
+        tracker.mark_written(&second, start + KEY_INTERVAL);
+        assert!(tracker.due(start + KEY_INTERVAL * 2, KEY_INTERVAL).is_empty());
+        assert!(lock(&tracker.recent).is_empty());
+    }
+}
