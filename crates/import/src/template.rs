@@ -17,7 +17,8 @@ use crate::object::Object;
 pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attribute>> {
     let personality = match cluster.personality {
         message::Personality::Token => Personality::Token,
-        _ => Personality::CloudHsm,
+        message::Personality::SoftHsm2 => Personality::SoftHsm2,
+        message::Personality::CloudHsm => Personality::CloudHsm,
     };
     if (personality == Personality::CloudHsm || cluster.fips_mode) && is_weak(object) {
         return Err("the cluster does not accept RSA keys below 2048 bits or two-key 3DES: generate a new key instead".into());

@@ -174,7 +174,7 @@ pub fn login<'a>(
             .map_err(|_| NativeError::argument("the user name is not valid UTF-8"))?;
         let client = registry::find(hsm)?;
         let user = match client.info().personality {
-            Personality::Token => "user",
+            Personality::Token | Personality::SoftHsm2 => "user",
             Personality::CloudHsm => &user,
         };
         Ok(client.login(user, Role::CryptoUser, &password)?)

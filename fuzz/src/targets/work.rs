@@ -336,7 +336,7 @@ fn with_passwords(personality: Personality) -> Vec<Operation> {
             }),
             Operation::ActivateCluster(ActivateCluster { password: password() }),
         ],
-        Personality::Token => vec![
+        Personality::Token | Personality::SoftHsm2 => vec![
             login("user", Role::CryptoUser, password()),
             login("so", Role::Admin, password()),
             Operation::InitToken(InitToken { so_pin: password(), label: vec![b' '; 32] }),

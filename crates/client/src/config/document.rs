@@ -331,6 +331,7 @@ pub(crate) fn personality_name(personality: Personality) -> &'static str {
     match personality {
         Personality::CloudHsm => "cloudhsm",
         Personality::Token => "token",
+        Personality::SoftHsm2 => "softhsm2",
     }
 }
 

@@ -85,6 +85,7 @@ pub(super) fn personality(name: &str) -> Option<Personality> {
     match name {
         "cloudhsm" => Some(Personality::CloudHsm),
         "token" => Some(Personality::Token),
+        "softhsm2" => Some(Personality::SoftHsm2),
         _ => None,
     }
 }

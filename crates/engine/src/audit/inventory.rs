@@ -8,7 +8,7 @@ use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::KeyKind;
 use strongroom_vault::attributes::table::{AttributeStorage, TABLE};
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
-use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, Personality, State, UserId};
+use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, State, UserId};
 
 use crate::audit::reading::refused;
 use crate::connection::Connection;
@@ -135,7 +135,7 @@ fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<Key
     };
     // A token's SO reads the audit log, and PKCS#11 hides private objects from the SO.
     let is_hidden =
-        state.personality() == Personality::Token && meta.flags.contains(AttributeFlags::PRIVATE);
+        state.personality().is_generic_token() && meta.flags.contains(AttributeFlags::PRIVATE);
     let (label, id): (&[u8], &[u8]) =
         if is_hidden { (&[], &[]) } else { (&meta.label, &meta.cka_id) };
     let name = |id: &UserId| state.user(*id).map(|user| user.name.clone());

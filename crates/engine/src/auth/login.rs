@@ -10,7 +10,7 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_audit::records::ChangeRecord;
 use strongroom_vault::level::HAS_AUDITORS;
-use strongroom_vault::{Actor, Command, LoginId, Outcome, Personality, Phase, Role, State, User};
+use strongroom_vault::{Actor, Command, LoginId, Outcome, Phase, Role, State, User};
 use strongroom_wire::limits;
 use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 
@@ -115,7 +115,7 @@ impl Connection {
     /// with C_InitPIN" (PKCS#11 2.40, 5.1.3). C_GetTokenInfo tells everybody the same.
     fn check_pin_is_set(&mut self, role: Role) -> Result<(), Error> {
         let missing = self.read_state(|state| {
-            state.personality() == Personality::Token
+            state.personality().is_generic_token()
                 && state.phase() == Phase::Active
                 && role == Role::CryptoUser
                 && state.user_by_name(crate::auth::token::USER).is_none_or(|u| u.verifier.is_none())

@@ -57,7 +57,7 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
                 bail!(CKR_PIN_INVALID, "a password must not contain control characters");
             }
         }
-        Personality::Token => {
+        Personality::Token | Personality::SoftHsm2 => {
             let (min, max) = (limits::PIN_BYTES_MIN, limits::PIN_BYTES_MAX);
             if !(min..=max).contains(&password.len()) {
                 bail!(CKR_PIN_LEN_RANGE, "the PIN must have {min} to {max} bytes");

@@ -23,10 +23,7 @@ impl Connection {
     /// initial value of the SO PIN. If the token is being reinitialized, the pPin parameter is
     /// checked against the existing SO PIN" (PKCS#11 2.40, 5.5). Destroys all objects.
     pub(crate) fn init_token(&mut self, request: &InitToken) -> Result<(), Error> {
-        self.require_personality(
-            Personality::Token,
-            "a CloudHSM cluster does not support C_InitToken",
-        )?;
+        self.require_generic_token("a CloudHSM cluster does not support C_InitToken")?;
         if self.already_done()? {
             return Ok(());
         }
@@ -52,10 +49,7 @@ impl Connection {
 
     /// C_InitPIN: the SO sets the normal user's PIN.
     pub(crate) fn init_pin(&mut self, request: &InitPin) -> Result<(), Error> {
-        self.require_personality(
-            Personality::Token,
-            "C_InitPIN is not supported: use `cloudhsm-cli user create`",
-        )?;
+        self.require_generic_token("C_InitPIN is not supported: use `cloudhsm-cli user create`")?;
         if self.already_done()? {
             return Ok(());
         }

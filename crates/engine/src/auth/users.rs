@@ -69,7 +69,7 @@ impl Connection {
         let Some(old) = &request.old_password else {
             // "C_SetPIN modifies the PIN of the user that is currently logged in", and wants the old
             // one (PKCS#11 2.40, 5.5).
-            if self.personality() == Personality::Token {
+            if self.personality().is_generic_token() {
                 bail!(CKR_PIN_INCORRECT, "the old PIN is required");
             }
             self.may_change_credentials(&name, role)?;
@@ -178,9 +178,10 @@ impl Connection {
 
     pub(crate) fn list_mechanisms(&self) -> message::Outcome {
         // CloudHSM's module has no C_SignRecover and C_VerifyRecover.
-        let hidden = match self.personality() {
-            Personality::Token => 0,
-            Personality::CloudHsm => CKF_SIGN_RECOVER | CKF_VERIFY_RECOVER,
+        let hidden = if self.personality().is_generic_token() {
+            0
+        } else {
+            CKF_SIGN_RECOVER | CKF_VERIFY_RECOVER
         };
         let mechanisms = strongroom_crypto::mechanism::MECHANISMS
             .iter()
@@ -224,16 +225,15 @@ impl Connection {
 
     /// Fails with `why` on a plain token.
     pub(crate) fn require_cloudhsm(&mut self, why: &str) -> Result<(), Error> {
-        self.require_personality(Personality::CloudHsm, why)
+        if self.personality() != Personality::CloudHsm {
+            return Err(Error::caller(CKR_FUNCTION_NOT_SUPPORTED, why));
+        }
+        Ok(())
     }
 
-    /// Refuses what the token's personality does not have.
-    pub(crate) fn require_personality(
-        &mut self,
-        personality: Personality,
-        why: &str,
-    ) -> Result<(), Error> {
-        if self.personality() != personality {
+    /// Fails with `why` on a CloudHSM cluster.
+    pub(crate) fn require_generic_token(&mut self, why: &str) -> Result<(), Error> {
+        if !self.personality().is_generic_token() {
             return Err(Error::caller(CKR_FUNCTION_NOT_SUPPORTED, why));
         }
         Ok(())

@@ -10,7 +10,7 @@ use strongroom_crypto::{Hash, Key, Mechanism, MechanismKind, Params, Scheme};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
-    Personality, Principal, UserId,
+    Principal, UserId,
 };
 use strongroom_wire::message::{
     self, CreateObject, GenerateKey, GenerateKeyPair, ObjectReply, PairReply,
@@ -376,7 +376,7 @@ impl Connection {
 impl Connection {
     /// Whether this is a token for generic programs, whose tests have keys that are too weak for anything new.
     pub(crate) fn allows_weak_keys(&self) -> bool {
-        self.personality() == Personality::Token && !self.engine.identity.fips_mode
+        self.personality().is_generic_token() && !self.engine.identity.fips_mode
     }
 
     /// The smallest RSA modulus here, in bits.

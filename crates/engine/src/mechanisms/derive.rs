@@ -39,7 +39,7 @@ impl Connection {
             let base_meta = self.object(Handle(request.handle))?.meta().clone();
             return self.derive_data(mechanism, &params, base.key()?, &base_meta, given);
         }
-        if self.personality() == Personality::Token {
+        if self.personality().is_generic_token() {
             material::generic_secret_unless_said(&mut given);
         }
         let base_meta = self.object(Handle(request.handle))?.meta().clone();

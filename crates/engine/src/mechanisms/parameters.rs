@@ -265,7 +265,7 @@ pub(crate) fn fresh_gcm_iv(
     }
     let zeroed = iv.len() == GCM_IV_BYTES && iv.iter().all(|byte| *byte == 0);
     let make = match personality {
-        Personality::Token => iv.is_empty(),
+        Personality::Token | Personality::SoftHsm2 => iv.is_empty(),
         Personality::CloudHsm if iv.is_empty() || zeroed => true,
         Personality::CloudHsm => {
             return Err(Error::parameter(

@@ -47,6 +47,7 @@ impl Connection {
         let personality = match personality {
             Personality::CloudHsm => message::Personality::CloudHsm,
             Personality::Token => message::Personality::Token,
+            Personality::SoftHsm2 => message::Personality::SoftHsm2,
         };
         Ok(Outcome::Hello(HelloReply {
             takes_destroyed: true,

@@ -76,6 +76,8 @@ impl<'a> OpenedBackup<'a> {
     /// If it has been altered.
     pub(super) fn check(&self) -> Result<(ClusterSecrets, BackupContents), BackupError> {
         let (secrets, state) = self.state()?;
+        let allows_members = state.personality().check_allows_members();
+        allows_members.map_err(|refusal| BackupError::NotNow(refusal.to_string()))?;
         check_owner(&secrets, &state)?;
         self.check_objects(&secrets, &state)?;
         Ok((secrets, contents(&self.header, &state)))

@@ -102,5 +102,6 @@ fn name(personality: Personality) -> &'static str {
     match personality {
         Personality::CloudHsm => "cloudhsm",
         Personality::Token => "token",
+        Personality::SoftHsm2 => "softhsm2",
     }
 }

@@ -109,6 +109,8 @@ pub(crate) enum PersonalityArgument {
     Cloudhsm,
     /// Plain PINs, C_InitToken, C_InitPIN
     Token,
+    /// As token, with SoftHSM2's defaults and PIN rules; only with --local
+    Softhsm2,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -137,6 +139,12 @@ fn config(options: &HsmOptions) -> Result<Config> {
     let personality = match (options.personality, options.local) {
         (Some(PersonalityArgument::Token), _) | (None, true) => Personality::Token,
         (Some(PersonalityArgument::Cloudhsm), _) | (None, false) => Personality::CloudHsm,
+        (Some(PersonalityArgument::Softhsm2), true) => Personality::SoftHsm2,
+        (Some(PersonalityArgument::Softhsm2), false) => {
+            return Err(usage!(
+                "--personality softhsm2 needs --local: it is for development and tests, never for a cluster"
+            ));
+        }
     };
     let passphrase = options
         .passphrase_fd

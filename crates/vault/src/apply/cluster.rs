@@ -62,7 +62,7 @@ impl State {
         trust_anchor: Vec<u8>,
     ) -> Reply {
         self.authorise(who, &Action::SetUp)?;
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.in_phase(Phase::Uninitialized)?;
         check_certificate(&cluster_certificate)?;
         check_certificate(&trust_anchor)?;

@@ -21,7 +21,7 @@ impl State {
         let user = self.users.of_role(name, role).filter(|user| user.verifier.is_some());
         let Some(user) = user.cloned() else {
             // Everybody sees in the token's flags whether the user's PIN is set.
-            if role == Role::CryptoUser && self.personality() == Personality::Token {
+            if role == Role::CryptoUser && self.personality().is_generic_token() {
                 return Err(Refusal::new(
                     CKR_USER_PIN_NOT_INITIALIZED,
                     "the SO has not set the user's PIN: call C_InitPIN",
@@ -36,7 +36,10 @@ impl State {
                  The cluster's owner can unlock an admin with `strongroom unlock`",
             ));
         }
-        let mut user = User { failures: user.failures + 1, ..user };
+        // SoftHSM2 only remembers that the last attempt failed, and never locks.
+        let failures =
+            if self.personality() == Personality::SoftHsm2 { 1 } else { user.failures + 1 };
+        let mut user = User { failures, ..user };
         if let Some(previous) = &mut user.previous {
             previous.charges.push(LoginCharge { index: self.applied(), time_ms: self.time_ms() });
         }
@@ -214,6 +217,25 @@ mod tests {
         }
         assert_eq!(ckr(charge(&mut vault, "alice")), CKR_PIN_LOCKED);
         vault.check();
+    }
+
+    #[test]
+    fn softhsm2_never_locks_a_pin_and_admits_no_member() {
+        let mut vault = TestVault::created(Personality::SoftHsm2);
+        let label = vec![b' '; 32];
+        let init = Command::InitToken { label, so_verifier: verifier("1234"), so_epoch: 0 };
+        vault.must(Actor::Anonymous, init);
+        for _ in 0..10 {
+            let charge = Command::ChargeLogin { name: "so".to_owned(), role: Role::Admin };
+            vault.must(Actor::Anonymous, charge);
+        }
+        assert_eq!(vault.state.user_by_name("so").expect("the SO").failures, 1);
+        let add = Command::AddMember {
+            member: crate::testing::members::member(1),
+            endorsement: crate::Endorsement::Provisioner,
+            replaces: None,
+        };
+        assert_eq!(ckr(vault.apply(Actor::System, add)), CKR_ACTION_PROHIBITED);
     }
 
     #[test]

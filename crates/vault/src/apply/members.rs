@@ -22,6 +22,7 @@ impl State {
         replaces: Option<NodeId>,
     ) -> Reply {
         self.authorise(who, &Action::Maintain)?;
+        self.personality().check_allows_members()?;
         self.check_member(&member)?;
         check_knows(&member, self.level())?;
         match replaces {

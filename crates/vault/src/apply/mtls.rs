@@ -5,11 +5,11 @@ use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
 use crate::limits::{TRUST_ANCHOR_BYTES_MAX, TRUST_ANCHORS_MAX};
 use crate::refusal::{failed, prohibited};
-use crate::{Action, Outcome, Personality, Principal, State};
+use crate::{Action, Outcome, Principal, State};
 
 impl State {
     pub(super) fn register_trust_anchor(&mut self, who: &Principal, certificate: String) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.authorise(who, &Action::Govern)?;
         if certificate.is_empty() || certificate.len() > TRUST_ANCHOR_BYTES_MAX {
             return Err(bad("the trust anchor with its chain must be 1 to 6,980 bytes long"));
@@ -51,7 +51,7 @@ impl State {
 
     /// "Only by the user literally named `admin`, only over an mTLS connection". The engine checks the connection.
     pub(super) fn set_mtls_enforcement(&mut self, who: &Principal, enforced: bool) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.authorise(who, &Action::Govern)?;
         if who.user() != Some(ADMIN) {
             return Err(prohibited("only the user `admin` may set the mTLS enforcement level"));

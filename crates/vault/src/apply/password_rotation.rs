@@ -8,8 +8,8 @@ use super::{Reply, bad};
 use crate::level::PASSWORDS_ROTATE;
 use crate::limits::KEEP_PREVIOUS_SECONDS_MAX;
 use crate::{
-    Action, LogIndex, Login, Outcome, PasswordVerifier, Personality, PreviousPassword, Principal,
-    Refusal, Role, State, User, UserId,
+    Action, LogIndex, Login, Outcome, PasswordVerifier, PreviousPassword, Principal, Refusal, Role,
+    State, User, UserId,
 };
 
 impl State {
@@ -20,7 +20,7 @@ impl State {
         verifier: PasswordVerifier,
         keep_previous_seconds: u64,
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.require_level(PASSWORDS_ROTATE)?;
         let Principal::User { login, .. } = *who else { return Err(Refusal::not_logged_in()) };
         let user = self.named(name, role)?.clone();

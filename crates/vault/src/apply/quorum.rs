@@ -14,8 +14,8 @@ use crate::quorum::{
 use crate::refusal::{failed, prohibited};
 use crate::state::QuorumRecord;
 use crate::{
-    Action, Command, Handle, LoginId, Object, Outcome, PasswordVerifier, Personality, Principal,
-    Refusal, Role, State, User,
+    Action, Command, Handle, LoginId, Object, Outcome, PasswordVerifier, Principal, Refusal, Role,
+    State, User,
 };
 
 impl State {
@@ -227,7 +227,7 @@ impl State {
         (service, key): (Service, Handle),
         nonce: [u8; 16],
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         let Principal::User { login, user, role } = *who else {
             return Err(Refusal::not_logged_in());
         };
@@ -355,7 +355,7 @@ impl State {
         verifier: Option<PasswordVerifier>,
         change: SignerChange,
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         let Principal::User { login, user: asks, .. } = *who else {
             return Err(Refusal::not_logged_in());
         };
@@ -406,7 +406,7 @@ impl State {
 
     /// The same for the second factor of a user whom `who` makes.
     pub(super) fn check_factor(&self, who: &Principal, key: &SignerKey) -> Result<u32, Refusal> {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         let Principal::User { login, .. } = *who else { return Err(Refusal::not_logged_in()) };
         self.check_possession(login, key)
     }

@@ -7,8 +7,8 @@ use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX, SIGNER_KEY_BYTES_MAX};
 use crate::refusal::{failed, prohibited};
 use crate::rules::Rules;
 use crate::{
-    Action, AttributeFlags, KeyPermissions, NewObject, Outcome, PasswordVerifier, Personality,
-    Phase, Principal, Refusal, Role, Signer, State, User, UserId,
+    Action, AttributeFlags, KeyPermissions, NewObject, Outcome, PasswordVerifier, Phase, Principal,
+    Refusal, Role, Signer, State, User, UserId,
 };
 
 impl State {
@@ -20,7 +20,7 @@ impl State {
         access: KeyPermissions,
         rules: Rules,
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.in_phase(Phase::Active)?;
         let NewObject { id, owner, mut meta, blob } = object;
         let admin = who.role() == Some(Role::Admin);

@@ -2,7 +2,7 @@
 
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
-use crate::{Action, Outcome, Personality, Principal, SecurityDomain, State};
+use crate::{Action, Outcome, Principal, SecurityDomain, State};
 
 impl State {
     /// Backups from now on are sealed to this domain; older ones stay as they are.
@@ -11,7 +11,7 @@ impl State {
         who: &Principal,
         domain: Option<SecurityDomain>,
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.authorise(who, &Action::Govern)?;
         match &domain {
             Some(domain) => {

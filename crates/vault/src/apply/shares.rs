@@ -7,8 +7,8 @@ use crate::codec::{self, RecordKey};
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX};
 use crate::refusal::prohibited;
 use crate::{
-    Handle, KeyPermissions, NewObject, ObjectMetadata, Outcome, Personality, Principal, Refusal,
-    Role, State, User, UserId,
+    Handle, KeyPermissions, NewObject, ObjectMetadata, Outcome, Principal, Refusal, Role, State,
+    User, UserId,
 };
 
 impl State {
@@ -18,7 +18,7 @@ impl State {
         objects: Vec<NewObject>,
         access: &KeyPermissions,
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         self.check_access(who, access)?;
         let private: Vec<bool> =
             objects.iter().map(|object| has_owner_alone(&object.meta)).collect();
@@ -55,7 +55,7 @@ impl State {
         (name, role): (&str, Role),
         share: bool,
     ) -> Reply {
-        self.in_personality(Personality::CloudHsm)?;
+        self.require_cloudhsm()?;
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.owns(who, object)?;
         if !has_owner_alone(&object.meta) {

@@ -8,8 +8,8 @@ use crate::limits::{USER_NAME_CHARS_MAX, VERIFIER_BYTES_MAX};
 use crate::quorum::SignerKey;
 use crate::refusal::{failed, prohibited};
 use crate::{
-    Action, LoginId, Outcome, PasswordVerifier, Personality, Principal, Refusal, Role, Signer,
-    State, User, UserId,
+    Action, LoginId, Outcome, PasswordVerifier, Principal, Refusal, Role, Signer, State, User,
+    UserId,
 };
 
 impl State {
@@ -106,8 +106,10 @@ impl State {
         check_verifier(&verifier)?;
         let id = user.id;
         // PKCS#11 programs go on in their session after C_SetPIN; CloudHSM's log in again.
-        let keep = match (self.personality(), who) {
-            (Personality::Token, Principal::User { login, user, .. }) if *user == id => {
+        let keep = match who {
+            Principal::User { login, user, .. }
+                if *user == id && self.personality().is_generic_token() =>
+            {
                 Some(*login)
             }
             _ => None,
@@ -288,7 +290,7 @@ mod tests {
     fn a_user_with_objects_or_a_login_stays() {
         let mut vault = TestVault::cloudhsm();
         let alice = vault.crypto_user("alice");
-        let key = vault.object(alice, aes(Personality::CloudHsm));
+        let key = vault.object(alice, aes(crate::Personality::CloudHsm));
         let admin = vault.admin();
         let refused = vault.apply(admin, delete("alice", Role::CryptoUser));
         assert!(refused.is_err_and(|refusal| refusal.message.contains("owns objects")));

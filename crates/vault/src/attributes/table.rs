@@ -102,7 +102,7 @@ impl AttributeSpec {
     pub fn uses(&self, personality: Personality) -> &AttributeSources {
         match personality {
             Personality::CloudHsm => &self.cloudhsm,
-            Personality::Token => &self.token,
+            Personality::Token | Personality::SoftHsm2 => &self.token,
         }
     }
 

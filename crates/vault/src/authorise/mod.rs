@@ -187,11 +187,11 @@ impl State {
                 self.require_current_password(who)
             }
             Action::ManageUsers | Action::ChangePassword(_) => {
-                self.in_personality(Personality::CloudHsm)?;
+                self.require_cloudhsm()?;
                 needs_role(who, Role::Admin)
             }
             Action::InitPin => {
-                self.in_personality(Personality::Token)?;
+                self.require_generic_token()?;
                 // PKCS#11, C_InitPIN: "can only be called in the 'R/W SO Functions' state. An
                 // attempt to call C_InitPIN from a session in any other state fails with error
                 // CKR_USER_NOT_LOGGED_IN."
@@ -223,10 +223,10 @@ impl State {
             }
             Action::Maintain => Ok(()),
             Action::Activate => {
-                self.in_personality(Personality::CloudHsm)?;
+                self.require_cloudhsm()?;
                 self.in_phase(Phase::Initialized)
             }
-            Action::InitToken => self.in_personality(Personality::Token),
+            Action::InitToken => self.require_generic_token(),
             Action::LogIn => self.in_phase(Phase::Active),
             Action::CloseLogin(user) => {
                 if *who == Principal::System || who.user() == Some(*user) {
@@ -260,7 +260,7 @@ impl State {
             return Ok(());
         }
         Err(match self.phase() {
-            Phase::Uninitialized if self.personality() == Personality::Token => Refusal::new(
+            Phase::Uninitialized if self.personality().is_generic_token() => Refusal::new(
                 CKR_USER_PIN_NOT_INITIALIZED,
                 "the token is not initialised: call C_InitToken",
             ),
@@ -274,20 +274,23 @@ impl State {
         })
     }
 
-    pub(crate) fn in_personality(&self, personality: Personality) -> Result<(), Refusal> {
-        if self.personality() == personality {
+    pub(crate) fn require_cloudhsm(&self) -> Result<(), Refusal> {
+        if self.personality() == Personality::CloudHsm {
             return Ok(());
         }
         Err(Refusal::new(
             CKR_FUNCTION_NOT_SUPPORTED,
-            match personality {
-                Personality::CloudHsm => {
-                    "this needs a CloudHSM cluster, and this HSM is a plain PKCS#11 token"
-                }
-                Personality::Token => {
-                    "a CloudHSM cluster does not support C_InitToken and C_InitPIN: use cloudhsm-cli"
-                }
-            },
+            "this needs a CloudHSM cluster, and this HSM is a plain PKCS#11 token",
+        ))
+    }
+
+    fn require_generic_token(&self) -> Result<(), Refusal> {
+        if self.personality().is_generic_token() {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            CKR_FUNCTION_NOT_SUPPORTED,
+            "a CloudHSM cluster does not support C_InitToken and C_InitPIN: use cloudhsm-cli",
         ))
     }
 }

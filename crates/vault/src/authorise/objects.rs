@@ -76,7 +76,7 @@ impl State {
                     || object.meta.class == CKO_PUBLIC_KEY
                     || self.shares(who, object)
             }
-            (Personality::Token, Some(Role::CryptoUser)) => true,
+            (_, Some(Role::CryptoUser)) => true,
             // PKCS#11, R/W SO Functions: "The application has read/write access only to public
             // objects on the token, not to private objects."
             _ => false,
@@ -108,10 +108,8 @@ impl State {
                 Err(prohibited("an admin cannot create keys: log in as a crypto user"))
             }
             (Personality::CloudHsm, None) => Err(Refusal::not_logged_in()),
-            (Personality::Token, _) if private || *who == Principal::System => {
-                Err(Refusal::not_logged_in())
-            }
-            (Personality::Token, _) => Ok(()),
+            _ if private || *who == Principal::System => Err(Refusal::not_logged_in()),
+            _ => Ok(()),
         }
     }
 
@@ -159,13 +157,10 @@ impl State {
 
     /// Why a key that exists may not be used by somebody who doesn't see it.
     fn hidden_key(&self, who: &Principal) -> Refusal {
-        match (self.personality(), who.role()) {
-            (_, None) | (Personality::Token, _) => Refusal::not_logged_in(),
-            _ => Refusal::new(
-                CKR_KEY_HANDLE_INVALID,
-                "no key has this handle, or it is not yours to use",
-            ),
+        if who.role().is_none() || self.personality().is_generic_token() {
+            return Refusal::not_logged_in();
         }
+        Refusal::new(CKR_KEY_HANDLE_INVALID, "no key has this handle, or it is not yours to use")
     }
 
     pub(super) fn may_wrap(
@@ -241,7 +236,7 @@ impl State {
             return Err(Refusal::no_such_object());
         }
         match self.personality() {
-            Personality::Token => Ok(()),
+            Personality::Token | Personality::SoftHsm2 => Ok(()),
             Personality::CloudHsm if who.user() == Some(object.owner) => Ok(()),
             Personality::CloudHsm if !is_enforced(AttackGuard::Ownership) => Ok(()),
             Personality::CloudHsm if who.user().is_none() => Err(Refusal::not_logged_in()),

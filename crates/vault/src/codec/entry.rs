@@ -530,6 +530,7 @@ pub(super) fn personality_to(personality: Personality) -> u32 {
     match personality {
         Personality::CloudHsm => 0,
         Personality::Token => 1,
+        Personality::SoftHsm2 => 2,
     }
 }
 
@@ -537,6 +538,7 @@ pub(super) fn personality_from(personality: u32) -> Result<Personality, Error> {
     match personality {
         0 => Ok(Personality::CloudHsm),
         1 => Ok(Personality::Token),
+        2 => Ok(Personality::SoftHsm2),
         _ => Err(Error::Invalid("personality")),
     }
 }

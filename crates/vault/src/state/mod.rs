@@ -56,6 +56,30 @@ pub enum Personality {
     CloudHsm,
     /// A generic token: plain PINs, C_InitToken, C_InitPIN.
     Token,
+    /// A generic token with SoftHSM2's defaults and PIN rules, for development and tests. Only a local HSM has it.
+    SoftHsm2,
+}
+
+impl Personality {
+    /// Whether it has an SO and one user with plain PINs, C_InitToken and C_InitPIN.
+    #[must_use]
+    pub fn is_generic_token(self) -> bool {
+        matches!(self, Self::Token | Self::SoftHsm2)
+    }
+
+    /// Checks that an HSM of this personality may be a member of a cluster.
+    ///
+    /// # Errors
+    /// CKR_ACTION_PROHIBITED for `softhsm2`, whose PINs never lock.
+    pub fn check_allows_members(self) -> Result<(), crate::Refusal> {
+        if self == Self::SoftHsm2 {
+            return Err(crate::refusal::prohibited(
+                "personality softhsm2 is only for a local HSM in development and tests: use cloudhsm or token \
+                 for a cluster",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// The replicated state: users, logins, objects, members, and which requests have been answered.

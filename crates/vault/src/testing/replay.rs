@@ -17,7 +17,7 @@ fn log() -> impl Strategy<Value = (Personality, Vec<Entry>)> {
 
 fn vault(personality: Personality) -> TestVault {
     match personality {
-        Personality::Token => TestVault::token().0,
+        Personality::Token | Personality::SoftHsm2 => TestVault::token().0,
         Personality::CloudHsm => {
             let mut vault = TestVault::cloudhsm();
             vault.crypto_user("alice");

@@ -587,6 +587,16 @@ pub enum Personality {
     CloudHsm = 0,
     /// A generic token: plain PINs, C_InitToken, C_InitPIN.
     Token = 1,
+    /// A generic token with SoftHSM2's defaults and PIN rules, for development and tests. Only a local HSM has it.
+    SoftHsm2 = 2,
+}
+
+impl Personality {
+    /// Whether it has an SO and one user with plain PINs, C_InitToken and C_InitPIN.
+    #[must_use]
+    pub fn is_generic_token(self) -> bool {
+        matches!(self, Self::Token | Self::SoftHsm2)
+    }
 }
 
 /// How far the cluster's set-up has come.
