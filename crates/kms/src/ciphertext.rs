@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use strongroom_aws::encoding::uuid_text;
 use strongroom_aws::input::Input;
-use strongroom_files::from_hex;
+use strongroom_files::{from_hex, hex};
 
 use crate::error::{Result, bail, invalid_ciphertext};
 
 const FORMAT: u8 = 1;
+/// The same layout, for a key whose id begins with `mrk-`.
+const MULTI_REGION_FORMAT: u8 = 2;
+const MULTI_REGION_PREFIX: &str = "mrk-";
 /// The external key store's limit on associated data. AWS names none for KMS.
 const CONTEXT_BYTES_MAX: usize = 8192;
 
@@ -29,19 +32,28 @@ pub(crate) fn context<'a>(input: Input<'a>, member: &str) -> Result<EncryptionCo
     Ok(context)
 }
 
-/// A key's UUID.
+/// A key's id: a UUID, or for a multi-Region key `mrk-` and 32 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KeyId(pub(crate) [u8; 16]);
+pub(crate) struct KeyId {
+    pub(crate) bytes: [u8; 16],
+    pub(crate) is_multi_region: bool,
+}
 
 impl KeyId {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        from_hex(&text.replace('-', "")).map(Self).filter(|id| id.to_string() == text)
+        let digits = text.strip_prefix(MULTI_REGION_PREFIX);
+        let bytes = from_hex(&digits.unwrap_or(text).replace('-', ""))?;
+        Some(Self { bytes, is_multi_region: digits.is_some() }).filter(|id| id.to_string() == text)
     }
 }
 
 impl std::fmt::Display for KeyId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&uuid_text(&self.0))
+        if self.is_multi_region {
+            write!(f, "{MULTI_REGION_PREFIX}{}", hex(&self.bytes))
+        } else {
+            f.write_str(&uuid_text(&self.bytes))
+        }
     }
 }
 
@@ -57,16 +69,21 @@ impl CiphertextHeader {
     /// Returns the header, and the part that the HSM made.
     pub(crate) fn split(ciphertext: &[u8]) -> Result<(Self, &[u8])> {
         let split = || {
-            let (key, rest) = ciphertext.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+            let [format @ (FORMAT | MULTI_REGION_FORMAT), rest @ ..] = ciphertext else {
+                return None;
+            };
+            let (bytes, rest) = rest.split_first_chunk()?;
+            let key = KeyId { bytes: *bytes, is_multi_region: *format == MULTI_REGION_FORMAT };
             let (material, rest) = rest.split_first_chunk()?;
-            Some((Self { key: KeyId(*key), material: u32::from_be_bytes(*material) }, rest))
+            Some((Self { key, material: u32::from_be_bytes(*material) }, rest))
         };
         split().ok_or_else(invalid_ciphertext)
     }
 
     /// The header's bytes, then `rest`.
     pub(crate) fn join(self, rest: &[u8]) -> Vec<u8> {
-        [&[FORMAT], &self.key.0[..], &self.material.to_be_bytes(), rest].concat()
+        let format = if self.key.is_multi_region { MULTI_REGION_FORMAT } else { FORMAT };
+        [&[format], &self.key.bytes[..], &self.material.to_be_bytes(), rest].concat()
     }
 
     /// Each key and value has its length before it, or `{"ab": "c"}` would open `{"a": "bc"}`.
@@ -95,9 +112,13 @@ mod tests {
 
     #[test]
     fn a_key_id_has_one_spelling() {
-        for other in
-            ["1234ABCD-12ab-34cd-56ef-1234567890ab", "1234abcd12ab34cd56ef1234567890ab", "ü", ""]
-        {
+        for other in [
+            "1234ABCD-12ab-34cd-56ef-1234567890ab",
+            "1234abcd12ab34cd56ef1234567890ab",
+            "mrk-1234abcd-12ab-34cd-56ef-1234567890ab",
+            "ü",
+            "",
+        ] {
             assert_eq!(KeyId::parse(other), None);
         }
     }

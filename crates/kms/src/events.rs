@@ -25,7 +25,7 @@ const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const HOUR_MS: u64 = 3_600_000;
 
 /// The members of requests and answers that events show, by the ends of their names.
-const SHOWN: [&str; 22] = [
+const SHOWN: [&str; 23] = [
     "KeyId",
     "MaterialId",
     "GrantId",
@@ -35,6 +35,7 @@ const SHOWN: [&str; 22] = [
     "Spec",
     "KeyUsage",
     "Origin",
+    "Region",
     "Type",
     "Principal",
     "Operations",

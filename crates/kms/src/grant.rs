@@ -89,7 +89,7 @@ impl Grant {
 
     /// The record's name. Grants with the same name and parameters get the same one.
     pub(crate) fn record_name(&self, key: KeyId) -> Result<String> {
-        let salt = if self.name.is_empty() { crate::random()? } else { key.0 };
+        let salt = if self.name.is_empty() { crate::random()? } else { key.bytes };
         let parameters = Self { created_ms: 0, ..self.clone() }.encode_to_vec();
         Ok(Self::prefix(key, &self.grantee)
             + &hex(&Hash::Sha256.digest(&[&salt, &parameters[..]].concat())[..24]))

@@ -12,6 +12,7 @@ use strongroom_crypto::Hash;
 use strongroom_files::hex;
 use strongroom_wire::message::HeldKey;
 
+use crate::DAY_MS;
 use crate::account::{Account, split_region};
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordValue};
@@ -59,6 +60,14 @@ pub(crate) struct KeyValue {
     /// A gateway of version 0.3.0 or later has checked the policy, so its author expects today's meaning.
     #[prost(bool, tag = "12")]
     pub(crate) is_policy_reviewed: bool,
+    /// In a multi-Region key's shared record: the regions that got the key, the primary key's first.
+    #[prost(string, repeated, tag = "13")]
+    pub(crate) regions: Vec<String>,
+    /// The waiting period of a primary key whose deletion was scheduled while it had replicas.
+    #[prost(uint64, tag = "14")]
+    pub(crate) days_after_replicas: u64,
+    #[prost(bool, tag = "15")]
+    pub(crate) is_aws_managed: bool,
 }
 
 impl RecordValue for KeyValue {
@@ -73,6 +82,11 @@ impl KeyValue {
     pub(crate) fn origin(&self) -> &'static str {
         if self.external { "EXTERNAL" } else { "AWS_KMS" }
     }
+}
+
+/// The record with what a multi-Region key shares with its related keys. Its value is a [`KeyValue`].
+pub(crate) fn shared_record_name(id: KeyId) -> String {
+    format!("multi-region/{id}")
 }
 
 /// One imported material.
@@ -122,11 +136,14 @@ pub(crate) enum KeyState {
     Disabled,
     PendingDeletion,
     PendingImport,
+    PendingReplicaDeletion,
 }
 
 /// A key at the time of one request.
 pub(crate) struct Key {
     pub(crate) record: Arc<Record<KeyValue>>,
+    /// For a multi-Region key, the record named by [`shared_record_name`].
+    pub(crate) shared: Option<Arc<Record<KeyValue>>>,
     pub(crate) id: KeyId,
     pub(crate) arn: String,
     pub(crate) spec: KeySpec,
@@ -153,11 +170,16 @@ impl Key {
             );
         };
         let arn = account.arn(&record.name);
-        Ok(Self { arn, record, id, spec, usage, request_alias: None, now_ms })
+        Ok(Self { arn, record, shared: None, id, spec, usage, request_alias: None, now_ms })
     }
 
     pub(crate) fn value(&self) -> &KeyValue {
         &self.record.value
+    }
+
+    /// The record that has its materials and its rotation.
+    pub(crate) fn material_record(&self) -> &Record<KeyValue> {
+        self.shared.as_ref().filter(|_| !self.value().external).unwrap_or(&self.record)
     }
 
     /// The label of its objects in the HSM. With the colon, the external key store can't name them.
@@ -176,7 +198,10 @@ impl Key {
     }
 
     pub(crate) fn state(&self) -> KeyState {
-        if self.record.content.ends_ms != 0 {
+        let (ends_ms, days) = (self.record.content.ends_ms, self.value().days_after_replicas);
+        if days != 0 && (ends_ms == 0 || self.now_ms + days * DAY_MS < ends_ms) {
+            KeyState::PendingReplicaDeletion
+        } else if ends_ms != 0 {
             KeyState::PendingDeletion
         } else if self.value().external
             && (1..=self.current()).any(|number| self.material(number).is_none())
@@ -200,7 +225,14 @@ impl Key {
                 refuse(INVALID_STATE, format!("{arn} is pending deletion."))
             }
             KeyState::PendingImport => refuse(INVALID_STATE, format!("{arn} is pending import.")),
+            KeyState::PendingReplicaDeletion => {
+                refuse(INVALID_STATE, format!("{arn} is pending replica deletion."))
+            }
         }
+    }
+
+    pub(crate) fn is_pending_deletion(&self) -> bool {
+        matches!(self.state(), KeyState::PendingDeletion | KeyState::PendingReplicaDeletion)
     }
 
     pub(crate) fn check_not_pending_deletion(&self) -> Result<()> {
@@ -212,13 +244,15 @@ impl Key {
         if self.value().external {
             self.value().imported.iter().filter(|material| !material.pending).count().max(1) as u32
         } else {
-            self.record.keys.last().map_or(1, |key| key.number)
+            self.material_record().keys.last().map_or(1, |key| key.number)
         }
     }
 
     /// A material that the HSMs have, and that has not expired.
     pub(crate) fn material(&self, number: u32) -> Option<&HeldKey> {
-        self.record.key(number).filter(|key| key.ends_ms == 0 || key.ends_ms > self.now_ms)
+        self.material_record()
+            .key(number)
+            .filter(|key| key.ends_ms == 0 || key.ends_ms > self.now_ms)
     }
 
     pub(crate) fn handle(&self, number: u32) -> Result<u64> {
@@ -236,7 +270,7 @@ impl Key {
         match (self.spec, self.imported(number)) {
             (KeySpec::Aes, Some(imported)) => Some(imported.id.clone()),
             (KeySpec::Aes, None) => {
-                Some(self.fingerprint(&self.record.key(number)?.handle.to_be_bytes()))
+                Some(self.fingerprint(&self.material_record().key(number)?.handle.to_be_bytes()))
             }
             _ => None,
         }
@@ -244,6 +278,6 @@ impl Key {
 
     /// 64 digits for something that only one material of this key has.
     pub(crate) fn fingerprint(&self, mark: &[u8]) -> String {
-        hex(&Hash::Sha256.digest(&[&self.id.0, mark].concat()))
+        hex(&Hash::Sha256.digest(&[&self.id.bytes, mark].concat()))
     }
 }

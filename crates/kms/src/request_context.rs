@@ -10,7 +10,7 @@ use crate::credential::UserRights;
 use crate::error::{ApiError, DRY_RUN, ErrorCode, INVALID_ARN, INVALID_KEY_USAGE, Result, bail};
 use crate::events::RequestEvent;
 use crate::grant::Grant;
-use crate::key::{ALIASES, Alias, KEYS, Key};
+use crate::key::{ALIASES, Alias, KEYS, Key, shared_record_name};
 use crate::operations;
 use crate::policy::{AccessRequest, Policy, PolicyDecision};
 use crate::spec::{Algorithm, KeyUsage, SYMMETRIC_DEFAULT};
@@ -119,7 +119,10 @@ impl<'a> RequestContext<'a> {
         let id = match (resource, request_alias) {
             (_, Some(alias)) => {
                 let found = self.attempt.get::<Alias>(&self.account.record_name(alias))?;
-                KeyId::parse(found.ok_or_else(|| self.no_alias(alias))?.key_id())
+                match found {
+                    Some(found) => KeyId::parse(found.key_id()),
+                    None => Some(operations::aws_managed::create(self, alias)?),
+                }
             }
             (Some(resource), _) => resource.strip_prefix(KEYS).and_then(KeyId::parse),
             (None, _) => KeyId::parse(name),
@@ -134,8 +137,11 @@ impl<'a> RequestContext<'a> {
         let name = self.account.record_name(&format!("{KEYS}{id}"));
         let missing =
             || ApiError::not_found(format!("Key '{}' does not exist", self.account.arn(&name)));
-        let key =
+        let mut key =
             Key::new(self.attempt.get(&name)?.ok_or_else(missing)?, self.account, self.now_ms())?;
+        if id.is_multi_region {
+            key.shared = Some(self.attempt.get(&shared_record_name(id))?.ok_or_else(missing)?);
+        }
         self.event.touches(&key.arn);
         Ok(key)
     }

@@ -17,8 +17,8 @@ def with_length(data: bytes) -> bytes:
     return len(data).to_bytes(2, "big") + data
 
 
-def kms(context: dict[str, str]) -> dict[str, object]:
-    header = b"\x01" + uuid.UUID(KEY_ID).bytes + (1).to_bytes(4, "big")
+def kms(context: dict[str, str], version: int = 1) -> dict[str, object]:
+    header = bytes([version]) + uuid.UUID(KEY_ID).bytes + (1).to_bytes(4, "big")
     pairs = sorted((key.encode(), value.encode()) for key, value in context.items())
     aad = header + b"".join(with_length(key) + with_length(value) for key, value in pairs) + SALT
     blob = header + SALT + NONCE + AESGCM(MESSAGE_KEY).encrypt(NONCE, PLAINTEXT, aad)
@@ -35,5 +35,6 @@ def xks(aad: bytes) -> dict[str, str]:
 print(json.dumps({
     "key_id": KEY_ID, "material": MATERIAL.hex(), "message_key": MESSAGE_KEY.hex(), "plaintext": PLAINTEXT.hex(),
     "kms": [kms({}), kms({"b": "2", "B": "", "ä": "ü", "a": "1"})],
+    "multi_region": {"key_id": f"mrk-{uuid.UUID(KEY_ID).hex}", **kms({}, 2)},
     "xks": [xks(b""), xks(b"project=nile")],
 }, indent=2))

@@ -135,9 +135,9 @@ def public_key(key):
     return serialization.load_der_public_key(kms.get_public_key(KeyId=key)["PublicKey"])
 
 
-def wrapped(key, material, algorithm="RSAES_OAEP_SHA_256"):
+def wrapped(key, material, algorithm="RSAES_OAEP_SHA_256", by=kms):
     """The members of an ImportKeyMaterial request."""
-    given = kms.get_parameters_for_import(KeyId=key, WrappingAlgorithm=algorithm, WrappingKeySpec="RSA_2048")
+    given = by.get_parameters_for_import(KeyId=key, WrappingAlgorithm=algorithm, WrappingKeySpec="RSA_2048")
     digest = hashes.SHA1() if algorithm.endswith("_1") else hashes.SHA256()
     rsa = serialization.load_der_public_key(given["PublicKey"])
     oaep = lambda data: rsa.encrypt(data, padding.OAEP(padding.MGF1(digest), digest, None))
@@ -146,8 +146,8 @@ def wrapped(key, material, algorithm="RSAES_OAEP_SHA_256"):
     return {"KeyId": key, "ImportToken": given["ImportToken"], "EncryptedKeyMaterial": blob}
 
 
-def bring(key, material, algorithm="RSAES_OAEP_SHA_256", **members):
-    return kms.import_key_material(**wrapped(key, material, algorithm), ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE", **members)
+def bring(key, material, algorithm="RSAES_OAEP_SHA_256", by=kms, **members):
+    return by.import_key_material(**wrapped(key, material, algorithm, by), ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE", **members)
 
 
 def until(is_so):

@@ -269,7 +269,7 @@ def test_input_at_and_beyond_the_limits_gets_the_models_error():
         refused("Validation", encrypted, key=EXAMPLE, **members)
     refused("Validation", decrypted, blob=bytes(6145))
     refused("RequestEntityTooLarge", encrypted, key=EXAMPLE, plaintext=bytes(10_000_000))
-    for members in [{"MultiRegion": True}, {"KeySpec": "SM2"}, {"Origin": "AWS_CLOUDHSM"}, {"CustomKeyStoreId": "cks-1"}]:
+    for members in [{"KeySpec": "SM2"}, {"Origin": "AWS_CLOUDHSM"}, {"CustomKeyStoreId": "cks-1"}]:
         refused("UnsupportedOperation", kms.create_key, **members)
     for members in [{"KeySpec": "RSA_2048"}, {"KeyUsage": "SIGN_VERIFY"}, {"Description": "d" * 8193}]:
         refused("Validation", kms.create_key, **members)
@@ -287,6 +287,13 @@ def test_input_at_and_beyond_the_limits_gets_the_models_error():
     ]:
         answer = send(ENDPOINT + "/", body.encode(), {"X-Amz-Target": f"TrentService.{operation}"}, key)
         assert (answer[0], json.loads(answer[1])["__type"]) == (status, error + "Exception")
+
+
+def test_what_only_an_emulator_has_is_refused_with_the_reason():
+    assert "one cluster" in refused("UnsupportedOperation", kms.create_key, MultiRegion=True)
+    assert "one cluster" in refused("UnsupportedOperation", kms.replicate_key, KeyId=new_key(), ReplicaRegion="eu-west-1")
+    assert "--kms-emulator" in refused("NotFound", encrypted, key="alias/aws/s3")
+    assert not any("/aws/" in it["AliasName"] for it in listed("list_aliases", "Aliases"))
 
 
 def test_all_48_operations_have_succeeded():

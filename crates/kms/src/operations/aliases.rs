@@ -1,11 +1,12 @@
 //! Aliases. Changing one takes the right in the account, and the permission of each key that it names.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 
-use super::nothing;
 use super::page::PageRequest;
+use super::{aws_managed, nothing};
 use crate::account::is_word;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ALREADY_EXISTS, ErrorCode, INVALID_ALIAS_NAME, Result, bail};
@@ -16,7 +17,7 @@ const PER_KEY_MAX: usize = 50;
 
 pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let name = name(ctx)?;
-    if name.starts_with("alias/aws/") {
+    if name.starts_with(aws_managed::PREFIX) {
         bail!(INVALID_ALIAS_NAME, "Aliases that begin with alias/aws/ are reserved.");
     }
     let name = &ctx.account.record_name(name);
@@ -47,16 +48,24 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ctx.authorise_in_account()?;
     let key = ctx.input.has("KeyId").then(|| ctx.named_by_id("KeyId")).transpose()?;
     let parent = key.as_ref().map_or("", |key| &key.record.name);
+    let entry = |name: &str| {
+        DocumentBuilder::default().text("AliasName", name).text("AliasArn", ctx.account.arn(name))
+    };
     let show = |alias: &Record<Alias>| {
-        DocumentBuilder::default()
-            .text("AliasName", alias.alias_name())
-            .text("AliasArn", ctx.account.arn(&alias.name))
+        entry(alias.alias_name())
             .text("TargetKeyId", alias.key_id())
             .with("CreationDate", Document::Time(alias.value.created_ms))
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };
     let listing = RecordFilter { prefix: &ctx.account.record_name(ALIASES), parent, after: "" };
-    PageRequest::of_records(ctx, "Aliases", listing, |_| true, show)
+    let predefined = aws_managed::predefined_aliases(ctx.account).filter(|_| key.is_none());
+    let mut all: BTreeMap<_, _> =
+        predefined.map(|name| (ctx.account.record_name(&name), entry(&name))).collect();
+    let page = PageRequest::of(ctx)?;
+    all.extend(
+        page.records(ctx, listing, |_| true)?.iter().map(|alias| (alias.name.clone(), show(alias))),
+    );
+    Ok(page.cut("Aliases", all.into_iter()))
 }
 
 fn name<'a>(ctx: &RequestContext<'a>) -> Result<&'a str> {

@@ -10,7 +10,7 @@ use strongroom_wire::message::{
     HeldKey, Mechanism, Operation, Parameter, PutRecord, RecordContent, RsaAesParameter, UnwrapKey,
 };
 
-use super::time;
+use super::{multi_region, time};
 use crate::DAY_MS;
 use crate::cluster::{RecordValue, held};
 use crate::error::{
@@ -62,7 +62,7 @@ pub(super) fn parameters(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let public_key = ctx.attempt.attribute(private, CKA_PUBLIC_KEY_INFO)?;
     let ends_ms = ctx.latest_now_ms() + DAY_MS;
     // With its key and end, so that an expired token is known as one when its record is gone.
-    let token = [&key.id.0[..], &ends_ms.to_be_bytes(), &crate::random::<8>()?].concat();
+    let token = [&key.id.bytes[..], &ends_ms.to_be_bytes(), &crate::random::<8>()?].concat();
     let content = RecordContent { ends_ms, ..key.record.child() };
     let put =
         ImportParameters { algorithm: algorithm.to_owned() }.put(record_name(&token), content);
@@ -83,6 +83,7 @@ pub(super) fn import(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (mark, public) = examine(ctx, &key, material)?;
     let id = key.fingerprint(&mark);
     let number = number_for(ctx, &key, &id)?;
+    multi_region::check_import(ctx, &key, &id, number)?;
     let mut put = key.record.changed(|value, _| {
         if key.imported(number).is_none() {
             value.imported.push(ImportedMaterial {
@@ -163,8 +164,10 @@ fn unwrap(ctx: &RequestContext<'_>, key: &Key) -> Result<u64> {
             "The import token is not valid for this key: call GetParametersForImport.",
         )
     };
-    let end =
-        token.strip_prefix(&key.id.0).and_then(|rest| rest.first_chunk()).ok_or_else(invalid)?;
+    let end = token
+        .strip_prefix(&key.id.bytes)
+        .and_then(|rest| rest.first_chunk())
+        .ok_or_else(invalid)?;
     if u64::from_be_bytes(*end) <= ctx.now_ms() {
         bail!(
             EXPIRED_IMPORT_TOKEN,
@@ -213,8 +216,8 @@ fn examine(ctx: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u8
     let algorithm = key.spec.algorithms(key.usage).next();
     let algorithm = algorithm.filter(|_| (least..=128).contains(&length)).ok_or_else(unfit)?;
     let mark = match key.spec {
-        KeySpec::Aes => attempt.encrypt(material, plain(CKM_AES_ECB), &key.id.0)?,
-        _ => attempt.sign(material, algorithm.mechanism(), key.id.0.into(), false)?,
+        KeySpec::Aes => attempt.encrypt(material, plain(CKM_AES_ECB), &key.id.bytes)?,
+        _ => attempt.sign(material, algorithm.mechanism(), key.id.bytes.into(), false)?,
     };
     Ok((mark, None))
 }

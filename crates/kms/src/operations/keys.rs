@@ -9,11 +9,11 @@ use strongroom_aws::input::{Input, missing, tag_error};
 use strongroom_wire::message::PutRecord;
 
 use super::page::PageRequest;
-use super::{import, nothing, policies, rotation, tags, time, unsupported};
+use super::{import, multi_region, nothing, policies, rotation, tags, time, unsupported};
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordFilter, held};
 use crate::error::{ALREADY_EXISTS, ApiError, INVALID_STATE, Result, UNSUPPORTED, bail};
-use crate::key::{KEYS, Key, KeyState, KeyValue, PUBLIC};
+use crate::key::{KEYS, Key, KeyState, KeyValue, PUBLIC, shared_record_name};
 use crate::request_context::RequestContext;
 use crate::spec::{KeySpec, KeyUsage, ORIGINS, SPECS, SYMMETRIC_DEFAULT, UNSUPPORTED_SPECS};
 use crate::{DAY_MS, policy};
@@ -24,21 +24,23 @@ const CUSTOM_ID: &str = "_custom_id_";
 
 pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (key, put) = new_key(ctx)?;
-    ctx.attempt.put(put)?;
+    let (puts, regions) = match key.id.is_multi_region {
+        true => {
+            (multi_region::new_primary(ctx.account, &key, put), vec![ctx.account.region.clone()])
+        }
+        false => (vec![put], Vec::new()),
+    };
+    ctx.attempt.write(puts, Vec::new())?;
     // The material's id is known only now. If that read fails, the key exists all the same.
-    Ok(metadata(ctx, &ctx.key(key.id).unwrap_or(key)))
+    let key = ctx.key(key.id).unwrap_or(key);
+    Ok(DocumentBuilder::default().with("KeyMetadata", metadata(ctx, &key, &regions)))
 }
 
 /// Checks a CreateKey request and generates the material. Returns the key, and the write that stores it.
 pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     ctx.authorise_in_account()?;
     let value = requested(ctx)?;
-    let id = match value.tags.get(CUSTOM_ID) {
-        Some(id) => KeyId::parse(id)
-            .ok_or_else(|| tag_error("_custom_id_ must be a UUID in lower case."))?
-            .to_string(),
-        None => uuid(crate::random()?),
-    };
+    let id = new_id(ctx, &value)?;
     let name = ctx.account.record_name(&format!("{KEYS}{id}"));
     if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
         bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
@@ -65,11 +67,31 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
     Ok((key, put))
 }
 
+fn new_id(ctx: &RequestContext<'_>, value: &KeyValue) -> Result<String> {
+    let is_multi_region = ctx.input.truth("MultiRegion")? == Some(true);
+    if is_multi_region {
+        multi_region::check_emulator(ctx.account)?;
+    }
+    let Some(chosen) = value.tags.get(CUSTOM_ID) else {
+        let bytes = crate::random()?;
+        return Ok(if is_multi_region {
+            KeyId { bytes, is_multi_region }.to_string()
+        } else {
+            uuid(bytes)
+        });
+    };
+    let id = KeyId::parse(chosen).filter(|id| id.is_multi_region == is_multi_region).ok_or_else(|| {
+        tag_error("_custom_id_ must be a UUID in lower case, or with MultiRegion mrk- and 32 hexadecimal digits.")
+    })?;
+    // The same id in another region would share this record.
+    if is_multi_region && ctx.attempt.get::<KeyValue>(&shared_record_name(id))?.is_some() {
+        bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
+    }
+    Ok(chosen.clone())
+}
+
 fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
     let input = ctx.input;
-    if input.truth("MultiRegion")? == Some(true) {
-        return unsupported("multi-Region keys");
-    }
     let external = match input.one_of("Origin", &ORIGINS)? {
         None | Some("AWS_KMS") => false,
         Some("EXTERNAL") => true,
@@ -86,11 +108,19 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
     Ok(KeyValue {
         spec: spec.to_owned(),
         usage: usage.to_owned(),
+        external,
+        ..own_properties(ctx)?
+    })
+}
+
+/// The requested properties that a replica does not share with its primary key.
+pub(super) fn own_properties(ctx: &RequestContext<'_>) -> Result<KeyValue> {
+    let input = ctx.input;
+    Ok(KeyValue {
         created_ms: ctx.now_ms(),
         description: description(input)?.unwrap_or_default().to_owned(),
         policy: input.text("Policy")?.map_or_else(|| policy::default(ctx.account), str::to_owned),
         tags: tags::added(input, Default::default())?,
-        external,
         is_policy_reviewed: true,
         ..KeyValue::default()
     })
@@ -110,7 +140,8 @@ pub(super) fn spec_name<'a>(input: Input<'a>, member: &str) -> Result<Option<&'a
 pub(super) fn describe(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.named("KeyId")?;
     ctx.authorise(&key, None)?;
-    Ok(metadata(ctx, &key))
+    let regions = multi_region::regions(ctx, &key)?;
+    Ok(DocumentBuilder::default().with("KeyMetadata", metadata(ctx, &key, &regions)))
 }
 
 pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
@@ -182,32 +213,47 @@ pub(super) fn schedule_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuil
     }
     let key = ctx.with_parameter(policy::PENDING_WINDOW, &days.to_string()).managed()?;
     key.check_not_pending_deletion()?;
-    let ends_ms = ctx.latest_now_ms() + days * DAY_MS;
-    ctx.attempt.put(switched(&key, true, ends_ms))?;
+    let ends_ms = match &key.shared {
+        Some(shared) => multi_region::set_deletion(ctx, &key, shared, days)?,
+        None => {
+            let ends_ms = ctx.latest_now_ms() + days * DAY_MS;
+            ctx.attempt.put(switched(&key, true, ends_ms))?;
+            Some(ends_ms)
+        }
+    };
     Ok(key
         .output()
-        .with("DeletionDate", Document::Time(ends_ms))
-        .text("KeyState", "PendingDeletion")
+        .with_if("DeletionDate", ends_ms.map(Document::Time))
+        .text(
+            "KeyState",
+            if ends_ms.is_some() { "PendingDeletion" } else { "PendingReplicaDeletion" },
+        )
         .with("PendingWindowInDays", Document::Integer(days as i64)))
 }
 
 pub(super) fn cancel_deletion(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
-    if key.state() != KeyState::PendingDeletion {
+    if !key.is_pending_deletion() {
         bail!(INVALID_STATE, "{} is not pending deletion.", key.arn);
     }
-    ctx.attempt.put(switched(&key, true, 0))?;
+    match &key.shared {
+        Some(shared) => multi_region::set_deletion(ctx, &key, shared, 0).map(|_| ())?,
+        None => ctx.attempt.put(switched(&key, true, 0))?,
+    }
     Ok(key.output())
 }
 
-fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
+pub(super) fn switched(key: &Key, disabled: bool, ends_ms: u64) -> PutRecord {
     key.record.changed(|value, content| {
         (value.disabled, content.ends_ms) = (disabled, ends_ms);
         content.rotate_every_ms = rotation::period_ms(value);
     })
 }
 
-fn metadata(ctx: &RequestContext<'_>, key: &Key) -> DocumentBuilder {
+/// `KeyMetadata`. `regions` are as [`multi_region::regions`] gives them.
+pub(super) fn metadata(ctx: &RequestContext<'_>, key: &Key, regions: &[String]) -> Document {
+    let awaits_replicas = key.state() == KeyState::PendingReplicaDeletion;
+    let days = Document::Integer(key.value().days_after_replicas as i64);
     let all = DocumentBuilder::default()
         .text("AWSAccountId", &ctx.account.id)
         .text("KeyId", key.id.to_string())
@@ -216,18 +262,19 @@ fn metadata(ctx: &RequestContext<'_>, key: &Key) -> DocumentBuilder {
         .with("Enabled", Document::Bool(key.state() == KeyState::Enabled))
         .text("Description", &key.value().description)
         .text("KeyState", format!("{:?}", key.state()))
-        .with_if("DeletionDate", time(key.record.content.ends_ms))
+        .with_if("DeletionDate", time(key.record.content.ends_ms).filter(|_| !awaits_replicas))
+        .with_if("PendingDeletionWindowInDays", awaits_replicas.then_some(days))
         .text("Origin", key.value().origin())
-        .text("KeyManager", "CUSTOMER")
-        .with("MultiRegion", Document::Bool(false))
+        .text("KeyManager", if key.value().is_aws_managed { "AWS" } else { "CUSTOMER" })
+        .with("MultiRegion", Document::Bool(key.id.is_multi_region))
+        .with_if("MultiRegionConfiguration", multi_region::configuration(ctx.account, key, regions))
         .text_if("CurrentKeyMaterialId", key.material_id(key.current()));
     // The key is of no use once any of its materials expires.
     let imported = (1..=key.current())
         .filter(|_| key.value().external)
         .filter_map(|number| key.material(number));
     let first_to_end = imported.min_by_key(|material| (material.ends_ms == 0, material.ends_ms));
-    DocumentBuilder::default()
-        .with("KeyMetadata", import::with_expiry(with_kind(all, key), first_to_end).done())
+    import::with_expiry(with_kind(all, key), first_to_end).done()
 }
 
 fn with_kind(members: DocumentBuilder, key: &Key) -> DocumentBuilder {

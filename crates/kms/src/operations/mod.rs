@@ -4,11 +4,13 @@
 //! writes at most once, at its end.
 
 mod aliases;
+pub(crate) mod aws_managed;
 mod encapsulation;
 pub(crate) mod encryption;
 mod grants;
 mod import;
 mod keys;
+mod multi_region;
 mod page;
 mod policies;
 mod rotation;
@@ -52,6 +54,8 @@ const OPERATIONS: &[Operation] = &[
     row("DisableKey", Full, |ctx| keys::set_disabled(ctx, true)),
     row("ScheduleKeyDeletion", Full, keys::schedule_deletion),
     row("CancelKeyDeletion", Full, keys::cancel_deletion),
+    row("ReplicateKey", Full, multi_region::replicate),
+    row("UpdatePrimaryRegion", Full, multi_region::update_primary),
     row("CreateAlias", Full, aliases::create),
     row("UpdateAlias", Full, aliases::update),
     row("DeleteAlias", Full, aliases::delete),
@@ -78,15 +82,13 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// AWS has these, and Strongroom does not.
-const LEFT_OUT: [&str; 8] = [
+const LEFT_OUT: [&str; 6] = [
     "ConnectCustomKeyStore",
     "CreateCustomKeyStore",
     "DeleteCustomKeyStore",
     "DescribeCustomKeyStores",
     "DisconnectCustomKeyStore",
     "UpdateCustomKeyStore",
-    "ReplicateKey",
-    "UpdatePrimaryRegion",
 ];
 
 /// Operations that no key policy decides.

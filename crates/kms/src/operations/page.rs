@@ -47,6 +47,16 @@ impl PageRequest {
             .text_if("NextMarker", marker)
     }
 
+    /// The records of this page that fit, and one more if there is one.
+    pub(super) fn records<T: RecordValue>(
+        &self,
+        ctx: &RequestContext<'_>,
+        listing: RecordFilter<'_>,
+        fits: impl Fn(&Record<T>) -> bool,
+    ) -> Result<Vec<Record<T>>> {
+        ctx.attempt.list(RecordFilter { after: &self.after, ..listing }, self.limit + 1, fits)
+    }
+
     /// The requested page of the records that fit.
     pub(super) fn of_records<T: RecordValue>(
         ctx: &RequestContext<'_>,
@@ -56,8 +66,7 @@ impl PageRequest {
         show: impl Fn(&Record<T>) -> DocumentBuilder,
     ) -> Result<DocumentBuilder> {
         let page = Self::of(ctx)?;
-        let listing = RecordFilter { after: &page.after, ..listing };
-        let records = ctx.attempt.list(listing, page.limit + 1, fits)?;
+        let records = page.records(ctx, listing, fits)?;
         Ok(page.cut(member, records.iter().map(|record| (record.name.clone(), show(record)))))
     }
 }

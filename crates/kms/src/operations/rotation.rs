@@ -4,7 +4,7 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_wire::message::PutRecord;
 
 use super::page::PageRequest;
-use super::{import, nothing, time};
+use super::{import, multi_region, nothing, time};
 use crate::DAY_MS;
 use crate::cluster::held;
 use crate::error::{CONFLICT, ErrorCode, INVALID_STATE, Result, UNSUPPORTED, bail};
@@ -23,13 +23,14 @@ pub(super) fn period_ms(value: &KeyValue) -> u64 {
 
 pub(super) fn status(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
-    let days = Some(key.value().rotation_days)
-        .filter(|days| *days != 0 && key.state() != KeyState::PendingDeletion);
+    let record = key.material_record();
+    let days =
+        Some(record.value.rotation_days).filter(|days| *days != 0 && !key.is_pending_deletion());
     Ok(DocumentBuilder::default()
         .with("KeyRotationEnabled", Document::Bool(days.is_some()))
         .text("KeyId", &key.arn)
         .with_if("RotationPeriodInDays", days.map(|days| Document::Integer(days as i64)))
-        .with_if("NextRotationDate", days.and(time(key.record.content.rotate_at_ms))))
+        .with_if("NextRotationDate", days.and(time(record.content.rotate_at_ms))))
 }
 
 pub(super) fn enable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
@@ -51,7 +52,8 @@ fn schedule(ctx: &RequestContext<'_>, days: u64) -> Result<DocumentBuilder> {
     if key.value().external {
         bail!(UNSUPPORTED, "{} origin is EXTERNAL which is not valid for this operation.", key.arn);
     }
-    let put = key.record.changed(|value, content| {
+    multi_region::check_not_replica(&key)?;
+    let put = key.material_record().changed(|value, content| {
         // A script that enables rotation every day must not put it off.
         let since_ms = match value.rotation_days {
             0 => ctx.now_ms(),
@@ -68,8 +70,9 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
     key.check_state(&[])?;
     check_symmetric(&key)?;
-    let next = key.current() + 1;
-    if key.record.keys.iter().filter(|it| (2..next).contains(&it.number) && !it.scheduled).count()
+    multi_region::check_not_replica(&key)?;
+    let (record, next) = (key.material_record(), key.current() + 1);
+    if record.keys.iter().filter(|it| (2..next).contains(&it.number) && !it.scheduled).count()
         >= ON_DEMAND_MAX
     {
         bail!(
@@ -77,14 +80,14 @@ pub(super) fn on_demand(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             "The key is at its limit of {ON_DEMAND_MAX} on-demand rotations."
         );
     }
-    if (1..ctx.now_ms() + CONFLICT_MS).contains(&key.record.content.rotate_at_ms) {
+    if (1..ctx.now_ms() + CONFLICT_MS).contains(&record.content.rotate_at_ms) {
         bail!(CONFLICT, "An automatic rotation of this key is due within 20 minutes.");
     }
     let put = if !key.value().external {
         let (material, _) = ctx.attempt.make(key.spec.generate(&key.label(), key.usage.uses()))?;
-        PutRecord { add: vec![held(next, material)], ..key.record.changed(|_, _| {}) }
+        PutRecord { add: vec![held(next, material)], ..record.changed(|_, _| {}) }
     } else if key.material(next).is_some() {
-        key.record.changed(|value, _| {
+        record.changed(|value, _| {
             for material in value.imported.iter_mut().filter(|material| material.pending) {
                 (material.pending, material.rotated_ms) = (false, ctx.now_ms());
             }

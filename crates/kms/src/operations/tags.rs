@@ -38,10 +38,11 @@ pub(super) fn untag(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.managed()?;
     let tags = key.value().tags.iter();
-    let tags = tags.map(|(key, value)| {
-        (key.clone(), DocumentBuilder::default().text("TagKey", key).text("TagValue", value))
-    });
-    Ok(PageRequest::of(ctx)?.cut("Tags", tags))
+    Ok(PageRequest::of(ctx)?.cut("Tags", tags.map(|tag| (tag.0.clone(), entry(tag)))))
+}
+
+pub(super) fn entry((key, value): (&String, &String)) -> DocumentBuilder {
+    DocumentBuilder::default().text("TagKey", key).text("TagValue", value)
 }
 
 /// `tags` with those of the request.
