@@ -180,7 +180,9 @@ impl<'a> AuthorizationHeader<'a> {
             )));
         }
         if self.region != region {
-            return Err(invalid("Credential should be scoped to a valid region."));
+            return Err(invalid(&format!(
+                "Credential should be scoped to a valid region. This endpoint's region is '{region}'."
+            )));
         }
         if date.get(..8) != Some(self.date) {
             return Err(invalid(&format!(

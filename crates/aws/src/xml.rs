@@ -1,4 +1,27 @@
-//! The little XML that S3 and the query protocol need: escaping, and the text of elements that don't nest in themselves.
+//! The little XML that S3 and the query protocol need: escaping, the envelopes of responses, and the text of elements
+//! that don't nest in themselves.
+
+/// The namespace of STS's responses.
+pub const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+
+/// The query protocol's response around the elements of an output.
+pub fn response(namespace: &str, action: &str, output: &str, request_id: &str) -> Vec<u8> {
+    format!(
+        "<{action}Response xmlns=\"{namespace}\"><{action}Result>{output}</{action}Result>\
+         <ResponseMetadata><RequestId>{request_id}</RequestId></ResponseMetadata></{action}Response>"
+    )
+    .into_bytes()
+}
+
+/// The query protocol's response around the elements `Code` and `Message` of an error.
+pub fn error_response(namespace: &str, status: u16, error: &str, request_id: &str) -> Vec<u8> {
+    let fault = if status < 500 { "Sender" } else { "Receiver" };
+    format!(
+        "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{fault}</Type>{error}</Error>\
+         <RequestId>{request_id}</RequestId></ErrorResponse>"
+    )
+    .into_bytes()
+}
 
 /// The insides of all elements of this name.
 pub fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'a str> {

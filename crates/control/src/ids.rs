@@ -25,12 +25,14 @@ pub(crate) fn is_hex_id(id: &str, prefix: &str) -> bool {
 }
 
 /// Twelve digits.
-pub(crate) fn is_account(id: &str) -> bool {
+#[must_use]
+pub fn is_account(id: &str) -> bool {
     id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// `[a-z]{2}(-gov)?-(east|west|north|south|central){1,2}-\d`
-pub(crate) fn is_region(name: &str) -> bool {
+#[must_use]
+pub fn is_region(name: &str) -> bool {
     let Some((country, rest)) = name.split_at_checked(2) else { return false };
     if !country.bytes().all(|byte| byte.is_ascii_lowercase()) {
         return false;

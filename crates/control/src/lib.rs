@@ -59,6 +59,7 @@ pub use access::RegionAccess;
 pub use backups::{BackupMetadata, BackupOperations};
 pub use control_plane::{Config, ControlPlane};
 pub use error::Error;
+pub use ids::{is_account, is_region};
 pub use metrics::{DiskSpace, HsmMetricsInput, hsm_metrics};
 pub use observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 pub use outbound::outbound_variables;

@@ -100,16 +100,9 @@ fn typed(name: &str, value: String) -> Result<Document, String> {
 
 /// An operation's output.
 pub(crate) fn encode(action: &str, output: &Document, request_id: &str) -> Vec<u8> {
-    let namespace = namespace(action);
-    let mut text = format!("<{action}Response xmlns=\"{namespace}\"><{action}Result>");
+    let mut text = String::new();
     write("", output, &mut text);
-    // Writing to a String has no error.
-    let _ = write!(
-        text,
-        "</{action}Result><ResponseMetadata><RequestId>{request_id}</RequestId></ResponseMetadata>\
-         </{action}Response>"
-    );
-    text.into_bytes()
+    xml::response(namespace(action), action, &text, request_id)
 }
 
 /// A refusal.
@@ -120,18 +113,13 @@ pub(crate) fn encode_error(
     message: &str,
     request_id: &str,
 ) -> Vec<u8> {
-    let fault = if status < 500 { "Sender" } else { "Receiver" };
-    let (namespace, message) = (namespace(action), xml::escaped(message));
-    format!(
-        "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{fault}</Type><Code>{code}</Code>\
-         <Message>{message}</Message></Error><RequestId>{request_id}</RequestId></ErrorResponse>"
-    )
-    .into_bytes()
+    let error = format!("<Code>{code}</Code><Message>{}</Message>", xml::escaped(message));
+    xml::error_response(namespace(action), status, &error, request_id)
 }
 
 fn namespace(action: &str) -> &'static str {
     if AwsService::of_action(action) == AwsService::Sts {
-        "https://sts.amazonaws.com/doc/2011-06-15/"
+        xml::STS_NAMESPACE
     } else {
         "http://monitoring.amazonaws.com/doc/2010-08-01/"
     }

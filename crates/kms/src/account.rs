@@ -14,6 +14,7 @@ use crate::credential::{self, AccessKey, ListenerKind, UserRights};
 use crate::error::{self, ApiError, Error, bail};
 use crate::events::RequestEvent;
 use crate::key::Alias;
+use crate::operations::KeyFixture;
 use crate::request_context::{Caller, RequestContext};
 use crate::stored_keys::{PolicyFinding, review_policies};
 use crate::{operations, policy, xks};
@@ -45,6 +46,23 @@ impl Account {
             ApiError::not_found("this crypto user has no KMS account: run `strongroom kms init`")
         };
         Ok(attempt.get::<Self>(ACCOUNT)?.ok_or_else(missing)?.value.clone())
+    }
+
+    /// Both the cluster and the gateway's region must say that this is an emulator. So no edited file opens a
+    /// production cluster, and an emulator's backup opens no servers.
+    pub(crate) fn check_emulator(&self, is_region_emulator: bool) -> Result<(), Error> {
+        let problem = match (self.is_emulator, is_region_emulator) {
+            (true, false) => {
+                "this KMS account is an emulator, which checks no credentials, so only the region that `up \
+                 --kms-emulator` made serves it: name that with --dir, or use another crypto user"
+            }
+            (false, true) => {
+                "this KMS account was not made as an emulator, and cannot become one: remove `kms_emulator` from the \
+                 region's region.json"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error(problem.to_owned()))
     }
 
     /// An emulator's account as seen from `region`.
@@ -116,8 +134,8 @@ impl AccountOwner {
         })?)
     }
 
-    /// Makes an account with an access key of full rights and a first key, in one step. Does nothing if there is an
-    /// account: what you have deleted stays deleted.
+    /// Makes an account with an access key of full rights and a first key, in one step. An emulator gets no key.
+    /// Does nothing if there is an account: what you have deleted stays deleted.
     pub fn init_with_example(
         &self,
         id: &str,
@@ -141,36 +159,46 @@ impl AccountOwner {
             if attempt.get::<Account>(ACCOUNT)?.is_some() {
                 return Ok(());
             }
-            let ctx = RequestContext::new(attempt, &account, &caller, &event);
-            let (key, put) = operations::new_key(&ctx)?;
             let name = ListenerKind::Kms.record_name(access.0);
-            let puts = vec![
+            let mut puts = vec![
                 account.put(ACCOUNT, RecordContent::default()),
                 admin.with_secret(attempt, &name, &SecretAccessKey::of(access.1))?,
-                put,
-                Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
-                    .put(account.record_name(alias), key.record.child()),
             ];
+            if !is_emulator {
+                let ctx = RequestContext::new(attempt, &account, &caller, &event);
+                let (key, put) = operations::new_key(&ctx, &KeyFixture::default())?;
+                let value = Alias { created_ms: event.time_ms, updated_ms: event.time_ms };
+                puts.extend([put, value.put(alias, key.record.child())]);
+            }
             attempt.write(puts, Vec::new())
         })?)
     }
 
-    /// Makes an access key, and returns its id and secret.
+    /// Makes an access key, and returns its id and secret. Each is random unless it is given.
     pub fn create_access_key(
         &self,
         listener_kind: ListenerKind,
         settings: &AccessKey,
+        id: Option<&str>,
+        secret: Option<SecretAccessKey>,
     ) -> Result<(String, SecretAccessKey), Error> {
         const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
         let random = crate::random::<16>()?.map(|byte| char::from(BASE32[usize::from(byte % 32)]));
-        let id: String = "AKIA".chars().chain(random).collect();
+        let id = id.map_or_else(|| "AKIA".chars().chain(random).collect(), str::to_owned);
         let bytes = Zeroizing::new(crate::random::<36>()?);
         // AWS wants 40 characters for the one, and 43 to 64 for the other.
         let length = if listener_kind == ListenerKind::Kms { 30 } else { bytes.len() };
-        let secret = SecretAccessKey::from(STANDARD.encode(&bytes[..length]));
+        let secret = secret.unwrap_or_else(|| STANDARD.encode(&bytes[..length]).into());
+        let name = listener_kind.record_name(&id);
         self.run(|attempt| {
             check(attempt, listener_kind, settings)?;
-            attempt.put(settings.with_secret(attempt, &listener_kind.record_name(&id), &secret)?)
+            check_credentials(&Account::read(attempt)?, &id, &secret)?;
+            if attempt.get::<AccessKey>(&name)?.is_some() {
+                bail!(
+                    "the access key {id} already exists: delete it first, or choose another --id"
+                );
+            }
+            attempt.put(settings.with_secret(attempt, &name, &secret)?)
         })?;
         Ok((id, secret))
     }
@@ -240,6 +268,19 @@ fn check(
     }
     let mut labels = settings.keys.iter().chain(&settings.disabled);
     labels.try_for_each(|label| xks::check_key(attempt, label))
+}
+
+/// One signed request lets anyone guess its secret offline, so only an emulator takes short ones.
+fn check_credentials(account: &Account, id: &str, secret: &SecretAccessKey) -> error::Result<()> {
+    let (id_min, secret_min) = if account.is_emulator { (1, 1) } else { (16, 32) };
+    if id.len() < id_min || !credential::is_id(id) {
+        bail!("the access key's id must be {id_min} to 128 letters, digits and _-");
+    }
+    let secret = secret.bytes();
+    if !(secret_min..=128).contains(&secret.len()) || !secret.iter().all(u8::is_ascii_graphic) {
+        bail!("the secret must be {secret_min} to 128 ASCII characters without blanks");
+    }
+    Ok(())
 }
 
 /// Whether a text has 1 to `max` letters, digits and characters of `also`.

@@ -8,6 +8,7 @@ use strongroom_aws::sigv4::{self, Request, SecretAccessKey};
 use strongroom_aws::throttle::RateLimiter;
 use strongroom_wire::message::{PutRecord, RecordContent};
 
+use crate::account::is_word;
 use crate::cluster::{Attempt, Plaintext, Record, RecordValue, held};
 use crate::error::{ErrorCode, Result, bail, internal};
 use crate::events::RequestEvent;
@@ -135,22 +136,40 @@ impl Authenticator {
             found.get_or_init(|| self.find(attempt, id)).as_ref().ok()?.as_ref()?.derived.get()
         });
         let (record, id) = (found.into_inner().transpose()?.flatten(), id?);
+        self.count(attempt, &id, &id, event)?;
+        record.ok_or_else(|| internal("the signature was accepted for an unknown access key"))
+    }
+
+    /// Notes the access key `id` in the event, and counts the request towards the rate of `rate_key`.
+    pub(crate) fn count(
+        &self,
+        attempt: &Attempt<'_>,
+        id: &str,
+        rate_key: &str,
+        event: &RequestEvent,
+    ) -> Result<()> {
         // A request counts once, however often it is attempted.
-        if event.access_key.set(id.clone()).is_ok()
-            && !lock(&self.throttle).admits(&id, event.time_ms)
+        if event.access_key.set(id.to_owned()).is_ok()
+            && !lock(&self.throttle).admits(rate_key, event.time_ms)
         {
             attempt.settle();
             bail!(ErrorCode::Throttling, "Rate exceeded");
         }
-        record.ok_or_else(|| internal("the signature was accepted for an unknown access key"))
+        Ok(())
+    }
+
+    /// An access key's record.
+    pub(crate) fn record(
+        &self,
+        attempt: &Attempt<'_>,
+        id: &str,
+    ) -> Result<Option<Arc<Record<AccessKey>>>> {
+        if is_id(id) { attempt.get(&self.listener_kind.record_name(id)) } else { Ok(None) }
     }
 
     /// An access key's record, with its secret.
     fn find(&self, attempt: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
-        if !is_id(id) {
-            return Ok(None);
-        }
-        let record = attempt.get::<AccessKey>(&self.listener_kind.record_name(id))?;
+        let record = self.record(attempt, id)?;
         if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
             let _ = record.derived.set(record.unseal(attempt)?);
         }
@@ -159,5 +178,5 @@ impl Authenticator {
 }
 
 pub(crate) fn is_id(id: &str) -> bool {
-    (16..=128).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    is_word(id, 128, "_-")
 }

@@ -15,6 +15,7 @@ use serde::Serialize;
 use strongroom_aws::document::Document;
 use strongroom_aws::encoding::uuid;
 use strongroom_pki::calendar::{basic_time, extended_time};
+use zeroize::Zeroizing;
 
 use crate::account::Account;
 use crate::cluster::Record;
@@ -60,6 +61,10 @@ pub(crate) struct RequestEvent {
     pub(crate) name: &'static str,
     pub(crate) read_only: bool,
     pub(crate) input: Document,
+    /// The value of the tag with key material, which was taken out of `input`.
+    pub(crate) material_tag: Option<Zeroizing<String>>,
+    /// The region that a request to an emulator names.
+    pub(crate) region: Option<String>,
     /// The TCP peer's address; empty on a UNIX socket.
     pub(crate) source: String,
     pub(crate) is_plain_http: bool,
@@ -82,6 +87,8 @@ impl RequestEvent {
             name: "",
             read_only: true,
             input: Document::Null,
+            material_tag: None,
+            region: None,
             source: String::new(),
             is_plain_http: false,
             agent: String::new(),
@@ -124,7 +131,7 @@ impl RequestEvent {
             event_time: extended_time(self.time_ms / 1000),
             event_source: if front == "kms" { "kms.amazonaws.com" } else { front },
             event_name: self.name,
-            aws_region: &account.region,
+            aws_region: self.region.as_ref().unwrap_or(&account.region),
             source: &self.source,
             user_agent: &self.agent,
             error_code: result.err().map(|(name, _)| name),

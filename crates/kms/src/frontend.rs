@@ -2,17 +2,23 @@
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::json;
-use strongroom_aws::sigv4::Request;
+use strongroom_aws::sigv4::{self, Request};
 
 use crate::credential::UserRights;
+use crate::emulator::Identity;
 use crate::error::{ApiError, ErrorCode, Result, bail, refuse};
 use crate::events::RequestEvent;
 use crate::operations;
 use crate::request_context::{Caller, RequestContext};
 use crate::server::{Gateway, HttpProtocol};
 
-pub(crate) const KMS: HttpProtocol =
-    HttpProtocol { name: "kms", content_type: "application/x-amz-json-1.1", answer, refusal };
+pub(crate) const KMS: HttpProtocol = HttpProtocol {
+    name: "kms",
+    content_type: "application/x-amz-json-1.1",
+    answer,
+    refusal,
+    encode: encode_json,
+};
 
 fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
     let target = request.text("x-amz-target").filter(|_| request.method == "POST");
@@ -25,13 +31,21 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     let operation = operations::find(name)?;
     (event.name, event.read_only) = (operation.name, operation.needs != UserRights::Full);
     event.input = decode(request.body)?;
-    let account = &gateway.account;
+    event.material_tag = operations::take_material_tag(&mut event.input);
+    let region = sigv4::claimed_region(request).filter(|_| gateway.account.is_emulator);
+    let regional = region.map(|region| gateway.account.in_region(region)).transpose()?;
+    event.region = region.map(str::to_owned);
+    let account = regional.as_ref().unwrap_or(&gateway.account);
     gateway.cluster.run(operation.source(), |attempt| {
         event.resources.take();
-        let access = gateway.kms.admit(attempt, request, &account.region, event)?;
-        let arn = account.principal("user/") + &access.value.user;
-        event.principal.get_or_init(|| arn.clone());
-        let caller = Caller { arn, rights: access.value.rights() };
+        let caller = if account.is_emulator {
+            Identity::admit(&gateway.kms, attempt, account, request, event)?.caller
+        } else {
+            let access = gateway.kms.admit(attempt, request, &account.region, event)?;
+            let arn = account.principal("user/") + &access.value.user;
+            Caller { arn, rights: access.value.rights() }
+        };
+        event.principal.get_or_init(|| caller.arn.clone());
         operation.run(&RequestContext::new(attempt, account, &caller, event))
     })
 }
@@ -40,6 +54,10 @@ fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
     let (name, status) = error.code.common();
     let body = DocumentBuilder::default().text("__type", name).text("message", &error.message);
     (name, status, body.done())
+}
+
+pub(crate) fn encode_json(_: &RequestEvent, _: u16, body: &Document) -> Vec<u8> {
+    json::encode(body)
 }
 
 /// A body that is a JSON object.

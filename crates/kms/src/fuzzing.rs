@@ -1,4 +1,4 @@
-//! Entry points for the fuzz targets: a key policy, and a call of the Kubernetes plugin.
+//! Entry points for the fuzz targets: a key policy, a call of the Kubernetes plugin, and an emulator's input.
 
 use prost::Message as _;
 
@@ -28,6 +28,12 @@ pub fn policy(text: &str) -> bool {
     };
     std::hint::black_box((policy.decide(&request), policy.changes_since_0_2_0()));
     policy.faults(request.resource, &KnownPrincipals::of([request.caller.to_owned()])).is_empty()
+}
+
+/// Whether this is a form for an emulator's STS.
+#[must_use]
+pub fn sts_form(body: &[u8]) -> bool {
+    crate::emulator::decode_form(body).is_ok()
 }
 
 /// Takes a message out of gRPC's framing, and frames it again.

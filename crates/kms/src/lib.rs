@@ -3,11 +3,12 @@
 //! In: requests of those three protocols. Out: requests of one crypto user to the HSMs. The gateway has no state. All
 //! that it knows is in that user's records, and an HSM checks their versions with each use of a key.
 //!
-//! It must never see a KMS key, answer from a record that no HSM has confirmed, or write a plaintext anywhere but into
+//! It must never see a KMS key (but for an emulator's fixtures), answer from a record that no HSM has confirmed, or write a plaintext anywhere but into
 //! the answer.
 //!
 //! A request goes from `server` through `frontend` (authentication) to its row in `operations`. There `request_context` finds
 //! the key and asks `policy`, and `cluster` talks to the HSMs. `xks` and `kubernetes` are the other two fronts.
+//! `emulator` is for accounts that serve tests.
 
 #![forbid(unsafe_code)]
 
@@ -15,6 +16,7 @@ mod account;
 mod ciphertext;
 mod cluster;
 mod credential;
+mod emulator;
 mod error;
 mod events;
 mod frontend;
@@ -38,6 +40,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use account::AccountOwner;
 pub use credential::{AccessKey, ListenerKind, UserRights};
+pub use emulator::Seed;
 pub use error::Error;
 pub use events::EventFiles;
 pub use housekeeping::{GatewayHealth, HealthListener};

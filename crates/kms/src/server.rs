@@ -12,8 +12,8 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, BlockingPool, HttpServer};
+use strongroom_aws::sigv4;
 use strongroom_aws::throttle::{RateLimit, RateLimiter};
-use strongroom_aws::{json, sigv4};
 use strongroom_wire::health::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use crate::account::{Account, AccountOwner};
 use crate::cluster::{Cluster, RecordSource};
 use crate::credential::{Authenticator, ListenerKind};
+use crate::emulator::{STS, is_sts};
 use crate::error::{self, ApiError, Error};
 use crate::events::{EventFiles, RequestEvent};
 use crate::frontend::KMS;
@@ -57,6 +58,8 @@ pub struct Config {
     pub events: Option<EventFiles>,
     /// Requests a second for each access key.
     pub rate: u32,
+    /// Whether the gateway belongs to a region that was made as an emulator. The account must agree.
+    pub is_emulator: bool,
     /// The problems that the process has found at its start.
     pub problems: Vec<Problem>,
     /// Learns of the gateway's health.
@@ -84,8 +87,10 @@ impl BoundGateway {
             listener_kind,
             throttle: Mutex::new(RateLimiter::new(rate)),
         };
+        let account = cluster.run(RecordSource::Fresh, Account::read)?;
+        account.check_emulator(config.is_emulator)?;
         let gateway = Arc::new(Gateway {
-            account: cluster.run(RecordSource::Fresh, Account::read)?,
+            account,
             cluster,
             kms: authenticator(ListenerKind::Kms),
             xks: config
@@ -174,7 +179,7 @@ impl BoundGateway {
     }
 }
 
-/// One of the two protocols over HTTP.
+/// One of the protocols over HTTP.
 pub(crate) struct HttpProtocol {
     pub(crate) name: &'static str,
     pub(crate) content_type: &'static str,
@@ -182,6 +187,8 @@ pub(crate) struct HttpProtocol {
         fn(&Gateway, &sigv4::Request<'_>, &mut RequestEvent) -> error::Result<Document>,
     /// An error's name, status and body.
     pub(crate) refusal: fn(&ApiError) -> (&'static str, u16, Document),
+    /// The bytes of a response with this status and body.
+    pub(crate) encode: fn(&RequestEvent, u16, &Document) -> Vec<u8>,
 }
 
 pub(crate) struct Gateway {
@@ -213,6 +220,11 @@ impl Gateway {
                     None => text(200, "pong\n"),
                     Some(problem) => text(503, format!("{}\n", problem.message)),
                 };
+            }
+            (Some(front), ..)
+                if self.account.is_emulator && front.name == KMS.name && is_sts(&head.headers) =>
+            {
+                &STS
             }
             (Some(front), ..) => front,
             (None, true, "/metrics") => return text(200, lock(&self.metrics).to_string()),
@@ -263,7 +275,8 @@ impl Gateway {
                 (status, body)
             }
         };
-        let mut response = response(status, front.content_type, json::encode(&body));
+        let mut response =
+            response(status, front.content_type, (front.encode)(event, status, &body));
         if let Ok(id) = HeaderValue::from_str(&event.id) {
             response.headers_mut().insert("x-amzn-requestid", id);
         }

@@ -111,6 +111,9 @@ impl KeySpec {
             KeyKind::RsaPublic => Some(Self::Rsa(key.size_bits())),
             KeyKind::EcPublic(curve) => Some(Self::Ec(curve)),
             KeyKind::SchemePublic(Scheme::Ed25519) => Some(Self::Ed25519),
+            KeyKind::SchemePublic(scheme) if scheme.key_type() == CKK_ML_DSA => {
+                scheme.parameter_set().map(Self::MlDsa)
+            }
             _ => None,
         }
     }
@@ -173,6 +176,7 @@ impl KeySpec {
                 .bytes(CKA_MODULUS, key.rsa_modulus()?)
                 .bytes(CKA_PUBLIC_EXPONENT, key.rsa_public_exponent()?),
             Self::Ec(_) => public.bytes(CKA_EC_POINT, key.ec_point()?),
+            Self::MlDsa(_) => public.bytes(CKA_VALUE, key.scheme_public()?),
             _ => public.bytes(CKA_EC_POINT, key.scheme_public()?),
         };
         Some(Operation::CreateObject(CreateObject { template: public.template() }))

@@ -26,10 +26,10 @@ use zeroize::Zeroizing;
 use crate::api::RegionApi;
 
 const PORT: u16 = 8550;
-/// The region's name, to which the zones of `places` belong: it follows AWS's pattern, but AWS does not use it.
+/// A region's default name, to which the zones of `places` belong: it follows AWS's pattern, but AWS does not use it.
 pub const REGION: &str = "sr-central-1";
 const SECRET_CHARS: usize = 40;
-/// The account of a region that `up` makes.
+/// The default account of a region that `up` makes.
 pub const ACCOUNT: &str = "111122223333";
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -140,7 +140,7 @@ fn write_region_file(region: &Region, description: &ClusterDescription) -> Resul
         };
         let [a, b, c, _] = address.octets();
         let addresses = format!("{a}.{b}.{c}.0/24");
-        subnets.push(json!({ "id": hex_id("subnet-")?, "zone": zone, "addresses": addresses }));
+        subnets.push(json!({ "id": hex_id("subnet-")?, "zone": zone_name(description, zone), "addresses": addresses }));
     }
     let key = |user: &str, policy: &str| {
         let secret = random(
@@ -154,12 +154,12 @@ fn write_region_file(region: &Region, description: &ClusterDescription) -> Resul
     // Room for the HSMs of `up` beside AWS's quotas.
     let room = 28;
     let mut text = serde_json::to_string_pretty(&json!({
-        "region": REGION,
+        "region": description.region_name.as_deref().unwrap_or(REGION),
         "join_policy": "automatic",
         "port_offset": first.port_offset,
         "backups": { "fleet": description.backup_key_dir },
         "accounts": [{
-            "id": ACCOUNT,
+            "id": description.account.as_deref().unwrap_or(ACCOUNT),
             "access_keys": [key("admin", "full")?, key("reader", "read-only")?],
             "vpcs": [{ "id": hex_id("vpc-")?, "subnets": subnets }],
         }],
@@ -173,6 +173,11 @@ fn write_region_file(region: &Region, description: &ClusterDescription) -> Resul
     .map_err(Error::file(&path))?;
     text.push('\n');
     Ok(write_atomically(&path, Zeroizing::new(text).as_bytes())?)
+}
+
+/// One of the [`ZONES`], under the region's own name.
+pub(crate) fn zone_name(description: &ClusterDescription, zone: &str) -> String {
+    zone.replace(REGION, description.region_name.as_deref().unwrap_or(REGION))
 }
 
 /// Whether the control plane runs.

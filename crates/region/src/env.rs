@@ -47,7 +47,11 @@ pub fn variables(
         }
     }
     match gateway::variables(region) {
-        Ok(more) => variables.extend(more),
+        Ok(more) => {
+            // An emulator takes over STS from the control plane.
+            variables.retain(|(name, _)| more.iter().all(|(other, _)| other != name));
+            variables.extend(more);
+        }
         Err(e) => warn(format!("no variables for the KMS API: {e}")),
     }
     Ok(variables)

@@ -28,6 +28,7 @@ use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
 use crate::control;
+use crate::identity::SeedFile;
 
 /// The variable with a gateway's `user:password`.
 pub const PIN_VARIABLE: &str = "STRONGROOM_KMS_PIN";
@@ -49,13 +50,14 @@ impl GatewayState {
     }
 }
 
-/// Starts the gateway unless it runs.
+/// Starts the gateway unless it runs. The seed's keys exist before a new gateway answers.
 ///
 /// # Errors
 /// If it does not start. A cluster of version 0.1.0 has no gateway, which is no error.
-pub fn start(
+pub(crate) fn start(
     region: &Region,
     description: &ClusterDescription,
+    seed: Option<&SeedFile>,
     foreground: bool,
     progress: &Progress,
 ) -> Result {
@@ -71,11 +73,20 @@ pub fn start(
         ));
         return Ok(());
     }
+    // In a container, a published port does not reach loopback.
+    let everywhere = description.hsms.first().map(|hsm| hsm.address);
+    let everywhere =
+        everywhere.filter(|address| description.kms_emulator && address.is_unspecified());
+    let plain = SocketAddr::new(everywhere.unwrap_or(plain.ip()), plain.port());
     let start = || {
-        if Process::holding(&process_lock(region)).is_some() {
+        let is_running = Process::holding(&process_lock(region)).is_some();
+        if !is_running {
+            set_up(region, description, tls.ip())?;
+        }
+        seed.map_or(Ok(()), |seed| seed.apply(region, progress))?;
+        if is_running {
             return Ok(());
         }
-        set_up(region, plain.ip())?;
         let (files, log) = (tls_files(region), dir(region).join("kms.log"));
         let options: [(&str, OsString); 8] = [
             ("--dir", region.dir().into()),
@@ -89,7 +100,8 @@ pub fn start(
         ];
         let arguments = ["kms".into()]
             .into_iter()
-            .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]));
+            .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]))
+            .chain(everywhere.map(|_| "--allow-plain-http".into()));
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         start_detached(arguments, None, log, child_environment(false))?;
         Ok::<_, Error>(())
@@ -128,12 +140,21 @@ pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
     else {
         return Ok(Vec::new());
     };
-    Ok(vec![
+    let mut variables = vec![
         ("AWS_ENDPOINT_URL_KMS", format!("http://{plain}")),
         ("STRONGROOM_KMS_TLS", tls.to_string()),
         ("STRONGROOM_KMS_CA_FILE", tls_files(region).certificate.display().to_string()),
         (PIN_VARIABLE, state.pin().to_string()),
-    ])
+    ];
+    if is_emulator(region) {
+        variables.push(("AWS_ENDPOINT_URL_STS", format!("http://{plain}")));
+    }
+    Ok(variables)
+}
+
+/// Whether `up --kms-emulator` has made this region.
+pub fn is_emulator(region: &Region) -> bool {
+    !region.has_servers() && region.find().ok().flatten().is_some_and(|it| it.kms_emulator)
 }
 
 /// Logs in as the region's KMS user.
@@ -145,8 +166,16 @@ pub fn log_in(region: &Region) -> Result<AccountOwner> {
     password(region).try_once(|| Ok(AccountOwner::open(client_config::read(region)?, state.pin())?))
 }
 
-/// The problems that the running gateway has reported, or else why it can't start.
+/// The gateway's problems. Being an emulator is one.
 pub fn problems(region: &Region) -> Vec<Problem> {
+    let warning =
+        "the KMS API is an emulator for tests: anyone who can reach it can use and delete its keys";
+    let emulator = is_emulator(region).then(|| Problem::new(Severity::Notice, warning));
+    emulator.into_iter().chain(process_problems(region)).collect()
+}
+
+/// The problems that the running gateway has reported, or else why it can't start.
+fn process_problems(region: &Region) -> Vec<Problem> {
     if Process::holding(&process_lock(region)).is_none() {
         let refusal = password(region).check().err();
         let problem =
@@ -186,7 +215,7 @@ pub fn process_lock(region: &Region) -> PathBuf {
 }
 
 /// Makes the user, the account and the certificate. The next `up` finishes what a killed one began.
-fn set_up(region: &Region, address: IpAddr) -> Result {
+fn set_up(region: &Region, description: &ClusterDescription, address: IpAddr) -> Result {
     let file = state_file(region);
     let mut state = match read_json(&file)? {
         Some(state) => state,
@@ -198,8 +227,9 @@ fn set_up(region: &Region, address: IpAddr) -> Result {
         let access = RegionAccess::read(&region.region_file())?;
         let key =
             access.keys().next().ok_or_else(|| usage!("the region file has no access key"))?;
+        let account = description.account.as_deref().unwrap_or(control::ACCOUNT);
         log_in(region)?
-            .init_with_example(control::ACCOUNT, access.region(), false, key, EXAMPLE)
+            .init_with_example(account, access.region(), description.kms_emulator, key, EXAMPLE)
             .map_err(Error::other)?;
     }
     if state.address != Some(address) {

@@ -10,6 +10,8 @@ use strongroom_provisioner::directory::{
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 
+use crate::control::zone_name;
+
 /// The number and addresses of HSMs that the user asks for. What is not set stays as it is.
 #[derive(Clone, Copy, Default)]
 pub struct HsmLayout {
@@ -48,7 +50,8 @@ pub(crate) fn resize(
     let has_witness = description.hsms.iter().any(|hsm| hsm.witness && stays(hsm));
     let mut add = |witness: bool| {
         let location = free_location(description, first, witness)?;
-        let hsm = HsmDescription::new(new_hsm_id()?, location.address, port_offset, location.zone);
+        let zone = zone_name(description, location.zone);
+        let hsm = HsmDescription::new(new_hsm_id()?, location.address, port_offset, &zone);
         description.hsms.push(HsmDescription {
             joins: !description.hsms.is_empty(),
             witness,
@@ -84,7 +87,8 @@ fn free_location(
     loop {
         let location = hsm_location(first, number)?;
         let is_in_the_way = |hsm: &HsmDescription| {
-            hsm.address == location.address || witness && stays(hsm) && hsm.zone == location.zone
+            hsm.address == location.address
+                || witness && stays(hsm) && hsm.zone == zone_name(description, location.zone)
         };
         if !description.hsms.iter().any(is_in_the_way) {
             return Ok(location);
@@ -108,7 +112,7 @@ pub(crate) fn readdress(
         let location = hsm_location(address, number)?;
         if (address, port_offset) != (first.address, first.port_offset) {
             (hsm.address, hsm.port_offset) = (location.address, port_offset);
-            location.zone.clone_into(&mut hsm.zone);
+            hsm.zone = zone_name(&before, location.zone);
         } else if hsm.zone.is_empty() {
             // The region predates zones.
             location.zone.clone_into(&mut hsm.zone);

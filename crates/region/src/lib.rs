@@ -8,7 +8,7 @@
 //! 1. [`signals`], [`libraries`], [`api`]: what the processes need.
 //! 2. [`control`], [`gateway`]: the two services.
 //! 3. [`backups`], [`removal`], [`env`](mod@env), [`upgrade`], [`down`]: commands on a running region.
-//! 4. [`layout`], [`first_use`], `foreground`, [`up`]: from nothing to a region that has signed.
+//! 4. [`identity`], [`layout`], [`first_use`], `foreground`, [`up`]: from nothing to a region that has signed.
 
 #![forbid(unsafe_code)]
 
@@ -20,6 +20,7 @@ pub mod env;
 pub mod first_use;
 mod foreground;
 pub mod gateway;
+pub mod identity;
 pub mod layout;
 pub mod libraries;
 pub mod removal;

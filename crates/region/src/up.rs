@@ -5,6 +5,7 @@
 //! only starts and signs.
 
 use std::fs::{File, TryLockError};
+use std::path::PathBuf;
 
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
@@ -15,9 +16,10 @@ use strongroom_provisioner::reconcile::{Reconciler, users};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
+use crate::identity::{RegionIdentity, SeedFile};
 use crate::layout::HsmLayout;
 use crate::libraries::EmbeddedLibraries;
-use crate::{control, first_use, foreground, gateway, layout, libraries};
+use crate::{control, first_use, foreground, gateway, identity, layout, libraries};
 
 /// How often `up` begins again because an HSM has ended meanwhile.
 const RESTARTS_MAX: usize = 3;
@@ -26,6 +28,8 @@ const HSMS: usize = 3;
 
 /// What `up` is asked for. What is not set stays as it is.
 pub struct UpSettings {
+    /// A new region's name and account, and whether it is a KMS emulator.
+    pub identity: RegionIdentity,
     /// The HSMs.
     pub layout: HsmLayout,
     /// Their seal from their next start on.
@@ -36,6 +40,8 @@ pub struct UpSettings {
     pub foreground: bool,
     /// Start the KMS gateway.
     pub kms: bool,
+    /// A file with keys and aliases for a KMS emulator.
+    pub kms_seed: Option<PathBuf>,
     /// Give a new region's users the password that tests know.
     pub test_credentials: bool,
     /// The client libraries, in case there are none beside the program.
@@ -49,6 +55,8 @@ pub struct UpSettings {
 pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Result {
     progress.line(format_args!("Strongroom region in {}", region.dir().display()));
 
+    check(region, settings)?;
+    let seed = settings.kms_seed.clone().map(SeedFile::read).transpose()?;
     let mut description = describe(region, settings, progress)?;
     if settings.test_credentials {
         users::expect_test_password(region)?;
@@ -77,7 +85,9 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
         let foreground = settings.foreground;
         failures.extend(control::start(region, &description, foreground, progress).err());
         if settings.kms {
-            failures.extend(gateway::start(region, &description, foreground, progress).err());
+            failures.extend(
+                gateway::start(region, &description, seed.as_ref(), foreground, progress).err(),
+            );
         }
     }
     drop(in_progress);
@@ -87,6 +97,9 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
     }
     if done.is_ok() && failures.is_empty() {
         next_steps(region, &description.seal, progress);
+        if let Some(lines) = identity::next_steps(region, &description) {
+            progress.line(format_args!("{lines}"));
+        }
     }
     let outcome = match (reconciler.check(), done) {
         (Err(cause), Err(e)) => Err(Error::Multiple(vec![cause.to_string(), e.to_string()])),
@@ -115,6 +128,25 @@ pub fn is_in_progress(region: &Region) -> bool {
         .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
+/// Refuses settings that contradict each other, before anything is made.
+fn check(region: &Region, settings: &UpSettings) -> Result {
+    let UpSettings { identity, kms, kms_seed, layout, .. } = settings;
+    if !kms && (identity.kms_emulator || kms_seed.is_some()) {
+        bail!(
+            "--kms-emulator and --kms-seed need the KMS gateway: remove --no-kms or STRONGROOM_NO_KMS"
+        );
+    }
+    if identity.kms_emulator && layout.address.is_some_and(|address| address.is_ipv6()) {
+        bail!(
+            "a region with an IPv6 --address has no KMS API: give --kms-emulator an IPv4 address"
+        );
+    }
+    if kms_seed.is_some() && !identity.kms_emulator && !gateway::is_emulator(region) {
+        bail!("--kms-seed is only for a KMS emulator: make a new region with --kms-emulator");
+    }
+    identity.check_syntax()
+}
+
 /// The region's directory and description, made if they are missing.
 fn describe(
     region: &Region,
@@ -131,6 +163,7 @@ fn describe(
     let mut description = match region.find()? {
         Some(description) => {
             progress.step(format_args!("region found: {}", description.cluster_id));
+            settings.identity.check(region, &description)?;
             layout::readdress(region, description, settings.layout, progress)?
         }
         None if region.dir().join("hsms").exists() => {
@@ -142,7 +175,10 @@ fn describe(
             certificates::create_provisioner_identity(&region.provisioner())?;
             let cluster_id = new_cluster_id()?;
             progress.step(format_args!("region directory created for {cluster_id}"));
-            ClusterDescription::new(&cluster_id, settings.fips == Some(true))
+            let description = ClusterDescription::new(&cluster_id, settings.fips == Some(true));
+            let description = settings.identity.applied(region, description);
+            settings.identity.check(region, &description)?;
+            description
         }
     };
     if settings.fips.is_some_and(|fips| fips != description.fips) {

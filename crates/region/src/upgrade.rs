@@ -29,7 +29,7 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
             failures.extend(control::start(region, description, false, progress).err());
         }
         if gateway::stop(region)? {
-            failures.extend(gateway::start(region, description, false, progress).err());
+            failures.extend(gateway::start(region, description, None, false, progress).err());
         }
     }
     for (cluster, description) in &clusters {

@@ -1,4 +1,4 @@
-//! The KMS gateway's own parsers: key policies, and the Kubernetes plugin's framing.
+//! The KMS gateway's own parsers: key policies, the Kubernetes plugin's framing, and an emulator's seeds and forms.
 
 use strongroom_kms::fuzzing;
 
@@ -36,4 +36,32 @@ pub(super) fn kubernetes(data: &[u8]) -> bool {
 pub(super) fn kubernetes_seeds() -> Vec<Vec<u8>> {
     // A Status request, and a Decrypt request with a key id that the plugin does not read.
     vec![vec![0; 5], b"\0\0\0\0\x0d\x0a\x03key\x12\x03uid\x1a\x01k".to_vec()]
+}
+
+/// A seed file is read or refused.
+pub(super) fn seed_file(data: &[u8]) -> bool {
+    std::str::from_utf8(data).is_ok_and(|text| strongroom_kms::Seed::parse(text).is_ok())
+}
+
+pub(super) fn seed_file_seeds() -> Vec<Vec<u8>> {
+    let id = "KeyId: 00000000-0000-4000-8000-000000000001";
+    let seeds = [
+        format!(
+            "Keys:\n  Symmetric:\n    Aes:\n    - Metadata:\n        {id}\n        Description: |\n          two\n          lines\n      \
+             NextKeyRotation: \"2030-01-31T12:00:00+01:00\"\n      BackingKeys: [00ff, 'abcd']\n"
+        ),
+        format!(
+            "--- # A comment\nVersion: 2\nKeys: [{{{id}, Metadata: {{Origin: EXTERNAL}}}}]\nAliases:\n- AliasName: alias/a\n  Target{id}\n"
+        ),
+    ];
+    seeds.map(String::into_bytes).into()
+}
+
+/// A form is read or refused.
+pub(super) fn sts_form(data: &[u8]) -> bool {
+    fuzzing::sts_form(data)
+}
+
+pub(super) fn sts_form_seeds() -> Vec<Vec<u8>> {
+    vec![b"Action=AssumeRole&RoleArn=arn%3Aaws%3Aiam%3A%3A000000000000%3Arole%2Fci&RoleSessionName=a+b".to_vec()]
 }

@@ -97,6 +97,8 @@ targets! {
     "aws-cbor", 20_000: aws::cbor, aws::cbor_seeds;
     "kms-policy", 3_000: kms::policy, kms::policy_seeds;
     "kms-kubernetes", 20_000: kms::kubernetes, kms::kubernetes_seeds;
+    "kms-seed", 3_000: kms::seed_file, kms::seed_file_seeds;
+    "kms-sts", 10_000: kms::sts_form, kms::sts_form_seeds;
     "import-ber", 10_000: import::ber, import::key_file_seeds;
     "import-key-file", 1_000: import::key_file, import::key_file_seeds;
     "import-softhsm2", 20_000: import::softhsm2, import::softhsm2_seeds;

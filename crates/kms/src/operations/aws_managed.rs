@@ -4,7 +4,7 @@ use serde_json::json;
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_wire::message::PutRecord;
 
-use super::{new_key, rotation};
+use super::{KeyFixture, new_key, rotation};
 use crate::DAY_MS;
 use crate::account::{Account, is_word};
 use crate::ciphertext::KeyId;
@@ -66,7 +66,8 @@ pub(crate) fn create(ctx: &RequestContext<'_>, alias: &str) -> Result<KeyId> {
         .done();
     let event = RequestEvent { name: "CreateKey", input, ..RequestEvent::begin() };
     let caller = Caller::root(ctx.account);
-    let (key, put) = new_key(&RequestContext::new(ctx.attempt, ctx.account, &caller, &event))?;
+    let as_root = RequestContext::new(ctx.attempt, ctx.account, &caller, &event);
+    let (key, put) = new_key(&as_root, &KeyFixture::default())?;
     let managed = key.record.changed(|value, content| {
         (value.is_aws_managed, value.rotation_days) = (true, ROTATION_DAYS);
         content.rotate_every_ms = rotation::period_ms(value);

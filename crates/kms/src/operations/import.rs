@@ -196,7 +196,11 @@ fn unwrap(ctx: &RequestContext<'_>, key: &Key) -> Result<u64> {
 
 /// Checks that material has the key's spec. Returns bytes that only this material gives, and for a private key a new
 /// object of its public key. The bytes are then that public key.
-fn examine(ctx: &RequestContext<'_>, key: &Key, material: u64) -> Result<(Vec<u8>, Option<u64>)> {
+pub(super) fn examine(
+    ctx: &RequestContext<'_>,
+    key: &Key,
+    material: u64,
+) -> Result<(Vec<u8>, Option<u64>)> {
     let attempt = ctx.attempt;
     let unfit = || {
         ApiError::new(

@@ -8,6 +8,7 @@ use strongroom_aws::encoding::uuid;
 use strongroom_aws::input::{Input, missing, tag_error};
 use strongroom_wire::message::PutRecord;
 
+use super::fixture::KeyFixture;
 use super::page::PageRequest;
 use super::{import, multi_region, nothing, policies, rotation, tags, time, unsupported};
 use crate::ciphertext::KeyId;
@@ -23,7 +24,7 @@ const DESCRIPTION_CHARS_MAX: usize = 8192;
 const CUSTOM_ID: &str = "_custom_id_";
 
 pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let (key, put) = new_key(ctx)?;
+    let (key, put) = new_key(ctx, &KeyFixture::of_request(ctx)?)?;
     let (puts, regions) = match key.id.is_multi_region {
         true => {
             (multi_region::new_primary(ctx.account, &key, put), vec![ctx.account.region.clone()])
@@ -37,10 +38,10 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 }
 
 /// Checks a CreateKey request and generates the material. Returns the key, and the write that stores it.
-pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
+pub(crate) fn new_key(ctx: &RequestContext<'_>, fixture: &KeyFixture) -> Result<(Key, PutRecord)> {
     ctx.authorise_in_account()?;
     let value = requested(ctx)?;
-    let id = new_id(ctx, &value)?;
+    let id = fixture.id.map_or_else(|| new_id(ctx, &value), |id| Ok(id.to_string()))?;
     let name = ctx.account.record_name(&format!("{KEYS}{id}"));
     if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
         bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
@@ -51,6 +52,9 @@ pub(crate) fn new_key(ctx: &RequestContext<'_>) -> Result<(Key, PutRecord)> {
         bail!("KeyUsage {usage} is not compatible with KeySpec {spec}.");
     }
     policies::check(ctx, &key, &key.value().policy)?;
+    if !fixture.materials.is_empty() {
+        return fixture.put(ctx, &key).map(|put| (key, put));
+    }
     let (mut add, mut public_key) = (Vec::new(), Vec::new());
     if !key.value().external {
         let (material, public) =

@@ -7,6 +7,7 @@ mod aliases;
 pub(crate) mod aws_managed;
 mod encapsulation;
 pub(crate) mod encryption;
+mod fixture;
 mod grants;
 mod import;
 mod keys;
@@ -25,6 +26,7 @@ use crate::credential::UserRights::{self, Full, ReadOnly, Use};
 use crate::error::{ErrorCode, INVALID_ARN, Result, UNSUPPORTED, bail, refuse};
 use crate::grant;
 use crate::request_context::RequestContext;
+pub(crate) use fixture::{KeyFixture, take_material_tag};
 pub(crate) use import::WRAPPING_ALGORITHMS;
 pub(crate) use keys::new_key;
 
@@ -162,6 +164,7 @@ impl Operation {
                 shown(arn)
             );
         }
+        fixture::check_material_tag(ctx)?;
         let output = (self.function)(ctx)?;
         if self.needs == Use {
             // Only the use itself shows whether a ciphertext or a signature is good.

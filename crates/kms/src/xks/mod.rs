@@ -27,8 +27,13 @@ use keys::{KeyHandleCache, KeyVersions};
 
 /// The end of `XksProxyUriPath`.
 pub const XKS_PATH: &str = "/kms/xks/v1";
-pub(crate) const XKS: HttpProtocol =
-    HttpProtocol { name: "xks", content_type: "application/json", answer, refusal };
+pub(crate) const XKS: HttpProtocol = HttpProtocol {
+    name: "xks",
+    content_type: "application/json",
+    answer,
+    refusal,
+    encode: crate::frontend::encode_json,
+};
 
 const INVALID_PATH: ErrorCode = ErrorCode::Other("InvalidUriPathException", 404);
 const WRONG_METHOD: ErrorCode = ErrorCode::Other("ValidationException", 405);

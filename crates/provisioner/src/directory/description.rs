@@ -36,6 +36,15 @@ pub struct ClusterDescription {
     /// For a cluster of servers with KMS gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kms: Option<GatewayDescription>,
+    /// The name that `up` has given the region, if not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region_name: Option<String>,
+    /// The id that `up` has given the account, if not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// `up` has made the region with a KMS API that checks no credentials.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub kms_emulator: bool,
 }
 
 /// The KMS gateways of a cluster of servers.

@@ -1,11 +1,13 @@
 //! `strongroom up` and `env`: a region on this machine, and the variables that a shell needs to use it.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{Region, shell_quote};
 use strongroom_provisioner::seal::SealSetting;
+use strongroom_region::identity::RegionIdentity;
 use strongroom_region::layout::HsmLayout;
 use strongroom_region::libraries::EmbeddedLibraries;
 use strongroom_region::up::UpSettings;
@@ -60,17 +62,34 @@ pub(crate) struct UpOptions {
     #[arg(long, env = "STRONGROOM_TEST_CREDENTIALS",
           value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) test_credentials: bool,
+    /// For tests only: a new region's KMS API takes any credentials, in any region, and answers STS. You can't change it
+    /// later
+    #[arg(long, env = "STRONGROOM_KMS_EMULATOR",
+          value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) kms_emulator: bool,
+    /// Give a KMS emulator the keys and aliases of this seed file, in the format of local-kms, unless it has them
+    #[arg(long, env = "STRONGROOM_KMS_SEED", value_name = "FILE")]
+    pub(crate) kms_seed: Option<PathBuf>,
+    /// A new region's name, which is in every ARN [default: sr-central-1; us-east-1 for a KMS emulator]
+    #[arg(long = "region", env = "STRONGROOM_REGION", value_name = "NAME")]
+    pub(crate) region_name: Option<String>,
+    /// A new region's account: 12 digits [default: 111122223333; 000000000000 for a KMS emulator]
+    #[arg(long, env = "STRONGROOM_ACCOUNT", value_name = "ID")]
+    pub(crate) account: Option<String>,
 }
 
 pub(crate) fn run(options: UpOptions) -> Result {
     let UpOptions { witness, address, port_offset, foreground, seal, test_credentials, .. } =
         options;
+    let UpOptions { region_name: name, account, kms_emulator, kms_seed, .. } = options;
     let settings = UpSettings {
+        identity: RegionIdentity { name, account, kms_emulator },
         layout: HsmLayout { count: options.hsms.map(usize::from), witness, address, port_offset },
         seal,
         fips: options.mode.map(|mode| mode == ModeArgument::Fips),
         foreground,
         kms: !options.no_kms,
+        kms_seed,
         test_credentials,
         libraries: LIBRARIES,
     };

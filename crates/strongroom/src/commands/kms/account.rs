@@ -1,7 +1,12 @@
 //! The commands of a KMS account's owner. They print JSON.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
-use strongroom_kms::{AccessKey, AccountOwner, ListenerKind, PolicyFinding, UserRights, XKS_PATH};
+use strongroom_kms::{
+    AccessKey, AccountOwner, ListenerKind, PolicyFinding, SecretAccessKey, UserRights, XKS_PATH,
+};
+use strongroom_provisioner::directory::read_file;
 use strongroom_provisioner::{Error, Result, usage};
 
 use super::arguments::{
@@ -9,13 +14,15 @@ use super::arguments::{
 };
 use crate::commands::print;
 
+const SECRET_VARIABLE: &str = "STRONGROOM_KMS_SECRET_ACCESS_KEY";
+
 pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result {
     match command {
         KmsCommand::Init { account, region } => {
             owner.init(account, region).map_err(Error::other)?;
             print_json(&json!({ "Account": account, "Region": region }));
         }
-        KmsCommand::AccessKey(AccessKeyCommand::Create { user, rights }) => {
+        KmsCommand::AccessKey(AccessKeyCommand::Create { user, rights, id, secret_file }) => {
             let rights = match rights {
                 RightsArgument::None => UserRights::None,
                 RightsArgument::ReadOnly => UserRights::ReadOnly,
@@ -24,16 +31,21 @@ pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result {
             };
             let settings =
                 AccessKey { user: user.clone(), rights: rights.into(), ..AccessKey::default() };
-            let (id, secret) =
-                owner.create_access_key(ListenerKind::Kms, &settings).map_err(Error::other)?;
+            let chosen = chosen_secret(secret_file.as_deref())?;
+            let is_chosen = chosen.is_some();
+            let (id, secret) = owner
+                .create_access_key(ListenerKind::Kms, &settings, id.as_deref(), chosen)
+                .map_err(Error::other)?;
             // The form that `credential_process` of AWS's SDKs reads.
-            print_json(
-                &json!({ "Version": 1, "AccessKeyId": id, "SecretAccessKey": secret.text() }),
-            );
+            let mut output = json!({ "Version": 1, "AccessKeyId": id });
+            if !is_chosen {
+                output["SecretAccessKey"] = secret.text().into();
+            }
+            print_json(&output);
         }
         KmsCommand::Xks(XksCommand::Create { permissions, xks_prefix }) => {
             let (id, secret) = owner
-                .create_access_key(ListenerKind::Xks, &settings(permissions))
+                .create_access_key(ListenerKind::Xks, &settings(permissions), None, None)
                 .map_err(Error::other)?;
             print_json(&json!({
                 "XksProxyUriPath": xks_prefix.clone().unwrap_or_default() + XKS_PATH,
@@ -51,6 +63,14 @@ pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result {
         KmsCommand::ResetPolicy { key } => owner.reset_policy(key).map_err(Error::other)?,
     }
     Ok(())
+}
+
+fn chosen_secret(file: Option<&Path>) -> Result<Option<SecretAccessKey>> {
+    let Some(file) = file else {
+        return Ok(std::env::var(SECRET_VARIABLE).ok().map(SecretAccessKey::from));
+    };
+    let text = read_file(file, strongroom_files::text::decode)?;
+    Ok(Some(SecretAccessKey::of(text.lines().next().unwrap_or_default().trim())))
 }
 
 fn check_policies(owner: &AccountOwner) -> Result {

@@ -109,6 +109,13 @@ pub(crate) enum AccessKeyCommand {
         /// Its rights to keys whose policy trusts the account
         #[arg(long, value_enum)]
         rights: RightsArgument,
+        /// Its id [default: random]
+        #[arg(long, value_name = "ID")]
+        id: Option<String>,
+        /// A file whose first line is its secret, which is then not printed [default: STRONGROOM_KMS_SECRET_ACCESS_KEY,
+        /// else random]
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
     },
     #[command(flatten)]
     Shared(ListOrDeleteCommand),

@@ -53,6 +53,7 @@ fn start(
 ) -> Result<(BoundGateway, impl FnOnce() + Send + use<>)> {
     let wait_for_stop = catch_stop_signals()?;
     let mut config = config(options)?;
+    config.is_emulator = region.is_some_and(gateway::is_emulator);
     config.problems.extend(strongroom_hsm::unlocked_memory("the KMS gateway", is_memory_locked));
     if let Some(region) = region.filter(|_| options.detached).cloned() {
         config.on_health = Some(Box::new(move |health| {
@@ -115,6 +116,7 @@ fn config(options: &GatewayOptions) -> Result<Config> {
         metrics: options.metrics,
         events: events.transpose()?,
         rate: options.rate,
+        is_emulator: false,
         problems: Vec::new(),
         on_health: None,
     })
