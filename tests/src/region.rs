@@ -103,6 +103,12 @@ impl Region {
         Self::planned(name, 1, &["--mode", "FIPS"]).started_with_kms()
     }
 
+    /// A KMS emulator with one HSM.
+    #[must_use]
+    pub fn kms_emulator(name: &str) -> Self {
+        Self::planned(name, 1, &["--kms-emulator"]).started_with_kms()
+    }
+
     fn started_with_kms(mut self) -> Self {
         self.has_kms = true;
         self.started()

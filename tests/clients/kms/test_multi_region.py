@@ -1,5 +1,6 @@
 """An emulator's multi-Region keys and AWS managed keys."""
 
+import hmac
 from concurrent.futures import ThreadPoolExecutor
 
 import aws_encryption_sdk
@@ -96,6 +97,13 @@ def test_each_region_imports_the_same_material():
     refused("UnsupportedOperation", bring, key=key, material=bytes(32), by=east, ImportType="NEW_KEY_MATERIAL")
     bring(key, material, by=west)
     assert decrypted(bytes.fromhex(VECTORS["multi_region"]["ciphertext"]), by=west).hex() == VECTORS["plaintext"]
+
+
+def test_a_primary_key_can_have_chosen_material():
+    members = {"KeySpec": "HMAC_256", "KeyUsage": "GENERATE_VERIFY_MAC", "Tags": [{"TagKey": "_custom_key_material_", "TagValue": b64(bytes(32))}]}
+    for by, origin in [(west, "AWS_KMS"), (east, "EXTERNAL")]:
+        key = primary_with_replica(Origin=origin, **members)
+        assert by.generate_mac(KeyId=key, Message=b"m", MacAlgorithm="HMAC_SHA_256")["Mac"] == hmac.digest(bytes(32), b"m", "sha256")
 
 
 def test_the_encryption_sdks_multi_region_keyrings_open_a_message_in_the_replicas_region(monkeypatch):

@@ -53,6 +53,11 @@ fn accounts_outlast_restores_and_months_without_a_gateway() {
 }
 
 #[test]
+fn an_emulator_has_multi_region_keys_and_aws_managed_keys() {
+    pytest(&Region::kms_emulator("multi-region"), &["multi_region"]);
+}
+
+#[test]
 fn no_key_is_destroyed_by_a_wrong_clock_or_a_restored_order() {
     pytest(&Region::with_kms("kms-clocks", 3), &["clocks"]);
 }
@@ -137,6 +142,7 @@ fn python() -> PathBuf {
         &[
             "awscli==1.46.3",
             "boto3==1.45.8",
+            "aws-cryptographic-material-providers==1.11.3",
             "pytest==9.2.0",
             "cryptography==50.0.2",
             ENCRYPTION_SDK,

@@ -81,7 +81,8 @@ pub(super) fn check_emulator(account: &Account) -> Result<()> {
 pub(super) fn new_primary(account: &Account, key: &Key, mut put: PutRecord) -> Vec<PutRecord> {
     let value = KeyValue { regions: vec![account.region.clone()], ..KeyValue::default() };
     let shared = value.put(shared_record_name(key.id), RecordContent::default());
-    vec![PutRecord { add: std::mem::take(&mut put.add), ..shared }, put]
+    let add = if key.value().external { Vec::new() } else { std::mem::take(&mut put.add) };
+    vec![PutRecord { add, ..shared }, put]
 }
 
 /// The regions that have the key now, the primary key's first. Empty for a single-Region key.
