@@ -178,7 +178,7 @@ fn hello(engine: &Arc<Engine>) -> Result<Connection, String> {
     let peer = "bench".to_owned();
     let channel = Channel { binding: BINDING, local: false, peer, anchor: None };
     let mut connection = engine.connect(channel);
-    let hello = message::Hello { api_level_min: 1, api_level_max: 1, client_name: String::new() };
+    let hello = message::Hello { api_level_min: 1, api_level_max: 1, ..Default::default() };
     ask(&mut connection, Operation::Hello(hello))?;
     Ok(connection)
 }

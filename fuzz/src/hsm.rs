@@ -149,6 +149,7 @@ impl Hsm {
             api_level_min: strongroom_wire::API_LEVEL_MIN,
             api_level_max: strongroom_wire::API_LEVEL_MAX,
             client_name,
+            token: String::new(),
         };
         self.must(Operation::Hello(hello));
     }

@@ -283,8 +283,12 @@ impl Client {
         self.lines.insert(key, line);
         // A client keeps the quickest of all its round trips.
         self.fleet.measured(key, self.world.network.round_trip(self.machine, to));
-        let hello =
-            Hello { api_level_min: 1, api_level_max: 1, client_name: "simulated".to_owned() };
+        let hello = Hello {
+            api_level_min: 1,
+            api_level_max: 1,
+            client_name: "simulated".to_owned(),
+            ..Default::default()
+        };
         let not_connected = |(setback, _)| (setback, false);
         let answer = self.exchange(key, 0, Operation::Hello(hello)).map_err(not_connected)?;
         if let Some(Outcome::Hello(hello)) = answer.reply.outcome {

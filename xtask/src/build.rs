@@ -26,6 +26,10 @@ pub(crate) const LINKS: [&str; 9] = [
 
 /// The PKCS#11 module's file.
 pub(crate) const MODULE: &str = "libstrongroom_pkcs11.so";
+/// The same module in personality `softhsm2`.
+pub(crate) const SOFTHSM2_MODULE: &str = "libstrongroom_softhsm2.so";
+/// A link that would hide SoftHSM2's own tool, and so has a directory of its own beside the modules.
+pub(crate) const SOFTHSM2_UTIL: &str = "softhsm2/softhsm2-util";
 /// The OpenSSL provider's file: OpenSSL looks for a provider by its bare name.
 pub(crate) const PROVIDER: &str = "cloudhsm.so";
 
@@ -78,7 +82,13 @@ fn fips() -> Result {
 
 /// Cargo's build of the Java provider's library. With the others beside it, dependencies get the same features.
 fn with_java() -> Command {
-    let packages = ["strongroom", "strongroom-ossl", "strongroom-pkcs11", "strongroom-jce"];
+    let packages = [
+        "strongroom",
+        "strongroom-ossl",
+        "strongroom-pkcs11",
+        "strongroom-softhsm2",
+        "strongroom-jce",
+    ];
     let mut build = cargo(&["build", "--release"]);
     build.args(packages.into_iter().flat_map(|package| ["-p", package]));
     build
@@ -93,20 +103,23 @@ pub(crate) fn programs() -> Result {
 /// Gives the built files the names that users know.
 fn add_names(folder: &Path) -> Result {
     place(folder, "libstrongroom_ossl.so", PROVIDER)?;
-    for link in LINKS {
-        let path = folder.join(link);
-        if fs::read_link(&path).is_ok_and(|to| to.as_os_str() == "strongroom") {
-            continue;
-        }
-        match fs::remove_file(&path) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                return Err(format!("{}: {e}", path.display()));
-            }
-            _ => {}
-        }
-        symlink("strongroom", &path).map_err(|e| format!("{}: {e}", path.display()))?;
+    LINKS.into_iter().try_for_each(|name| link("strongroom", &folder.join(name)))?;
+    link("../strongroom", &folder.join(SOFTHSM2_UTIL))
+}
+
+/// Makes `path` a link to `target`, and its directory.
+pub(crate) fn link(target: &str, path: &Path) -> Result {
+    if fs::read_link(path).is_ok_and(|to| to.as_os_str() == target) {
+        return Ok(());
     }
-    Ok(())
+    let replace = || {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        match fs::remove_file(path) {
+            Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(e),
+            _ => symlink(target, path),
+        }
+    };
+    replace().map_err(|e| format!("{}: {e}", path.display()))
 }
 
 /// Builds the workspace's default members: the shipped product. On a terminal cargo shows the progress; elsewhere this

@@ -25,6 +25,7 @@ const IGNORE_OPTIONS: [&str; 3] = ["--full", "--system", "--full --system"];
 const MAY_BE_UNSAFE: &[&str] = &[
     "crates/crypto",
     "crates/ffi-support",
+    "crates/softhsm2",
     "crates/jce",
     "crates/ksp",
     "crates/ossl",

@@ -21,6 +21,7 @@
 //! | `state` | What lets a client continue on any HSM: login, sequences, log indices, session objects. |
 //! | `transport` | Sockets, TLS, connections, batches, the pool, and the local HSM. |
 //! | `client` | [`Client`], which ties these together: dispatch, failover, login, pipelines. Start here. |
+//! | [`softhsm2`] | SoftHSM2's token directory, with a client for each slot. |
 
 #![forbid(unsafe_code)]
 
@@ -32,6 +33,7 @@ mod lock;
 mod operations;
 pub mod pin;
 pub mod pkcs11;
+pub mod softhsm2;
 mod state;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]

@@ -111,7 +111,7 @@ fn main() {
     let channel =
         Channel { binding: [5; 32], local: false, peer: "speed".to_owned(), anchor: None };
     let mut connection = engine.connect(channel);
-    let hello = message::Hello { api_level_min: 1, api_level_max: 1, client_name: String::new() };
+    let hello = message::Hello { api_level_min: 1, api_level_max: 1, ..Default::default() };
     ask(&mut connection, Operation::Hello(hello));
     let key = Ed25519KeyPair::generate().unwrap();
     let attach = |connection: &mut Connection, ticket: Vec<u8>| {

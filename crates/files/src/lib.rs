@@ -1,5 +1,5 @@
 //! The readers of every file that people bring: [`text`], and on top of it [`pem`] (with Base64 and DER),
-//! [`key`] and [`json`].
+//! [`key`], [`json`] and [`softhsm2`].
 //!
 //! In: bytes as an editor, PowerShell or `openssl` saved them. Out: the content, or what is wrong and how to
 //! fix it. A file may hold a secret, so buffers are wiped and errors do not quote the file's text.
@@ -11,6 +11,7 @@ mod hex;
 pub mod json;
 pub mod key;
 pub mod pem;
+pub mod softhsm2;
 pub mod text;
 
 use std::fs::File;

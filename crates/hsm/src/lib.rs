@@ -14,6 +14,7 @@
 //! | module | what it is about |
 //! |---|---|
 //! | `process` | The life of an HSM: start, periodic work, stop. Start here. |
+//! | `softhsm2` | The much smaller process that serves a directory of tokens in place of SoftHSM2. |
 //! | `server` | The ports, and what each one does with a request. |
 //! | `backup` | Writing, comparing and restoring backups. |
 //! | `cluster` | Creating, joining, leaving and recovering a cluster. |
@@ -42,6 +43,7 @@ mod os;
 mod process;
 mod server;
 mod service;
+mod softhsm2;
 
 pub use backup::{
     BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_file_key, open_backup_key,
@@ -67,6 +69,7 @@ pub use process::run;
 pub use process::salvage::examine_store;
 pub use server::health::unlocked_memory;
 pub use server::status::SETUP_WARNINGS;
+pub use softhsm2::{TokenDirectoryOptions, serve_token_directory, start_token_directory};
 pub use strongroom_store::DiskReserve;
 
 /// Locks a mutex, even if a former holder has panicked.

@@ -62,6 +62,18 @@ impl TargetCluster<'_> {
         Ok(UnwrappingKey { handle, mechanism: plain(CKM_AES_KEY_WRAP_KWP) })
     }
 
+    /// Sends the transport key as it is. Only for a token on a local socket, where nobody else can read it.
+    pub(crate) fn create_transport_key(&self, transport_key: &[u8]) -> Result<UnwrappingKey> {
+        let template = template(&[
+            Attribute::number(CKA_CLASS, CKO_SECRET_KEY),
+            Attribute::number(CKA_KEY_TYPE, CKK_AES),
+            Attribute::new(CKA_VALUE, transport_key),
+            Attribute::boolean(CKA_UNWRAP, true),
+        ]);
+        let handle = self.session().create_object(CreateObject { template })?;
+        Ok(UnwrappingKey { handle, mechanism: plain(CKM_AES_KEY_WRAP_KWP) })
+    }
+
     /// The RSA key for which another HSM has wrapped its keys.
     pub(crate) fn rsa_unwrapper(&self, label: &str) -> Result<UnwrappingKey> {
         let found = self.find(&[

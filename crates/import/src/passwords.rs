@@ -42,6 +42,15 @@ impl Passwords {
         Ok(Self { known, prompt: files.is_empty().then_some(prompt) })
     }
 
+    /// Tries `password` too.
+    ///
+    /// # Errors
+    /// There is no locked memory.
+    pub fn add(&mut self, password: &[u8]) -> Result<()> {
+        self.known.insert(0, LockedBytes::copied(password)?);
+        Ok(())
+    }
+
     /// The result of `attempt` for the right password. It returns `None` for a wrong one.
     pub(crate) fn unlock<T>(
         &mut self,

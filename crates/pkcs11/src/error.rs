@@ -38,7 +38,15 @@ impl From<Error> for Ckr {
 }
 
 fn is_the_hsms(ckr: CK_RV) -> bool {
-    matches!(ckr, CKR_DEVICE_ERROR | CKR_DEVICE_MEMORY | CKR_FUNCTION_FAILED | CKR_GENERAL_ERROR)
+    matches!(
+        ckr,
+        CKR_DEVICE_ERROR
+            | CKR_DEVICE_MEMORY
+            | CKR_DEVICE_REMOVED
+            | CKR_FUNCTION_FAILED
+            | CKR_GENERAL_ERROR
+            | CKR_TOKEN_WRITE_PROTECTED
+    )
 }
 
 impl From<UnexpectedReply> for Ckr {

@@ -1,6 +1,7 @@
 //! General-purpose functions (PKCS#11 2.40, section 5.4).
 
 use cryptoki_sys::*;
+use strongroom_client::config::Environment;
 use strongroom_client::{Client, ClientOptions, Config};
 use strongroom_ffi_support::library;
 
@@ -10,6 +11,7 @@ use crate::hsm::PROGRAM;
 use crate::log;
 use crate::module::{self, Library, Module};
 use crate::slot::{MANUFACTURER, padded, version};
+use crate::softhsm2;
 
 /// C_Initialize: reads the configuration and connects once for each slot, so that problems show here.
 ///
@@ -33,18 +35,26 @@ pub(crate) fn initialize(arguments: Option<&CK_C_INITIALIZE_ARGS>) -> Result<()>
 }
 
 fn connect_all() -> std::result::Result<Library, strongroom_client::Error> {
-    let configs = Config::load_slots()?;
+    let environment = Environment::current();
+    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::directory() };
+    if softhsm2::is_selected(&environment) {
+        return softhsm2::connect(&environment, options);
+    }
+    let configs = Config::load_slots_from(&environment)?;
     if let Some(config) = configs.first() {
         log::configure(&config.logging);
+        softhsm2::log_ignored_configuration(&environment, config);
     }
-    let slots = (0..).zip(configs);
-    let modules =
-        slots.map(|(slot, config)| connect(config).map(|hsm| Module::new(slot, Box::new(hsm))));
+    let modules = (0..).zip(configs).map(|(slot, config)| {
+        connect(config, options.clone()).map(|hsm| Module::new(slot, Box::new(hsm)))
+    });
     Ok(Library::new(modules.collect::<std::result::Result<_, _>>()?))
 }
 
-fn connect(config: Config) -> std::result::Result<Client, strongroom_client::Error> {
-    let options = ClientOptions { program: PROGRAM.to_owned(), library_dir: library::directory() };
+fn connect(
+    config: Config,
+    options: ClientOptions,
+) -> std::result::Result<Client, strongroom_client::Error> {
     let client = Client::open_with(config, options)?;
     let info = client.info();
     tracing::info!("connected to {} of cluster {}", info.hsm_id, info.cluster_id);
@@ -70,7 +80,7 @@ fn check(arguments: &CK_C_INITIALIZE_ARGS) -> Result<()> {
 /// C_Finalize: logs out, which ends the application's session objects too, and closes every connection. No module code
 /// runs afterwards.
 pub(crate) fn finalize() -> Result<()> {
-    for module in &module::finalize()?.modules {
+    for module in module::finalize()?.modules() {
         if module.hsm.role().is_some()
             && let Err(error) = module.hsm.logout()
         {

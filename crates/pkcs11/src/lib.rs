@@ -9,6 +9,7 @@
 //! | `abi` | The C functions, and all that touches the caller's memory. Nearly all `unsafe` code is here. |
 //! | `module`, `hsm`, `error` | The state between C_Initialize and C_Finalize, the HSM as a trait, and CKR_ values. |
 //! | `general`, `slot`, `session`, `login`, `object`, `profile` | The standard's chapters on management. |
+//! | `softhsm2` | The slots of that personality, which come from SoftHSM2's token directory. |
 //! | `operation`, `operation_state` | A session's active operations, and saving a digest's state. |
 //! | `encrypt`, `cipher`, `message_encrypt`, `digest`, `dual`, `random` | Encryption, digests and random numbers. |
 //! | `sign`, `verify`, `recover`, `message_sign` | Signatures and MACs. |
@@ -49,7 +50,9 @@ mod session;
 mod sign;
 mod sign_batch;
 mod slot;
+mod softhsm2;
 mod template;
 mod verify;
 
+pub use softhsm2::select_softhsm2;
 use strongroom_ffi_support::{fork, lock, log};

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use cryptoki_sys::*;
 use strongroom_client::Call;
+use strongroom_client::softhsm2::TokenDirectory;
 use strongroom_crypto::mechanism;
 use strongroom_wire::message::{MechanismReply, Personality};
 
@@ -28,6 +29,8 @@ pub(crate) struct Module {
     pub(crate) keys: KeyCache,
     /// The cache of search results.
     pub(crate) attributes: AttributeCache,
+    /// Only in personality `softhsm2`.
+    pub(crate) directory: Option<Arc<TokenDirectory>>,
     personality: Personality,
     mechanisms: OnceLock<Vec<MechanismReply>>,
     /// Each mechanism's place in that list.
@@ -43,6 +46,7 @@ impl Module {
             sessions: SessionTable::default(),
             keys: KeyCache::default(),
             attributes: AttributeCache::default(),
+            directory: None,
             mechanisms: OnceLock::new(),
             places: OnceLock::new(),
         }
@@ -81,7 +85,11 @@ impl Module {
             return Ok(list);
         }
         let mut list = self.on(0).list_mechanisms()?.mechanisms;
-        list.retain(|offered| mechanism::find(offered.kind).is_some());
+        let filter = self.directory.as_ref().map(|directory| &directory.settings().mechanisms);
+        list.retain(|offered| {
+            mechanism::find(offered.kind)
+                .is_some_and(|row| filter.is_none_or(|filter| filter.allows(row.name)))
+        });
         Ok(self.mechanisms.get_or_init(|| list))
     }
 
@@ -102,15 +110,47 @@ impl Module {
 
 /// The state of one initialisation.
 pub(crate) struct Library {
-    /// Indexed by slot; never empty.
-    pub(crate) modules: Vec<Module>,
+    /// Never empty.
+    modules: ModuleList,
+    /// Held while a slot is added.
+    adding: Mutex<()>,
     /// Whether C_Finalize has taken it out.
     ended: AtomicBool,
 }
 
+/// A list that can grow while other threads use its modules.
+struct ModuleList {
+    modules: Vec<Module>,
+    added: OnceLock<Box<ModuleList>>,
+}
+
 impl Library {
     pub(crate) fn new(modules: Vec<Module>) -> Self {
-        Self { modules, ended: AtomicBool::new(false) }
+        let modules = ModuleList { modules, added: OnceLock::new() };
+        Self { modules, adding: Mutex::new(()), ended: AtomicBool::new(false) }
+    }
+
+    /// The modules, in the order of C_GetSlotList.
+    pub(crate) fn modules(&self) -> impl Iterator<Item = &Module> {
+        self.parts().flat_map(|part| &part.modules)
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &ModuleList> {
+        std::iter::successors(Some(&self.modules), |part| part.added.get().map(|next| &**next))
+    }
+
+    /// Appends the module that `make` returns. It gets the last one so far.
+    pub(crate) fn add_module(
+        &self,
+        make: impl FnOnce(&Module) -> Result<Option<Module>>,
+    ) -> Result<()> {
+        let _one_at_a_time = lock(&self.adding);
+        let tail = self.parts().last().unwrap_or(&self.modules);
+        if let Some(module) = tail.modules.last().map_or(Ok(None), make)? {
+            let part = ModuleList { modules: vec![module], added: OnceLock::new() };
+            tail.added.get_or_init(|| Box::new(part));
+        }
+        Ok(())
     }
 
     /// The error to return from a failed call. If C_Finalize ran meanwhile, that is the real cause of a missing login
@@ -121,13 +161,13 @@ impl Library {
 
     /// The module of a slot.
     pub(crate) fn slot(&self, slot: CK_SLOT_ID) -> Result<&Module> {
-        let module = self.modules.iter().find(|module| module.slot == slot);
+        let module = self.modules().find(|module| module.slot == slot);
         module.ok_or(Ckr(CKR_SLOT_ID_INVALID))
     }
 
     /// The session of a handle. Handles are unique across slots.
     pub(crate) fn session(&self, handle: CK_SESSION_HANDLE) -> Result<Session<'_>> {
-        let session = self.modules.iter().find_map(|module| Session::find(module, handle));
+        let session = self.modules().find_map(|module| Session::find(module, handle));
         session.ok_or(Ckr(CKR_SESSION_HANDLE_INVALID))
     }
 }
@@ -157,7 +197,7 @@ static GATE: PerProcess<LibraryCell> = PerProcess::new(
         if let Ok(library) = parents.library.try_read()
             && let Some(library) = library.as_ref()
         {
-            library.modules.iter().for_each(|module| module.hsm.forget());
+            library.modules().for_each(|module| module.hsm.forget());
         }
     },
 );

@@ -18,6 +18,7 @@ use crate::abi::raw::OutputBuffer;
 use crate::error::{Ckr, Result};
 use crate::module::{Library, Module, narrow};
 use crate::session::Session;
+use crate::softhsm2;
 
 /// The manufacturer of slot, token and library.
 pub(crate) const MANUFACTURER: &str = "Strongroom";
@@ -42,19 +43,27 @@ pub(crate) fn version() -> CK_VERSION {
 
 /// C_GetSlotList: a token is always present, so `tokenPresent` changes nothing.
 pub(crate) fn list(library: &Library, output: &mut OutputBuffer<'_, CK_SLOT_ID>) -> Result<()> {
-    let slots: Vec<_> = library.modules.iter().map(|module| module.slot).collect();
+    // The standard lets the set of slots change only at a length query.
+    if output.is_query() {
+        softhsm2::ensure_free_slot(library)?;
+    }
+    let slots: Vec<_> = library.modules().map(|module| module.slot).collect();
     output.write(&slots).map(drop)
 }
 
 /// C_GetSlotInfo.
-pub(crate) fn info() -> CK_SLOT_INFO {
-    CK_SLOT_INFO {
+pub(crate) fn info(module: &Module) -> CK_SLOT_INFO {
+    let info = CK_SLOT_INFO {
         slotDescription: padded("Strongroom HSM (software, not FIPS-validated)"),
         manufacturerID: padded(MANUFACTURER),
         flags: CKF_TOKEN_PRESENT,
         hardwareVersion: CK_VERSION { major: 0, minor: 0 },
         firmwareVersion: version(),
-    }
+    };
+    module
+        .directory
+        .as_ref()
+        .map_or(info, |directory| softhsm2::slot_info(module.slot, directory, info))
 }
 
 /// C_GetTokenInfo.
@@ -68,7 +77,7 @@ pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
         (PIN_BYTES_MIN, PIN_BYTES_MAX)
     };
     let count = |number: usize| narrow(number as u64);
-    Ok(CK_TOKEN_INFO {
+    let info = CK_TOKEN_INFO {
         label: label(&token.label),
         manufacturerID: padded(MANUFACTURER),
         model: padded(MODEL),
@@ -87,7 +96,8 @@ pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
         hardwareVersion: CK_VERSION { major: 0, minor: 0 },
         firmwareVersion: firmware(module),
         utcTime: [b' '; 16],
-    })
+    };
+    Ok(if module.directory.is_some() { softhsm2::token_info(info) } else { info })
 }
 
 /// The HSM's own software version; the library's if it does not say.

@@ -44,7 +44,7 @@ impl FileSeal {
         if foreign || metadata.permissions().mode() & 0o077 != 0 {
             return Err(Error::io(path)(std::io::Error::new(
                 ErrorKind::PermissionDenied,
-                "other users can read this key file: it must be owned by you, with mode 0600",
+                "other users can read this key file: it must be owned by you, with mode 0600. Run `chown` or `chmod 600` on it",
             )));
         }
         let key = read_bounded(path, KEY_BYTES as u64)?.map(SecretBytes::new);

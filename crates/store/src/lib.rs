@@ -13,6 +13,7 @@
 //! - [`SalvagedStore`]: a new store from the intact rows of a damaged one.
 //! - [`sealing`]: how one row is sealed, `docs/spec/log.md`; [`audit`]: the rows of the audit chain,
 //!   `docs/spec/audit.md`.
+//! - [`TokenDatabase`]: a token of personality `softhsm2`, which keeps none of these promises but durability.
 
 #![forbid(unsafe_code)]
 
@@ -42,6 +43,7 @@ mod signer;
 mod snapshot;
 mod snapshot_inbox;
 mod store;
+mod token_database;
 #[cfg(test)]
 mod vectors;
 mod write;
@@ -63,5 +65,8 @@ pub use snapshot_inbox::{
     FileChunks, IncomingSnapshot, ReceivedSnapshot, SEALED_CHUNK_BYTES_MAX, SnapshotInbox,
 };
 pub use store::Store;
+pub use token_database::{
+    TokenContents, TokenDatabase, TokenDatabaseError, TokenRevision, TokenTransaction,
+};
 
 use readers::ReaderPool;

@@ -1,7 +1,7 @@
 //! The one binary of Strongroom: arguments and printing. The work is done by the other crates.
 //!
-//! Called as `cloudhsm-cli` or `configure-…` (by a link to this file, or as the first argument), it is that program.
-//! Otherwise it runs one of the [`commands`].
+//! Called as `cloudhsm-cli`, `configure-…` or `softhsm2-util` (by a link to this file, or as the first argument), it is
+//! that program. Otherwise it runs one of the [`commands`].
 
 #![forbid(unsafe_code)]
 
@@ -13,21 +13,22 @@ use std::process::ExitCode;
 
 use strongroom_crypto::memory::WipingAllocator;
 
+use crate::commands::softhsm2_util;
+
 #[global_allocator]
 static ALLOCATOR: WipingAllocator = WipingAllocator;
 
 fn main() -> ExitCode {
     let mut argv: Vec<OsString> = std::env::args_os().collect();
-    let is_tool = |name: &OsString| {
-        let name = Path::new(name).file_name().unwrap_or_default();
-        strongroom_cli::PROGRAMS.iter().any(|program| name == *program)
-    };
-    if argv.first().is_some_and(is_tool) {
-        return strongroom_cli::main(argv);
-    }
-    if argv.get(1).is_some_and(is_tool) {
-        argv.remove(0);
-        return strongroom_cli::main(argv);
+    // A tool's name is the program's, or the first argument.
+    for place in 0..argv.len().min(2) {
+        let name = Path::new(&argv[place]).file_name().unwrap_or_default();
+        if strongroom_cli::PROGRAMS.iter().any(|program| name == *program) {
+            return strongroom_cli::main(argv.split_off(place));
+        }
+        if name == softhsm2_util::NAME {
+            return softhsm2_util::main(argv.split_off(place));
+        }
     }
     commands::run(argv).unwrap_or_else(|e| {
         if !commands::log::divert(tracing::Level::ERROR, &e) {

@@ -162,3 +162,17 @@ pub(super) fn config_seeds() -> Vec<Vec<u8>> {
     let local = r#"{"local":{"dir":"/var/lib/strongroom"},"personality":"token"}"#;
     [edited.to_json().as_str(), full, local].map(|text| text.as_bytes().to_vec()).to_vec()
 }
+
+/// SoftHSM2's configuration file.
+pub(super) fn softhsm2_conf(data: &[u8]) -> bool {
+    strongroom_files::softhsm2::SoftHsm2Settings::parse(data).is_ok_and(|settings| {
+        assert!(settings.umask <= 0o777);
+        settings.token_dir.is_some()
+    })
+}
+
+pub(super) fn softhsm2_conf_seeds() -> Vec<Vec<u8>> {
+    let file = "# tokens\ndirectories.tokendir = /t\nobjectstore.umask = 0007\nslots.removable = true\n\
+                slots.mechanisms = -CKM_ECDSA,CKM_EDDSA\n";
+    vec![file.into()]
+}

@@ -92,6 +92,7 @@ targets! {
     "client-chain", 5_000: client::chain, client::chain_seeds;
     "client-anchor", 5_000: client::anchor_file, client::anchor_file_seeds;
     "client-config", 5_000: client::config, client::config_seeds;
+    "softhsm2-conf", 20_000: client::softhsm2_conf, client::softhsm2_conf_seeds;
     "client-answers", 2_000: answers::answers, answers::answers_seeds;
     "aws-sigv4", 10_000: aws::sigv4, aws::sigv4_seeds;
     "aws-cbor", 20_000: aws::cbor, aws::cbor_seeds;

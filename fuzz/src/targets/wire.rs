@@ -191,7 +191,12 @@ pub(super) fn operations() -> Vec<Operation> {
     create_user.role = Role::Admin as i32;
     create_user.password = b"password2".to_vec();
     vec![
-        Operation::Hello(Hello { api_level_min: 1, api_level_max: 1, client_name: "fuzz".into() }),
+        Operation::Hello(Hello {
+            api_level_min: 1,
+            api_level_max: 1,
+            client_name: "fuzz".into(),
+            ..Default::default()
+        }),
         Operation::Login(login),
         Operation::Attach(Attach { client_id: vec![1; 16], ticket: vec![], proof: vec![] }),
         Operation::GenerateKey(GenerateKey { mechanism: mechanism(0x1080), template: aes.clone() }),

@@ -64,9 +64,30 @@ fn what_is_unpacked_runs_a_region_wherever_it_lies() {
         for file in ["lib/strongroom/cloudhsm.so", "share/java/strongroom-jce.jar"] {
             assert!(tree.join(file).exists(), "{name} lacks {file}");
         }
+        assert_replaces_softhsm2(&tree);
         assert_man_pages(&tree);
         assert_completions(&tree);
     }
+}
+
+fn assert_replaces_softhsm2(tree: &Path) {
+    let scratch = Scratch::new("softhsm2");
+    let line = format!("directories.tokendir = {}", scratch.path().display());
+    let conf = scratch.write("softhsm2.conf", line);
+    let util = tree.join("lib/strongroom/softhsm2/softhsm2-util");
+    program(util.to_str().expect("a path"))
+        .args("--init-token --free --label packed --pin 1234 --so-pin 1234".split(' '))
+        .env("SOFTHSM2_CONF", &conf)
+        .ok();
+    let registered = tree.join("share/strongroom/strongroom-softhsm2.module");
+    let registered = std::fs::read_to_string(registered).expect("p11-kit's file");
+    let module = registered.lines().find_map(|line| line.strip_prefix("module: /usr/"));
+    let slots = program("pkcs11-tool")
+        .args(["--list-slots", "--module"])
+        .arg(tree.join(module.expect("a module")))
+        .env("SOFTHSM2_CONF", &conf)
+        .text();
+    assert!(slots.contains("packed"), "{slots}");
 }
 
 fn assert_man_pages(tree: &Path) {

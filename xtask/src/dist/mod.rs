@@ -10,11 +10,12 @@ pub(crate) mod reproduce;
 mod sbom;
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::build::{self, FOR_WINDOWS, LINKS, MODULE, PROVIDER, WINDOWS};
+use crate::build::{
+    self, FOR_WINDOWS, LINKS, MODULE, PROVIDER, SOFTHSM2_MODULE, SOFTHSM2_UTIL, WINDOWS,
+};
 use crate::debian;
 use crate::java::JAR;
 use crate::run::{Result, at, entries, release, root, run, stdout_of};
@@ -22,8 +23,12 @@ use crate::run::{Result, at, entries, release, root, run, stdout_of};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The built files and their destinations. The program finds the module there.
-const BUILT: &[(&str, &str)] =
-    &[("strongroom", "bin"), (MODULE, "lib/strongroom"), (PROVIDER, "lib/strongroom")];
+const BUILT: &[(&str, &str)] = &[
+    ("strongroom", "bin"),
+    (MODULE, "lib/strongroom"),
+    (SOFTHSM2_MODULE, "lib/strongroom"),
+    (PROVIDER, "lib/strongroom"),
+];
 
 /// Files copied from the repository.
 const TAKEN: &[(&str, &str)] = &[
@@ -34,6 +39,7 @@ const TAKEN: &[(&str, &str)] = &[
     ("deploy/systemd/strongroom-host.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-kms.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-server.service", "lib/systemd/system"),
+    ("deploy/p11-kit/strongroom-softhsm2.module", "share/strongroom"),
     ("deploy/monitoring", "share/doc/strongroom/deploy"),
     ("README.md", DOCUMENTS),
     ("ARCHITECTURE.md", DOCUMENTS),
@@ -150,9 +156,9 @@ fn lay_out(tree: &Path, copyright: &str) -> Result {
         run(Command::new("cp").arg("-r").arg(root().join(file)).arg(make(&tree.join(place))?))?;
     }
     for link in LINKS.into_iter().filter(|link| *link != NOT_ON_PATH) {
-        let link = tree.join("bin").join(link);
-        symlink("strongroom", &link).map_err(at(&link))?;
+        build::link("strongroom", &tree.join("bin").join(link))?;
     }
+    build::link("../../../bin/strongroom", &tree.join("lib/strongroom").join(SOFTHSM2_UTIL))?;
     write(&tree.join(DOCUMENTS).join("copyright"), copyright)?;
     write(&tree.join(DOCUMENTS).join(sbom::FILE), &sbom::text(PACKAGES)?)?;
     add_man_pages_and_completions(tree)?;

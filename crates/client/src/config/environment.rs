@@ -12,6 +12,7 @@ use zeroize::Zeroizing;
 
 use super::file_cache::FILES;
 use super::{Config, ConnectTarget, SLOTS_MAX, parse};
+use crate::softhsm2::MODULE_NAME;
 use crate::{Error, system};
 
 /// The size limit of a configuration file, far above any real one.
@@ -32,6 +33,8 @@ pub struct Environment {
     pub cluster: Option<String>,
     /// `STRONGROOM_SLOTS`: how many local HSMs a PKCS#11 program sees.
     pub slots: Option<String>,
+    /// `SOFTHSM2_CONF`.
+    pub softhsm2_conf: Option<PathBuf>,
     /// `XDG_CONFIG_HOME`, else `$HOME/.config`.
     pub config_home: Option<PathBuf>,
     /// `XDG_DATA_HOME`, else `$HOME/.local/share`.
@@ -56,6 +59,7 @@ impl Environment {
             zone: text_variable("STRONGROOM_ZONE"),
             cluster: text_variable("STRONGROOM_CLUSTER"),
             slots: text_variable("STRONGROOM_SLOTS"),
+            softhsm2_conf: path_variable("SOFTHSM2_CONF"),
             config_home: path_variable("XDG_CONFIG_HOME").or(config_home),
             data_home: path_variable("XDG_DATA_HOME").or(data_home),
             system,
@@ -79,6 +83,11 @@ impl Config {
                     "STRONGROOM_PERSONALITY is {name:?}; it must be \"cloudhsm\" or \"token\""
                 ))
             })?);
+        }
+        if config.personality == Some(Personality::SoftHsm2) {
+            return Err(Error::Config(format!(
+                "personality softhsm2 is only for PKCS#11 programs: load {MODULE_NAME}, and unset STRONGROOM_PERSONALITY"
+            )));
         }
         if let Some(zone) = &environment.zone {
             config.zone.clone_from(zone);

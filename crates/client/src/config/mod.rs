@@ -131,6 +131,15 @@ pub enum ConnectTarget {
         /// Its data folder.
         dir: PathBuf,
     },
+    /// One token of a [`crate::softhsm2::TokenDirectory`], whose process is started on demand too.
+    SoftHsm2Token {
+        /// The directory.
+        dir: PathBuf,
+        /// The token's subdirectory.
+        name: String,
+        /// The umask for new tokens.
+        umask: u32,
+    },
 }
 
 /// One cluster.
@@ -283,7 +292,7 @@ impl Config {
         }))
     }
 
-    fn with_target(target: ConnectTarget) -> Self {
+    pub(crate) fn with_target(target: ConnectTarget) -> Self {
         Self {
             source: None,
             target,

@@ -171,7 +171,7 @@ impl Connection {
         let binding = stream.binding()?;
         let mut connection = Self::new(target, Stream::Tls(Box::new(stream)), binding);
         connection.peer = Some(peer);
-        let hello = connection.hello(program, deadlines.1)?;
+        let hello = connection.hello(program, "", deadlines.1)?;
         if hello.cluster_id != identity.cluster_id || hello.hsm_id != identity.hsm_id {
             return Err(RequestFailure::Untrusted(Error::Trust(format!(
                 "{server}: name: the HSM identifies as {} of {}, but its certificate says {} of {}",
@@ -186,10 +186,11 @@ impl Connection {
         target: Arc<HsmTarget>,
         socket: Socket,
         program: &str,
+        token: &str,
         deadline: Instant,
     ) -> Result<(Self, HelloReply), RequestFailure> {
         let mut connection = Self::new(target, Stream::unix(socket), [0; 32]);
-        let hello = connection.hello(program, deadline)?;
+        let hello = connection.hello(program, token, deadline)?;
         connection.binding = hello.server_nonce.as_slice().try_into().map_err(|_| {
             Error::Protocol(format!(
                 "expected a 32-byte nonce from the local HSM but got {} bytes",
@@ -237,13 +238,19 @@ impl Connection {
         }
     }
 
-    fn hello(&mut self, program: &str, deadline: Instant) -> Result<HelloReply, RequestFailure> {
+    fn hello(
+        &mut self,
+        program: &str,
+        token: &str,
+        deadline: Instant,
+    ) -> Result<HelloReply, RequestFailure> {
         let request = Request {
             api_level: API_LEVEL_MIN,
             operation: Some(Operation::Hello(Hello {
                 api_level_min: API_LEVEL_MIN,
                 api_level_max: API_LEVEL_MAX,
                 client_name: program.to_owned(),
+                token: token.to_owned(),
             })),
             ..Request::default()
         };

@@ -83,6 +83,10 @@ impl Endpoint {
                 let local = LocalHsm::new(dir, config.personality, library_dir)?;
                 (Self::Local(local), LoadBalancer::local())
             }
+            ConnectTarget::SoftHsm2Token { dir, name, umask } => {
+                let local = LocalHsm::for_softhsm2_token(dir, name, *umask, library_dir)?;
+                (Self::Local(local), LoadBalancer::local())
+            }
         })
     }
 
@@ -102,7 +106,7 @@ impl Endpoint {
     ) -> Result<(Connection, HelloReply), RequestFailure> {
         match (self, address) {
             (Self::Local(local), _) => {
-                Connection::unix(target, local.connect()?, program, deadlines.1)
+                Connection::unix(target, local.connect()?, program, local.token(), deadlines.1)
             }
             (Self::Cluster(tls), Some(address)) => {
                 Connection::tls(target, address, tls, program, deadlines).map_err(|failure| {

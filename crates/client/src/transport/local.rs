@@ -1,6 +1,8 @@
 //! The local HSM: private to this user, behind a UNIX socket in its data folder. It starts on demand and ends when
 //! idle.
 //!
+//! The process of a SoftHSM2 token directory is started in the same way, and has an abstract socket.
+//!
 //! In: a data folder. Out: a connected socket. The HSM's process is not this library's child for
 //! long: `strongroom hsm --local` returns as soon as the HSM listens, and is waited for here.
 //! Nothing secret is in its arguments or its environment, and it has none of this process' standard
@@ -11,7 +13,12 @@ use std::{
     ffi::OsStr,
     fs,
     io::{ErrorKind, Read, Write},
-    os::unix::{ffi::OsStrExt, fs::PermissionsExt},
+    os::linux::net::SocketAddrExt,
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{MetadataExt, PermissionsExt},
+        net::SocketAddr,
+    },
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::Mutex,
@@ -19,6 +26,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use aws_lc_rs::digest;
+use rustix::process;
 use strongroom_wire::message::Personality;
 
 use super::{
@@ -29,6 +38,7 @@ use crate::{
     Error,
     config::{has_local_hsm, personality_name},
     lock::lock,
+    softhsm2::MODULE_NAME,
     system::is_setuid,
 };
 
@@ -55,9 +65,18 @@ const VARIABLES: [&str; 9] = [
 pub(crate) struct LocalHsm {
     dir: PathBuf,
     personality: Personality,
+    /// Only in personality `softhsm2`.
+    token: Option<DirectoryToken>,
     library_dir: Option<PathBuf>,
     /// One thread starts it, the others wait.
     starting: Mutex<()>,
+}
+
+/// One token of a SoftHSM2 token directory, and the options of the directory's process.
+struct DirectoryToken {
+    name: String,
+    socket_name: String,
+    umask: u32,
 }
 
 impl LocalHsm {
@@ -69,7 +88,23 @@ impl LocalHsm {
         // The HSM has a different working directory.
         let dir = std::path::absolute(dir).map_err(|e| Error::in_file(dir, e))?;
         let personality = personality.unwrap_or(Personality::Token);
-        Ok(Self { dir, personality, library_dir, starting: Mutex::new(()) })
+        Ok(Self { dir, personality, token: None, library_dir, starting: Mutex::new(()) })
+    }
+
+    pub(crate) fn for_softhsm2_token(
+        dir: &Path,
+        name: &str,
+        umask: u32,
+        library_dir: Option<PathBuf>,
+    ) -> Result<Self, Error> {
+        let socket_name = abstract_socket_name(dir, umask);
+        let token = Some(DirectoryToken { name: name.to_owned(), socket_name, umask });
+        Ok(Self { token, ..Self::new(dir, Some(Personality::SoftHsm2), library_dir)? })
+    }
+
+    /// The token for Hello; empty if the HSM has only one.
+    pub(crate) fn token(&self) -> &str {
+        self.token.as_ref().map_or("", |token| &token.name)
     }
 
     /// A connected socket; starts the HSM if it does not run.
@@ -110,18 +145,37 @@ impl LocalHsm {
 
     /// `None` if no HSM listens.
     fn try_connect(&self) -> Result<Option<Socket>, RequestFailure> {
-        for path in socket_paths(&self.dir) {
-            match Socket::unix(&path) {
+        let addresses = match &self.token {
+            Some(token) => vec![SocketAddr::from_abstract_name(&token.socket_name)],
+            None => socket_paths(&self.dir).map(SocketAddr::from_pathname).collect(),
+        };
+        for address in addresses {
+            match address.and_then(|address| Socket::unix(&address)) {
                 Ok(socket) => return Ok(Some(socket)),
                 Err(e) if e.kind() == ErrorKind::PermissionDenied => {
-                    return Err(Error::Trust(format!("local HSM {}: {e}", path.display())).into());
+                    let dir = self.dir.display();
+                    return Err(Error::Trust(format!(
+                        "local HSM {dir}: {e}: {}",
+                        self.cure_for_access()
+                    ))
+                    .into());
                 }
                 Err(e)
                     if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {}
-                Err(e) => return Err(unsent(format!("{}: {e}", path.display()))),
+                Err(e) => return Err(unsent(format!("{}: {e}", self.dir.display()))),
             }
         }
         Ok(None)
+    }
+
+    fn cure_for_access(&self) -> String {
+        match &self.token {
+            Some(token) => format!("stop the process that listens on @{}", token.socket_name),
+            None => format!(
+                "run as the directory's owner; after `chown -R`, wait a minute for the former owner's HSM to exit. To \
+                 share tokens between users in tests, load {MODULE_NAME} instead"
+            ),
+        }
     }
 
     /// Starts the HSM and waits until it listens. Gives its reason if it does not.
@@ -139,6 +193,9 @@ impl LocalHsm {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
+        if let Some(DirectoryToken { socket_name, umask, .. }) = &self.token {
+            command.args(["--socket-name", socket_name, "--umask", &umask.to_string()]);
+        }
         let mut child =
             command.spawn().map_err(|e| Error::Start(format!("{}: {e}", binary.display())))?;
         let status = wait(&mut child)?;
@@ -183,8 +240,19 @@ fn socket_paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
         .filter(|path| path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX)
 }
 
+/// The socket of a token directory's process. Programs share a process only if it sees the files as they do: with the
+/// same version, rights, root directory and mounts.
+fn abstract_socket_name(dir: &Path, umask: u32) -> String {
+    let identity = |path| fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
+    let view = (identity("/"), identity("/proc/self/ns/mnt"), identity("/proc/self/ns/user"));
+    let rights = (process::geteuid(), process::getegid(), process::getgroups().ok(), umask);
+    let description = format!("{} {view:?} {rights:?} {dir:?}", env!("CARGO_PKG_VERSION"));
+    let digest = digest::digest(&digest::SHA256, description.as_bytes());
+    format!("strongroom-softhsm2-{}", strongroom_files::hex(&digest.as_ref()[..16]))
+}
+
 /// The `strongroom` program: `$STRONGROOM_BIN`; beside this library; beside the running program;
-/// in `$PATH`; in `/usr/local/bin` or `/usr/bin`.
+/// in `$PATH`; in the unpacked archive that has this library; in `/usr/local/bin` or `/usr/bin`.
 fn find_binary(library_dir: Option<&Path>) -> Result<PathBuf, Error> {
     // A program with more rights than its caller doesn't run a program that the caller names.
     let variable = |name| env::var_os(name).filter(|_| !is_setuid());
@@ -206,6 +274,7 @@ fn find_binary(library_dir: Option<&Path>) -> Result<PathBuf, Error> {
         .into_iter()
         .chain(beside_program)
         .chain(on_path.unwrap_or_default())
+        .chain(library_dir.map(|dir| dir.join("../../bin")))
         .chain(["/usr/local/bin".into(), "/usr/bin".into()]);
     folders
         .filter(|folder| folder.is_absolute())

@@ -23,6 +23,19 @@ impl LocalHsm {
         )))
     }
 
+    pub(crate) fn for_softhsm2_token(
+        dir: &Path,
+        _: &str,
+        _: u32,
+        library_dir: Option<PathBuf>,
+    ) -> Result<Self, Error> {
+        Self::new(dir, None, library_dir)
+    }
+
+    pub(crate) fn token(&self) -> &str {
+        match *self {}
+    }
+
     pub(crate) fn connect(&self) -> Result<Socket, RequestFailure> {
         match *self {}
     }

@@ -77,7 +77,7 @@ impl Config {
             ConnectTarget::Cluster(cluster) => {
                 TrustAnchor::open(cluster).ok().and_then(|anchor| anchor.expired())
             }
-            ConnectTarget::Local { .. } => None,
+            ConnectTarget::Local { .. } | ConnectTarget::SoftHsm2Token { .. } => None,
         };
         self.ignored.iter().cloned().chain(expired).collect()
     }

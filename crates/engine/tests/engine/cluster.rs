@@ -68,7 +68,7 @@ fn clients_learn_which_hsms_there_are_and_when_that_changes() {
     let hsms = ask(&mut client).hsms;
     let found: Vec<_> = hsms.iter().map(|hsm| (&hsm.hsm_id[..], hsm.port, &hsm.zone[..])).collect();
     assert_eq!(found, [("hsm-2345abcdefg", 2323, "zone-1"), ("hsm-3", 2323, "zone-3")]);
-    let hello = Hello { api_level_min: 1, api_level_max: 1, client_name: String::new() };
+    let hello = Hello { api_level_min: 1, api_level_max: 1, ..Default::default() };
     let Ok(Some(Outcome::Hello(reply))) = client.call(Operation::Hello(hello)) else {
         panic!("no hello")
     };

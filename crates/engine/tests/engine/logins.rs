@@ -293,6 +293,7 @@ fn a_level_that_was_not_agreed_on_is_refused() {
         api_level_min: 7,
         api_level_max: 9,
         client_name: String::new(),
+        token: String::new(),
     };
     assert_eq!(client.refused(Operation::Hello(too_new)), CKR_ARGUMENTS_BAD);
 }

@@ -455,7 +455,12 @@ pub(crate) fn users() -> [(Hsm, Client); 2] {
 }
 
 pub(crate) fn hello() -> Operation {
-    Operation::Hello(Hello { api_level_min: 1, api_level_max: 1, client_name: "test".to_owned() })
+    Operation::Hello(Hello {
+        api_level_min: 1,
+        api_level_max: 1,
+        client_name: "test".to_owned(),
+        ..Default::default()
+    })
 }
 
 pub(crate) fn template(attributes: &[(u64, &[u8])]) -> Template {

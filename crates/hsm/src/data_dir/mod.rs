@@ -29,6 +29,10 @@ pub const SOCKET_POINTER_FILE: &str = "socket";
 /// The key of seal `file`.
 pub(crate) const SEAL_KEY_FILE: &str = "seal.key";
 
+/// The second cure for a directory that is not ours alone.
+const FOR_TESTS: &str =
+    "To share tokens between users or containers in tests, load libstrongroom_softhsm2.so instead";
+
 /// Makes the folder if it is missing, checks that it is ours alone, and locks it.
 ///
 /// # Errors
@@ -56,13 +60,14 @@ pub(crate) fn check(path: &Path) -> Result<PathBuf, Error> {
     let (owner, user) = (metadata.uid(), rustix::process::geteuid().as_raw());
     if owner != user {
         return Err(refusal(format!(
-            "it belongs to user {owner}, but the HSM runs as user {user}"
+            "it belongs to user {owner}, but the HSM runs as user {user}: run `chown -R {user}` on it. {FOR_TESTS}"
         )));
     }
     let empty = path.read_dir().map_err(|e| refusal(e.to_string()))?.next().is_none();
     if metadata.mode() & 0o022 != 0 && !empty {
         return Err(refusal(format!(
-            "others can write to it (mode {:04o}), so its content cannot be trusted",
+            "others can write to it (mode {:04o}), so its content cannot be trusted: if you trust it, run `chmod -R \
+             go-rwx` on it. {FOR_TESTS}",
             metadata.mode() & 0o7777
         )));
     }

@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use strongroom_crypto::Hash;
 
 use crate::Error;
@@ -86,25 +87,24 @@ impl LocalSocket {
     pub(crate) fn listener(&self) -> &UnixListener {
         &self.listener
     }
+}
 
-    /// Takes one connection, of this user only.
-    ///
-    /// # Errors
-    /// `PermissionDenied` for another user's process, or a system error.
-    pub(crate) fn accept(&self) -> io::Result<(Socket, String)> {
-        let (stream, _) = self.listener.accept()?;
-        let peer = rustix::net::sockopt::socket_peercred(&stream)?;
-        if peer.uid != rustix::process::geteuid() {
-            // The socket's mode forbids it already; root passes there, and is refused here.
-            tracing::warn!(
-                "refused a process of user {}: only the local HSM's own user may connect",
-                peer.uid.as_raw()
-            );
-            return Err(io::ErrorKind::PermissionDenied.into());
-        }
-        let name = format!("process {} of user {}", peer.pid.as_raw_nonzero(), peer.uid.as_raw());
-        Ok((Socket::Unix(stream), name))
+/// Takes one connection, of this user only. Also returns the peer's name for the log.
+///
+/// # Errors
+/// `PermissionDenied` for another user's process, or a system error.
+pub(crate) fn accept_own_user(listener: &UnixListener) -> io::Result<(Socket, String)> {
+    let (stream, _) = listener.accept()?;
+    let peer = getsockopt(&stream, PeerCredentials)?;
+    if peer.uid() != rustix::process::geteuid().as_raw() {
+        // A socket's mode lets root pass, and an abstract socket has no mode.
+        tracing::warn!(
+            "refused a process of user {}: only the local HSM's own user may connect",
+            peer.uid()
+        );
+        return Err(io::ErrorKind::PermissionDenied.into());
     }
+    Ok((Socket::Unix(stream), format!("process {} of user {}", peer.pid(), peer.uid())))
 }
 
 impl Drop for LocalSocket {

@@ -32,6 +32,8 @@ pub enum LogDestination<'a> {
     File(&'a Path),
     /// To this process's standard error.
     Inherited,
+    /// Nowhere.
+    Discarded,
 }
 
 /// The path of this program. After an upgrade has replaced the file, it leads to the new version.
@@ -70,6 +72,7 @@ pub fn start_detached(
             .map_err(Error::io(path.display().to_string()))?
             .into(),
         LogDestination::Inherited => Stdio::inherit(),
+        LogDestination::Discarded => Stdio::null(),
     };
     let mut child = Command::new(&program)
         .arg0("strongroom")

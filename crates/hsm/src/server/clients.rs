@@ -65,9 +65,12 @@ impl RequestHandler for ClientService {
     }
 
     fn malformed(&self) -> Reply {
-        // PKCS#11's CKR_ARGUMENTS_BAD, for a malformed request.
-        const CKR_ARGUMENTS_BAD: u64 = 0x07;
-        let message = MALFORMED_REQUEST.to_owned();
-        Reply { status: CKR_ARGUMENTS_BAD, message, ..Reply::default() }
+        malformed_request()
     }
+}
+
+/// The reply to a frame that is not a request.
+pub(crate) fn malformed_request() -> Reply {
+    let message = MALFORMED_REQUEST.to_owned();
+    Reply { status: cryptoki_sys::CKR_ARGUMENTS_BAD, message, ..Reply::default() }
 }

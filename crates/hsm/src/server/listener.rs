@@ -4,6 +4,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::thread::Builder;
 use std::time::{Duration, Instant, SystemTime};
@@ -19,12 +20,13 @@ use crate::backup::BackupKeys;
 use crate::certificates::client_chain::ClientAnchors;
 use crate::hsm::Hsm;
 use crate::net::link::{Socket, TlsLink, UnixLink};
-use crate::net::local_socket::LocalSocket;
+use crate::net::local_socket::{LocalSocket, accept_own_user};
 use crate::net::registry::{ConnectionGuard, ConnectionRegistry};
 use crate::net::request_loop::{CloseReason, serve};
 use crate::os::stop::StopRequest;
 use crate::server::administration::AdminService;
 use crate::server::clients::ClientService;
+use crate::softhsm2::{TokenRegistry, TokenService};
 
 /// Stack of a connection's thread. The deepest use is aws-lc's RSA-4096 and P-521 arithmetic, some
 /// 30 KiB; big buffers are on the heap.
@@ -44,6 +46,8 @@ pub(crate) enum Listener {
     Administration { listener: TcpListener, port: AdminPort },
     /// The UNIX socket of a local HSM, which ends after `idle` without a connection.
     Local { socket: LocalSocket, hsm: Arc<Hsm>, idle: Duration },
+    /// The abstract socket of a token directory's process, which ends in the same way.
+    TokenDirectory { listener: UnixListener, tokens: Arc<TokenRegistry>, idle: Duration },
 }
 
 /// What the connections to port 2224 share.
@@ -104,7 +108,7 @@ pub(crate) fn accept_until_stopped(
 fn idle_timeout(listeners: &[Listener], clients: &ConnectionRegistry) -> Option<Duration> {
     listeners.iter().find_map(|listener| match listener {
         // With an open connection, the idle time-out is at least `idle` away.
-        Listener::Local { idle, .. } => {
+        Listener::Local { idle, .. } | Listener::TokenDirectory { idle, .. } => {
             Some(clients.idle_for().map_or(*idle, |passed| idle.saturating_sub(passed)))
         }
         _ => None,
@@ -139,11 +143,16 @@ fn keep_running(
     administrators: &Arc<ConnectionRegistry>,
 ) -> Result<bool, Error> {
     for listener in listeners {
-        let Listener::Local { socket, idle, .. } = &*listener else { continue };
+        let (Listener::Local { idle, .. } | Listener::TokenDirectory { idle, .. }) = &*listener
+        else {
+            continue;
+        };
         if clients.idle_for().is_none_or(|passed| passed < *idle) {
             continue;
         }
-        socket.remove();
+        if let Listener::Local { socket, .. } = &*listener {
+            socket.remove();
+        }
         if !listener.accept(clients, administrators) {
             return Ok(false);
         }
@@ -162,6 +171,7 @@ impl Listener {
                 listener.as_fd()
             }
             Self::Local { socket, .. } => socket.listener().as_fd(),
+            Self::TokenDirectory { listener, .. } => listener.as_fd(),
         }
     }
 
@@ -176,7 +186,8 @@ impl Listener {
             Self::Administration { listener, port } => {
                 accept_from(listener, |from| port.hsm.allows_management_from(from))
             }
-            Self::Local { socket, .. } => socket.accept(),
+            Self::Local { socket, .. } => accept_own_user(socket.listener()),
+            Self::TokenDirectory { listener, .. } => accept_own_user(listener),
         };
         let (socket, peer) = match accepted {
             Ok(accepted) => accepted,
@@ -201,6 +212,9 @@ impl Listener {
         let (name, context) = match self {
             Self::Clients { hsm, .. } => ("client", ConnectionContext::Client(Arc::clone(hsm))),
             Self::Local { hsm, .. } => ("client", ConnectionContext::Local(Arc::clone(hsm))),
+            Self::TokenDirectory { tokens, .. } => {
+                ("client", ConnectionContext::TokenDirectory(Arc::clone(tokens)))
+            }
             Self::Administration { port, .. } => {
                 ("administrator", ConnectionContext::Administrator(port.clone()))
             }
@@ -257,6 +271,7 @@ enum ConnectionContext {
     Client(Arc<Hsm>),
     Administrator(AdminPort),
     Local(Arc<Hsm>),
+    TokenDirectory(Arc<TokenRegistry>),
 }
 
 impl ConnectionContext {
@@ -282,12 +297,12 @@ impl ConnectionContext {
                 let member = hsm.member();
                 let service = member.as_ref().and_then(|member| member.service.as_ref());
                 let engine = &service.ok_or_else(not_served)?.engine;
-                let mut binding = [0; 32];
-                strongroom_crypto::random(&mut binding).map_err(io::Error::other)?;
-                let channel = Channel { binding, local: true, peer: peer.to_owned(), anchor: None };
-                let mut link = UnixLink::new(socket);
-                let mut service = ClientService::new(engine.connect(channel));
-                Ok(serve(&mut link, &mut service, received, deadline))
+                let mut service = ClientService::new(engine.connect(local_channel(peer)?));
+                Ok(serve(&mut UnixLink::new(socket), &mut service, received, deadline))
+            }
+            Self::TokenDirectory(tokens) => {
+                let mut service = TokenService::new(tokens, local_channel(peer)?);
+                Ok(serve(&mut UnixLink::new(socket), &mut service, received, deadline))
             }
             Self::Administrator(AdminPort { hsm, tls, backup_keys }) => {
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
@@ -296,6 +311,12 @@ impl ConnectionContext {
             }
         }
     }
+}
+
+fn local_channel(peer: &str) -> io::Result<Channel> {
+    let mut binding = [0; 32];
+    strongroom_crypto::random(&mut binding).map_err(io::Error::other)?;
+    Ok(Channel { binding, local: true, peer: peer.to_owned(), anchor: None })
 }
 
 /// The current service for a network client.

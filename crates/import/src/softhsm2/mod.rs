@@ -4,6 +4,7 @@
 //! the user's PIN and under the SO's. The master key encrypts the objects whose CKA_PRIVATE is true, and no others.
 
 pub(crate) mod object_file;
+mod single_key;
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -11,15 +12,15 @@ use std::time::SystemTime;
 use cryptoki_sys::*;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_crypto::{Curve, Hash, Hasher, Key, RsaImport, Scheme, SecretBytes};
+use strongroom_files::softhsm2::{DATABASE_FILE, SQLITE_BACKEND_FILE, TOKEN_OBJECT_FILE};
 use strongroom_vault::attributes::table::ObjectKind;
 
 use self::object_file::AttributeRecord;
+pub use self::single_key::SingleKey;
 use crate::key_files::certificate;
 use crate::object::{Object, UNSUPPORTED};
 use crate::{Error, Inventory, Passwords, Result, decrypt_cbc, entries, has_extension, read_file};
 
-const TOKEN_FILE: &str = "token.object";
-const DATABASE_FILE: &str = "sqlite3.db";
 const TOKEN_LABEL: u64 = 0x8000_5349;
 const UNDER_SO_PIN: u64 = 0x8000_534c;
 const UNDER_USER_PIN: u64 = 0x8000_534d;
@@ -66,7 +67,8 @@ fn token_folders(store: &Path) -> Result<Vec<PathBuf>> {
     // A folder that we may not enter counts, so that the report names it.
     let is_token = |folder: &Path| {
         let has = |file| folder.join(file).try_exists().unwrap_or(true);
-        folder.is_dir() && (has(TOKEN_FILE) || has(DATABASE_FILE))
+        let is_ours = folder.join(DATABASE_FILE).exists();
+        folder.is_dir() && !is_ours && (has(TOKEN_OBJECT_FILE) || has(SQLITE_BACKEND_FILE))
     };
     let mut folders = entries(store)?;
     folders.push(store.to_owned());
@@ -87,10 +89,10 @@ struct Token {
 
 impl Token {
     fn read(folder: &Path) -> Result<Self> {
-        if folder.join(DATABASE_FILE).exists() {
+        if folder.join(SQLITE_BACKEND_FILE).exists() {
             return Err("this token uses SoftHSM2's SQLite backend, and only the file backend can be imported".into());
         }
-        let records = records(&folder.join(TOKEN_FILE))?;
+        let records = records(&folder.join(TOKEN_OBJECT_FILE))?;
         let value = |kind| {
             let record = records.iter().find(|record| record.attribute.kind == kind)?;
             Some(record.attribute.value.clone())
@@ -142,7 +144,8 @@ fn read_objects(
 
 /// Each with the time of its last change.
 fn object_files(folder: &Path) -> Result<Vec<(PathBuf, Option<SystemTime>)>> {
-    let is_object = |path: &PathBuf| has_extension(path, "object") && !path.ends_with(TOKEN_FILE);
+    let is_object =
+        |path: &PathBuf| has_extension(path, "object") && !path.ends_with(TOKEN_OBJECT_FILE);
     let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
     let files = entries(folder)?.into_iter().filter(is_object);
     Ok(files.map(|path| (path.clone(), modified(&path))).collect())

@@ -99,10 +99,10 @@ pub(crate) unsafe extern "C" fn C_GetSlotList(
 /// PKCS#11's contract; see [`super`].
 #[unsafe(no_mangle)]
 pub(crate) unsafe extern "C" fn C_GetSlotInfo(slot: CK_SLOT_ID, info: CK_SLOT_INFO_PTR) -> CK_RV {
-    with_slot("C_GetSlotInfo", slot, |_| {
+    with_slot("C_GetSlotInfo", slot, |module| {
         // SAFETY: PKCS#11's contract.
         let mut info = unsafe { OutPointer::new(info)? };
-        info.set(slot::info());
+        info.set(slot::info(module));
         Ok(())
     })
 }

@@ -17,7 +17,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Check health", &["status", "doctor"]),
     ("Maintain a cluster", &["backup", "upgrade", "renew", "replace", "leave", "zeroise"]),
     ("Recover from a failure", &["recover", "accept-loss", "salvage", "unlock", "confirm-clock"]),
-    ("Import keys", &["import"]),
+    ("Move from other products", &["import", "softhsm2-util"]),
     ("Audit", &["audit", "report", "attest"]),
     ("Run one service", &["hsm", "control", "host", "kms"]),
     ("Other", &["completions", "version"]),

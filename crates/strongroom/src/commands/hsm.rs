@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use strongroom_hsm::{
     Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealKind,
+    TokenDirectoryOptions,
 };
 use strongroom_provisioner::directory::markers;
 use strongroom_provisioner::seal::SealSetting;
@@ -98,6 +99,12 @@ pub(crate) struct HsmOptions {
     /// With --local: stay in the foreground, and log to standard error
     #[arg(long)]
     pub(crate) foreground: bool,
+    /// With personality softhsm2: the abstract socket to listen on
+    #[arg(long, value_name = "NAME", requires = "local", hide = true)]
+    pub(crate) socket_name: Option<String>,
+    /// With personality softhsm2: the umask for new tokens, in decimal
+    #[arg(long, value_name = "N", default_value_t = 0o077, hide = true)]
+    pub(crate) umask: u32,
     /// Started by another Strongroom process
     #[arg(long, hide = true)]
     pub(crate) detached: bool,
@@ -109,7 +116,8 @@ pub(crate) enum PersonalityArgument {
     Cloudhsm,
     /// Plain PINs, C_InitToken, C_InitPIN
     Token,
-    /// As token, with SoftHSM2's defaults and PIN rules; only with --local
+    /// The process that libstrongroom_softhsm2.so starts for a token directory
+    #[value(hide = true)]
     Softhsm2,
 }
 
@@ -126,8 +134,22 @@ pub(crate) enum JoinPolicyArgument {
 /// # Errors
 /// Why it did not start, or could not go on.
 pub(crate) fn run(options: &HsmOptions) -> Result {
+    let starts_another = options.local && !options.foreground && !options.detached;
+    if let (Some(PersonalityArgument::Softhsm2), Some(socket_name)) =
+        (options.personality, &options.socket_name)
+    {
+        if starts_another {
+            return Ok(strongroom_hsm::start_token_directory(std::env::args_os().skip(1))?);
+        }
+        return Ok(strongroom_hsm::serve_token_directory(&TokenDirectoryOptions {
+            dir: options.dir.clone(),
+            socket_name: socket_name.clone(),
+            umask: options.umask,
+            detached: options.detached,
+        })?);
+    }
     let config = config(options)?;
-    if options.local && !options.foreground && !options.detached {
+    if starts_another {
         strongroom_hsm::start_local(&config, std::env::args_os().skip(1))?;
     } else {
         strongroom_hsm::run(&config)?;
@@ -139,10 +161,10 @@ fn config(options: &HsmOptions) -> Result<Config> {
     let personality = match (options.personality, options.local) {
         (Some(PersonalityArgument::Token), _) | (None, true) => Personality::Token,
         (Some(PersonalityArgument::Cloudhsm), _) | (None, false) => Personality::CloudHsm,
-        (Some(PersonalityArgument::Softhsm2), true) => Personality::SoftHsm2,
-        (Some(PersonalityArgument::Softhsm2), false) => {
+        (Some(PersonalityArgument::Softhsm2), _) => {
             return Err(usage!(
-                "--personality softhsm2 needs --local: it is for development and tests, never for a cluster"
+                "personality softhsm2 is for development and tests, never for a cluster: to use it, load \
+                 libstrongroom_softhsm2.so"
             ));
         }
     };

@@ -12,7 +12,7 @@ use strongroom_import::{
 use strongroom_provisioner::{Error, Result, usage};
 use zeroize::Zeroizing;
 
-use super::print;
+use super::{print, softhsm2_util};
 use crate::commands::arguments::hex_bytes;
 
 const PROGRAM: &str = concat!("strongroom import ", env!("CARGO_PKG_VERSION"));
@@ -27,6 +27,9 @@ pub(crate) struct ImportOptions {
     /// Print the report as JSON
     #[arg(long, global = true)]
     json: bool,
+    /// Import into the token with this label that libstrongroom_softhsm2.so shows, instead of the configured HSM
+    #[arg(long, global = true, value_name = "LABEL")]
+    into_token: Option<String>,
 }
 
 #[derive(Subcommand)]
@@ -96,7 +99,10 @@ pub(crate) fn run(options: &ImportOptions) -> Result {
         );
     }
     let inventory = inventory.map_err(Error::other)?;
-    let client = Client::open(Config::load()?, PROGRAM)?;
+    let client = match &options.into_token {
+        Some(label) => softhsm2_util::open_token(label, PROGRAM)?.client,
+        None => Client::open(Config::load()?, PROGRAM)?,
+    };
     client.login_with_pin(pin.as_bytes())?;
     let result = import(&client, inventory, options);
     client.log_out_at_once();

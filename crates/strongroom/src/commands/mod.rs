@@ -22,6 +22,7 @@ mod report;
 mod salvage;
 mod server;
 mod servers;
+pub(crate) mod softhsm2_util;
 mod status;
 mod unlock;
 mod up;
@@ -155,6 +156,9 @@ pub(crate) enum Command {
     Attest(attest::AttestCommand),
     /// Import keys and certificates from SoftHSM2, from files or from AWS CloudHSM
     Import(import::ImportOptions),
+    /// Manage tokens as SoftHSM2's tool does, for libstrongroom_softhsm2.so
+    #[command(name = softhsm2_util::NAME)]
+    Softhsm2Util(softhsm2_util::UtilOptions),
     /// Create, inspect and test backups, and supply key holders' shares
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -228,6 +232,7 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Report(options) => report::run(options),
         Command::Attest(command) => attest::run(&command),
         Command::Import(options) => import::run(&options),
+        Command::Softhsm2Util(options) => softhsm2_util::run(&options),
         Command::Backup(command) => backup::run(&command),
         Command::Hsm(options) => hsm::run(&options),
         Command::Control(options) => control::run(&options),

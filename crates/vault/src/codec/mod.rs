@@ -53,7 +53,7 @@ mod user_records;
 
 pub use entry::{decode_entry, encode_entry};
 pub use meta::{decode_meta, encode_meta};
-pub use records::destroyed_object;
+pub use records::{destroyed_object, is_session_record};
 pub use reply::{decode_result, encode_result};
 pub use rules::{decode_rules, encode_rules};
 

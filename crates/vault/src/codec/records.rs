@@ -114,6 +114,15 @@ pub fn destroyed_object(change: &StateChange) -> Option<Handle> {
     Some(handle)
 }
 
+/// Whether a record belongs to running programs (a login, a quorum token, a remembered reply) and not to the token.
+#[must_use]
+pub fn is_session_record(key: &[u8]) -> bool {
+    matches!(
+        parse_key(key),
+        Ok(RecordKey::Login(_) | RecordKey::Token(_) | RecordKey::Client(_) | RecordKey::Reply(..))
+    )
+}
+
 /// A key from the store.
 fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
     let invalid = Error::Invalid("record key");

@@ -3,8 +3,8 @@
 use aws_lc_rs::digest;
 
 use super::State;
-use crate::Handle;
 use crate::codec::{self, RecordKey};
+use crate::{Handle, LogIndex};
 
 impl State {
     /// Puts one of the store's records. All are put, in any order, and then
@@ -23,6 +23,16 @@ impl State {
     pub fn finish_load(&mut self) -> Result<(), codec::Error> {
         self.objects.loaded();
         self.check_consistency()
+    }
+
+    /// Takes over from `previous`, for a token whose records other processes change too. `self` was loaded from all
+    /// but the [session records](codec::is_session_record); it gets the logins of users who still exist, and an index
+    /// above `previous`'s and `floor`.
+    pub fn continue_from(&mut self, previous: Self, floor: LogIndex) {
+        let applied = self.progress.applied.max(previous.progress.applied).max(floor);
+        self.progress.applied = LogIndex(applied.0.saturating_add(1));
+        self.logins = previous.logins;
+        self.logins.retain(|_, login| self.users.get(login.user).is_some());
     }
 
     pub(crate) fn check_consistency(&self) -> Result<(), codec::Error> {

@@ -20,6 +20,9 @@ pub struct Hello {
     /// The program, for the audit log: `strongroom-pkcs11 0.1.0`.
     #[prost(string, tag = "3")]
     pub client_name: String,
+    /// In personality `softhsm2`, whose process serves a whole directory: the token's subdirectory.
+    #[prost(string, tag = "4")]
+    pub token: String,
 }
 
 /// Answer to [`Hello`].

@@ -9,12 +9,12 @@ use std::{
     net::TcpStream,
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd},
-        unix::net::UnixStream,
+        unix::net::{SocketAddr as UnixAddress, UnixStream},
     },
-    path::Path,
     time::Duration,
 };
 
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use rustix::io::retry_on_intr;
 use rustix::net::{
     RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg,
@@ -31,13 +31,13 @@ pub(super) type Handle = OwnedFd;
 
 impl Socket {
     /// Connects to a UNIX socket whose other end belongs to this user.
-    pub(crate) fn unix(path: &Path) -> io::Result<Self> {
-        let socket = Self(UnixStream::connect(path)?.into());
-        let peer = sockopt::socket_peercred(&socket.0)?.uid;
-        if peer != rustix::process::geteuid() {
+    pub(crate) fn unix(address: &UnixAddress) -> io::Result<Self> {
+        let socket = Self(UnixStream::connect_addr(address)?.into());
+        let peer = getsockopt(&socket.0, PeerCredentials)?.uid();
+        if peer != rustix::process::geteuid().as_raw() {
             return Err(io::Error::new(
                 ErrorKind::PermissionDenied,
-                format!("the socket belongs to another user (uid {})", peer.as_raw()),
+                format!("the socket belongs to another user (uid {peer})"),
             ));
         }
         Ok(socket)

@@ -154,6 +154,7 @@ pub(crate) fn hello(stream: &mut (impl Read + Write)) -> Result<HelloReply, Stri
             api_level_min: 1,
             api_level_max: 1,
             client_name: "test".to_owned(),
+            token: String::new(),
         })),
         ..Request::default()
     };

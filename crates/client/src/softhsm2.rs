@@ -1,0 +1,194 @@
+//! The tokens of personality `softhsm2`: finds their directory by SoftHSM2's configuration, and numbers their slots as
+//! SoftHSM2 does.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use strongroom_files::hex;
+use strongroom_files::softhsm2::{SoftHsm2Settings, TokenListing};
+use strongroom_wire::message::Personality;
+
+use crate::config::{ConnectTarget, Environment};
+use crate::{Client, ClientOptions, Config, Error, system};
+
+/// The file name of the PKCS#11 module that selects this personality.
+pub const MODULE_NAME: &str = "libstrongroom_softhsm2.so";
+/// The manufacturer of slots and tokens. Programs and `pkcs11:` URIs select tokens by it, so it is SoftHSM2's.
+pub const MANUFACTURER: &str = "SoftHSM project";
+/// The tokens' model, likewise.
+pub const MODEL: &str = "SoftHSM v2";
+
+/// The system's configuration on Debian, on Red Hat, and after `make install`.
+const SYSTEM_CONFIGURATIONS: [&str; 3] =
+    ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2.conf", "/usr/local/etc/softhsm2.conf"];
+/// SoftHSM2's default for `directories.tokendir`.
+const SYSTEM_TOKEN_DIR: &str = "/var/lib/softhsm/tokens";
+
+/// A token directory, as SoftHSM2's configuration describes it.
+#[derive(Clone, Debug)]
+pub struct TokenDirectory {
+    path: PathBuf,
+    settings: SoftHsm2Settings,
+    options: ClientOptions,
+}
+
+/// One slot and the client of its token.
+pub struct TokenSlot {
+    /// The slot's number.
+    pub id: u64,
+    /// The token's subdirectory.
+    pub name: String,
+    /// The connection to the token.
+    pub client: Client,
+}
+
+/// The initialised tokens of a directory.
+pub struct TokenSlots {
+    /// By rising slot number.
+    pub slots: Vec<TokenSlot>,
+    /// A message about each token that is left out, with the cure.
+    pub problems: Vec<String>,
+}
+
+impl TokenDirectory {
+    /// Reads `$SOFTHSM2_CONF`, else `~/.config/softhsm2/softhsm2.conf`, else the system's file.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if that file can't be read, or the directory that it names is missing.
+    pub fn locate(environment: &Environment, options: ClientOptions) -> Result<Self, Error> {
+        let file = environment.softhsm2_conf.clone().or_else(|| {
+            // SoftHSM2 does not follow XDG_CONFIG_HOME.
+            let home = system::homes().0.filter(|_| !system::is_setuid());
+            let own = home.into_iter().map(|home| home.join("softhsm2/softhsm2.conf"));
+            own.chain(SYSTEM_CONFIGURATIONS.map(PathBuf::from)).find(|path| path.exists())
+        });
+        let mut settings = SoftHsm2Settings::default();
+        if let Some(file) = &file {
+            settings = strongroom_files::read(file, SoftHsm2Settings::parse).map_err(|e| {
+                Error::in_file(file, format!("{e}. Set SOFTHSM2_CONF to a file with the line `directories.tokendir = DIR`"))
+            })?;
+            settings.warnings.iter().for_each(|line| tracing::warn!("{}: {line}", file.display()));
+        }
+        let dir = match &settings.token_dir {
+            Some(dir) => dir.clone(),
+            None => default_token_dir(environment)?,
+        };
+        let path = dir.canonicalize().map_err(|e| {
+            let cure =
+                if e.kind() == ErrorKind::NotFound { "Create it" } else { "Check its permissions" };
+            Error::in_file(
+                &dir,
+                format!("{e}. {cure}, or change directories.tokendir in softhsm2.conf"),
+            )
+        })?;
+        Ok(Self { path, settings, options })
+    }
+
+    /// The directory.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The configuration's other settings.
+    #[must_use]
+    pub fn settings(&self) -> &SoftHsm2Settings {
+        &self.settings
+    }
+
+    /// Connects to each of our tokens. One that can't be read does not keep the others from working.
+    ///
+    /// # Errors
+    /// If the directory can't be listed, or its process does not start.
+    pub fn open_tokens(&self) -> Result<TokenSlots, Error> {
+        let listing = TokenListing::read(&self.path).map_err(|e| Error::in_file(&self.path, e))?;
+        let (mut slots, mut problems) = (Vec::<TokenSlot>::new(), Vec::new());
+        for name in listing.own {
+            let client = match self.connect(&name) {
+                Ok(client) => client,
+                Err(error @ Error::Hsm { .. }) => {
+                    problems.push(error.to_string());
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            let id = slot_of_serial_number(&client.info().hsm_id);
+            match slots.iter().find(|slot| slot.id == id) {
+                Some(first) => problems.push(format!(
+                    "token {} has the slot of {}: if it is a copy, move it to another directory",
+                    self.path.join(name).display(),
+                    first.name
+                )),
+                None => slots.push(TokenSlot { id, name, client }),
+            }
+        }
+        slots.sort_by_key(|slot| slot.id);
+        problems.extend(listing.inaccessible.iter().map(|name| {
+            format!(
+                "{} may be a token, but this user cannot enter it: give it access with `chown -R` or `chmod -R`",
+                self.path.join(name).display()
+            )
+        }));
+        if !listing.foreign.is_empty() {
+            problems.push(format!(
+                "{dir} has {} token(s) that SoftHSM2 wrote, which Strongroom neither shows nor changes. To copy one, \
+                 run `strongroom softhsm2-util --init-token --free --label LABEL`, then `strongroom import softhsm2 \
+                 --tokens {dir} --token LABEL --into-token LABEL --apply`",
+                listing.foreign.len(),
+                dir = self.path.display(),
+            ));
+        }
+        Ok(TokenSlots { slots, problems })
+    }
+
+    /// Connects to a new free slot, whose number is the first unused one from the number of `used` slots.
+    ///
+    /// # Errors
+    /// As [`Client::open_with`].
+    pub fn open_free_slot(&self, used: &[u64]) -> Result<TokenSlot, Error> {
+        let mut random = [0; 16];
+        aws_lc_rs::rand::fill(&mut random).map_err(|_| {
+            Error::Start(
+                "cannot choose a serial number: the system's random generator failed".into(),
+            )
+        })?;
+        // As in SoftHSM2, the name has the form of a UUID and ends with the serial number.
+        let name = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&random[part])).join("-");
+        let id = (used.len() as u64..).find(|id| !used.contains(id)).unwrap_or_default();
+        Ok(TokenSlot { id, client: self.connect(&name)?, name })
+    }
+
+    fn connect(&self, name: &str) -> Result<Client, Error> {
+        let mut config = Config::with_target(ConnectTarget::SoftHsm2Token {
+            dir: self.path.clone(),
+            name: name.to_owned(),
+            umask: self.settings.umask,
+        });
+        config.personality = Some(Personality::SoftHsm2);
+        Client::open_with(config, self.options.clone())
+    }
+}
+
+/// The slot that a token has from the next C_Initialize on: the last 31 bits of its serial number.
+#[must_use]
+pub fn slot_of_serial_number(serial_number: &str) -> u64 {
+    u64::from_str_radix(serial_number, 16).unwrap_or_default() & 0x7fff_ffff
+}
+
+/// CK_SLOT_INFO's description.
+#[must_use]
+pub fn slot_description(slot: u64) -> String {
+    format!("SoftHSM slot ID {slot:#x}")
+}
+
+/// SoftHSM2's default if it exists. On a machine without SoftHSM2, a directory of this user's.
+fn default_token_dir(environment: &Environment) -> Result<PathBuf, Error> {
+    match &environment.data_home {
+        Some(home) if !Path::new(SYSTEM_TOKEN_DIR).exists() => {
+            let dir = home.join("strongroom-softhsm2");
+            std::fs::create_dir_all(&dir).map_err(|e| Error::in_file(&dir, e))?;
+            Ok(dir)
+        }
+        _ => Ok(SYSTEM_TOKEN_DIR.into()),
+    }
+}

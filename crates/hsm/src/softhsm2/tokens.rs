@@ -1,0 +1,87 @@
+//! The tokens of one directory that clients have opened, each with its engine.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use cryptoki_sys::{CKR_ARGUMENTS_BAD, CKR_DEVICE_ERROR};
+use strongroom_engine::{Engine, EngineSecrets, HsmIdentity, Options, PasswordCost, UseLog};
+use strongroom_files::softhsm2::is_token_name;
+use strongroom_store::TokenDatabase;
+use strongroom_vault::Refusal;
+
+use super::replicator::{TokenReplicator, random_key};
+use crate::lock;
+
+const SERIAL_NUMBER_DIGITS: usize = 16;
+/// About as cheap as SoftHSM2's. Anyone who can read the hash can read the keys, so a costly one would protect nothing.
+const PIN_COST: PasswordCost = PasswordCost { memory_kib: 64, passes: 1, iterations: 1500 };
+
+/// The open tokens, by the name of their subdirectory.
+pub(crate) struct TokenRegistry {
+    dir: PathBuf,
+    open: Mutex<HashMap<String, Arc<OpenToken>>>,
+}
+
+/// One token and its engine.
+pub(super) struct OpenToken {
+    pub(super) replicator: Arc<TokenReplicator>,
+    pub(super) engine: Arc<Engine>,
+}
+
+/// This personality has no audit log.
+struct NoUseLog;
+
+impl UseLog for NoUseLog {
+    fn append(&self, _block: Vec<u8>) {}
+}
+
+impl TokenRegistry {
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self { dir, open: Mutex::default() }
+    }
+
+    /// The token of this name. If there is none, it is a free slot, and the name ends with its future serial number.
+    pub(super) fn get(&self, name: &str) -> Result<Arc<OpenToken>, Refusal> {
+        if !is_token_name(name) {
+            return Err(Refusal::new(CKR_ARGUMENTS_BAD, "Hello must name a token's subdirectory"));
+        }
+        let mut open = lock(&self.open);
+        if let Some(token) = open.get(name).filter(|token| token.replicator.refresh().is_ok()) {
+            return Ok(Arc::clone(token));
+        }
+        let token = Arc::new(self.load(name)?);
+        open.insert(name.to_owned(), Arc::clone(&token));
+        Ok(token)
+    }
+
+    fn load(&self, name: &str) -> Result<OpenToken, Refusal> {
+        let digits: String = name.chars().filter(char::is_ascii_hexdigit).collect();
+        let serial_number = &digits[digits.len().saturating_sub(SERIAL_NUMBER_DIGITS)..];
+        let database = TokenDatabase::at(&self.dir, name);
+        let replicator = Arc::new(TokenReplicator::open(database, serial_number)?);
+        let ticket = random_key().map_err(|e| Refusal::new(CKR_DEVICE_ERROR, e.to_string()))?;
+        let engine = Engine::new(
+            replicator.clone(),
+            Arc::new(EngineSecrets { masking: replicator.masking_key(), ticket }),
+            HsmIdentity { hsm_id: replicator.serial_number(), fips_mode: false },
+            Arc::new(NoUseLog),
+            Options { password_cost: PIN_COST, ..Options::default() },
+        );
+        Ok(OpenToken { replicator, engine })
+    }
+
+    /// Runs the engines' periodic work, and forgets deleted tokens and the free slots of programs that have ended.
+    pub(super) fn housekeeping(&self) {
+        let tokens: Vec<_> = {
+            let mut open = lock(&self.open);
+            open.retain(|_, token| {
+                let is_connected = Arc::strong_count(token) > 1;
+                is_connected
+                    || token.replicator.is_initialized() && token.replicator.refresh().is_ok()
+            });
+            open.values().cloned().collect()
+        };
+        tokens.iter().for_each(|token| token.engine.housekeeping());
+    }
+}

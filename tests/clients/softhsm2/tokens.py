@@ -1,0 +1,157 @@
+"""Slots, configuration, `softhsm2-util`, and tokens that SoftHSM2 itself wrote."""
+
+import os
+import re
+import sqlite3
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import PyKCS11 as p11
+from common import (
+    MODULE, OURS, PIN, RELEASE, SO_PIN, SOFTHSM2, attempt, check_signs, generate, init_token, key_file, key_ids, labels,
+    library, log_in, processes, run_all, sh, stop_processes, tool,
+)
+
+PINS = f"--pin {PIN} --so-pin {SO_PIN}"
+IMPORT = f"--token a --label key --pin {PIN} --import"
+# Each with its exit code.
+SCRIPT = [
+    ("--show-slots", 0), (f"--init-token --free --label a {PINS}", 0), (f"--init-token --slot 0 --label b {PINS}", 1),
+    (f"--init-token --token a --label a {PINS}", 0), (f"--init-token --token a --label b --pin {PIN} --so-pin 0000", 1),
+    (f"--init-token --label b {PINS}", 1), ("--show-slots", 0), (f"{IMPORT} ../ec.pem --id 01", 0), (f"{IMPORT} ../ec.pem --id 01", 1),
+    (f"{IMPORT} ../ec.pem --id 01 --force --no-public-key", 0), (f"{IMPORT} ../rsa.pem --id 02 --file-pin secret", 0),
+    (f"{IMPORT} ../ed.pem --id 03", 0), (f"{IMPORT} ../aes --aes --id 04", 0), (f"{IMPORT} ../missing --id 05", 1),
+    (f"{IMPORT} ../rsa.pem --id 05 --file-pin wrong", 1), (f"{IMPORT} ../ec.pem --id 05 --pin 0000", 1), ("objects", 0),
+    ("--delete-token", 1), ("--delete-token --token a", 0), ("--delete-token --token a", 1), ("--version", 0),
+]
+transcripts = []
+
+
+def transcript():
+    lines = []
+    for arguments, status in SCRIPT:
+        if arguments == "objects":
+            objects = re.split(r"\n(?=\S)", tool("a", "--list-objects").strip())
+            lines += sorted(re.sub(r"\n +(EC_POINT|EC_PARAMS|Unique ID).*", "", it) for it in objects)
+            continue
+        output = sh(f"$UTIL {arguments} 2>errors", status)
+        assert bool(Path("errors").read_text()) == bool(status), arguments
+        output = re.sub(r"0x[0-9a-f]+ *|\(.*\)|\b[0-9a-f]{16}\b|\d{3,}|version: .*", "X", output)
+        lines += [] if status else [arguments, output]
+    transcripts.append(lines)
+
+
+def same_output_as_softhsm2():
+    sh("head -c 32 /dev/urandom > aes")
+    key_file("ec.pem")
+    key_file("ed.pem", "ED25519")
+    key_file("rsa.pem", "RSA -aes256 -pass pass:secret")
+    for implementation in [SOFTHSM2, OURS]:
+        assert (failure := attempt(transcript, implementation)) is None, failure
+    for theirs, ours in zip(*transcripts, strict=True):
+        assert theirs == ours, f"\n{theirs}\n{ours}"
+
+
+def bad_arguments_leave_no_token():
+    for arguments, cure in [(f"--label a --pin 123 --so-pin {SO_PIN}", "4 to 255"), ("--label a", "--so-pin"),
+                            (f"--label {'a' * 33} {PINS}", "holds 32"), (f"--label a {PINS} --module {SOFTHSM2.module}", "works only with"),
+                            (f"--label a {PINS} --module {RELEASE}/libstrongroom_pkcs11.so", "works only with")]:
+        assert cure in sh(f"$UTIL --init-token --free {arguments}", status=1)
+    assert not list(Path("tokens").iterdir())
+    sh(f"{RELEASE}/strongroom softhsm2-util --module $MODULE --init-token --free --label a {PINS}")
+    assert labels() == ["a", ""]
+
+
+def one_process_serves_all_tokens():
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(init_token, "abcdefgh"))
+        list(pool.map(generate, "abcdefgh"))
+    assert sorted(labels()) == ["", *"abcdefgh"] and len(processes()) == 1
+
+
+def configuration_is_found_in_the_usual_places():
+    init_token("named")
+    text = Path(os.environ.pop("SOFTHSM2_CONF")).read_text()
+    own = Path(".config/softhsm2/softhsm2.conf")
+    own.parent.mkdir(parents=True)
+    for encoding in ["utf-8", "utf-8-sig", "utf-16"]:
+        own.write_text(text + "slots.removable = true", encoding, newline="\r\n")
+        assert labels() == ["named", ""]
+    with library() as module:
+        assert module.getSlotInfo(module.getSlotList()[0]).flags & p11.CKF_REMOVABLE_DEVICE
+    assert "Set SOFTHSM2_CONF" in sh("SOFTHSM2_CONF=missing pkcs11-tool --module $MODULE -L", status=1)
+    assert "Create it" in sh("rm -r tokens; pkcs11-tool --module $MODULE -L", status=1)
+
+
+def the_file_selects_the_personality():
+    init_token("test")
+    sh(f"cp $MODULE libsofthsm2.so; ln -s {RELEASE}/libstrongroom_pkcs11.so link.so; ln -s {RELEASE}/strongroom .")
+    assert ": test" in sh("pkcs11-tool --module ./libsofthsm2.so -L")
+    assert ": test" in sh("STRONGROOM_PERSONALITY=softhsm2 pkcs11-tool --module ./link.so -L")
+    ignored = sh("XDG_DATA_HOME=/dev/null pkcs11-tool --module ./link.so -L", status=1)
+    assert "ignores SOFTHSM2_CONF" in ignored and Path(MODULE).name in ignored, ignored
+
+
+def softhsm2s_tokens_are_named_and_never_altered():
+    sh(f"{SOFTHSM2.util} --init-token --free --label old {PINS}")
+    sh(f"{SOFTHSM2.util} --import {key_file('key.pem', 'RSA -pkeyopt rsa_keygen_bits:2432')} --token old --label key --id 01 --pin {PIN}")
+    [old] = Path("tokens").iterdir()
+    before = {path: path.read_bytes() for path in old.iterdir()}
+    assert "strongroom import softhsm2" in sh("pkcs11-tool --module $MODULE -L 2>&1")
+    sh("$UTIL --delete-token --token old", status=1)
+    create, copy = re.findall(r"`strongroom (.*?)`", sh("$UTIL --show-slots 2>&1").replace("LABEL", "old"))
+    sh(f"{RELEASE}/strongroom {create} {PINS}; echo {PIN} > pin; CLOUDHSM_PIN={PIN} {RELEASE}/strongroom {copy} --pin-file pin")
+    check_signs("old", "01", "RSA-PKCS", public_key="key.pem")
+    assert before == {path: path.read_bytes() for path in old.iterdir()}
+    assert sh(f"{SOFTHSM2.util} --show-slots").count("Label:            old") == 1, "SoftHSM2 sees only its own"
+
+
+def a_damaged_token_does_not_hide_the_others():
+    init_token("damaged")
+    [file] = Path("tokens").glob("*/strongroom.db")
+    sound = file.read_bytes()
+    init_token("sound")
+    for content in [b"", sound[:5000], b"version 1\n" * 20]:
+        file.write_bytes(content)
+        stop_processes(9)
+        assert "is damaged" in sh("$UTIL --show-slots 2>&1") and labels() == ["sound", ""]
+    file.write_bytes(sound)
+    with sqlite3.connect(file) as database:
+        database.executescript("UPDATE token SET format = 2")
+    assert "upgrade Strongroom" in sh("$UTIL --show-slots 2>&1")
+
+
+def a_running_program_outlives_the_process_but_not_its_token():
+    init_token("test")
+    generate("test")
+    with library() as module:
+        session = log_in(module, "test")
+        stop_processes(9)
+        session.closeSession()
+        session = log_in(module, "test")
+        [key] = session.findObjects([(p11.CKA_CLASS, p11.CKO_PRIVATE_KEY)])
+        assert len(session.sign(key, bytes(32), p11.Mechanism(p11.CKM_ECDSA))) == 64
+        sh("$UTIL --delete-token --token test")
+        try:
+            session.sign(key, bytes(32), p11.Mechanism(p11.CKM_ECDSA))
+            raise AssertionError("a deleted token signs")
+        except p11.PyKCS11Error as error:
+            assert error.value == p11.CKR_DEVICE_REMOVED, error
+
+
+def files_hold_no_key_and_no_destroyed_object():
+    secret = os.urandom(32)
+    Path("aes").write_bytes(secret)
+    init_token("test")
+    sh(f"$UTIL --import aes --aes --token test --label my-own-label --id 01 --pin {PIN}")
+    [file] = Path("tokens").glob("*/strongroom.db")
+    assert secret not in file.read_bytes() and PIN.encode() not in file.read_bytes() and b"my-own-label" in file.read_bytes()
+    tool("test", "--delete-object --type secrkey --id 01")
+    assert b"my-own-label" not in file.read_bytes() and key_ids("test") == []
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+run_all([same_output_as_softhsm2, bad_arguments_leave_no_token, one_process_serves_all_tokens,
+         configuration_is_found_in_the_usual_places, the_file_selects_the_personality, softhsm2s_tokens_are_named_and_never_altered,
+         a_damaged_token_does_not_hide_the_others, a_running_program_outlives_the_process_but_not_its_token,
+         files_hold_no_key_and_no_destroyed_object], [OURS])
