@@ -100,13 +100,19 @@ impl Region {
     /// The same with one HSM in FIPS mode.
     #[must_use]
     pub fn with_kms_in_fips_mode(name: &str) -> Self {
-        Self::planned(name, 1, &["--mode", "FIPS"]).started_with_kms()
+        Self::with_kms_and(name, &["--mode", "FIPS"])
     }
 
     /// A KMS emulator with one HSM.
     #[must_use]
     pub fn kms_emulator(name: &str) -> Self {
-        Self::planned(name, 1, &["--kms-emulator"]).started_with_kms()
+        Self::with_kms_and(name, &["--kms-emulator"])
+    }
+
+    /// One HSM and its KMS gateway, with these options of `up`.
+    #[must_use]
+    pub fn with_kms_and(name: &str, options: &'static [&'static str]) -> Self {
+        Self::planned(name, 1, options).started_with_kms()
     }
 
     fn started_with_kms(mut self) -> Self {

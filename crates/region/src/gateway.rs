@@ -78,15 +78,10 @@ pub(crate) fn start(
     let everywhere =
         everywhere.filter(|address| description.kms_emulator && address.is_unspecified());
     let plain = SocketAddr::new(everywhere.unwrap_or(plain.ip()), plain.port());
+    let apply_seed = || seed.map_or(Ok(()), |seed| seed.apply(region, progress));
     let start = || {
-        let is_running = Process::holding(&process_lock(region)).is_some();
-        if !is_running {
-            set_up(region, description, tls.ip())?;
-        }
-        seed.map_or(Ok(()), |seed| seed.apply(region, progress))?;
-        if is_running {
-            return Ok(());
-        }
+        set_up(region, description, tls.ip())?;
+        apply_seed()?;
         let (files, log) = (tls_files(region), dir(region).join("kms.log"));
         let options: [(&str, OsString); 8] = [
             ("--dir", region.dir().into()),
@@ -106,7 +101,10 @@ pub(crate) fn start(
         start_detached(arguments, None, log, child_environment(false))?;
         Ok::<_, Error>(())
     };
-    start().map_err(Error::starting("the KMS API"))?;
+    match Process::holding(&process_lock(region)) {
+        Some(_) => apply_seed()?,
+        None => start().map_err(Error::starting("the KMS API"))?,
+    }
     progress.step(format_args!("the KMS API listens on http://{plain} and https://{tls}"));
     Ok(())
 }

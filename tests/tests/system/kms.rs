@@ -12,7 +12,8 @@ use crate::control::{python_and, without_aws};
 use crate::manual::{pages, providers};
 
 /// The pages whose commands run here.
-pub(crate) const PAGES: [&str; 5] = ["kms", "envelope", "xks", "kms-clients", "kubernetes"];
+pub(crate) const PAGES: [&str; 6] =
+    ["kms", "envelope", "xks", "kms-clients", "kubernetes", "kms-emulator"];
 
 const ENCRYPTION_SDK: &str = "aws-encryption-sdk==4.0.7";
 
@@ -28,6 +29,17 @@ fn boto3_finds_every_operation_and_algorithm_as_at_aws() {
 #[ignore = "a long form: cargo xtask test --full"]
 fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
     pytest(&Region::with_kms_in_fips_mode("kms-fips"), &["fips"]);
+}
+
+#[test]
+fn a_kms_emulator_takes_any_credentials_and_a_seed_file() {
+    pytest(&Region::kms_emulator("kms-emulator"), &["emulator"]);
+}
+
+#[test]
+fn no_other_region_acts_as_a_kms_emulator() {
+    let options = &["--region", "eu-west-3", "--account", "444455556666"];
+    pytest(&Region::with_kms_and("kms-no-emulator", options), &["no_emulator"]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use strongroom_region::{control, gateway};
 use super::{print, progress};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a directory without a cluster of `up`, the API runs. With
-/// `ready`, the clusters that the API made don't count, and `up` must have finished.
+/// `ready`, the clusters that the API made don't count, `up` must have finished, and a KMS emulator must run.
 pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> Result<ExitCode> {
     let api_runs = control::is_running(&clusters::region_of(region));
     let mut is_well = api_runs;
@@ -42,6 +42,8 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
     }
     let endpoint = RegionApi::of(region)?.map(|api| api.endpoint());
     let kms = gateway::status(region);
+    // An emulator's gateway stays down if its seed fails.
+    is_well &= !(ready && gateway::is_emulator(region)) || kms.is_some_and(|(_, runs)| runs);
     if as_json {
         whole["api"] = json!({ "endpoint": endpoint, "running": api_runs });
         if let Some((address, runs)) = kms {
