@@ -20,8 +20,8 @@ use crate::lock;
 const TRACKING: &str = "tracking";
 const USAGES: &str = "usage/";
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
-/// The least time between two writes for one key.
-const KEY_INTERVAL: Duration = Duration::from_secs(3600);
+/// How often later uses are stored. All keys share these rounds, so that they need few entries in the audit log.
+const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(3600);
 /// The most records that one log entry can change.
 const KEYS_PER_WRITE: usize = 16;
 
@@ -62,7 +62,8 @@ pub(crate) struct UsageTracker {
 struct RecentUsage {
     usage: LastUsage,
     is_stored: bool,
-    written_at: Option<Instant>,
+    /// Whether this use or an earlier one is stored.
+    was_written: bool,
 }
 
 impl UsageTracker {
@@ -97,21 +98,21 @@ impl UsageTracker {
         Ok(attempt.get::<TrackingStart>(TRACKING)?.map_or(self.started_ms, |it| it.value.time_ms))
     }
 
-    /// The unstored uses of the keys that were not written within `interval`. Forgets keys that are no longer used.
-    fn due(&self, now: Instant, interval: Duration) -> Vec<(String, LastUsage)> {
-        let may_write =
-            |entry: &RecentUsage| entry.written_at.is_none_or(|at| at + interval <= now);
+    /// The first uses that are not stored. A full round has all unstored uses, and forgets the idle keys.
+    fn due(&self, is_full_round: bool) -> Vec<(String, LastUsage)> {
         let mut recent = lock(&self.recent);
-        recent.retain(|_, entry| !(entry.is_stored && may_write(entry)));
-        let due = recent.iter().filter(|(_, entry)| may_write(entry));
+        if is_full_round {
+            recent.retain(|_, entry| !entry.is_stored);
+        }
+        let due = recent.iter().filter(|(_, entry)| is_full_round || !entry.was_written);
         due.map(|(name, entry)| (name.clone(), entry.usage.clone())).collect()
     }
 
-    fn mark_written(&self, written: &[(String, LastUsage)], now: Instant) {
+    fn mark_written(&self, written: &[(String, LastUsage)]) {
         let mut recent = lock(&self.recent);
         for (name, usage) in written {
             if let Some(entry) = recent.get_mut(name) {
-                (entry.is_stored, entry.written_at) = (entry.usage == *usage, Some(now));
+                (entry.is_stored, entry.was_written) = (entry.usage == *usage, true);
             }
         }
     }
@@ -120,10 +121,15 @@ impl UsageTracker {
 /// Stores uses until the sender of `stop` is dropped, and then once more.
 pub(crate) fn store_until_stopped(cluster: &Cluster, stop: &Receiver<()>) {
     let (mut has_start, mut has_failed) = (false, false);
+    let mut full_round_at = Instant::now() + FULL_ROUND_INTERVAL;
     loop {
         let is_last = stop.recv_timeout(ROUND_INTERVAL) != Err(RecvTimeoutError::Timeout);
         has_start = has_start || cluster.run(RecordSource::Fresh, store_start).is_ok();
-        let result = store_due(cluster, if is_last { Duration::ZERO } else { KEY_INTERVAL });
+        let is_full_round = is_last || full_round_at <= Instant::now();
+        let result = store_due(cluster, is_full_round);
+        if is_full_round && result.is_ok() {
+            full_round_at = Instant::now() + FULL_ROUND_INTERVAL;
+        }
         if let (Err(error), false) = (&result, has_failed) {
             tracing::warn!("cannot store when keys were last used: {}", error.message);
         }
@@ -142,10 +148,10 @@ fn store_start(attempt: &Attempt<'_>) -> Result<()> {
     attempt.put(start.put(TRACKING, RecordContent::default()))
 }
 
-fn store_due(cluster: &Cluster, interval: Duration) -> Result<()> {
-    for batch in cluster.usage.due(Instant::now(), interval).chunks(KEYS_PER_WRITE) {
+fn store_due(cluster: &Cluster, is_full_round: bool) -> Result<()> {
+    for batch in cluster.usage.due(is_full_round).chunks(KEYS_PER_WRITE) {
         cluster.run(RecordSource::Fresh, |attempt| store(attempt, batch))?;
-        cluster.usage.mark_written(batch, Instant::now());
+        cluster.usage.mark_written(batch);
     }
     Ok(())
 }
@@ -178,8 +184,8 @@ mod tests {
     use crate::cluster::Record;
 
     #[test]
-    fn a_busy_key_is_written_once_an_hour_and_an_idle_one_is_forgotten() {
-        let (tracker, start) = (UsageTracker::new(), Instant::now());
+    fn a_busy_key_is_written_only_in_full_rounds_and_an_idle_one_is_forgotten() {
+        let tracker = UsageTracker::new();
         let note = |name| {
             let event = RequestEvent { name, ..RequestEvent::begin() };
             let key = Record::unstored("key/1".to_owned(), KeyValue::default());
@@ -187,16 +193,16 @@ mod tests {
             tracker.note(&event);
         };
         note("Encrypt");
-        let first = tracker.due(start, KEY_INTERVAL);
+        let first = tracker.due(false);
         assert_eq!(first[0].1.operation, "Encrypt");
         // This use comes while the first one is being written.
         note("Decrypt");
-        tracker.mark_written(&first, start);
-        assert!(tracker.due(start + KEY_INTERVAL / 2, KEY_INTERVAL).is_empty());
-        let second = tracker.due(start + KEY_INTERVAL, KEY_INTERVAL);
+        tracker.mark_written(&first);
+        assert!(tracker.due(false).is_empty());
+        let second = tracker.due(true);
         assert_eq!(second[0].1.operation, "Decrypt");
-        tracker.mark_written(&second, start + KEY_INTERVAL);
-        assert!(tracker.due(start + KEY_INTERVAL * 2, KEY_INTERVAL).is_empty());
+        tracker.mark_written(&second);
+        assert!(tracker.due(true).is_empty());
         assert!(lock(&tracker.recent).is_empty());
     }
 }
