@@ -212,6 +212,9 @@ impl Mechanism {
         // The lengths that SP 800-38D allows for general use.
         let strong = matches!(tag_bits, 96 | 104 | 112 | 120 | 128);
         match self.kind {
+            MechanismKind::AesGcm if self.takes_short_tags => {
+                nonce_bytes > 0 && (8..=128).contains(&tag_bits) && tag_bits.is_multiple_of(8)
+            }
             MechanismKind::AesGcm | MechanismKind::Gmac => nonce_bytes > 0 && strong,
             MechanismKind::AesGcmWithIv => nonce_bytes == 0 && strong,
             MechanismKind::AesCcm => {

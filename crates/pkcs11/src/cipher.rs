@@ -80,7 +80,7 @@ impl CipherOperation {
         if direction == Direction::Encrypt {
             parsed.check_iv_place()?;
         }
-        parsed.check_aead(direction)?;
+        parsed.check_aead(direction, session.module.is_softhsm2())?;
         let info = key_info::usable(session, wide(key), parsed.entry, usage)?;
         let cut = parsed.entry.kind.facts().cut;
         let more = match (&parsed.wire.parameter, cut) {

@@ -37,6 +37,8 @@ pub(crate) struct KeyInfo {
     pub(crate) scheme: Option<Scheme>,
     /// Bytes of an RSA modulus, or of an elliptic curve's field; 0 for other keys.
     pub(crate) bytes: usize,
+    /// CKA_ALLOWED_MECHANISMS. It is read only in personality `softhsm2`; elsewhere the use itself fails, not its Init call.
+    allowed_mechanisms: Vec<u64>,
 }
 
 /// CKA_ and CKF_ of each use of a key.
@@ -93,6 +95,7 @@ impl KeyInfo {
         let key_type = number(CKA_KEY_TYPE).unwrap_or(u64::MAX);
         let of_set =
             number(CKA_PARAMETER_SET).and_then(|set| Scheme::from_parameter_set(key_type, set));
+        let (allowed, _) = value(CKA_ALLOWED_MECHANISMS).unwrap_or_default().as_chunks();
         Ok(Self {
             class,
             key_type,
@@ -103,6 +106,7 @@ impl KeyInfo {
                 .fold(0, |flags, (_, flag)| flags | flag),
             always_authenticate: is_set(CKA_ALWAYS_AUTHENTICATE),
             bytes: modulus.or(field).unwrap_or(0),
+            allowed_mechanisms: allowed.iter().copied().map(u64::from_le_bytes).collect(),
         })
     }
 
@@ -130,6 +134,11 @@ impl KeyInfo {
         }
         if self.usages & usage == 0 {
             return Err(Ckr(CKR_KEY_FUNCTION_NOT_PERMITTED));
+        }
+        if !self.allowed_mechanisms.is_empty()
+            && !self.allowed_mechanisms.contains(&mechanism.number)
+        {
+            return Err(Ckr(CKR_MECHANISM_INVALID));
         }
         Ok(())
     }
@@ -180,7 +189,9 @@ pub(crate) fn usable(
     {
         return Ok(known);
     }
-    let attributes = session.hsm().get_attributes(handle, KeyInfo::kinds()).map_err(key_handle)?;
+    let mut kinds = KeyInfo::kinds();
+    kinds.extend(session.module.is_softhsm2().then_some(wide(CKA_ALLOWED_MECHANISMS)));
+    let attributes = session.hsm().get_attributes(handle, kinds).map_err(key_handle)?;
     let fresh = Arc::new(KeyInfo::from_attributes(&attributes)?);
     session.module.keys.insert(handle, Arc::clone(&fresh));
     fresh.check(mechanism, usage)?;

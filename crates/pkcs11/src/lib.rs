@@ -16,6 +16,7 @@
 //! | `sign_batch` | Our own functions for many signatures from one thread. |
 //! | `key`, `authenticated_wrap` | Generating, wrapping and deriving keys. |
 //! | `mechanism`, `kdf`, `template` | Conversions from C's form to the wire's. |
+//! | `return_codes` | SoftHSM2's codes, for personality `softhsm2`. |
 //! | `key_info`, `attribute_cache` | Caches of keys and of search results. |
 //!
 //! `fork`, `lock` and `log` come from `strongroom-ffi-support`, which the client libraries share.
@@ -46,6 +47,7 @@ mod operation_state;
 mod profile;
 mod random;
 mod recover;
+mod return_codes;
 mod session;
 mod sign;
 mod sign_batch;

@@ -179,14 +179,16 @@ impl ParsedMechanism {
     ///
     /// # Errors
     /// CKR_MECHANISM_PARAM_INVALID.
-    pub(crate) fn check_aead(&self, direction: Direction) -> Result<()> {
+    pub(crate) fn check_aead(&self, direction: Direction, takes_short_tags: bool) -> Result<()> {
         let Some(Parameter::Gcm(given)) = &self.wire.parameter else { return Ok(()) };
         let (nonce_bytes, tags) = match direction {
             Direction::Encrypt if self.iv_is_made => (MADE_IV_BYTES, CcmTagLengths::Strong),
             Direction::Encrypt => (given.iv.len(), CcmTagLengths::Strong),
             Direction::Decrypt => (given.iv.len(), CcmTagLengths::All),
         };
-        if self.entry.takes_aead(nonce_bytes, given.tag_bits, tags) {
+        let mut entry = *self.entry;
+        entry.takes_short_tags = takes_short_tags;
+        if entry.takes_aead(nonce_bytes, given.tag_bits, tags) {
             Ok(())
         } else {
             Err(Ckr(CKR_MECHANISM_PARAM_INVALID))

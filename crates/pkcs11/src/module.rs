@@ -74,6 +74,11 @@ impl Module {
         self.personality == Personality::CloudHsm
     }
 
+    /// Whether the token is for programs written for SoftHSM2.
+    pub(crate) fn is_softhsm2(&self) -> bool {
+        self.personality == Personality::SoftHsm2
+    }
+
     /// In personality `cloudhsm`, refuses a function that CloudHSM's module lacks.
     pub(crate) fn only_token(&self) -> Result<()> {
         if self.is_cloudhsm() { Err(Ckr(CKR_FUNCTION_NOT_SUPPORTED)) } else { Ok(()) }

@@ -69,7 +69,7 @@ impl SignOperation {
         usage: CK_FLAGS,
     ) -> Result<Self> {
         let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
-        parsed.check_aead(Direction::Encrypt)?;
+        parsed.check_aead(Direction::Encrypt, false)?;
         let key = wide(key);
         let info = key_info::usable(session, key, parsed.entry, usage)?;
         let kind = parsed.entry.kind;

@@ -64,6 +64,14 @@ const TOKEN: &str = "
 
 ";
 
+const SOFTHSM2: &str = "
+### Personality `softhsm2`, where it differs from `token`
+
+C_SetAttributeValue must not name CKA_TOKEN, CKA_PRIVATE, CKA_MODIFIABLE or CKA_DESTROYABLE; a copy may have the last two
+either way. [Differences from SoftHSM2](softhsm2-differences.md) has the other rules.
+
+";
+
 const COLUMNS: &str = "\
 | attribute | C_GenerateKeyPair<br>ec EC rsa RSA pq PQ | C_GenerateKey<br>a g | C_CreateObject<br>ec EC rsa RSA \
 pq PQ a g c d | C_UnwrapKey<br>ec rsa pq a g | C_DeriveKey<br>a g |
@@ -91,6 +99,11 @@ fn the_attributes_page_equals_the_table() {
     text.push_str(COLUMNS);
     for row in TABLE.iter().filter(|row| letters(&row.token) != letters(&row.cloudhsm)) {
         uses(&mut text, row.name, &row.token);
+    }
+    text.push_str(SOFTHSM2);
+    text.push_str(COLUMNS);
+    for row in TABLE.iter().filter(|row| letters(&row.softhsm2) != letters(&row.token)) {
+        uses(&mut text, row.name, &row.softhsm2);
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/attributes.md");
     if std::env::var_os("STRONGROOM_BLESS").is_some() {

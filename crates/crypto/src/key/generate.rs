@@ -7,7 +7,8 @@ use super::{EcPrivate, Key, RsaPrivate, SchemePrivate, SecretKey, trim};
 use crate::backend::ec::EcKey;
 use crate::backend::rsa::RsaKey;
 use crate::mechanism::{
-    GENERIC_SECRET_BYTES_MAX, RSA_BITS_MAX, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN, RSA_BITS_STEP,
+    GENERIC_SECRET_BYTES_MAX_TOKEN, RSA_BITS_MAX, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN,
+    RSA_BITS_STEP_TOKEN,
 };
 use crate::{Curve, Error, MechanismKind, Scheme, SecretBytes, random, self_test};
 
@@ -15,9 +16,9 @@ use crate::{Curve, Error, MechanismKind, Scheme, SecretBytes, random, self_test}
 const F4: &[u8] = &[1, 0, 1];
 
 /// A new secret key of `length` bytes. `key_type` is `CKK_AES` (16, 24 or 32 bytes),
-/// `CKK_GENERIC_SECRET` (1 to 800), or a type of one length ([`crate::fixed_length`]).
+/// `CKK_GENERIC_SECRET` (1 to 8,192), or a type of one length ([`crate::fixed_length`]).
 pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
-    if length > GENERIC_SECRET_BYTES_MAX {
+    if length > GENERIC_SECRET_BYTES_MAX_TOKEN {
         return Err(Error::KeySize);
     }
     self_test::before_kind(MechanismKind::GenerateGeneric, None)?;
@@ -29,7 +30,7 @@ pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
     SecretKey::new(key_type, bytes).map(Key::Secret)
 }
 
-/// A new RSA private key with a modulus of exactly `bits` bits: 1024 to 4096 in steps of 256. `public_exponent`
+/// A new RSA private key with a modulus of exactly `bits` bits: 1024 to 4096 in steps of 128. `public_exponent`
 /// (big-endian) is odd, above 1, and of at most the 32 bits that aws-lc takes; others are
 /// [`Error::ParameterInvalid`].
 ///
@@ -40,7 +41,9 @@ pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
 /// generator with X9.31's auxiliary primes (FIPS 186-5, A.1.6), so both use its FIPS generator of
 /// probable primes (A.1.3) with the pairwise consistency test.
 pub fn generate_rsa(bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
-    if !(RSA_BITS_MIN_TOKEN..=RSA_BITS_MAX).contains(&bits) || !bits.is_multiple_of(RSA_BITS_STEP) {
+    if !(RSA_BITS_MIN_TOKEN..=RSA_BITS_MAX).contains(&bits)
+        || !bits.is_multiple_of(RSA_BITS_STEP_TOKEN)
+    {
         return Err(Error::KeySize);
     }
     self_test::before_kind(MechanismKind::GenerateRsa, None)?;

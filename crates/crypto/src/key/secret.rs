@@ -7,7 +7,7 @@ use subtle::ConstantTimeEq;
 
 use crate::backend::aead::Aead;
 use crate::backend::cipher::{self, BLOCK, CipherMode, Direction, run};
-use crate::mechanism::GENERIC_SECRET_BYTES_MAX;
+use crate::mechanism::GENERIC_SECRET_BYTES_MAX_TOKEN;
 use crate::{Error, SecretBytes};
 
 /// A secret key: AES, AES-XTS, ChaCha20, triple-DES, or a generic secret.
@@ -24,7 +24,7 @@ impl SecretKey {
     pub(super) fn new(key_type: u64, bytes: SecretBytes) -> Result<Self, Error> {
         let length_fits = match key_type {
             ck::CKK_AES => matches!(bytes.len(), 16 | 24 | 32),
-            ck::CKK_GENERIC_SECRET => (1..=GENERIC_SECRET_BYTES_MAX).contains(&bytes.len()),
+            ck::CKK_GENERIC_SECRET => (1..=GENERIC_SECRET_BYTES_MAX_TOKEN).contains(&bytes.len()),
             _ => fixed_length(key_type).ok_or(Error::KeyType)? == bytes.len(),
         };
         if !length_fits {

@@ -42,7 +42,7 @@ fn secret_keys_have_the_lengths_of_their_type() {
         (ck::CKK_AES, 20),
         (ck::CKK_AES, 33),
         (ck::CKK_GENERIC_SECRET, 0),
-        (ck::CKK_GENERIC_SECRET, 801),
+        (ck::CKK_GENERIC_SECRET, 8193),
         (ck::CKK_GENERIC_SECRET, usize::MAX),
     ] {
         assert_eq!(invalid(generate_secret(key_type, length)), Error::KeySize);
@@ -81,7 +81,7 @@ fn rsa_keys_have_the_size_that_was_asked_for() {
         assert_eq!(key.rsa_public_exponent(), Some(vec![1, 0, 1]));
         works(&key);
     }
-    for bits in [0, 768, 1056, 2047, 2049, 2112, 2176, 4352, 8192, u32::MAX] {
+    for bits in [0, 768, 1056, 2047, 2049, 2112, 4352, 8192, u32::MAX] {
         assert_eq!(invalid(generate_rsa(bits, &[1, 0, 1])), Error::KeySize);
     }
 }

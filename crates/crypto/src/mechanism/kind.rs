@@ -320,7 +320,7 @@ impl MechanismKind {
                 "CKM_RSA_PKCS_KEY_PAIR_GEN and CKM_RSA_X9_31_KEY_PAIR_GEN are the same generator: \
                  probable primes as in FIPS 186-5, not X9.31's auxiliary primes. CKA_PUBLIC_EXPONENT \
                  must be odd, at least 65,537 (the default) and at most 4 bytes long. Outside FIPS mode, personality `token` \
-                 also accepts exponents from 3, which other projects' test suites use."),
+                 also accepts exponents from 3 and sizes in steps of 128 bits, which other projects' test suites use."),
             Self::GenerateEc => facts(MechanismFamily::Generation, EC, ParameterForm::None, Whole,
                 "CKM_EC_KEY_PAIR_GEN: CKA_EC_PARAMS is the DER object identifier of a named curve, or its name as a \
                  PrintableString; Ed25519's identifier gives an Ed25519 pair of type CKK_EC, as CloudHSM does."),
@@ -424,8 +424,8 @@ impl MechanismKind {
                 "CKM_CLOUDHSM_AES_GCM puts the HSM's IV, 12 bytes, in front of the ciphertext, and expects \
                  it there."),
             Self::AesCbc => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Chained(16),
-                "CKM_AES_CBC and CKM_AES_ECB take whole blocks of 16 bytes. CKM_AES_CBC unwraps secret keys that \
-                 others have wrapped, and wraps none. The unwrapping key also needs CKA_DECRYPT."),
+                "CKM_AES_CBC and CKM_AES_ECB take whole blocks of 16 bytes. CKM_AES_CBC fills a key with zeros \
+                 to wrap it; unwrap a secret key with its CKA_VALUE_LEN. The unwrapping key also needs CKA_DECRYPT."),
             Self::AesCbcPad => facts(MechanismFamily::Aes, AES, ParameterForm::Iv(16), Padded(16, ck::CKM_AES_CBC),
                 "CKM_AES_CBC_PAD pads as PKCS#7. The unwrapping key also needs CKA_DECRYPT."),
             Self::AesEcb => facts(MechanismFamily::Aes, AES, ParameterForm::None, Blocks(16), ""),

@@ -61,6 +61,10 @@ pub struct Mechanism {
     /// Whether it is too weak for anything new, and there for generic programs alone: in personality `token`
     /// outside FIPS mode.
     pub weak: bool,
+    /// The `flags` that it has only where [`Self::weak`] mechanisms are offered.
+    pub weak_flags: u64,
+    /// Whether CKM_AES_GCM takes tags below 96 bits. It is false in the table; personality `softhsm2` sets it in a copy.
+    pub takes_short_tags: bool,
     /// Smallest key, in the unit that PKCS#11 gives the mechanism: bits for RSA, EC and generic
     /// secret generation, bytes for AES and HMAC, 0 for digests.
     pub min_size: u64,
@@ -85,7 +89,10 @@ impl Mechanism {
             || match self.kind {
                 // CloudHSM's Ed25519 keys are of this type.
                 MechanismKind::Eddsa => key_type == ck::CKK_EC,
-                MechanismKind::Ecdh => key_type == ck::CKK_EC_MONTGOMERY,
+                // SoftHSM2's X25519 keys are of the Edwards type.
+                MechanismKind::Ecdh => {
+                    matches!(key_type, ck::CKK_EC_MONTGOMERY | ck::CKK_EC_EDWARDS)
+                }
                 MechanismKind::CounterKdf
                 | MechanismKind::HashDerive
                 | MechanismKind::Shake128Derive
@@ -132,6 +139,12 @@ impl Mechanism {
     /// Leaves it to generic programs.
     const fn weak(mut self) -> Self {
         self.weak = true;
+        self
+    }
+
+    /// Leaves some functions to generic programs.
+    const fn weak_for(mut self, flags: u64) -> Self {
+        self.weak_flags = flags;
         self
     }
 
@@ -185,11 +198,15 @@ pub const RSA_BITS_MIN_TOKEN: u32 = 1024;
 pub const RSA_BITS_MAX: u32 = 4096;
 /// Generated RSA moduli are a multiple of this many bits, as CloudHSM's are.
 pub const RSA_BITS_STEP: u32 = 256;
+/// The same for generic programs: the backend's own step.
+pub const RSA_BITS_STEP_TOKEN: u32 = 128;
 /// Shortest key that a derivation gives, in bytes (112 bits, as SP 800-131A asks). An attacker could brute-force
 /// shorter ones, and so learn a secret byte by byte.
 pub const DERIVED_BYTES_MIN: usize = 14;
 /// Longest generic secret, in bytes, as in CloudHSM.
 pub const GENERIC_SECRET_BYTES_MAX: usize = 800;
+/// Longest generic secret of a generic token, in bytes.
+pub const GENERIC_SECRET_BYTES_MAX_TOKEN: usize = 8192;
 
 const SECRET_BITS_MAX: u64 = 8 * GENERIC_SECRET_BYTES_MAX as u64;
 
@@ -214,6 +231,8 @@ const fn line(number: u64, name: &'static str, kind: MechanismKind, flags: u64) 
         flags,
         not_fips: 0,
         weak: false,
+        weak_flags: 0,
+        takes_short_tags: false,
         min_size: min,
         max_size: max,
         hash: None,
@@ -416,7 +435,7 @@ const TABLE: &[Mechanism] = &[
 
     line(ck::CKM_AES_GCM, "CKM_AES_GCM", MechanismKind::AesGcm, ENCRYPT | MESSAGES | WRAP),
     line(CKM_CLOUDHSM_AES_GCM, "CKM_CLOUDHSM_AES_GCM", MechanismKind::AesGcmWithIv, ENCRYPT | WRAP),
-    line(ck::CKM_AES_CBC, "CKM_AES_CBC", MechanismKind::AesCbc, ENCRYPT | ck::CKF_UNWRAP),
+    line(ck::CKM_AES_CBC, "CKM_AES_CBC", MechanismKind::AesCbc, ENCRYPT | WRAP).weak_for(ck::CKF_WRAP),
     line(ck::CKM_AES_CBC_PAD, "CKM_AES_CBC_PAD", MechanismKind::AesCbcPad, ENCRYPT | WRAP),
     line(ck::CKM_AES_ECB, "CKM_AES_ECB", MechanismKind::AesEcb, ENCRYPT),
     line(ck::CKM_AES_CTR, "CKM_AES_CTR", MechanismKind::AesCtr, ENCRYPT),

@@ -18,10 +18,10 @@ const HEAD: &str = "\
 C_GetMechanismList shows these, in both personalities. Key sizes are in the unit of
 C_GetMechanismInfo: bits for RSA, EC, ChaCha20 and the generation of generic secrets, bytes for AES, DES3 and MACs.
 
-- Keys: RSA of 2,048 to 4,096 bits in steps of 256 (personality `token`, for tests
+- Keys: RSA of 2,048 to 4,096 bits in steps of 256 (personalities `token` and `softhsm2`, for tests
   of others: from 1,024); curves P-224, P-256, P-384, P-521 and secp256k1, Ed25519 and X25519; ML-DSA-44, 65
   and 87; ML-KEM-512, 768 and 1024; SLH-DSA's twelve sets; AES of
-  128, 192 and 256 bits; generic secrets of 1 to 800 bytes.
+  128, 192 and 256 bits; generic secrets of 1 to 800 bytes (personalities `token` and `softhsm2`: to 8,192).
 - C_SignInit and its like also ask the key: its CKA_SIGN, CKA_WRAP, … and CKA_ALLOWED_MECHANISMS.
 - Data of RSA, ECDSA and HashML-DSA and HashSLH-DSA signatures with a hash is hashed in the library, so it may be of any size.
   Everything else goes to the HSM, up to 1 MiB for one operation; but ciphers without a tag (AES-XTS
@@ -37,7 +37,7 @@ const FOOT: &str = "
 | CKM_CONCATENATE_…, CKM_XOR_BASE_AND_DATA, CKM_EXTRACT_KEY_FROM_KEY | a user who may derive could take a key apart, piece by piece (Clulow 2003) |
 | derived keys of less than 14 bytes | an attacker could brute-force such keys, and learn a secret byte by byte |
 | a key for HKDF's salt (CKF_HKDF_SALT_KEY); additional keys of SP 800-108; its feedback and double-pipeline modes | nobody has asked |
-| CKM_AES_CBC for wrapping, CKM_AES_ECB for wrapping and unwrapping | an altered wrapped key unwraps as another key; CKM_AES_CBC_PAD stays, for keys of other tokens |
+| CKM_AES_CBC for wrapping in personality `cloudhsm` and in FIPS mode, CKM_AES_ECB for wrapping and unwrapping | an altered wrapped key unwraps as another key; CKM_AES_CBC_PAD stays, for keys of other tokens |
 | AES-XTS with AES-128, KMAC, BLAKE2, CKM_POLY1305, XChaCha20, Salsa20 | the backend lacks them |
 | ChaCha20 with a nonce of 64 bits or a counter of 64 | RFC 8439 has neither |
 | CKM_AES_CFB1, CKM_AES_CFB64, CKM_AES_CTS, CKM_AES_XCBC_MAC | no program that we know wants them |
@@ -55,7 +55,7 @@ const FOOT: &str = "
 | triple-DES of two keys (CKK_DES2) in personality `cloudhsm` and in FIPS mode | 80 bits of strength; SP 800-131A disallows it, decryption too |
 | CKM_AES_MAC, CKM_AES_MAC_GENERAL | CBC-MAC can be forged if message lengths vary; use CKM_AES_CMAC |
 | curves by their parameters and not their names | a caller could give weak parameters (CVE-2020-0601) |
-| tags of AES-GCM below 96 bits | [attacks.md](attacks.md) |
+| tags of AES-GCM below 96 bits, except in personality `softhsm2` | [attacks.md](attacks.md) |
 | asynchronous sessions | answer CKR_FUNCTION_NOT_SUPPORTED: nothing runs in the background |
 
 CloudHSM's limits of some 16 KB for HMAC, AES-CBC and AES-GCM are not imposed: a program that keeps them finds no
@@ -167,8 +167,11 @@ fn functions(mechanism: &Mechanism) -> String {
     if !hidden.is_empty() {
         write!(text, " (not in FIPS mode: {hidden})").expect("a string");
     }
+    for (_, name) in names.iter().filter(|(flag, _)| mechanism.weak_flags & flag != 0) {
+        write!(text, " ({name}: not in personality `cloudhsm` or FIPS mode)").expect("a string");
+    }
     if mechanism.weak {
-        text.push_str(" (personality `token` only, not in FIPS mode)");
+        text.push_str(" (not in personality `cloudhsm` or FIPS mode)");
     }
     text
 }

@@ -191,7 +191,7 @@ impl Connection {
                     Some(CKK_RSA) => self.rsa_bits_min().into(),
                     _ => mechanism.min_size,
                 },
-                max_key_size: mechanism.max_size,
+                max_key_size: self.max_key_size(mechanism),
                 flags: self.offered(mechanism) & !hidden,
             })
             .filter(|mechanism| mechanism.flags != 0)

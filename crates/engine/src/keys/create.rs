@@ -5,7 +5,9 @@
 //! before any key is made again.
 
 use cryptoki_sys::*;
-use strongroom_crypto::mechanism::{DERIVED_BYTES_MIN, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN};
+use strongroom_crypto::mechanism::{
+    DERIVED_BYTES_MIN, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN, RSA_BITS_STEP,
+};
 use strongroom_crypto::{Hash, Key, Mechanism, MechanismKind, Params, Scheme};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
 use strongroom_vault::{
@@ -18,6 +20,7 @@ use strongroom_wire::message::{
 
 use crate::connection::Connection;
 use crate::error::{Error, bail};
+use crate::keys::compatibility::secret_bytes_max;
 use crate::keys::{material, template};
 use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
@@ -73,7 +76,7 @@ impl Connection {
         self.may_create(&draft.meta)?;
         let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let length = material::value_length(key_type, &mut draft.given)?;
-        if !(DERIVED_BYTES_MIN..=material::SECRET_BYTES_MAX).contains(&length) {
+        if !(DERIVED_BYTES_MIN..=secret_bytes_max(self.personality())).contains(&length) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         self.engine.self_tested()?;
@@ -116,9 +119,11 @@ impl Connection {
         self.may_create(&public.meta)?;
         self.may_create(&private.meta)?;
         self.engine.self_tested()?;
+        let spellings = self.spellings(&public.given);
         // All generators check the pair's consistency.
         let private_key =
             self.generate_private(mechanism, &mut public.given, &mut private.given)?;
+        public.given.extend(spellings);
         let public_key =
             private_key.public_key().ok_or(Error::Bug("the private key has no public key"))?;
         let made =
@@ -156,7 +161,8 @@ impl Connection {
                 }
             }
             MechanismKind::GenerateEdwards | MechanismKind::GenerateMontgomery => {
-                let scheme = material::scheme_of_curve(mechanism.key_type, &params()?)?;
+                let scheme =
+                    material::scheme_of_curve(self.personality(), mechanism.key_type, &params()?)?;
                 strongroom_crypto::generate_scheme(scheme)?
             }
             MechanismKind::GenerateMlDsa
@@ -193,7 +199,10 @@ impl Connection {
         self.may_create(&draft.meta)?;
         let ObjectDraft { mut meta, given: mut attributes } = draft;
         self.engine.self_tested()?;
-        let key = material::imported(&meta, &mut attributes)?;
+        self.drop_empty_crt(&mut attributes);
+        let spellings = self.spellings(&attributes);
+        let key = material::imported(self.personality(), &meta, &mut attributes)?;
+        attributes.extend(spellings);
         match &key {
             Some(key) => {
                 material::check_public_key_info(&mut attributes, key)?;
@@ -304,8 +313,11 @@ impl Connection {
     }
 
     /// Makes objects: all or none. Handles come in the order of the objects.
-    pub(crate) fn make(&mut self, objects: Vec<PendingObject>) -> Result<Vec<Handle>, Error> {
+    pub(crate) fn make(&mut self, mut objects: Vec<PendingObject>) -> Result<Vec<Handle>, Error> {
         self.check_sizes(&objects)?;
+        for new in &mut objects {
+            self.finish_compatible(new)?;
+        }
         let (domain, owner) = self.view(|state, who| {
             let owner = match who {
                 Principal::User { user, .. } => *user,
@@ -384,7 +396,7 @@ impl Connection {
         if self.allows_weak_keys() { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN }
     }
 
-    /// Short RSA keys and two-key triple-DES are for generic programs only.
+    /// Short RSA keys, long secrets and two-key triple-DES are for generic programs only.
     fn check_sizes(&self, objects: &[PendingObject]) -> Result<(), Error> {
         let least = self.rsa_bits_min();
         if !self.allows_weak_keys() && objects.iter().any(|new| new.meta.key_type == Some(CKK_DES2))
@@ -398,7 +410,11 @@ impl Connection {
             let rsa = new.meta.key_type == Some(CKK_RSA);
             rsa && new.key.as_ref().is_some_and(|key| key.size_bits() < least)
         };
-        if objects.iter().any(short) {
+        let secret_bits_max = 8 * secret_bytes_max(self.personality());
+        let long = |new: &PendingObject| {
+            new.meta.class == CKO_SECRET_KEY && new.meta.size_bits as usize > secret_bits_max
+        };
+        if objects.iter().any(|new| short(new) || long(new)) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         Ok(())
@@ -409,7 +425,9 @@ fn generate_rsa(given: &mut Vec<Attribute>, weak_too: bool) -> Result<Key, Error
     let bits = template::require(given, CKA_MODULUS_BITS, "CKA_MODULUS_BITS")?;
     let bits = template::ulong(&bits, "CKA_MODULUS_BITS")?;
     let bits = u32::try_from(bits).unwrap_or(u32::MAX);
-    if bits < if weak_too { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN } {
+    if !weak_too && (bits < RSA_BITS_MIN || !bits.is_multiple_of(RSA_BITS_STEP))
+        || bits < RSA_BITS_MIN_TOKEN
+    {
         return Err(strongroom_crypto::Error::KeySize.into());
     }
     let exponent = template::require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;

@@ -2,18 +2,14 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::{Curve, Key, KeyKind, RsaImport, Scheme, SecretBytes};
-use strongroom_vault::ObjectMetadata;
 use strongroom_vault::attributes::Attribute;
+use strongroom_vault::{ObjectMetadata, Personality};
 use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
+use crate::keys::compatibility::{AES_BLOCK, secret_bytes_max};
 use crate::keys::der;
 use crate::keys::template::{require, take, ulong};
-
-/// The longest secret key, in bytes.
-pub(crate) const SECRET_BYTES_MAX: usize = strongroom_crypto::mechanism::GENERIC_SECRET_BYTES_MAX;
-
-const AES_BLOCK: usize = 16;
 
 /// The key that C_CreateObject's template gives, whose attributes are taken out of `given`; `None` for an object that
 /// is not a key.
@@ -21,6 +17,7 @@ const AES_BLOCK: usize = 16;
 /// # Errors
 /// CKR_TEMPLATE_INCOMPLETE, CKR_ATTRIBUTE_VALUE_INVALID, CKR_KEY_SIZE_RANGE, CKR_CURVE_NOT_SUPPORTED.
 pub(crate) fn imported(
+    personality: Personality,
     meta: &ObjectMetadata,
     given: &mut Vec<Attribute>,
 ) -> Result<Option<Key>, Error> {
@@ -37,10 +34,10 @@ pub(crate) fn imported(
         }
         (CKO_PRIVATE_KEY, Some(CKK_RSA)) => rsa_private(given)?,
         (CKO_PUBLIC_KEY, Some(key_type @ (CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY))) => {
-            ec_public(key_type, given)?
+            ec_public(any_curve(personality, key_type, given)?, given)?
         }
         (CKO_PRIVATE_KEY, Some(key_type @ (CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY))) => {
-            ec_private(key_type, given)?
+            ec_private(any_curve(personality, key_type, given)?, given)?
         }
         (CKO_PUBLIC_KEY, Some(CKK_ML_DSA | CKK_ML_KEM | CKK_SLH_DSA)) => {
             let scheme = parameter_set(meta.key_type, given)?;
@@ -102,19 +99,20 @@ enum AnyCurve {
 }
 
 /// The curve of a key of this type. Ed25519 keys may be CKK_EC, as CloudHSM's are.
-fn any_curve(key_type: u64, given: &mut Vec<Attribute>) -> Result<AnyCurve, Error> {
+fn any_curve(
+    personality: Personality,
+    key_type: u64,
+    given: &mut Vec<Attribute>,
+) -> Result<AnyCurve, Error> {
     let params = require(given, CKA_EC_PARAMS, "CKA_EC_PARAMS")?;
     match Scheme::from_params(&params) {
-        Some(scheme) if fits(scheme.key_type(), key_type, Some(scheme)) => {
-            Ok(AnyCurve::Scheme(scheme))
-        }
+        Some(scheme) if fits(personality, scheme, key_type) => Ok(AnyCurve::Scheme(scheme)),
         _ if key_type == CKK_EC => curve(&params).map(AnyCurve::Curve),
         _ => Err(curve_unknown()),
     }
 }
 
-fn ec_public(key_type: u64, given: &mut Vec<Attribute>) -> Result<Key, Error> {
-    let curve = any_curve(key_type, given)?;
+fn ec_public(curve: AnyCurve, given: &mut Vec<Attribute>) -> Result<Key, Error> {
     let point = require(given, CKA_EC_POINT, "CKA_EC_POINT")?;
     Ok(match curve {
         AnyCurve::Curve(curve) => Key::from_ec_public(curve, bare_point(&point, curve)?)?,
@@ -125,8 +123,7 @@ fn ec_public(key_type: u64, given: &mut Vec<Attribute>) -> Result<Key, Error> {
     })
 }
 
-fn ec_private(key_type: u64, given: &mut Vec<Attribute>) -> Result<Key, Error> {
-    let curve = any_curve(key_type, given)?;
+fn ec_private(curve: AnyCurve, given: &mut Vec<Attribute>) -> Result<Key, Error> {
     let value = Zeroizing::new(require(given, CKA_VALUE, "CKA_VALUE")?);
     Ok(match curve {
         AnyCurve::Curve(curve) => Key::from_ec_private(curve, &value)?,
@@ -171,15 +168,23 @@ pub(crate) fn parameter_set(
 ///
 /// # Errors
 /// CKR_CURVE_NOT_SUPPORTED.
-pub(crate) fn scheme_of_curve(key_type: Option<u64>, params: &[u8]) -> Result<Scheme, Error> {
+pub(crate) fn scheme_of_curve(
+    personality: Personality,
+    key_type: Option<u64>,
+    params: &[u8],
+) -> Result<Scheme, Error> {
     Scheme::from_params(params)
-        .filter(|scheme| Some(scheme.key_type()) == key_type)
+        .filter(|scheme| key_type.is_some_and(|key_type| fits(personality, *scheme, key_type)))
         .ok_or_else(curve_unknown)
 }
 
-/// Whether a key whose own type is `own` may be an object of `key_type`.
-fn fits(own: u64, key_type: u64, scheme: Option<Scheme>) -> bool {
-    own == key_type || (key_type == CKK_EC && scheme == Some(Scheme::Ed25519))
+/// Whether a key of this scheme may be an object of `key_type`: its own type, or what CloudHSM or SoftHSM2 makes of it.
+fn fits(personality: Personality, scheme: Scheme, key_type: u64) -> bool {
+    match (scheme, key_type) {
+        (Scheme::Ed25519, CKK_EC) => true,
+        (Scheme::X25519, CKK_EC_EDWARDS) => personality.is_generic_token(),
+        _ => scheme.key_type() == key_type,
+    }
 }
 
 /// The key inside unwrapped bytes: a secret key's value, or a private key's PKCS#8 ("BER-encoded …
@@ -188,6 +193,7 @@ fn fits(own: u64, key_type: u64, scheme: Option<Scheme>) -> bool {
 /// # Errors
 /// CKR_WRAPPED_KEY_INVALID, CKR_WRAPPED_KEY_LEN_RANGE, CKR_TEMPLATE_INCONSISTENT.
 pub(crate) fn unwrapped(
+    personality: Personality,
     meta: &ObjectMetadata,
     given: &mut Vec<Attribute>,
     bytes: SecretBytes,
@@ -202,8 +208,12 @@ pub(crate) fn unwrapped(
             {
                 return Err(inconsistent("CKA_VALUE_LEN does not match the wrapped key's length"));
             }
-            Key::from_secret(stored_type(key_type), bytes.into_plain()).map_err(|error| match error
-            {
+            let key = if bytes.len() > secret_bytes_max(personality) {
+                Err(strongroom_crypto::Error::KeySize)
+            } else {
+                Key::from_secret(stored_type(key_type), bytes.into_plain())
+            };
+            key.map_err(|error| match error {
                 strongroom_crypto::Error::KeySize => Error::caller(
                     CKR_WRAPPED_KEY_LEN_RANGE,
                     "the wrapped key's length is invalid for its key type",
@@ -213,11 +223,11 @@ pub(crate) fn unwrapped(
         }
         (CKO_PRIVATE_KEY, Some(key_type)) => {
             let key = Key::from_pkcs8(bytes.as_bytes()).map_err(|_| invalid())?;
-            let scheme = match key.kind() {
-                KeyKind::SchemePrivate(scheme) => Some(scheme),
-                _ => None,
+            let has_type = match key.kind() {
+                KeyKind::SchemePrivate(scheme) => fits(personality, scheme, key_type),
+                kind => kind.key_type() == key_type,
             };
-            if !fits(key.kind().key_type(), key_type, scheme) {
+            if !has_type {
                 return Err(invalid());
             }
             Ok(key)

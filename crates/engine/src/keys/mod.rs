@@ -1,6 +1,7 @@
 //! Objects: how they are made, found, restricted, rotated and replicated.
 
 mod attest;
+pub(crate) mod compatibility;
 pub(crate) mod copy;
 pub(crate) mod create;
 pub(crate) mod der;

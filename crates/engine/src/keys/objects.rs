@@ -5,7 +5,8 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_vault::attributes::{self, Attribute, AttributeValue};
 use strongroom_vault::{
-    Action, AttributeFlags, Command, Handle, Object, ObjectMetadata, Principal, Refusal, State,
+    Action, AttributeFlags, Command, Handle, Object, ObjectMetadata, Personality, Principal,
+    Refusal, State,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{
@@ -156,6 +157,9 @@ impl Connection {
             Err(_) if self.already_done()? => return Ok(None),
             object => object?,
         };
+        if self.personality() == Personality::SoftHsm2 {
+            attributes::softhsm2::check_set(object.meta(), &template)?;
+        }
         match object {
             VisibleObject::Token(object) => {
                 if !self.already_done()? {

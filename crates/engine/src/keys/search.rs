@@ -4,8 +4,9 @@
 //! search compares the unsealed content; an attribute that may not be read matches nothing. On request a page also
 //! carries each object's metadata, so a program that lists ten thousand keys needs no request for each.
 
+use cryptoki_sys::{CKA_MODULUS, CKA_PUBLIC_EXPONENT};
 use strongroom_vault::attributes::{self, Attribute, AttributeValue};
-use strongroom_vault::{Action, Handle, Object, ObjectMetadata, Principal, State};
+use strongroom_vault::{Action, Handle, Object, ObjectMetadata, Personality, Principal, State};
 use strongroom_wire::limits;
 use strongroom_wire::message::{FindObjects, FoundAttributes, FoundReply, Known, Outcome};
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
@@ -13,6 +14,7 @@ use subtle::ConstantTimeEq;
 
 use crate::connection::Connection;
 use crate::error::{Error, bail};
+use crate::keys::compatibility::without_leading_zeros;
 use crate::keys::objects::VisibleObject;
 use crate::keys::template;
 use crate::masking::content::ObjectContent;
@@ -162,7 +164,9 @@ impl Connection {
                 break;
             }
             let Object { handle, meta, .. } = &session.object;
-            if decided.unwrap_or_else(|| content_equals(meta, &session.content, template)) {
+            if decided.unwrap_or_else(|| {
+                content_equals(self.personality(), meta, &session.content, template)
+            }) {
                 page.push(*handle, attributes);
             }
         }
@@ -175,7 +179,9 @@ impl Connection {
         template: &[Attribute],
     ) -> Result<bool, Error> {
         match object.content(self) {
-            Ok(content) => Ok(content_equals(object.meta(), &content, template)),
+            Ok(content) => {
+                Ok(content_equals(self.personality(), object.meta(), &content, template))
+            }
             // Destroyed since it was found.
             Err(error) if error.ckr() == cryptoki_sys::CKR_OBJECT_HANDLE_INVALID => Ok(false),
             Err(error) => Err(error),
@@ -220,11 +226,20 @@ fn decide(state: &State, who: &Principal, object: &Object, template: &[Attribute
 }
 
 /// Compares the attributes that the vault could not decide. All others have matched.
-fn content_equals(meta: &ObjectMetadata, content: &ObjectContent, template: &[Attribute]) -> bool {
+fn content_equals(
+    personality: Personality,
+    meta: &ObjectMetadata,
+    content: &ObjectContent,
+    template: &[Attribute],
+) -> bool {
     template.iter().all(|attribute| match attributes::read(meta, attribute.kind) {
         AttributeValue::Body => {
             let value = content.attribute(attribute.kind);
             let value = value.as_ref().map_or(&[][..], |value| value.as_slice());
+            let is_number = matches!(attribute.kind, CKA_MODULUS | CKA_PUBLIC_EXPONENT);
+            if is_number && personality.is_generic_token() {
+                return without_leading_zeros(value) == without_leading_zeros(&attribute.value);
+            }
             value.ct_eq(&attribute.value).into()
         }
         AttributeValue::Value(_) | AttributeValue::Sensitive | AttributeValue::Invalid => true,

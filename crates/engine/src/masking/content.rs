@@ -10,6 +10,7 @@ use strongroom_vault::{AttributeFlags, ObjectMetadata};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
+use crate::keys::compatibility::SPELLED_ATTRIBUTES;
 use crate::keys::der;
 
 /// Flags that are set when an object is made and never change.
@@ -102,8 +103,13 @@ impl ObjectContent {
     /// An attribute's value, of the key itself or as given. The caller has asked the vault whether it
     /// may be shown.
     pub(crate) fn attribute(&self, kind: u64) -> Option<Zeroizing<Vec<u8>>> {
-        let of_key = self.key.as_ref().and_then(|key| of_key(key, kind));
-        of_key.or_else(|| self.given(kind).map(|value| Zeroizing::new(value.to_vec())))
+        let given = || self.given(kind).map(|value| Zeroizing::new(value.to_vec()));
+        let of_key = || self.key.as_ref().and_then(|key| of_key(key, kind));
+        if SPELLED_ATTRIBUTES.contains(&kind) {
+            given().or_else(of_key)
+        } else {
+            of_key().or_else(given)
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use strongroom_wire::message::{DeriveKey, Outcome};
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
+use crate::keys::compatibility::secret_bytes_max;
 use crate::keys::create::{self, PendingObject};
 use crate::keys::{der, material, template};
 use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
@@ -42,6 +43,7 @@ impl Connection {
         if self.personality().is_generic_token() {
             material::generic_secret_unless_said(&mut given);
         }
+        self.drop_zero_length(mechanism, &mut given);
         let base_meta = self.object(Handle(request.handle))?.meta().clone();
         let given =
             attributes::merge(&given, &attributes::inherited(CreationMethod::Derive, &base_meta))?;
@@ -55,7 +57,7 @@ impl Connection {
         let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
         let fixed = strongroom_crypto::fixed_length(key_type);
         let length = derived_length(mechanism, &params, &mut draft.given, fixed)?;
-        if length.is_some_and(|length| length > material::SECRET_BYTES_MAX) {
+        if length.is_some_and(|length| length > secret_bytes_max(self.personality())) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         let secret = strongroom_crypto::derive(base.key()?, mechanism, &params, length)?;

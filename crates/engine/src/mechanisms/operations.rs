@@ -61,9 +61,12 @@ impl Connection {
     /// The functions that a mechanism has here.
     pub(crate) fn offered(&self, mechanism: &Mechanism) -> u64 {
         match mechanism {
-            weak if weak.weak && !self.allows_weak_keys() => 0,
-            other if self.engine.identity.fips_mode => other.flags & !other.not_fips,
-            other => other.flags,
+            any if self.allows_weak_keys() => any.flags,
+            weak if weak.weak => 0,
+            other if self.engine.identity.fips_mode => {
+                other.flags & !other.weak_flags & !other.not_fips
+            }
+            other => other.flags & !other.weak_flags,
         }
     }
 
@@ -184,7 +187,12 @@ impl Connection {
         let fresh = parameters::fresh_gcm_iv(self.personality(), mechanism, &params)?;
         check_length(&request.data, CKR_DATA_LEN_RANGE)?;
         let params = parameters::with_iv(params, fresh.as_ref());
-        let data = strongroom_crypto::encrypt(content.key()?, mechanism, &params, &request.data)?;
+        let data = strongroom_crypto::encrypt(
+            content.key()?,
+            &self.cipher(mechanism),
+            &params,
+            &request.data,
+        )?;
         let iv = fresh.map(Vec::from).unwrap_or_default();
         Ok(Outcome::Encrypted(EncryptedReply { data, iv }))
     }
@@ -204,7 +212,12 @@ impl Connection {
         let (mechanism, content) = self.key_for(DECRYPT, handle, request.mechanism.as_ref())?;
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
         check_length(&request.data, CKR_ENCRYPTED_DATA_LEN_RANGE)?;
-        let plain = strongroom_crypto::decrypt(content.key()?, mechanism, &params, &request.data)?;
+        let plain = strongroom_crypto::decrypt(
+            content.key()?,
+            &self.cipher(mechanism),
+            &params,
+            &request.data,
+        )?;
         // The reply wipes it when it is sent.
         Ok(Outcome::Data(Data { data: plain.into_plain() }))
     }

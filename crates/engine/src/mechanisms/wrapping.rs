@@ -66,7 +66,7 @@ impl Connection {
             self.use_approval(Service::KeyManagement, leaves)?;
         }
         let content = target.content(self).map_err(invalid)?;
-        let bytes = exported(content.key()?)?;
+        let bytes = self.fill_blocks(mechanism, content.key()?, exported(content.key()?)?);
         let fresh = parameters::fresh_wrap_iv(self.personality(), mechanism, &params)?;
         // With a chosen IV, a known key and the target key would get the same key stream.
         if matches!(mechanism.kind, MechanismKind::AesGcm | MechanismKind::AesCcm)
@@ -128,7 +128,10 @@ impl Connection {
         if mechanism.kind == MechanismKind::AesCbc {
             material::cut_to_length(&draft.meta, &draft.given, &mut bytes)?;
         }
-        let key = material::unwrapped(&draft.meta, &mut draft.given, bytes)?;
+        if draft.meta.class == CKO_PRIVATE_KEY {
+            self.strip_filling(&mut bytes);
+        }
+        let key = material::unwrapped(self.personality(), &draft.meta, &mut draft.given, bytes)?;
         material::check_public_key_info(&mut draft.given, &key)?;
         self.make_key(draft, key)
     }

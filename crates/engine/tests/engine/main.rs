@@ -8,6 +8,7 @@ mod attributes;
 mod batches;
 mod children;
 mod cluster;
+mod compatibility;
 mod concurrency;
 mod copies;
 mod cut_off;

@@ -128,7 +128,12 @@ impl Hsm {
 
     /// A token whose SO and user have the PINs `so-pin` and `1234`.
     pub(crate) fn token() -> Self {
-        let hsm = Self::blank_token();
+        Self::generic_token(Personality::Token)
+    }
+
+    /// The same in either personality that has an SO.
+    pub(crate) fn generic_token(personality: Personality) -> Self {
+        let hsm = Self::created(personality);
         hsm.client().done(init_token(b"so-pin"));
         let mut so = hsm.client();
         so.log_in("so", Role::Admin, b"so-pin").unwrap();

@@ -30,6 +30,7 @@ use cryptoki_sys::*;
 
 use crate::error::{Ckr, Result};
 use crate::module::{self, Library, Module};
+use crate::return_codes;
 use crate::session::Session;
 
 /// Runs one function of the interface: no panic gets out, and the log tells how it ended.
@@ -67,5 +68,16 @@ fn with_session(
     handle: CK_SESSION_HANDLE,
     body: impl FnOnce(&Session<'_>) -> Result<()>,
 ) -> CK_RV {
-    with_library(name, |library| body(&library.session(handle)?))
+    with_library(name, |library| {
+        let session = library.session(handle)?;
+        match body(&session) {
+            Err(Ckr(code)) if session.module.is_softhsm2() => {
+                match return_codes::as_softhsm2(name, code) {
+                    CKR_OK => Ok(()),
+                    code => Err(Ckr(code)),
+                }
+            }
+            result => result,
+        }
+    })
 }

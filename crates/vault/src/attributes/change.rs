@@ -5,11 +5,10 @@
 
 use cryptoki_sys::*;
 
-use super::draft::inconsistent;
+use super::draft::{as_read_by, inconsistent};
 use super::table::{self, AttributeSpec, AttributeStorage, Mutability, ObjectKind};
 use super::value::Attribute;
 use crate::guard::{AttackGuard, is_enforced};
-use crate::limits::TEMPLATE_ATTRIBUTES_MAX;
 use crate::refusal::prohibited;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal, Role};
 
@@ -28,15 +27,13 @@ pub fn change(
     who: &Principal,
     template: &[Attribute],
 ) -> Result<ObjectMetadata, Refusal> {
-    if template.len() > TEMPLATE_ATTRIBUTES_MAX {
-        return Err(inconsistent("the template has more than 128 attributes"));
-    }
+    let template = &*as_read_by(personality, template)?;
     let object_kind = kind_of(meta)?;
     let mut new = meta.clone();
     no_contradiction(template)?;
     for attribute in template {
         let row = table::find(attribute.kind).ok_or_else(unknown)?;
-        row.value_type.check(attribute, row.name)?;
+        row.check(personality, attribute)?;
         match row.storage {
             // A boolean that such an object does not have is false: saying so changes nothing.
             AttributeStorage::Flag(_)
@@ -107,7 +104,7 @@ pub(crate) fn check_change(
             return Err(unknown());
         }
         if let Some(value) = new.more.get(&row.kind) {
-            row.value_type.check(&Attribute::new(row.kind, value.clone()), row.name)?;
+            row.check(personality, &Attribute::new(row.kind, value.clone()))?;
         }
         let now = matches!(row.storage, AttributeStorage::Flag(flag) if new.flags.contains(flag));
         may_change(row, now, old, personality, who)?;

@@ -3,7 +3,8 @@
 use cryptoki_sys::*;
 
 use super::change::{change, no_contradiction};
-use super::draft::inconsistent;
+use super::draft::{as_read_by, inconsistent};
+use super::softhsm2;
 use super::value::Attribute;
 use crate::refusal::prohibited;
 use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal};
@@ -11,8 +12,8 @@ use crate::{AttributeFlags, ObjectMetadata, Personality, Principal, Refusal};
 /// The metadata of a copy of an object with some attributes different.
 ///
 /// Besides the changes that [`change`] allows, CKA_TOKEN may change, and CKA_PRIVATE from false to true. A copy is no
-/// easier to change, destroy or copy than the object. A trusted key is not copied: its copy could be made to decrypt
-/// what the key wraps.
+/// easier to change, destroy or copy than the object, except in personality `softhsm2`. A trusted key is not copied:
+/// its copy could be made to decrypt what the key wraps.
 ///
 /// # Errors
 /// - CKR_ACTION_PROHIBITED: the object's CKA_COPYABLE is false, or its CKA_TRUSTED true.
@@ -32,7 +33,16 @@ pub fn copy(
             "cannot copy the object: CKA_COPYABLE is false or CKA_TRUSTED is true",
         ));
     }
+    let template = &*as_read_by(personality, template)?;
     no_contradiction(template)?;
+    let mut meta = meta.clone();
+    for (kind, flag) in softhsm2::SET_BY_COPY {
+        if personality == Personality::SoftHsm2
+            && template.contains(&Attribute::boolean(kind, true))
+        {
+            meta.flags.set(flag, true);
+        }
+    }
     let moved = |attribute: &&Attribute| matches!(attribute.kind, CKA_TOKEN | CKA_PRIVATE);
     let (moves, changes): (Vec<_>, Vec<_>) = template.iter().partition(moved);
     let changes: Vec<_> = changes.into_iter().cloned().collect();

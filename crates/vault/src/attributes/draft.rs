@@ -1,7 +1,10 @@
 //! A template and an operation's defaults become the metadata of a new object.
 
+use std::borrow::Cow;
+
 use cryptoki_sys::*;
 
+use super::softhsm2;
 use super::table::{self, AttributeSpec, AttributeStorage, ObjectKind, TemplateRule};
 use super::value::{Attribute, invalid};
 use crate::limits::{META_VALUE_BYTES_MAX, TEMPLATE_ATTRIBUTES_MAX};
@@ -76,7 +79,8 @@ pub fn draft(
     mechanism: Option<u64>,
     template: &[Attribute],
 ) -> Result<ObjectDraft, Refusal> {
-    let template = without_repeats(template)?;
+    let template = as_read_by(personality, template)?;
+    let template = without_repeats(&template)?;
     let class = chosen(&template, CKA_CLASS, "CKA_CLASS", implied_class)?
         .ok_or_else(|| incomplete("CKA_CLASS"))?;
     let key_type = match class {
@@ -105,9 +109,13 @@ pub fn draft(
                 format!("attribute {:#x} is not known", attribute.kind),
             )
         })?;
-        row.value_type.check(attribute, row.name)?;
+        row.check(personality, attribute)?;
         let rule = row.rule(personality, origin, object_kind);
-        admit(row, rule, attribute)?;
+        let misplaced = match personality {
+            Personality::SoftHsm2 => softhsm2::misplaced_code(row.is_of(object_kind)),
+            Personality::CloudHsm | Personality::Token => CKR_TEMPLATE_INCONSISTENT,
+        };
+        admit(row, rule, attribute, misplaced)?;
         if rule != TemplateRule::Absent {
             draft.put(row, attribute)?;
         }
@@ -122,6 +130,9 @@ pub fn draft(
             TemplateRule::True => draft.set_flag(row, true),
             _ => {}
         }
+    }
+    if personality == Personality::SoftHsm2 {
+        softhsm2::complete(&mut draft.meta);
     }
     draft.finish(origin, object_kind, mechanism)?;
     Ok(draft)
@@ -147,10 +158,9 @@ impl ObjectDraft {
                 }
             }
             // The HSM sets these.
+            AttributeStorage::GeneratedBy | AttributeStorage::Identity => {}
             AttributeStorage::CheckValue
-            | AttributeStorage::GeneratedBy
-            | AttributeStorage::Identity => {}
-            AttributeStorage::Bits
+            | AttributeStorage::Bits
             | AttributeStorage::Bytes
             | AttributeStorage::Public
             | AttributeStorage::Secret => {
@@ -237,8 +247,13 @@ fn exists(origin: CreationMethod, object_kind: ObjectKind) -> bool {
     }
 }
 
-/// Whether the template may give this value.
-fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Result<(), Refusal> {
+/// Whether the template may give this value. `misplaced` is the code for an attribute that it must not name.
+fn admit(
+    row: &AttributeSpec,
+    rule: TemplateRule,
+    attribute: &Attribute,
+    misplaced: CK_RV,
+) -> Result<(), Refusal> {
     match rule {
         TemplateRule::Mandatory | TemplateRule::Optional(_) | TemplateRule::True => Ok(()),
         TemplateRule::Only(value) if attribute.as_boolean() == Some(value) => Ok(()),
@@ -247,7 +262,7 @@ fn admit(row: &AttributeSpec, rule: TemplateRule, attribute: &Attribute) -> Resu
         }
         TemplateRule::Absent if attribute.as_boolean() == Some(false) && is_flag(row) => Ok(()),
         TemplateRule::Absent => {
-            Err(inconsistent(format!("{} is not allowed in this template", row.name)))
+            Err(Refusal::new(misplaced, format!("{} is not allowed in this template", row.name)))
         }
         TemplateRule::ByHsm => Err(Refusal::new(
             CKR_ATTRIBUTE_READ_ONLY,
@@ -260,14 +275,25 @@ fn is_flag(row: &AttributeSpec) -> bool {
     matches!(row.storage, AttributeStorage::Flag(_))
 }
 
+/// A template as this personality reads it.
+pub(super) fn as_read_by(
+    personality: Personality,
+    template: &[Attribute],
+) -> Result<Cow<'_, [Attribute]>, Refusal> {
+    if template.len() > TEMPLATE_ATTRIBUTES_MAX {
+        return Err(inconsistent("the template has more than 128 attributes"));
+    }
+    Ok(match personality {
+        Personality::SoftHsm2 => Cow::Owned(softhsm2::normalised(template)),
+        Personality::CloudHsm | Personality::Token => Cow::Borrowed(template),
+    })
+}
+
 /// The template with each attribute once.
 ///
 /// PKCS#11 v3.1, section 4.1.1: "One example of an inconsistent template would be using a template
 /// which specifies two different values for the same attribute."
 fn without_repeats(template: &[Attribute]) -> Result<Vec<&Attribute>, Refusal> {
-    if template.len() > TEMPLATE_ATTRIBUTES_MAX {
-        return Err(inconsistent("the template has more than 128 attributes"));
-    }
     let mut unique: Vec<&Attribute> = Vec::with_capacity(template.len());
     for attribute in template {
         match unique.iter().find(|other| other.kind == attribute.kind) {
@@ -336,7 +362,7 @@ pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Resu
             .ok_or_else(|| {
                 inconsistent(format!("attribute {kind:#x} is not valid for this object"))
             })?;
-        row.value_type.check(&Attribute::new(kind, value.clone()), row.name)?;
+        row.check(personality, &Attribute::new(kind, value.clone()))?;
     }
     let flags = meta.flags;
     if personality == Personality::CloudHsm

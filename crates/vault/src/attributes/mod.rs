@@ -10,12 +10,14 @@
 //! - [`change`]: new metadata out of old, by the rules of one-way attributes.
 //! - [`copy`]: a copy's metadata, where CKA_TOKEN and CKA_PRIVATE may differ.
 //! - [`successor`]: that of a key's next version.
+//! - [`softhsm2`]: where that personality's rules differ.
 
 mod change;
 mod copy;
 mod draft;
 mod object_kind;
 mod read;
+pub mod softhsm2;
 mod successor;
 pub mod table;
 mod template;

@@ -21,7 +21,8 @@ use super::draft::CreationMethod;
 pub use super::object_kind::ObjectKind;
 pub use super::template_rule::{AttributeSources, TemplateRule};
 pub use super::value::ValueType;
-use crate::{AttributeFlags, Personality};
+use super::{Attribute, softhsm2};
+use crate::{AttributeFlags, Personality, Refusal};
 
 /// An attribute's storage place, which decides how it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +93,8 @@ pub struct AttributeSpec {
     pub cloudhsm: AttributeSources,
     /// Its source in personality `token`.
     pub token: AttributeSources,
+    /// Its source in personality `softhsm2`.
+    pub softhsm2: AttributeSources,
     /// The sorts that have it, as bits.
     object_kinds: u16,
 }
@@ -102,7 +105,8 @@ impl AttributeSpec {
     pub fn uses(&self, personality: Personality) -> &AttributeSources {
         match personality {
             Personality::CloudHsm => &self.cloudhsm,
-            Personality::Token | Personality::SoftHsm2 => &self.token,
+            Personality::Token => &self.token,
+            Personality::SoftHsm2 => &self.softhsm2,
         }
     }
 
@@ -132,6 +136,20 @@ impl AttributeSpec {
         }
     }
 
+    /// Checks a value's form and length.
+    pub(super) fn check(
+        &self,
+        personality: Personality,
+        attribute: &Attribute,
+    ) -> Result<(), Refusal> {
+        if personality == Personality::SoftHsm2
+            && softhsm2::is_lenient(self.value_type, &attribute.value)
+        {
+            return Ok(());
+        }
+        self.value_type.check(attribute, self.name)
+    }
+
     /// Whether objects of this sort have it.
     #[must_use]
     pub fn is_of(&self, object_kind: ObjectKind) -> bool {
@@ -156,7 +174,7 @@ pub fn find_by_name(name: &str) -> Option<&'static AttributeSpec> {
     TABLE.iter().find(named)
 }
 
-const fn uses(
+pub(super) const fn uses(
     pair: &'static [u8; 6],
     generate: &'static [u8; 2],
     create: &'static [u8; 10],
@@ -185,6 +203,7 @@ macro_rules! table {
                 mutability: Mutability::$mutability,
                 cloudhsm,
                 token,
+                softhsm2: softhsm2::sources($kind, token),
                 object_kinds: cloudhsm.object_kinds() | token.object_kinds(),
             }
         },)+];
@@ -197,8 +216,8 @@ use AttributeStorage::{
 };
 
 // Each row: number, CLI's name, form, place, changing, then [pair generate create unwrap derive] for `cloudhsm`, and
-// for `token` if it differs. SoftHSM2's defaults are in the second: usages true, CKA_DERIVE false, CKA_SENSITIVE true,
-// CKA_EXTRACTABLE false but for unwrapped keys, where the standard has it true (PKCS#11 v3.1, 5.18.4).
+// for `token` if it differs. The second has usages true, CKA_DERIVE false, CKA_SENSITIVE true, and CKA_EXTRACTABLE false
+// but for unwrapped keys, where the standard has it true (PKCS#11 v3.1, 5.18.4). `softhsm2.rs` has that personality's.
 table! {
     CKA_CLASS "class" Number Class, Never,
         [b"yyyyyy" b"yy" b"MMMMMMMMMM" b"MMMMM" b"MM"];
@@ -367,7 +386,7 @@ mod tests {
     #[test]
     fn every_letter_is_one_that_the_legend_has() {
         for row in TABLE {
-            for uses in [row.cloudhsm, row.token] {
+            for uses in [row.cloudhsm, row.token, row.softhsm2] {
                 let letters =
                     [&uses.pair[..], uses.generate, uses.create, uses.unwrap, uses.derive].concat();
                 for letter in letters {

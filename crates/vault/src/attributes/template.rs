@@ -105,9 +105,11 @@ pub fn inherited(origin: CreationMethod, from: &ObjectMetadata) -> Vec<Attribute
 pub fn merge(caller: &[Attribute], added: &[Attribute]) -> Result<Vec<Attribute>, Refusal> {
     let mut merged = caller.to_vec();
     for attribute in added {
-        match caller.iter().find(|given| given.kind == attribute.kind) {
+        // The caller may give an attribute twice, and personality `softhsm2` would take the second value.
+        let mut given = caller.iter().filter(|given| given.kind == attribute.kind);
+        match given.clone().next() {
             None => merged.push(attribute.clone()),
-            Some(given) if given.value == attribute.value => {}
+            Some(_) if given.all(|given| given.value == attribute.value) => {}
             Some(_) => {
                 return Err(inconsistent(
                     "the template conflicts with an attribute inherited from the unwrapping or base key: check \

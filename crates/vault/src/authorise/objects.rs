@@ -205,8 +205,9 @@ impl State {
         if template.iter().all(matches) {
             Ok(())
         } else {
+            let is_softhsm2 = self.personality() == Personality::SoftHsm2;
             Err(Refusal::new(
-                CKR_KEY_HANDLE_INVALID,
+                if is_softhsm2 { CKR_KEY_NOT_WRAPPABLE } else { CKR_KEY_HANDLE_INVALID },
                 "the key does not match the wrapping key's CKA_WRAP_TEMPLATE",
             ))
         }

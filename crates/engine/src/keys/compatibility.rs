@@ -1,0 +1,177 @@
+//! Keys and wrapped keys as programs that were written for SoftHSM2 have them.
+//!
+//! Both generic tokens take what only turns an error into success and weakens nothing. The rest is for personality
+//! `softhsm2` alone. The vault has that personality's attribute rules, the PKCS#11 module its return codes.
+
+use cryptoki_sys::*;
+use der::asn1::AnyRef;
+use der::{Decode as _, Encode as _, SliceReader};
+use strongroom_crypto::mechanism::{GENERIC_SECRET_BYTES_MAX, GENERIC_SECRET_BYTES_MAX_TOKEN};
+use strongroom_crypto::{Hash, Key, KeyKind, Mechanism, MechanismKind, Scheme, SecretBytes};
+use strongroom_vault::Personality;
+use strongroom_vault::attributes::Attribute;
+use strongroom_vault::level::TAKES_SOFTHSM2_KEYS;
+
+use crate::connection::Connection;
+use crate::error::{Error, bail};
+use crate::keys::create::PendingObject;
+use crate::keys::template;
+
+/// An RSA key's numbers that can be computed from the others.
+const CRT_ATTRIBUTES: [u64; 5] =
+    [CKA_PRIME_1, CKA_PRIME_2, CKA_EXPONENT_1, CKA_EXPONENT_2, CKA_COEFFICIENT];
+/// Values with several spellings: a curve by name or by identifier, a number with zeros in front.
+pub(crate) const SPELLED_ATTRIBUTES: [u64; 3] = [CKA_EC_PARAMS, CKA_MODULUS, CKA_PUBLIC_EXPONENT];
+/// RFC 3394's block, in bytes.
+const KEY_WRAP_BLOCK: usize = 8;
+/// AES's block, in bytes.
+pub(crate) const AES_BLOCK: usize = 16;
+
+impl Connection {
+    /// A mechanism's largest key here, in the mechanism's unit.
+    pub(crate) fn max_key_size(&self, mechanism: &Mechanism) -> u64 {
+        // No other type of key has these limits.
+        let (listed, here) =
+            (GENERIC_SECRET_BYTES_MAX as u64, secret_bytes_max(self.personality()) as u64);
+        match mechanism.max_size {
+            bytes if bytes == listed => here,
+            bits if bits == 8 * listed => 8 * here,
+            other => other,
+        }
+    }
+
+    /// A cipher as this personality has it: `softhsm2` takes GCM tags of any length.
+    pub(crate) fn cipher(&self, mechanism: &Mechanism) -> Mechanism {
+        Mechanism { takes_short_tags: self.personality() == Personality::SoftHsm2, ..*mechanism }
+    }
+
+    /// Takes an RSA key's empty CRT attributes for missing ones.
+    pub(crate) fn drop_empty_crt(&self, given: &mut Vec<Attribute>) {
+        if self.personality().is_generic_token() {
+            given.retain(|given| !(given.value.is_empty() && CRT_ATTRIBUTES.contains(&given.kind)));
+        }
+    }
+
+    /// Takes an agreement's CKA_VALUE_LEN of 0 for the whole secret.
+    pub(crate) fn drop_zero_length(&self, mechanism: &Mechanism, given: &mut Vec<Attribute>) {
+        if self.personality().is_generic_token() && mechanism.kind == MechanismKind::Ecdh {
+            given.retain(|given| given.kind != CKA_VALUE_LEN || given.as_number() != Some(0));
+        }
+    }
+
+    /// The attributes to keep beside a new key, so that they read back as they were spelled.
+    pub(crate) fn spellings(&self, given: &[Attribute]) -> Vec<Attribute> {
+        let keeps = self.personality() == Personality::SoftHsm2;
+        given
+            .iter()
+            .filter(|given| keeps && SPELLED_ATTRIBUTES.contains(&given.kind))
+            .cloned()
+            .collect()
+    }
+
+    /// Fills a key with zeros to the whole blocks that a wrapping mechanism without padding needs (PKCS#11 2.40,
+    /// mechanisms, 2.8.5 and 2.14.3).
+    pub(crate) fn fill_blocks(
+        &self,
+        mechanism: &Mechanism,
+        key: &Key,
+        bytes: SecretBytes,
+    ) -> SecretBytes {
+        // A secret key comes back longer, whereas PKCS#8 has its own length.
+        let fills_key_wrap = match self.personality() {
+            Personality::CloudHsm => false,
+            Personality::Token => !matches!(key, Key::Secret(_)),
+            Personality::SoftHsm2 => true,
+        };
+        let block = match mechanism.number {
+            CKM_AES_KEY_WRAP if fills_key_wrap => KEY_WRAP_BLOCK,
+            CKM_AES_CBC => AES_BLOCK,
+            _ => return bytes,
+        };
+        let mut filled = SecretBytes::zeroed(bytes.len().next_multiple_of(block));
+        filled.as_mut_bytes()[..bytes.len()].copy_from_slice(bytes.as_bytes());
+        filled
+    }
+
+    /// Removes the zeros with which an unwrapped PKCS#8 was filled to whole blocks.
+    pub(crate) fn strip_filling(&self, pkcs8: &mut SecretBytes) {
+        if self.personality().is_generic_token()
+            && let Some(length) = unfilled_length(pkcs8.as_bytes())
+        {
+            pkcs8.truncate(length);
+        }
+    }
+
+    /// Completes and checks a new object in the ways that only generic tokens have.
+    ///
+    /// # Errors
+    /// CKR_ATTRIBUTE_VALUE_INVALID for a wrong check value, CKR_ACTION_PROHIBITED below the level for the key.
+    pub(crate) fn finish_compatible(&mut self, new: &mut PendingObject) -> Result<(), Error> {
+        let PendingObject { meta, key, attributes } = new;
+        if self.personality() != Personality::SoftHsm2 {
+            // A local HSM has no older peer that would have to use the key.
+            let needs_level = key.as_ref().is_some_and(|key| is_new_to_tokens(meta.key_type, key));
+            if needs_level && !self.channel.local {
+                self.require_level(TAKES_SOFTHSM2_KEYS)?;
+            }
+            return Ok(());
+        }
+        if let Some(key) =
+            key.as_ref().filter(|key| key.kind() == KeyKind::Secret(CKK_GENERIC_SECRET))
+        {
+            meta.check_value = Hash::Sha1.digest(key.to_stored().as_bytes()).first_chunk().copied();
+        }
+        let given = template::take(attributes, CKA_CHECK_VALUE);
+        if given.is_some_and(|given| meta.check_value.is_none_or(|own| given != own)) {
+            bail!(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_CHECK_VALUE does not match CKA_VALUE");
+        }
+        Ok(())
+    }
+}
+
+/// The longest secret key of a personality, in bytes.
+pub(crate) fn secret_bytes_max(personality: Personality) -> usize {
+    if personality.is_generic_token() {
+        GENERIC_SECRET_BYTES_MAX_TOKEN
+    } else {
+        GENERIC_SECRET_BYTES_MAX
+    }
+}
+
+/// A number without the zeros in front.
+pub(crate) fn without_leading_zeros(number: &[u8]) -> &[u8] {
+    &number[number.iter().take_while(|byte| **byte == 0).count()..]
+}
+
+/// Whether version 0.2.0 could not use the key.
+fn is_new_to_tokens(key_type: Option<u64>, key: &Key) -> bool {
+    match key.kind() {
+        KeyKind::Secret(_) => key.size_bits() as usize > 8 * GENERIC_SECRET_BYTES_MAX,
+        KeyKind::SchemePrivate(Scheme::X25519) => key_type == Some(CKK_EC_EDWARDS),
+        _ => false,
+    }
+}
+
+/// The length of a DER value, if only zeros follow it, and less than a block of them.
+fn unfilled_length(bytes: &[u8]) -> Option<usize> {
+    let value = AnyRef::decode(&mut SliceReader::new(bytes).ok()?).ok()?;
+    let length = usize::try_from(value.encoded_len().ok()?).ok()?;
+    let filling = bytes.get(length..)?;
+    (filling.len() < AES_BLOCK && filling.iter().all(|byte| *byte == 0)).then_some(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_less_than_a_block_of_zeros_is_filling() {
+        let length = |rest: &[u8]| unfilled_length(&[&[0x30, 2, 5, 0], rest].concat());
+        assert_eq!(length(&[]), Some(4));
+        assert_eq!(length(&[0; 15]), Some(4));
+        assert_eq!(length(&[0; 16]), None);
+        assert_eq!(length(&[0, 1]), None);
+        assert_eq!(unfilled_length(&[0x30, 3, 5, 0]), None);
+        assert_eq!(unfilled_length(&[]), None);
+    }
+}
