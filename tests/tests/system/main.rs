@@ -73,6 +73,7 @@ mod secrets;
 mod self_tests;
 mod servers;
 mod services;
+mod softhsm2_differential;
 mod softhsm2_tokens;
 mod stack;
 mod symmetric;

@@ -1,0 +1,177 @@
+"""The differences that the test allows, each under the name of its row in docs/manual/softhsm2-differences.md."""
+
+from dataclasses import dataclass
+
+from templates import CRT, ED25519, ED25519_BY_NAME, X25519, X25519_BY_NAME
+
+CHANGERS = ("C_SetAttributeValue", "C_CopyObject")
+NO_SUCH_ATTRIBUTE = "ATTRIBUTE_TYPE_INVALID"
+
+
+@dataclass
+class Difference:
+    function: str
+    # "code", "output", "found", or an attribute's name.
+    subject: str
+    theirs: object
+    ours: object
+    # What the call and its objects were like.
+    tags: frozenset
+    fault_count: int
+
+    def __str__(self):
+        theirs, ours = (value[:12].hex() if isinstance(value, bytes) else value for value in (self.theirs, self.ours))
+        return f"{self.function} | {self.subject} | SoftHSM2: {theirs} | here: {ours} | {', '.join(sorted(self.tags))}"
+
+    def codes(self, theirs, ours):
+        """Whether the codes are among these, which are separated by spaces."""
+        return self.subject == "code" and self.theirs in theirs.split() and self.ours in ours.split()
+
+    def both_fail(self):
+        return self.subject == "code" and "OK" not in (self.theirs, self.ours)
+
+    def has(self, *tags):
+        """Whether it has all of these tags."""
+        return self.tags.issuperset(tags)
+
+    def has_any(self, *tags):
+        return not self.tags.isdisjoint(tags)
+
+
+# SoftHSM2 refuses to change these, or even to name them with their present value.
+FIXED_IN_SOFTHSM2 = ("COPYABLE", "WRAP_TEMPLATE", "UNWRAP_TEMPLATE", "APPLICATION", "OBJECT_ID", "WRAP_WITH_TRUSTED")
+RSA_SECRETS = ("PRIVATE_EXPONENT", *CRT)
+
+ROWS = {
+    # Return codes
+    "several faults": [lambda d: d.both_fail() and d.fault_count > 1],
+    "wrong lengths": [
+        lambda d: d.codes("GENERAL_ERROR", "DATA_LEN_RANGE ENCRYPTED_DATA_LEN_RANGE") and d.has_any("by rsa", "AES_GCM"),
+        lambda d: d.function == "C_DeriveKey" and d.both_fail() and d.has_any("key size", "no length"),
+    ],
+    # Refused here
+    "malformed values": [
+        lambda d: d.codes("OK", "ATTRIBUTE_VALUE_INVALID SESSION_READ_ONLY") and d.has("long boolean"),
+        lambda d: d.codes("OK", "KEY_SIZE_RANGE") and d.function == "C_CreateObject" and d.has("odd length"),
+        lambda d: d.codes("ATTRIBUTE_READ_ONLY", "ATTRIBUTE_VALUE_INVALID") and d.has("KEY_GEN_MECHANISM"),
+    ],
+    "RSA key without its exponent": [
+        lambda d: d.codes("OK", "TEMPLATE_INCOMPLETE") and d.has("PRIVATE_KEY", "without PUBLIC_EXPONENT"),
+    ],
+    "computed attributes": [
+        lambda d: (
+            d.function in CHANGERS and d.codes("OK", "ATTRIBUTE_READ_ONLY") and d.has_any("CHECK_VALUE", "PUBLIC_KEY_INFO")
+        ),
+    ],
+    "empty input": [
+        lambda d: d.codes("OK", "DATA_LEN_RANGE DATA_INVALID") and d.has("0 bytes") and d.has_any("ECDSA", "RSA_X_509"),
+        lambda d: d.codes("OK", "GENERAL_ERROR") and d.has("empty message", "RSA_X_509"),
+    ],
+    "allowed mechanisms": [
+        lambda d: d.function == "C_Encrypt" and d.ours == "MECHANISM_INVALID" and d.has("by rsa", "mechanism not allowed"),
+    ],
+    "short derived keys": [lambda d: d.function == "C_DeriveKey" and d.ours == "KEY_SIZE_RANGE" and d.has("8 bytes")],
+    "search by a secret": [lambda d: d.subject == "found" and d.theirs and d.has("unreadable")],
+    "inherited protection": [
+        lambda d: (
+            d.has_any("by guarded", "by trusted")
+            and d.function in ("C_DeriveKey", "C_UnwrapKey")
+            and (
+                d.subject in ("SENSITIVE", "WRAP_WITH_TRUSTED") or d.ours in ("ATTRIBUTE_SENSITIVE", "TEMPLATE_INCONSISTENT")
+            )
+        ),
+    ],
+    "trusted keys": [
+        lambda d: d.has("by trusted", "by SECRET_KEY") and d.ours == "KEY_FUNCTION_NOT_PERMITTED",
+        lambda d: (
+            d.has("trusted")
+            and d.function in (*CHANGERS, "C_WrapKey")
+            and d.ours in ("ACTION_PROHIBITED", "ATTRIBUTE_READ_ONLY", "KEY_NOT_WRAPPABLE")
+        ),
+    ],
+    # Accepted here
+    "lenient templates": [
+        lambda d: d.codes(NO_SUCH_ATTRIBUTE, "OK") and d.has_any("foreign attribute", "history", "TRUSTED"),
+        lambda d: d.codes(f"ATTRIBUTE_READ_ONLY {NO_SUCH_ATTRIBUTE}", "OK") and d.has("with VALUE_LEN"),
+        lambda d: (
+            d.function in ("C_UnwrapKey", "C_DeriveKey") and d.theirs == "ATTRIBUTE_READ_ONLY" and d.has("not MODIFIABLE")
+        ),
+        lambda d: (
+            d.function == "C_DeriveKey" and d.ours == "OK" and d.has_any("no length", "without CLASS", "without KEY_TYPE")
+        ),
+    ],
+    "lenient changes": [
+        lambda d: (
+            d.function in CHANGERS
+            and d.codes("ATTRIBUTE_READ_ONLY", "OK")
+            and d.has_any("unchanged", "not MODIFIABLE", "CERTIFICATE", "TRUSTED", *FIXED_IN_SOFTHSM2)
+        ),
+    ],
+    "short HMAC keys": [
+        lambda d: d.theirs == "KEY_SIZE_RANGE" and d.function in ("C_Sign", "C_Verify") and d.has("by generic")
+    ],
+    "more ways to wrap": [
+        lambda d: d.theirs == "MECHANISM_INVALID" and d.function == "C_WrapKey" and d.has("AES_CBC_PAD"),
+        lambda d: d.theirs == "MECHANISM_INVALID" and d.function == "C_UnwrapKey" and d.has("AES_CBC"),
+        lambda d: d.function == "C_WrapKey" and d.codes("GENERAL_ERROR", "OK") and d.has("AES_CBC"),
+        lambda d: (
+            d.function == "C_WrapKey"
+            and d.codes("KEY_NOT_WRAPPABLE", "OK KEY_SIZE_RANGE")
+            and d.has_any("ed25519", "x25519", "RSA wraps a private key", "no CRT", "empty CRT")
+        ),
+        lambda d: d.function == "C_WrapKey" and d.codes("KEY_SIZE_RANGE", "OK") and d.has("generic", "AES_KEY_WRAP_PAD"),
+    ],
+    "RSA padding": [
+        lambda d: d.function == "C_Decrypt" and d.has("altered", "RSA_PKCS") and d.codes("GENERAL_ERROR", "OK"),
+    ],
+    # Values
+    "more attributes": [
+        lambda d: d.subject == "PUBLIC_KEY_INFO" and not d.theirs,
+        lambda d: d.subject == "CHECK_VALUE" and d.theirs == NO_SUCH_ATTRIBUTE and d.has_any("PUBLIC_KEY", "PRIVATE_KEY"),
+        lambda d: d.subject == "EC_POINT" and d.theirs == NO_SUCH_ATTRIBUTE and d.has("PRIVATE_KEY"),
+        lambda d: d.subject == "VALUE_LEN" and d.theirs == NO_SUCH_ATTRIBUTE and d.has("des3"),
+        lambda d: d.subject in CRT and d.theirs == b"" and d.has_any("no CRT", "empty CRT"),
+    ],
+    "dates of private objects": [lambda d: d.subject.endswith("_DATE") and d.theirs == "GENERAL_ERROR"],
+    "unwrapped and derived keys": [
+        lambda d: d.subject == "VALUE_LEN" and d.theirs == bytes(8) and d.has_any("unwrapped", "derived"),
+        lambda d: d.subject == "CHECK_VALUE" and d.has("SECRET_KEY") and d.has_any("unwrapped", "derived"),
+        lambda d: d.subject == "VALUE" and d.has("des3", "derived") and without_parity(d.theirs) == without_parity(d.ours),
+    ],
+    "zeros in front": [
+        lambda d: d.subject in RSA_SECRETS and d.has("zero in front") and d.theirs == b"\x00" + d.ours,
+        lambda d: (
+            d.subject == "found"
+            and d.ours
+            and d.has_any("MODULUS", "PUBLIC_EXPONENT")
+            and d.has_any("zero in front", "like zero in front")
+        ),
+        lambda d: (
+            d.codes("GENERAL_ERROR", "OK SIGNATURE_INVALID")
+            and d.has("by zero in front")
+            and d.has_any("RSA_PKCS_PSS", "SHA256_RSA_PKCS_PSS")
+        ),
+    ],
+    "curve of an Edwards key": [
+        lambda d: (
+            d.subject == "EC_PARAMS"
+            and d.has("PRIVATE_KEY")
+            and (d.theirs, d.ours) in ((ED25519_BY_NAME, ED25519), (X25519_BY_NAME, X25519))
+        ),
+    ],
+    "wrapped bytes": [
+        lambda d: d.function == "C_WrapKey" and d.subject == "output" and d.has_any("ec", "no CRT", "empty CRT"),
+        lambda d: (
+            d.function == "C_WrapKey" and d.subject == "output" and d.has("AES_KEY_WRAP_PAD") and d.has_any("generic", "rsa")
+        ),
+        lambda d: d.function == "C_UnwrapKey" and d.subject == "VALUE" and d.has("AES_KEY_WRAP_PAD", "generic"),
+    ],
+}
+
+
+def without_parity(key):
+    return [byte >> 1 for byte in key] if isinstance(key, bytes) else key
+
+
+def row_of(difference):
+    return next((row for row, rules in ROWS.items() if any(rule(difference) for rule in rules)), None)

@@ -1,0 +1,51 @@
+"""Sends the same random calls to SoftHSM2 and to personality `softhsm2`, and compares codes, attributes and outputs.
+
+main.py SOFTHSM2_MODULE OUR_MODULE MANUAL_PAGE FIRST_SEED END_SEED STEPS, in an empty directory.
+A seed fixes the calls; the keys that the modules generate are random.
+"""
+
+import os
+import re
+import sys
+from pathlib import Path
+
+from calls import RandomCalls
+from comparison import Comparison
+from cryptoki import Module
+from differences import ROWS
+
+
+def load(name, path):
+    """A module with a configuration and a token directory of its own."""
+    directory = Path(name).resolve()
+    directory.mkdir()
+    configuration = directory.with_suffix(".conf")
+    configuration.write_text(f"directories.tokendir = {directory}\nlog.level = ERROR\n")
+    os.environ["SOFTHSM2_CONF"] = str(configuration)
+    return Module(path)
+
+
+def main(their_path, our_path, page, first_seed, end_seed, steps):
+    documented = re.findall(r"^\| \*\*(.+?)\*\* \|", Path(page).read_text(), re.MULTILINE)
+    missing = [row for row in ROWS if row not in documented]
+    assert not missing, f"the test allows differences that {page} has no row for: {missing}"
+
+    comparison = Comparison([load("theirs", their_path), load("ours", our_path)])
+    so_pin = b"87654321"
+    for seed in range(int(first_seed), int(end_seed)):
+        calls = RandomCalls(comparison, seed, so_pin)
+        for _ in range(int(steps)):
+            calls.step()
+        so_pin = calls.pins["so"]
+    for module in comparison.modules:
+        assert module.call("C_Finalize", None) == "OK"
+
+    for difference, (seed, call) in sorted(comparison.unexpected.items()):
+        print(f"{difference}\n    {seed}: {call[:1500]}")
+    print(f"{comparison.outcomes.total()} calls; differences by row: {dict(comparison.allowed)}")
+    assert not comparison.unexpected, f"{len(comparison.unexpected)} differences have no row in {page}"
+    never_succeeded = {function for function, _ in comparison.outcomes if not comparison.outcomes[function, True]}
+    assert not never_succeeded, f"only errors were compared for {never_succeeded}"
+
+
+main(*sys.argv[1:])

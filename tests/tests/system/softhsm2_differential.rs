@@ -1,0 +1,33 @@
+//! The same random calls go to Debian's SoftHSM2 and to personality `softhsm2`: `tests/clients/differential`.
+
+use std::path::Path;
+
+use strongroom_tests::{Scratch, debian_file, kept, program, python_with, release};
+
+/// Runs `steps` random steps for each of `seeds`.
+fn compare(seeds: std::ops::Range<u32>, steps: u32) {
+    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+    let scratch = Scratch::new("differential");
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let output = program(python.to_str().expect("a path"))
+        .arg("-B")
+        .arg(tests.join("clients/differential/main.py"))
+        .arg(debian_file("/usr/lib/softhsm/libsofthsm2.so"))
+        .arg(release().join("libstrongroom_softhsm2.so"))
+        .arg(tests.join("../docs/manual/softhsm2-differences.md"))
+        .args([seeds.start, seeds.end, steps].map(|number| number.to_string()))
+        .dir(scratch.path())
+        .ok();
+    println!("{}", String::from_utf8_lossy(&output));
+}
+
+#[test]
+fn random_calls_get_softhsm2s_answers() {
+    compare(0..3, 400);
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn random_calls_of_many_seeds_get_softhsm2s_answers() {
+    compare(10..70, 500);
+}
