@@ -12,7 +12,7 @@
 //! aws-lc), [`memory`] (locked pages) and [`descriptors`] (what started programs inherit).
 //!
 //! In reading order: [`mechanism`] and `params`; `key`; the operations `sign`, `cipher`, `wrap` and `derive`; `backend`;
-//! `self_test`. [`symmetric`], [`sealing`] and [`shares`] protect the HSM's own data.
+//! `self_test`. [`symmetric`], [`sealing`] and [`shares`] protect the HSM's own data. [`key_file`] serves the importer.
 
 #![deny(unsafe_code)]
 
@@ -29,6 +29,7 @@ mod error;
 mod hash;
 mod kdf;
 mod key;
+pub mod key_file;
 mod known_answers;
 mod mac;
 pub mod mechanism;

@@ -62,26 +62,31 @@ pub fn one(file: &[u8], labels: &[&str]) -> Result<Bytes, ParseError> {
     Ok(only)
 }
 
-/// Everything in a file of unknown content, with each block's label. Base64 and DER have an empty label.
+/// One PEM block or DER sequence of a file.
+pub struct FilePart {
+    /// Empty for Base64 and DER.
+    pub label: String,
+    /// The header `DEK-Info` of OpenSSL's traditional encryption: the cipher's name, a comma, and the IV.
+    pub dek_info: Option<String>,
+    /// The decoded bytes, still encrypted if they were.
+    pub content: Bytes,
+}
+
+/// Everything in a file of unknown content.
 ///
 /// # Errors
-/// The file has a damaged block, or one with OpenSSL's traditional encryption.
-pub fn parts(file: &[u8]) -> Result<Vec<(String, Bytes)>, ParseError> {
+/// The file has a damaged block.
+pub fn parts(file: &[u8]) -> Result<Vec<FilePart>, ParseError> {
     let text = text::decode_lossy(file);
     let bare = || base64(&text).map(|bytes| sequences(&bytes).unwrap_or_else(|| vec![bytes]));
     if let Some(found) = sequences(file).or_else(bare) {
         return Ok(found
             .into_iter()
-            .filter(|part| part.starts_with(&[0x30]))
-            .map(|part| (String::new(), part))
+            .filter(|content| content.starts_with(&[0x30]))
+            .map(|content| FilePart { label: String::new(), dek_info: None, content })
             .collect());
     }
-    let part = |block: &PemBlock<'_>| {
-        // The caller can decrypt PKCS#8, so its label must not make `content` refuse it.
-        let label = block.label.trim_start_matches("ENCRYPTED ");
-        Ok((block.label.to_owned(), PemBlock { label, body: block.body }.content()?))
-    };
-    blocks(&text)?.iter().map(part).collect()
+    blocks(&text)?.iter().map(PemBlock::part).collect()
 }
 
 /// A signature, a wrapped key or a share: decoded if the file is Base64 or one PEM block, else as it is.
@@ -144,16 +149,37 @@ impl PemBlock<'_> {
             let cure = "it is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE`";
             return Err(ParseError(cure.into()));
         }
+        self.decode(self.body)
+    }
+
+    /// Headers (RFC 1421) are read by words, so that lost line ends and indentation do no harm.
+    fn part(&self) -> Result<FilePart, ParseError> {
+        let (mut body, mut dek_info) = (self.body.trim_start(), None);
+        while let Some((name, rest)) = body.split_once(':')
+            && ["Proc-Type", "DEK-Info"].contains(&name)
+        {
+            let (value, rest) =
+                rest.trim_start().split_once(char::is_whitespace).unwrap_or_default();
+            if name == "DEK-Info" {
+                dek_info = Some(value.to_owned());
+            }
+            body = rest.trim_start();
+        }
+        Ok(FilePart { label: self.label.to_owned(), dek_info, content: self.decode(body)? })
+    }
+
+    fn decode(&self, body: &str) -> Result<Bytes, ParseError> {
         let damaged =
             || ParseError(format!("its {} block is not Base64: copy it again", self.label));
-        base64(self.body).filter(|bytes| !bytes.is_empty()).ok_or_else(damaged)
+        base64(body).filter(|bytes| !bytes.is_empty()).ok_or_else(damaged)
     }
 }
 
 fn blocks(mut text: &str) -> Result<Vec<PemBlock<'_>>, ParseError> {
     // Errors show the label, so a damaged line must not pass the key behind it for one.
     let is_label = |label: &str| {
-        label.len() <= 40 && label.bytes().all(|b| matches!(b, b'A'..=b'Z' | b'0'..=b'9' | b' '))
+        label.len() <= 40
+            && label.bytes().all(|b| matches!(b, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'-'))
     };
     let mut blocks = Vec::new();
     while let Some((before, rest)) = text.split_once("-----BEGIN ") {
@@ -205,6 +231,17 @@ mod tests {
         let file = format!("words\n{old}{BLOCK}{key}\u{feff}{BLOCK}more");
         assert_eq!(strict_certificates(file.as_bytes()), Ok(BLOCK.repeat(2)));
         assert!(certificates(file.as_bytes(), 1).is_err());
+    }
+
+    #[test]
+    fn traditional_encryption_headers_are_read_with_any_line_ends() {
+        let headers = "Proc-Type: 4,ENCRYPTED\nDEK-Info: DES-CBC,0011\n\nAQID";
+        for line_end in ["\n", "\r\n", "\n    ", " "] {
+            let file = BLOCK.replace("AQID", headers).replace('\n', line_end);
+            let part = parts(file.as_bytes()).unwrap().remove(0);
+            assert_eq!(part.dek_info.as_deref(), Some("DES-CBC,0011"));
+            assert_eq!(*part.content, [1, 2, 3]);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Entry points for the fuzz targets: BER, PKCS#12 files, and SoftHSM2's object files.
+//! Entry points for the fuzz targets: BER, key files, Java's objects, and SoftHSM2's object files.
 
-pub use crate::key_files::fuzzing::{ber, key_file};
+pub use crate::key_files::fuzzing::{ber, java_object, key_file};
 
 /// Whether this is the file of one of SoftHSM2's objects.
 #[must_use]

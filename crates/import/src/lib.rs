@@ -41,6 +41,9 @@ pub enum Error {
     /// The source is damaged or locked, or has something that the cluster can't hold.
     #[error("{0}")]
     Source(String),
+    /// A sound file is protected in a way that the importer does not undo. The text continues "a file with".
+    #[error("{0}")]
+    Protection(String),
     /// A file's content does not parse.
     #[error(transparent)]
     Unreadable(#[from] strongroom_files::ParseError),
@@ -106,11 +109,14 @@ fn mechanism(number: u64) -> Result<&'static Mechanism> {
         .ok_or(strongroom_crypto::Error::MechanismInvalid)?)
 }
 
-/// AES or triple DES in CBC mode with PKCS#7 padding. A wrong key mostly gives `None`.
-fn decrypt_cbc(key_type: u64, key: &[u8], iv: &[u8], data: &[u8]) -> Option<SecretBytes> {
-    use cryptoki_sys::{CKK_AES, CKM_AES_CBC_PAD, CKM_DES3_CBC_PAD};
-    let mode =
-        mechanism(if key_type == CKK_AES { CKM_AES_CBC_PAD } else { CKM_DES3_CBC_PAD }).ok()?;
+/// Decrypts with a mechanism of the HSM's table. A wrong padding or tag gives `None`.
+fn decrypt(
+    key_type: u64,
+    key: &[u8],
+    mode: u64,
+    params: &Params<'_>,
+    data: &[u8],
+) -> Option<SecretBytes> {
     let key = Key::from_secret(key_type, key.to_vec()).ok()?;
-    strongroom_crypto::decrypt(&key, mode, &Params::Iv(iv), data).ok()
+    strongroom_crypto::decrypt(&key, mechanism(mode).ok()?, params, data).ok()
 }

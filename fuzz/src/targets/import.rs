@@ -1,27 +1,72 @@
-//! The files that people import: BER, PKCS#12 and key files, and SoftHSM2's objects.
+//! The files that people import: BER, key files and key stores, and SoftHSM2's objects.
 
 use cryptoki_sys::{CKA_ALLOWED_MECHANISMS, CKA_CLASS, CKA_LABEL, CKA_SIGN, CKA_WRAP_TEMPLATE};
+use strongroom_crypto::SecretBytes;
+use strongroom_files::pem;
 use strongroom_import::{Passwords, fuzzing};
+
+const JCEKS: &[u8] = include_bytes!("../fixed/store.jceks");
 
 pub(super) fn ber(data: &[u8]) -> bool {
     fuzzing::ber(data)
 }
 
-/// A file with the empty password.
+/// A file with the empty password or `changeit`.
 pub(super) fn key_file(data: &[u8]) -> bool {
-    fuzzing::key_file(data, &mut Passwords::new(&[], |_| None).expect("locked memory"))
+    let prompt = |_: &str| Some(SecretBytes::copied(b"changeit"));
+    fuzzing::key_file(data, &mut Passwords::new(&[], prompt).expect("locked memory"))
 }
 
-/// From `openssl pkcs12 -export -iter 1` with `ca.p8` and `ca.der`. Mutations get past the files without a MAC.
-pub(super) fn key_file_seeds() -> Vec<Vec<u8>> {
-    let files: [&[u8]; 5] = [
+/// From `openssl` with `-iter 1`, `ca.p8` and `ca.der`. Mutations get past the files without a MAC.
+pub(super) fn ber_seeds() -> Vec<Vec<u8>> {
+    let files: [&[u8]; 11] = [
         include_bytes!("../fixed/plain.p12"),
         include_bytes!("../fixed/pbes2.p12"),
         include_bytes!("../fixed/legacy.p12"),
         include_bytes!("../fixed/with_mac.p12"),
+        include_bytes!("../fixed/pbmac1.p12"),
         include_bytes!("../fixed/ca.p8"),
+        include_bytes!("../fixed/ml_kem_512.p8"),
+        include_bytes!("../fixed/scrypt.p8"),
+        include_bytes!("../fixed/rc2.p8"),
+        include_bytes!("../fixed/pbes1.p8"),
+        include_bytes!("../fixed/bundle.p7b"),
     ];
     files.map(<[u8]>::to_vec).into()
+}
+
+/// Those, and the other formats from `openssl`, `puttygen` and `keytool`.
+pub(super) fn key_file_seeds() -> Vec<Vec<u8>> {
+    let files: [&[u8]; 5] = [
+        include_bytes!("../fixed/traditional.pem"),
+        include_bytes!("../fixed/rsa.pvk"),
+        include_bytes!("../fixed/rsa.sshcom"),
+        include_bytes!("../fixed/store.jks"),
+        JCEKS,
+    ];
+    [ber_seeds(), files.map(<[u8]>::to_vec).into()].concat()
+}
+
+/// The content of the PEM block, so that mutations are not spent on Base64.
+pub(super) fn openssh(data: &[u8]) -> bool {
+    key_file(pem::encode("OPENSSH PRIVATE KEY", data).as_bytes())
+}
+
+/// From `ssh-keygen -a 1`.
+pub(super) fn openssh_seeds() -> Vec<Vec<u8>> {
+    vec![
+        include_bytes!("../fixed/ecdsa.openssh").to_vec(),
+        include_bytes!("../fixed/encrypted.openssh").to_vec(),
+    ]
+}
+
+pub(super) fn java_object(data: &[u8]) -> bool {
+    fuzzing::java_object(data)
+}
+
+pub(super) fn java_object_seeds() -> Vec<Vec<u8>> {
+    let start = JCEKS.windows(4).position(|bytes| bytes == b"\xac\xed\x00\x05");
+    vec![JCEKS[start.expect("a sealed key")..].to_vec()]
 }
 
 pub(super) fn softhsm2(data: &[u8]) -> bool {

@@ -100,7 +100,9 @@ targets! {
     "kms-kubernetes", 20_000: kms::kubernetes, kms::kubernetes_seeds;
     "kms-seed", 3_000: kms::seed_file, kms::seed_file_seeds;
     "kms-sts", 10_000: kms::sts_form, kms::sts_form_seeds;
-    "import-ber", 10_000: import::ber, import::key_file_seeds;
+    "import-ber", 10_000: import::ber, import::ber_seeds;
     "import-key-file", 1_000: import::key_file, import::key_file_seeds;
+    "import-openssh", 200: import::openssh, import::openssh_seeds;
+    "import-java-object", 10_000: import::java_object, import::java_object_seeds;
     "import-softhsm2", 20_000: import::softhsm2, import::softhsm2_seeds;
 }

@@ -45,11 +45,8 @@ pk12util -o nss.p12 -n nss -d nss -w java
 head -c 500 p12/modern.p12 > bad/cut.p12
 LC_ALL=C sed 's/plain/plaim/' p12/plain.p12 > bad/altered.p12
 sed 3d web.key > bad/line.pem
-openssl rsa -in web.key -traditional -aes128 -passout file:java -out bad/traditional.pem
 openssl ecparam -genkey -name brainpoolP256r1 -out bad/brainpool.pem
-ssh-keygen -q -t ecdsa -N '' -f bad/ssh
 : > bad/nothing.key
-openssl rsa -in web.key -outform PVK -pvk-none -out bad/signer.pvk
 cp nss/key4.db bad
 
 keytool="keytool -J-XX:TieredStopAtLevel=1 -noprompt"
@@ -100,9 +97,8 @@ assert statuses(report("files legacy.key legacy.crt --label named --id 0x0a0b --
 assert "have 2" in sh("strongroom import files ca.key web.key --label both", fails=True)
 
 reasons = refusals(report("files bad p12/java.p12 --password-file password --apply"))
-expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damaged", "traditional.pem": "openssl pkey",
-            "brainpool.pem": "curve", "ssh": "ssh-keygen", "nothing.key": "no private key", "java.p12": "--password-file",
-            "signer.pvk": "-inform PVK", "key4.db": "pk12util"}
+expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damaged", "brainpool.pem": "curve",
+            "nothing.key": "no private key", "java.p12": "--password-file", "key4.db": "pk12util"}
 assert reasons.keys() == expected.keys() and all(words in reasons[name] for name, words in expected.items()), reasons
 
 # An ordinary user's limit of locked memory is enough. With less, it warns.

@@ -1,4 +1,5 @@
-//! `strongroom import`, on what SoftHSM2, OpenSSL, Java and NSS write. The manual's page covers AWS's exports.
+//! `strongroom import`, on what SoftHSM2, OpenSSL, OpenSSH, GnuTLS, Java and NSS write.
+//! The manual's page covers AWS's exports.
 
 use std::path::Path;
 
@@ -30,4 +31,10 @@ fn a_softhsm2_store_and_key_files_move_into_three_hsms() {
 fn a_softhsm2_store_moves_into_a_local_token() {
     let token = LocalToken::initialised("import");
     run("softhsm2.py", |python| token.program(python).env("CLOUDHSM_PIN", USER_PIN));
+}
+
+#[test]
+fn key_files_of_openssl_ssh_keygen_keytool_and_certtool_are_imported() {
+    let token = LocalToken::initialised("key-formats");
+    run("formats.py", |python| token.program(python).env("CLOUDHSM_PIN", USER_PIN));
 }

@@ -142,6 +142,20 @@ pub(crate) fn chacha20(key: &[u8; 32], counter: u32, nonce: &[u8; 12], data: &[u
     out
 }
 
+/// Encrypts or decrypts by RC4.
+pub(crate) fn rc4(key: &[u8], data: &[u8]) -> Result<SecretBytes, BackendError> {
+    let key_bytes = u8::try_from(key.len()).ok().filter(|&bytes| bytes > 0).ok_or(BackendError)?;
+    let mut out = SecretBytes::zeroed(data.len());
+    let mut state = sys::RC4_KEY { x: 0, y: 0, data: [0; 256] };
+    // SAFETY: the state is ours; the key is not empty and is read by its length; the output has the input's length.
+    unsafe {
+        sys::RC4_set_key(&mut state, key_bytes.into(), key.as_ptr());
+        sys::RC4(&mut state, data.len(), data.as_ptr(), out.as_mut_bytes().as_mut_ptr());
+        sys::OPENSSL_cleanse((&raw mut state).cast(), size_of::<sys::RC4_KEY>());
+    }
+    Ok(out)
+}
+
 /// CMAC (SP 800-38B) of `data` under an AES key, or a triple-DES key if `des3`. One block comes out.
 pub(crate) fn cmac(key: &[u8], des3: bool, data: &[u8]) -> Result<SecretBytes, BackendError> {
     let mode = if des3 { CipherMode::Des3Cbc } else { CipherMode::Cbc };

@@ -412,6 +412,32 @@ pub(crate) fn pbkdf2(
     Ok(out)
 }
 
+/// scrypt (RFC 7914) with the costs N, r and p, to `length` bytes. The caller bounds the memory.
+pub(crate) fn scrypt(
+    password: &[u8],
+    salt: &[u8],
+    [n, r, p]: [u64; 3],
+    length: usize,
+) -> Result<SecretBytes, BackendError> {
+    let mut out = SecretBytes::zeroed(length);
+    // SAFETY: password and salt are read by their lengths, and the output has the stated length.
+    ok(unsafe {
+        sys::EVP_PBE_scrypt(
+            password.as_ptr().cast(),
+            password.len(),
+            salt.as_ptr(),
+            salt.len(),
+            n,
+            r,
+            p,
+            usize::MAX,
+            out.as_mut_bytes().as_mut_ptr(),
+            length,
+        )
+    })?;
+    Ok(out)
+}
+
 /// SHA3-256 of the parts, one after the other.
 pub(crate) fn sha3_256(parts: &[&[u8]]) -> SecretBytes {
     // SAFETY: takes nothing and returns a pointer to a static.

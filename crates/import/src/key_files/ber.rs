@@ -10,7 +10,9 @@ use crate::Result;
 pub(super) const INTEGER: u8 = 0x02;
 pub(super) const BIT_STRING: u8 = 0x03;
 pub(super) const OCTET_STRING: u8 = 0x04;
+pub(super) const OBJECT_IDENTIFIER: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
+pub(super) const CONTEXT_0: u8 = 0xa0;
 const CONSTRUCTED: u8 = 0x20;
 const INDEFINITE: u8 = 0x80;
 const END_OF_CONTENTS: &[u8] = &[0, 0];
@@ -56,11 +58,16 @@ impl<'a> BerElement<'a> {
 
     /// The object identifier that begins a sequence and says what the rest is, with dots.
     pub(super) fn identifier(self) -> Result<String> {
-        Ok(ObjectIdentifier::from_bytes(self.child(0)?.content).map_err(|_| DAMAGED)?.to_string())
+        self.child(0)?.object_identifier()
     }
 
-    pub(super) fn number(self) -> Result<u32> {
-        Ok(u32::from_der(self.encoded).map_err(|_| DAMAGED)?)
+    pub(super) fn object_identifier(self) -> Result<String> {
+        let identifier = ObjectIdentifier::from_bytes(self.content).ok();
+        Ok(identifier.filter(|_| self.tag == OBJECT_IDENTIFIER).ok_or(DAMAGED)?.to_string())
+    }
+
+    pub(super) fn number(self) -> Result<u64> {
+        Ok(u64::from_der(self.encoded).map_err(|_| DAMAGED)?)
     }
 
     /// A string's bytes, joined from its pieces. It looks through explicit tags too.

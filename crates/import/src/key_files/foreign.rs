@@ -12,15 +12,7 @@ const OPENPGP: &str =
     "it has an OpenPGP key: generate a new key in the cluster, and certify it with this one";
 
 /// Files by their first bytes, with the way to import each.
-const BINARY_FORMS: [(&[u8], &str); 12] = [
-    (
-        b"\x1e\xf1\xb5\xb0",
-        "it is a Microsoft PVK key: convert it with `openssl rsa -inform PVK -in FILE -out KEY.pem`",
-    ),
-    (
-        b"\x07\x02\x00\x00",
-        "it is a Microsoft key blob: convert it with `openssl rsa -inform MSBLOB -in FILE -out KEY.pem`",
-    ),
+const BINARY_FORMS: [(&[u8], &str); 10] = [
     (
         b"SQLite format 3\0",
         "it is a database, which may hold keys. For NSS, export each key with `pk12util -o KEY.p12 -n NICKNAME -d DIRECTORY`",
@@ -28,7 +20,7 @@ const BINARY_FORMS: [(&[u8], &str); 12] = [
     (b"\x00\x06\x15\x61", NSS),
     (
         b"\x00\x00\x00\x02\x00\x00\x00\x14",
-        "it is a BKS key store: convert it with `keytool -importkeystore -srcstoretype BKS -deststoretype pkcs12`",
+        "it is a BKS key store: convert it with `keytool -importkeystore -srckeystore FILE -srcstoretype BKS -destkeystore KEY.p12 -deststoretype pkcs12 -providerclass org.bouncycastle.jce.provider.BouncyCastleProvider -providerpath bcprov.jar`",
     ),
     (b"kych", "it is a macOS keychain: export it with `security export -f pkcs12`"),
     (b"Salted__", "it is encrypted with `openssl enc`: decrypt it, and import the result"),
@@ -38,8 +30,9 @@ const BINARY_FORMS: [(&[u8], &str); 12] = [
     (b"7z\xbc\xaf", ARCHIVE),
     (b"\x28\xb5\x2f\xfd", ARCHIVE),
 ];
-/// Pictures and documents.
-const HARMLESS_FORMS: [&[u8]; 4] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"%PDF-"];
+/// Pictures, documents, and Microsoft's public key blobs.
+const HARMLESS_FORMS: [&[u8]; 5] =
+    [b"\x06\x02\0\0", b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"%PDF-"];
 
 /// Text files by a part of their content. The first row that fits counts.
 const TEXT_FORMS: [(&str, &str); 12] = [
@@ -47,7 +40,10 @@ const TEXT_FORMS: [(&str, &str); 12] = [
         "PuTTY-User-Key-File",
         "it is a PuTTY key: convert it with `puttygen FILE -O private-openssh -o KEY.pem`",
     ),
-    ("SSH2 ENCRYPTED PRIVATE KEY", "it is an ssh.com key: convert it with `ssh-keygen -i -f FILE`"),
+    (
+        "SSH2 ENCRYPTED PRIVATE KEY",
+        "it has an ssh.com key that is cut short or inside other text: copy the key into a file of its own",
+    ),
     ("PGP PRIVATE KEY", OPENPGP),
     ("private-key", OPENPGP),
     (
@@ -56,7 +52,7 @@ const TEXT_FORMS: [(&str, &str); 12] = [
     ),
     (
         "Private-key-format:",
-        "it is a DNSSEC key of BIND: convert it with `softhsm2-keyconv --topkcs8 --in FILE --out KEY.pem`",
+        "it is a DNSSEC key of BIND: convert it with `softhsm2-keyconv --in FILE --out KEY.pem`",
     ),
     ("\"kty\"", "it is a JSON Web Key: if it is a private one, convert it to PEM"),
     (
@@ -105,6 +101,29 @@ pub(super) fn is_public_label(label: &str) -> bool {
         .any(|end| label.ends_with(end))
 }
 
+/// Why a PEM block that is not public can't be imported.
+pub(super) fn block_refusal(label: &str) -> String {
+    match label {
+        "CERTIFICATE"
+        | "X509 CERTIFICATE"
+        | "TRUSTED CERTIFICATE"
+        | "PRIVATE KEY"
+        | "ENCRYPTED PRIVATE KEY"
+        | "RSA PRIVATE KEY"
+        | "RSA-PSS PRIVATE KEY"
+        | "EC PRIVATE KEY"
+        | "DSA PRIVATE KEY" => {
+            format!("its {label} block is damaged: copy it again")
+        }
+        "TSS2 PRIVATE KEY" => {
+            "it has a key that only its TPM can use: generate a new key instead".into()
+        }
+        _ => {
+            format!("its {label} block may hold a key: convert that to PKCS#8, or remove the block")
+        }
+    }
+}
+
 /// A public key, a request or a CRL.
 fn is_public_der(file: &[u8]) -> bool {
     let fields = BerElement::parse(file).and_then(BerElement::children).unwrap_or_default();
@@ -134,7 +153,6 @@ mod tests {
             ("empty", b"", None),
             ("ca.srl", b"5A3F9C0D5A3F9C0D5A3F9C0D5A3F9C0D5A3F9C0D\n", None),
             ("logo.png", b"\x89PNG\r\n\x1a\n", None),
-            ("signer.pvk", b"\x1e\xf1\xb5\xb0\0\0\0\0", Some("-inform PVK")),
             ("key4.db", b"SQLite format 3\0\x10\0", Some("pk12util")),
             ("id.ppk", b"PuTTY-User-Key-File-3: ssh-rsa\n", Some("puttygen")),
             (

@@ -1,23 +1,42 @@
-//! Reads PKCS#12, PEM and DER files, and folders of them. A file's content tells its form.
+//! Reads the key files of OpenSSL, OpenSSH, Java and Windows, and folders of them. A file's content tells its form.
 //!
 //! Files have no PKCS#11 attributes, so this module chooses them. It leaves a certificate's CKA_ID out: the plan gives
 //! it that of its key, which may be in another file or in the cluster.
+//!
+//! - `pkcs12`, `ssh`, `java`, `java_object`, `microsoft`: the containers. `foreign` judges all other files.
+//! - `private_key`, `certificate`: what they hold.
+//! - `pbe`, `kdf`, `cipher`: decryption by password.
+//! - `ber`, `cursor`: the encodings.
 
 mod ber;
 pub(crate) mod certificate;
+mod cipher;
+mod cursor;
 mod foreign;
 pub(crate) mod fuzzing;
+mod java;
+mod java_object;
+mod kdf;
+mod microsoft;
 mod pbe;
 mod pkcs12;
+mod private_key;
+mod ssh;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use cryptoki_sys::*;
-use strongroom_crypto::{Hash, Key, SecretBytes};
-use strongroom_files::pem;
+use strongroom_crypto::mechanism::MECHANISMS;
+use strongroom_crypto::{Hash, Key, MechanismKind, SecretBytes};
+use strongroom_files::pem::{self, FilePart};
 
-use self::ber::{BIT_STRING, BerElement, INTEGER, OCTET_STRING, SEQUENCE};
+use self::ber::{
+    BIT_STRING, BerElement, CONTEXT_0, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE,
+};
+use self::kdf::{FILE_ITERATIONS_MAX, WorkBudget};
+use self::pbe::EncryptionScheme;
+use self::private_key::ParsedKey;
 use crate::object::Object;
 use crate::{
     Error, Inventory, Passwords, Result, all_entries, has_extension, is_hidden, read_file,
@@ -25,8 +44,7 @@ use crate::{
 
 /// If such a file has nothing that we can parse, it is damaged rather than unrelated.
 const EXTENSIONS: [&str; 8] = ["key", "pem", "der", "p8", "p12", "pfx", "crt", "cer"];
-const JAVA_KEY_STORES: [&[u8]; 2] = [b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce"];
-const NOTHING: &str = "it has no private key or certificate in PEM, DER or PKCS#12 form";
+const NOTHING: &str = "it has no private key or certificate in a form that the importer knows";
 
 /// The attributes that key files lack.
 pub struct Options {
@@ -75,6 +93,49 @@ fn is_bookkeeping(path: &Path) -> bool {
         || name.starts_with("..")
 }
 
+/// The formats whose own tool can undo a protection that the importer can't.
+#[derive(Clone, Copy)]
+enum FileFormat {
+    TraditionalPem,
+    Pkcs8,
+    Pkcs12,
+    OpenSsh,
+    JavaKeyStore,
+}
+
+impl FileFormat {
+    /// Adds the format and the command that converts it to an [`Error::Protection`]. Each command encrypts its output.
+    fn explain(self, error: Error) -> Error {
+        const PKEY: &str =
+            "openssl pkey -provider default -provider legacy -in FILE -aes256 -out KEY.pem";
+        let Error::Protection(protection) = error else { return error };
+        let (format, command) = match self {
+            Self::TraditionalPem => ("a traditional PEM key", PKEY),
+            Self::Pkcs8 => ("a PKCS#8 key", PKEY),
+            Self::Pkcs12 => ("a PKCS#12 file", "openssl pkcs12 -legacy -in FILE -out KEY.pem"),
+            Self::OpenSsh => ("an OpenSSH key", "ssh-keygen -p -a 16 -Z aes256-ctr -f COPY"),
+            Self::JavaKeyStore => (
+                "a Java key store",
+                "keytool -importkeystore -srckeystore FILE -destkeystore KEY.p12 -deststoretype pkcs12",
+            ),
+        };
+        format!("it is {format} with {protection}: convert it with `{command}`").into()
+    }
+}
+
+fn unsupported_algorithm(name: &str) -> Error {
+    Error::Protection(format!(
+        "the algorithm {}, which the importer does not support",
+        printable(name)
+    ))
+}
+
+/// An algorithm's name from a file. In a damaged file it could be a terminal's control codes, or run into the key.
+fn printable(name: &str) -> &str {
+    let is_name = name.len() <= 40 && name.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_name { name } else { "(unreadable name)" }
+}
+
 struct KeyFileReader<'a> {
     inventory: Inventory,
     options: &'a Options,
@@ -82,6 +143,8 @@ struct KeyFileReader<'a> {
     /// The current file, and the label for its unnamed objects.
     source: String,
     file_label: String,
+    /// What is left for the current file.
+    budget: WorkBudget,
     /// Certificates and public keys, with their names: bundles repeat them.
     seen: BTreeSet<(Vec<u8>, Option<String>)>,
     /// Links may lead in a circle.
@@ -96,6 +159,7 @@ impl<'a> KeyFileReader<'a> {
             passwords,
             source: String::new(),
             file_label: String::new(),
+            budget: WorkBudget(0),
             seen: BTreeSet::new(),
             folders: BTreeSet::new(),
         })
@@ -134,6 +198,7 @@ impl<'a> KeyFileReader<'a> {
         self.source = path.display().to_string();
         self.file_label =
             path.strip_prefix(root).unwrap_or(path).with_extension("").display().to_string();
+        self.budget = WorkBudget(FILE_ITERATIONS_MAX);
         let has_content = read_file(path).and_then(|file| {
             let has_content = self.content(path, file.as_bytes())?;
             match foreign::suspicion(path, file.as_bytes()).filter(|_| !has_content) {
@@ -148,62 +213,102 @@ impl<'a> KeyFileReader<'a> {
     }
 
     fn content(&mut self, path: &Path, file: &[u8]) -> Result<bool> {
-        if JAVA_KEY_STORES.iter().any(|magic| file.starts_with(magic)) {
-            return Err("it is a JKS or JCEKS key store: convert it with `keytool -importkeystore -deststoretype pkcs12`".into());
+        if java::MAGICS.iter().any(|magic| file.starts_with(magic)) {
+            self.java_key_store(file).map_err(|error| FileFormat::JavaKeyStore.explain(error))?;
+        } else if pkcs12::is_one(file) {
+            self.pkcs12(file).map_err(|error| FileFormat::Pkcs12.explain(error))?;
+        } else if file.starts_with(microsoft::PVK_MAGIC) {
+            self.pvk(file)?;
+        } else if file.starts_with(microsoft::PRIVATE_BLOB_MAGIC) {
+            self.private_key_blob(file)?;
+        } else if let Some(key) = ssh::ssh_com_key(file) {
+            self.private_key(key?.into(), None)?;
+        } else if pbe::is_sequence(file) {
+            // This may be BER, which `pem` does not read.
+            return self.sequence("", file);
+        } else {
+            return self.parts(path, file);
         }
-        if pkcs12::is_one(file) {
-            return self.pkcs12(file).map(|()| true);
-        }
-        let parts = pem::parts(file)?;
-        if parts.is_empty() && EXTENSIONS.iter().any(|extension| has_extension(path, extension)) {
-            return Err(foreign::suspicion(path, file)
-                .map_or(NOTHING.to_owned(), |reason| format!("{NOTHING}: {reason}"))
-                .into());
-        }
-        parts.iter().try_fold(false, |found, (label, der)| Ok(self.part(label, der)? || found))
+        Ok(true)
     }
 
-    fn part(&mut self, label: &str, der: &[u8]) -> Result<bool> {
+    fn parts(&mut self, path: &Path, file: &[u8]) -> Result<bool> {
+        let parts = pem::parts(file)?;
+        if parts.is_empty() && EXTENSIONS.iter().any(|extension| has_extension(path, extension)) {
+            return Err(foreign::suspicion(path, file).unwrap_or(NOTHING).into());
+        }
+        parts.iter().try_fold(false, |found, part| Ok(self.part(part)? || found))
+    }
+
+    fn part(&mut self, FilePart { label, dek_info, content }: &FilePart) -> Result<bool> {
         if label == "OPENSSH PRIVATE KEY" {
-            return Err("it has OpenSSH's own format: convert a copy of an RSA or ECDSA key with `ssh-keygen -p -m PKCS8 -f COPY`".into());
+            self.openssh(content).map_err(|error| FileFormat::OpenSsh.explain(error))?;
+            return Ok(true);
         }
-        if label == "PKCS7" {
-            return Err(
-                "it is a PKCS#7 bundle: convert it with `openssl pkcs7 -print_certs`".into()
-            );
-        }
+        let Some(dek_info) = dek_info else { return self.sequence(label, content) };
+        let scheme = EncryptionScheme::traditional_pem(dek_info)
+            .map_err(|error| FileFormat::TraditionalPem.explain(error))?;
+        let plain = self.decrypt(&scheme, content, None, pbe::is_sequence)?;
+        self.sequence(label, plain.as_bytes())
+    }
+
+    fn sequence(&mut self, label: &str, der: &[u8]) -> Result<bool> {
         let fields = BerElement::parse(der).and_then(BerElement::children).unwrap_or_default();
         match fields.iter().map(|field| field.tag).collect::<Vec<_>>()[..] {
-            _ if pkcs12::is_one(der) => self.pkcs12(der)?,
+            _ if pkcs12::is_one(der) => {
+                self.pkcs12(der).map_err(|error| FileFormat::Pkcs12.explain(error))?;
+            }
             [SEQUENCE, SEQUENCE, BIT_STRING] if certificate::is_one(der) => {
                 self.certificate(der, None)?
             }
-            [SEQUENCE, OCTET_STRING] => {
-                let key = self.decrypt_key(BerElement::parse(der)?)?;
-                self.private_key(key.as_bytes(), None)?;
+            [SEQUENCE, OCTET_STRING] => self
+                .encrypted_key(BerElement::parse(der)?, None)
+                .map_err(|error| FileFormat::Pkcs8.explain(error))?,
+            [OBJECT_IDENTIFIER, CONTEXT_0] => {
+                let bundle = certificate::bundle(BerElement::parse(der)?)?;
+                bundle.iter().try_for_each(|it| self.certificate(it.encoded, None))?;
+                return Ok(!bundle.is_empty());
             }
             // Every form of a private key begins with a short version number, and parameters mostly do not.
             [INTEGER, _, _, ..]
                 if fields[0].content.len() == 1 && !label.ends_with("PARAMETERS") =>
             {
-                self.private_key(&strongroom_files::key::private(der)?, None)?;
-            }
-            _ if label.ends_with("PRIVATE KEY") || label.ends_with("CERTIFICATE") => {
-                return Err(format!("its {label} block is damaged: copy it again").into());
+                let mut key = private_key::parse(der)?;
+                key.is_pss_only |= label == "RSA-PSS PRIVATE KEY";
+                self.private_key(key, None)?;
             }
             _ if label.is_empty() || foreign::is_public_label(label) => return Ok(false),
-            _ => {
-                return Err(format!(
-                    "its {label} block may hold a key: convert that to PKCS#8, or remove the block"
-                )
-                .into());
-            }
+            _ => return Err(foreign::block_refusal(label).into()),
         }
         Ok(true)
     }
 
-    fn decrypt_key(&mut self, info: BerElement<'_>) -> Result<SecretBytes> {
-        self.passwords.unlock(&self.source, |password| pbe::decrypt_key(info, password))
+    /// Adds the key of an EncryptedPrivateKeyInfo (RFC 5208).
+    fn encrypted_key(&mut self, info: BerElement<'_>, name: Option<&str>) -> Result<()> {
+        let plain = self.decrypt_key(info, name)?;
+        self.private_key(private_key::parse(plain.as_bytes())?, name)
+    }
+
+    fn decrypt_key(&mut self, info: BerElement<'_>, name: Option<&str>) -> Result<SecretBytes> {
+        let scheme = EncryptionScheme::parse(info.child(0)?, &mut self.budget)?;
+        self.decrypt(&scheme, &info.child(1)?.octets()?, name, pbe::is_sequence)
+    }
+
+    /// The prompt names the entry, because each key of a store may have a password of its own.
+    fn decrypt(
+        &mut self,
+        scheme: &EncryptionScheme<'_>,
+        data: &[u8],
+        name: Option<&str>,
+        is_plausible: fn(&[u8]) -> bool,
+    ) -> Result<SecretBytes> {
+        let owner = name.map_or(self.source.clone(), |name| format!("{name} in {}", self.source));
+        self.passwords.unlock(&owner, |password| scheme.decrypt(data, password, is_plausible))
+    }
+
+    /// Refuses one entry of a store. The others are still read.
+    fn refuse_entry(&mut self, name: Option<&str>, error: Error) {
+        self.inventory.add(self.object(name), |_, _| Err(error));
     }
 
     fn object(&self, name: Option<&str>) -> Object {
@@ -222,30 +327,49 @@ impl<'a> KeyFileReader<'a> {
     }
 
     /// Adds both halves: many programs look for the public key object.
-    fn private_key(&mut self, pkcs8: &[u8], name: Option<&str>) -> Result<()> {
-        let unusable =
-            "the key is damaged, or Strongroom does not support its algorithm, curve or size";
-        let key = Key::from_pkcs8(pkcs8).map_err(|_| unusable)?;
-        let public = key.public_key().ok_or(unusable)?;
+    fn private_key(
+        &mut self,
+        ParsedKey { key, is_pss_only }: ParsedKey,
+        name: Option<&str>,
+    ) -> Result<()> {
+        let public = key.public_key().ok_or(private_key::DAMAGED_KEY)?;
         if !self.seen.insert((default_id(&public), name.map(str::to_owned))) {
             return Ok(());
         }
         let (private_uses, public_uses): (&[u64], &[u64]) = match key.kind().key_type() {
-            CKK_RSA => (&[CKA_SIGN, CKA_DECRYPT], &[CKA_VERIFY, CKA_ENCRYPT]),
+            CKK_RSA if !is_pss_only => (&[CKA_SIGN, CKA_DECRYPT], &[CKA_VERIFY, CKA_ENCRYPT]),
             CKK_EC => (&[CKA_SIGN, CKA_DERIVE], &[CKA_VERIFY]),
             CKK_EC_MONTGOMERY => (&[CKA_DERIVE], &[]),
             CKK_ML_KEM => (&[CKA_DECAPSULATE], &[CKA_ENCAPSULATE]),
             _ => (&[CKA_SIGN], &[CKA_VERIFY]),
         };
-        self.add_key(&key, name, private_uses);
+        let mut object = self.key_object(&key, name, private_uses);
+        if is_pss_only {
+            let pss = MECHANISMS.iter().filter(|row| row.kind == MechanismKind::RsaPss);
+            object.set(
+                CKA_ALLOWED_MECHANISMS,
+                pss.flat_map(|row| row.number.to_le_bytes()).collect::<Vec<_>>(),
+            );
+            object.notes.push(
+                "an RSA-PSS key: it signs only with PSS, but with any hash and salt length".into(),
+            );
+        }
+        self.add_key(&key, object);
         self.inventory.add(self.key_object(&public, name, public_uses), |_, object| {
             object.set_public(public)
         });
         Ok(())
     }
 
-    fn add_key(&mut self, key: &Key, name: Option<&str>, uses: &[u64]) {
-        let mut object = self.key_object(key, name, uses);
+    fn secret_key(&mut self, key_type: u64, value: &[u8], name: &str) -> Result<()> {
+        let is_hmac = key_type == CKK_GENERIC_SECRET;
+        let uses = if is_hmac { [CKA_SIGN, CKA_VERIFY] } else { [CKA_ENCRYPT, CKA_DECRYPT] };
+        let key = Key::from_secret(key_type, value.to_vec())?;
+        self.add_key(&key, self.key_object(&key, Some(name), &uses));
+        Ok(())
+    }
+
+    fn add_key(&mut self, key: &Key, mut object: Object) {
         object.allow(&[CKA_PRIVATE, CKA_SENSITIVE]);
         object.set(CKA_EXTRACTABLE, [u8::from(self.options.extractable)]);
         self.inventory.add(object, |inventory, object| inventory.wrap(object, key));

@@ -11,7 +11,7 @@ use std::time::SystemTime;
 
 use cryptoki_sys::*;
 use strongroom_crypto::memory::LockedBytes;
-use strongroom_crypto::{Curve, Hash, Hasher, Key, RsaImport, Scheme, SecretBytes};
+use strongroom_crypto::{Curve, Hash, Hasher, Key, Params, RsaImport, Scheme, SecretBytes};
 use strongroom_files::softhsm2::{DATABASE_FILE, SQLITE_BACKEND_FILE, TOKEN_OBJECT_FILE};
 use strongroom_vault::attributes::table::ObjectKind;
 
@@ -19,7 +19,7 @@ use self::object_file::AttributeRecord;
 pub use self::single_key::SingleKey;
 use crate::key_files::certificate;
 use crate::object::{Object, UNSUPPORTED};
-use crate::{Error, Inventory, Passwords, Result, decrypt_cbc, entries, has_extension, read_file};
+use crate::{Error, Inventory, Passwords, Result, entries, has_extension, read_file};
 
 const TOKEN_LABEL: u64 = 0x8000_5349;
 const UNDER_SO_PIN: u64 = 0x8000_534c;
@@ -183,7 +183,7 @@ fn open_object(path: &Path, source: &str, master_key: &LockedBytes) -> Result<Ob
 
 fn decrypt(key: &[u8], encrypted: &[u8]) -> Option<SecretBytes> {
     let (iv, data) = encrypted.split_at_checked(16)?;
-    decrypt_cbc(CKK_AES, key, iv, data)
+    crate::decrypt(CKK_AES, key, CKM_AES_CBC_PAD, &Params::Iv(iv), data)
 }
 
 fn complete(inventory: &Inventory, object: &mut Object) -> Result<()> {

@@ -45,13 +45,13 @@ enum ImportSource {
         #[command(flatten)]
         passwords: PasswordOptions,
     },
-    /// Keys and certificates in PKCS#12, PEM or DER files
+    /// Keys and certificates in PEM, DER, PKCS#12, OpenSSH, JKS, JCEKS or PVK files
     #[command(visible_aliases = ["pkcs12", "pem"])]
     Files {
         /// Files, or directories to search
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
-        /// The label, if there is one key [default: its name in PKCS#12, else its file's name]
+        /// The label, if there is one key [default: its name in a key store, else its file's name]
         #[arg(long)]
         label: Option<String>,
         /// The CKA_ID, if there is one key [default: a hash of the public key]

@@ -13,6 +13,8 @@ for name in server tls/www vpn; do
 done
 openssl pkcs12 -export -inkey server.key -in server.crt -passout file:password.txt -out server.p12
 openssl ecparam -genkey -name prime256v1 | openssl ec -aes128 -passout file:password.txt -out old.key
+openssl ecparam -genkey -name prime256v1 | openssl ec -provider default -provider legacy -seed -passout file:password.txt -out seed.key
+ssh-keygen -q -t ed25519 -N changeit -f id_ed25519
 certutil -N -d nssdb --empty-password
 certutil -S -d nssdb -n mail -s CN=mail -x -t u,, -z old.key
 keytool -genkeypair -keyalg EC -dname CN=app -storetype jks -keystore app.jks -storepass changeit -keypass changeit
