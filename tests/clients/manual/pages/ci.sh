@@ -1,5 +1,8 @@
+means /usr/lib/strongroom "$(dirname "$STRONGROOM_PKCS11")"
 strongroom down
 unset "${!AWS_ENDPOINT_URL@}" STRONGROOM_DIR
+@ --list-token-slots
+run | grep "token label.*test"
 @ aws kms create-key
 run | grep arn:aws:kms:us-east-1:000000000000:key/
 @ strongroom down --dir kms
