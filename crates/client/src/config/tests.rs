@@ -191,6 +191,7 @@ fn the_first_place_that_has_a_configuration_counts() {
     };
 
     let mut environment = Environment {
+        softhsm2_conf: None,
         config: Some(named),
         dir: Some(folder.0.join("region")),
         personality: None,
@@ -304,6 +305,7 @@ fn each_local_hsm_and_each_cluster_that_is_configured_is_a_slot() {
         let dir = |config: Config| match config.target {
             ConnectTarget::Local { dir } => dir,
             ConnectTarget::Cluster(cluster) => cluster.cluster_id.unwrap().into(),
+            ConnectTarget::SoftHsm2Token { .. } => panic!("only the module selects these"),
         };
         configs.into_iter().map(dir).collect()
     };
@@ -491,7 +493,7 @@ fn of_several_clusters_the_wanted_one_is_used_with_its_own_pins() {
 
     let cluster = |wanted| match Config::read_for(&path, Some(wanted)).unwrap().target {
         ConnectTarget::Cluster(cluster) => cluster,
-        ConnectTarget::Local { .. } => panic!("a cluster"),
+        _ => panic!("a cluster"),
     };
     for (id, host, key) in [("cluster-1", "10.0.1.10", 1), ("cluster-2", "10.0.2.10", 2)] {
         let found = cluster(id);
