@@ -187,7 +187,7 @@ fn the_first_place_that_has_a_configuration_counts() {
     folder.write("region/client.json", &local("/region"));
     let dir = |environment: &Environment| match Config::load_from(environment).unwrap().target {
         ConnectTarget::Local { dir } => dir,
-        ConnectTarget::Cluster(_) => panic!("a cluster"),
+        _ => panic!("not a local HSM"),
     };
 
     let mut environment = Environment {
