@@ -1,7 +1,7 @@
-//! A container image for CI, as an OCI archive: `docker run` of it is a region. It is made of plain files, so that
+//! The container image, as an OCI archive: it runs a region for CI, or a server. It is made of plain files, so that
 //! no container engine is needed (<https://github.com/opencontainers/image-spec>, `image-layout.md`).
 //!
-//! One layer has the program, the C library's files that it is linked with, and nothing else: no shell, no packages.
+//! One layer has the program, the C library's files that it is linked with, and CA certificates: no shell, no packages.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,13 +11,19 @@ use std::process::Command;
 
 use super::{DOCUMENTS, VERSION, at, make, sbom, write};
 use crate::build::LINKS;
-use crate::run::{Result, release, run, stdout_of};
+use crate::run::{Result, entries, release, run, stdout_of};
 
-/// The user who runs the region and owns its folder.
+/// What an engine runs, and how. The tests' container runner reads the same file.
+const CONFIG: &str = include_str!("image-config.json");
+/// The user of [`CONFIG`].
 const USER: u32 = 65532;
 /// The region's folder in the image: a volume.
 const REGION: &str = "region";
-const PORT: u16 = 2223;
+/// The user's folders. A new named volume takes its owner and mode from the folder that it is mounted on.
+const USER_FOLDERS: [&str; 3] = [REGION, "var/backups/strongroom", "var/lib/strongroom-server"];
+/// Mozilla's roots, in Debian's `ca-certificates`. The machine's own bundle may also have private CAs.
+const CA_CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
+const CA_LICENCE: &str = "/usr/share/doc/ca-certificates/copyright";
 
 /// Writes the archive into `folder`; `time` is the commit's, `copyright` the text of all licences.
 pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
@@ -38,7 +44,8 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
             .args(what))
     };
     pack("-cf", 0, &["usr", "lib", "lib64", "etc", "tmp"])?;
-    pack("-rf", USER, &[REGION])?;
+    pack("-rf", 0, &["--no-recursion", "var", "var/backups", "var/lib"])?;
+    pack("-rf", USER, &USER_FOLDERS)?;
     let unpacked = digest(&tar)?;
     run(Command::new("gzip").arg("-n").arg(&tar))?;
     let layer = keep(&blobs, &folder.join("layer.tar.gz"))?;
@@ -54,15 +61,9 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
         "aarch64" => "arm64",
         other => other,
     };
+    let settings = CONFIG.replace("@VERSION@", VERSION);
     let config = format!(
-        r#"{{"created":"{created}","architecture":"{architecture}","os":"linux","config":{{
-"User":"{USER}:{USER}","ExposedPorts":{{"{PORT}/tcp":{{}}}},"Volumes":{{"/{REGION}":{{}}}},
-"Env":["PATH=/usr/bin","STRONGROOM_DIR=/{REGION}"],
-"Entrypoint":["/usr/bin/strongroom","up","--foreground","--hsms","1","--address","0.0.0.0"],
-"Healthcheck":{{"Test":["CMD","/usr/bin/strongroom","status","--ready"],"Interval":1000000000,
-"Timeout":5000000000,"Retries":30}},
-"Labels":{{"org.opencontainers.image.title":"Strongroom","org.opencontainers.image.version":"{VERSION}",
-"org.opencontainers.image.licenses":"Apache-2.0"}}}},
+        r#"{{"created":"{created}","architecture":"{architecture}","os":"linux","config":{settings},
 "rootfs":{{"type":"layers","diff_ids":["sha256:{unpacked}"]}}}}"#
     );
     let config = blob(&blobs, folder, &config)?;
@@ -124,19 +125,35 @@ fn lay_out(root: &Path, copyright: &str) -> Result {
         fs::copy(&library, &place).map_err(at(&library))?;
     }
     // The loader must be at the path that the program names, even if this machine has it elsewhere.
-    for folder in ["lib", "lib64", "tmp", REGION] {
+    for folder in ["lib", "lib64", "tmp"].into_iter().chain(USER_FOLDERS) {
         make(&root.join(folder))?;
     }
     let users = format!("root:x:0:0::/:/\nstrongroom:x:{USER}:{USER}::/{REGION}:/\n");
     write(&make(&root.join("etc"))?.join("passwd"), &users)?;
+    write(&root.join("etc/nsswitch.conf"), "hosts: files dns\n")?;
+    add_ca_certificates(root)?;
     write(&make(&root.join("usr").join(DOCUMENTS))?.join("copyright"), copyright)?;
     write(
         &root.join("usr").join(DOCUMENTS).join(sbom::FILE),
         &sbom::text(&["--package", "strongroom"])?,
     )?;
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(root))?;
-    run(Command::new("chmod").arg("0700").arg(root.join(REGION)))?;
+    run(Command::new("chmod").arg("0700").args(USER_FOLDERS).current_dir(root))?;
     run(Command::new("chmod").arg("1777").arg(root.join("tmp")))
+}
+
+/// Writes the roots that S3, STS and OTLP over https are verified with, and their licence.
+fn add_ca_certificates(root: &Path) -> Result {
+    let files = entries(Path::new(CA_CERTIFICATES))
+        .map_err(|e| format!("{e}: the image needs Debian's package ca-certificates"))?;
+    let mut bundle = String::new();
+    for file in files {
+        bundle += fs::read_to_string(&file).map_err(at(&file))?.trim_end();
+        bundle.push('\n');
+    }
+    write(&make(&root.join("etc/ssl/certs"))?.join("ca-certificates.crt"), &bundle)?;
+    let licence = make(&root.join("usr/share/doc/ca-certificates"))?.join("copyright");
+    fs::copy(CA_LICENCE, licence).map(drop).map_err(at(Path::new(CA_LICENCE)))
 }
 
 /// The paths of the programs' shared libraries and loader.
