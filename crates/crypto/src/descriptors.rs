@@ -9,29 +9,41 @@ const FIRST: u32 = 3;
 
 /// Marks every open descriptor but the three standard streams and `except` to be closed in programs
 /// that this process starts: an HSM started on demand must not hold what its starter happened to
-/// have open. An error (a kernel before 5.11) is no reason to stop.
+/// have open.
+///
+/// # Errors
+/// If the kernel is older than 5.11 and `/proc` is missing.
 pub fn keep_from_children(except: Option<u32>) -> io::Result<()> {
-    match except.filter(|except| *except >= FIRST) {
-        None => mark(FIRST, u32::MAX),
-        Some(except) => {
-            mark(FIRST, except - 1)?;
-            mark(except.saturating_add(1), u32::MAX)
-        }
-    }
+    let marked = match except.filter(|except| *except >= FIRST) {
+        None => mark_range(FIRST, u32::MAX),
+        Some(except) => mark_range(FIRST, except - 1)
+            .and_then(|()| mark_range(except.saturating_add(1), u32::MAX)),
+    };
+    marked.or_else(|_| mark_each(except))
 }
 
-fn mark(first: u32, last: u32) -> io::Result<()> {
+fn mark_range(first: u32, last: u32) -> io::Result<()> {
     if first > last {
         return Ok(());
     }
-    // The flag is 4: it fits.
-    let flag = libc::CLOSE_RANGE_CLOEXEC as libc::c_int;
-    // SAFETY: takes integers only, and closes nothing in this process.
-    if unsafe { libc::close_range(first, last, flag) } == 0 {
+    // SAFETY: takes integers only, and closes nothing in this process. glibc has no wrapper before 2.34.
+    if unsafe { libc::syscall(libc::SYS_close_range, first, last, libc::CLOSE_RANGE_CLOEXEC) } == 0
+    {
         Ok(())
     } else {
         Err(io::Error::last_os_error())
     }
+}
+
+fn mark_each(except: Option<u32>) -> io::Result<()> {
+    for entry in std::fs::read_dir("/proc/self/fd")? {
+        let number = entry?.file_name().to_str().and_then(|name| name.parse::<u32>().ok());
+        if let Some(number) = number.filter(|number| *number >= FIRST && Some(*number) != except) {
+            // SAFETY: takes integers only. It fails harmlessly if the descriptor was closed meanwhile.
+            unsafe { libc::fcntl(number.cast_signed(), libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -246,10 +246,9 @@ impl MemoryMapping {
         Ok(self)
     }
 
-    fn advise(self, advice: libc::c_int) -> io::Result<Self> {
+    fn advise(&self, advice: libc::c_int) -> io::Result<()> {
         // SAFETY: the range is a mapping of ours, and no advice used here changes what this process reads from it.
-        check(unsafe { libc::madvise(self.start.as_ptr().cast(), self.length, advice) })?;
-        Ok(self)
+        check(unsafe { libc::madvise(self.start.as_ptr().cast(), self.length, advice) })
     }
 }
 
@@ -276,15 +275,20 @@ fn map_secret(length: usize) -> io::Result<MemoryMapping> {
     // SAFETY: the descriptor is ours; a mapping outlives it.
     unsafe { libc::close(descriptor) };
     // The mapping must be shared, so a forked child would otherwise see it.
-    mapping?.populate()?.advise(libc::MADV_DONTFORK)
+    let mapping = mapping?.populate()?;
+    mapping.advise(libc::MADV_DONTFORK)?;
+    Ok(mapping)
 }
 
-/// Ordinary pages, locked, left out of dumps, and empty in a forked child.
+/// Ordinary pages, locked, left out of dumps, and empty or absent in a forked child.
 fn map_locked(length: usize) -> io::Result<MemoryMapping> {
     let mapping = MemoryMapping::new(length, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1)?;
     // SAFETY: the range is a mapping of ours.
     check(unsafe { libc::mlock(mapping.start.as_ptr().cast(), length) })?;
-    mapping.advise(libc::MADV_DONTDUMP)?.advise(libc::MADV_WIPEONFORK)
+    mapping.advise(libc::MADV_DONTDUMP)?;
+    // gVisor, and Linux before 4.14, lack the first.
+    mapping.advise(libc::MADV_WIPEONFORK).or_else(|_| mapping.advise(libc::MADV_DONTFORK))?;
+    Ok(mapping)
 }
 
 fn check(code: libc::c_int) -> io::Result<()> {

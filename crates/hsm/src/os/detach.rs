@@ -61,7 +61,7 @@ pub fn start_detached(
     environment: ChildEnvironment,
 ) -> Result<Child, Error> {
     let program = installed_program()?;
-    // The HSM must not hold the host program's descriptors open. An old kernel can't prevent that, which is not fatal.
+    // The HSM must not hold the host program's descriptors open. If that can't be prevented, it still works.
     let _ = descriptors::keep_from_children(inherited);
     let log: Stdio = match log {
         LogDestination::File(path) => OpenOptions::new()

@@ -1,28 +1,38 @@
 //! The process of an HSM or a control plane. It is known by a lock that it holds: `/proc` may hide it, as under
-//! systemd's `ProtectProc`. A pidfd then holds it, so that its number can't become another's.
+//! systemd's `ProtectProc`. A pidfd then holds it, so that its number can't become another's. Linux before 5.3 and
+//! some sandboxes have no pidfds; there its start time tells it from a successor.
 
 use std::fs::{File, TryLockError};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
 use rustix::process::{
-    Flock, FlockType, Pid, PidfdFlags, Signal, fcntl_getlk, pidfd_open, pidfd_send_signal,
+    Flock, FlockType, Pid, PidfdFlags, Signal, fcntl_getlk, kill_process, pidfd_open,
+    pidfd_send_signal, test_kill_process,
 };
 
 use crate::{Error, Result};
 
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// A process that had not ended when it was looked for.
 pub struct Process {
-    descriptor: OwnedFd,
+    id: Pid,
+    descriptor: Option<OwnedFd>,
+    /// In clock ticks since the boot, if `/proc` shows it.
+    start_time: Option<u64>,
 }
 
 impl Process {
     /// The process with this number.
     pub(crate) fn with_id(id: i32) -> Option<Self> {
-        let descriptor = pidfd_open(Pid::from_raw(id)?, PidfdFlags::empty()).ok()?;
-        let process = Self { descriptor };
+        let id = Pid::from_raw(id)?;
+        let descriptor = pidfd_open(id, PidfdFlags::empty()).ok();
+        let start_time = ProcessStatus::read(id).map(|status| status.start_time);
+        let process = Self { id, descriptor, start_time };
         // A zombie has ended, whether or not anybody cares for its exit status.
         (!process.wait_for_exit(Duration::ZERO).ok()?).then_some(process)
     }
@@ -66,23 +76,68 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) -> Result {
-        match pidfd_send_signal(&self.descriptor, signal) {
-            Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
+        let by_descriptor = self.descriptor.as_ref().map(|it| pidfd_send_signal(it, signal));
+        let sent = match by_descriptor {
+            Some(sent @ (Ok(()) | Err(Errno::SRCH))) => sent,
+            _ if self.has_ended() => Ok(()),
+            _ => kill_process(self.id, signal),
+        };
+        match sent {
+            Ok(()) | Err(Errno::SRCH) => Ok(()),
             Err(e) => Err(Error::io("cannot signal the process")(e)),
         }
     }
 
     /// Waits for its end, which frees its ports and directory. Returns whether it ended.
     pub fn wait_for_exit(&self, timeout: Duration) -> Result<bool> {
+        let Some(descriptor) = &self.descriptor else {
+            let started = Instant::now();
+            while !self.has_ended() {
+                if started.elapsed() >= timeout {
+                    return Ok(false);
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            return Ok(true);
+        };
         let timeout = Timespec::try_from(timeout).ok();
-        let mut polled = [PollFd::new(&self.descriptor, PollFlags::IN)];
+        let mut polled = [PollFd::new(descriptor, PollFlags::IN)];
         loop {
             match poll(&mut polled, timeout.as_ref()) {
                 Ok(ready) => return Ok(ready > 0),
-                Err(rustix::io::Errno::INTR) => {}
+                Err(Errno::INTR) => {}
                 Err(e) => return Err(Error::io("cannot wait for the process")(e)),
             }
         }
+    }
+
+    /// Decides without a pidfd.
+    fn has_ended(&self) -> bool {
+        test_kill_process(self.id) == Err(Errno::SRCH)
+            || ProcessStatus::read(self.id).is_some_and(|status| {
+                status.is_zombie || Some(status.start_time) != self.start_time
+            })
+    }
+}
+
+/// Two fields of proc_pid_stat(5).
+struct ProcessStatus {
+    /// All its threads have ended.
+    is_zombie: bool,
+    start_time: u64,
+}
+
+impl ProcessStatus {
+    fn read(id: Pid) -> Option<Self> {
+        let line = std::fs::read_to_string(format!("/proc/{}/stat", id.as_raw_nonzero())).ok()?;
+        // The second field is the program's name in parentheses, which may hold any character.
+        let fields: Vec<_> = line.rsplit_once(')')?.1.split_whitespace().collect();
+        let field = |number: usize| fields.get(number - 3).copied();
+        let (state, threads, start_time) = (field(3)?, field(20)?, field(22)?);
+        Some(Self {
+            is_zombie: state == "Z" && threads == "1",
+            start_time: start_time.parse().ok()?,
+        })
     }
 }
 
