@@ -6,8 +6,8 @@
 //! - Both sides: [`sigv4`] signs and verifies; [`encoding`], [`timestamp`] and [`xml`] are the text formats.
 //! - Server: [`http`] and [`tls`] accept requests, and [`throttle`] limits their rate. [`json`] and [`cbor`] decode a
 //!   [`document`], which [`input`] validates. [`page`] has the page tokens, and [`error`] the common errors.
-//! - Client: [`http_client`] sends requests, [`credentials`] finds their access key, [`profile`] reads the files in
-//!   `~/.aws`, and [`s3`] is the client of a bucket.
+//! - Client: [`http_client`] sends requests, `proxy` chooses their proxy, [`credentials`] finds their access key,
+//!   [`profile`] reads the files in `~/.aws`, `partition` has AWS's endpoints, and [`s3`] is the client of a bucket.
 
 #![forbid(unsafe_code)]
 
@@ -23,7 +23,9 @@ pub mod json;
 #[cfg(test)]
 mod mock_server;
 pub mod page;
+mod partition;
 pub mod profile;
+mod proxy;
 pub mod s3;
 pub mod sigv4;
 pub mod throttle;

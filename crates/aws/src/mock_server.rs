@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
-/// A status and a body.
+/// A status and a body. Status 301 says that the bucket is in `eu-west-3`.
 pub(crate) type MockResponse = (u16, String);
 
 /// HTTP on a port of its own, until all prepared responses are given.
@@ -40,9 +40,10 @@ impl MockServer {
                 reader.read_exact(&mut sent).unwrap();
                 received.lock().unwrap().push(text + &String::from_utf8_lossy(&sent));
                 let length = body.len();
+                let region = if status == 301 { "x-amz-bucket-region: eu-west-3\r\n" } else { "" };
                 write!(
                     socket,
-                    "HTTP/1.1 {status} It\r\netag: \"tag\"\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+                    "HTTP/1.1 {status} It\r\n{region}etag: \"tag\"\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
                 )
                 .unwrap();
             }

@@ -12,9 +12,11 @@ use strongroom_pki::calendar;
 use ureq::http::{self, HeaderValue};
 use zeroize::Zeroizing;
 
+use crate::Environment;
 use crate::encoding::sha256_hex;
+use crate::http_client::HttpSettings;
+use crate::profile::AwsProfile;
 use crate::sigv4::{Request, S3, SecretAccessKey, Signer};
-use crate::{Environment, profile};
 use role::RoleSource;
 
 /// Credentials are renewed this long before they expire.
@@ -76,17 +78,21 @@ impl Credentials {
 pub enum FallbackSource<'a> {
     /// The profile in `~/.aws/credentials`, for tools that a person runs.
     SharedFile,
-    /// For services: a role by web identity, as Kubernetes gives it; else the container's; else the machine's (IMDSv2).
+    /// For services: a role by web identity, as Kubernetes gives it; else that profile; else the container's role; else the
+    /// machine's (IMDSv2).
     Role {
         /// The region of the token service.
         region: &'a str,
+        /// How to reach it.
+        http: &'a HttpSettings,
     },
 }
 
 /// Provides a client's current credentials.
 pub struct CredentialProvider {
-    /// `None` unless the credentials are a role's.
-    role: Option<RoleSource>,
+    /// Asked before `role`.
+    profile: Option<AwsProfile>,
+    role: Option<(RoleSource, HttpSettings)>,
     /// The credentials and their expiry, in seconds since 1970.
     cached: Mutex<Option<(Arc<Credentials>, u64)>>,
 }
@@ -105,12 +111,15 @@ impl CredentialProvider {
                 token: env("AWS_SESSION_TOKEN").map(SecretAccessKey::from),
             })
         });
-        let (fixed, role) = match (fixed, fallback) {
-            (Some(fixed), _) => (Some(fixed), None),
-            (None, FallbackSource::SharedFile) => (profile::credentials(env), None),
-            (None, FallbackSource::Role { region }) => (None, Some(RoleSource::find(region, env))),
+        let role = match fallback {
+            FallbackSource::Role { region, http } => {
+                Some((RoleSource::find(region, env), http.clone()))
+            }
+            FallbackSource::SharedFile => None,
         };
-        Self { role, cached: Mutex::new(fixed.map(|fixed| (Arc::new(fixed), u64::MAX))) }
+        let is_web_identity = matches!(role, Some((RoleSource::WebIdentity { .. }, _)));
+        let profile = (!is_web_identity).then(|| AwsProfile::current(env));
+        Self { profile, role, cached: Mutex::new(fixed.map(|fixed| (Arc::new(fixed), u64::MAX))) }
     }
 
     /// The current credentials.
@@ -124,11 +133,15 @@ impl CredentialProvider {
         {
             return Ok(Arc::clone(credentials));
         }
-        let role = self.role.as_ref().ok_or_else(|| io::Error::other("no AWS access key found"))?;
-        let (credentials, expiry) = role.fetch().map_err(|e| {
+        if let Some(found) = self.profile.as_ref().map_or(Ok(None), AwsProfile::credentials)? {
+            return Ok(Arc::new(found));
+        }
+        let (role, http) =
+            self.role.as_ref().ok_or_else(|| io::Error::other("no AWS access key found"))?;
+        let (credentials, expiry) = role.fetch(http).map_err(|e| {
             io::Error::other(format!(
-                "no credentials for the bucket: {e}; set an access key in the region file or the environment, \
-                 or give the machine an IAM role"
+                "no credentials for the bucket: {e}; set an access key in the region file, the environment or \
+                 ~/.aws/credentials, or give the machine an IAM role"
             ))
         })?;
         Ok(Arc::clone(&cached.insert((Arc::new(credentials), expiry)).0))

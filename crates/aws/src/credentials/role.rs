@@ -8,9 +8,10 @@ use ureq::Agent;
 use ureq::http::{Request, Response};
 
 use super::Credentials;
+use crate::http_client::{HttpSettings, parse_endpoint};
 use crate::sigv4::SecretAccessKey;
 use crate::timestamp::parse_iso8601_ms;
-use crate::{Environment, http_client, xml};
+use crate::{Environment, partition, xml};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const INSTANCE_METADATA: &str = "http://169.254.169.254";
@@ -20,7 +21,7 @@ const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// A source of temporary credentials.
 pub(super) enum RoleSource {
     WebIdentity { endpoint: String, role: String, session: String, token_file: String },
-    Container { url: String, token_file: Option<String> },
+    Container { url: String, token_file: Option<String>, token: Option<SecretAccessKey> },
     Instance { endpoint: String },
     Disabled,
 }
@@ -30,17 +31,17 @@ impl RoleSource {
         if let Some((token_file, role)) =
             env("AWS_WEB_IDENTITY_TOKEN_FILE").zip(env("AWS_ROLE_ARN"))
         {
-            let endpoint = env("AWS_ENDPOINT_URL_STS")
-                .unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com"));
+            let endpoint =
+                env("AWS_ENDPOINT_URL_STS").unwrap_or_else(|| partition::endpoint("sts", region));
             let session = env("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "strongroom".to_owned());
             return Self::WebIdentity { endpoint, role, session, token_file };
         }
-        if let Some(path) = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
-            return Self::Container { url: format!("{CONTAINER_AGENT}{path}"), token_file: None };
-        }
-        if let Some(url) = env("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
+        let relative = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
+        let relative = relative.map(|path| format!("{CONTAINER_AGENT}{path}"));
+        if let Some(url) = relative.or_else(|| env("AWS_CONTAINER_CREDENTIALS_FULL_URI")) {
             let token_file = env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-            return Self::Container { url, token_file };
+            let token = env("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(SecretAccessKey::from);
+            return Self::Container { url, token_file, token };
         }
         if env("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
             return Self::Disabled;
@@ -52,7 +53,7 @@ impl RoleSource {
     }
 
     /// Returns credentials and their expiry, in seconds since 1970.
-    pub(super) fn fetch(&self) -> io::Result<(Credentials, u64)> {
+    pub(super) fn fetch(&self, http: &HttpSettings) -> io::Result<(Credentials, u64)> {
         let response = match self {
             Self::WebIdentity { endpoint, role, session, token_file } => {
                 let token = read_token(token_file)?;
@@ -64,22 +65,31 @@ impl RoleSource {
                     ("Version", "2011-06-15"),
                     ("WebIdentityToken", token.text()),
                 ];
-                let response = http_client::agent(TIMEOUT).post(endpoint).send_form(form);
+                let endpoint = parse_endpoint(endpoint).map_err(io::Error::other)?;
+                let response = http.agent(&endpoint, TIMEOUT).post(&endpoint).send_form(form);
                 RoleResponse::from_xml(&read_body(response.map_err(io::Error::other)?)?)?
             }
-            Self::Container { url, token_file } => {
-                let token = token_file.as_deref().map(read_token).transpose()?;
-                let headers = token.iter().map(|token| ("authorization", token.text()));
-                RoleResponse::from_json(&send_local("GET", url, headers)?)?
+            Self::Container { url, token_file, token } => {
+                let from_file = token_file.as_deref().map(read_token).transpose()?;
+                let headers = from_file
+                    .as_ref()
+                    .or(token.as_ref())
+                    .map(|token| ("authorization", token.text()));
+                RoleResponse::from_json(&send_local(http, "GET", url, headers)?)?
             }
             Self::Instance { endpoint } => {
                 let ttl = [("x-aws-ec2-metadata-token-ttl-seconds", "600")];
-                let token = send_local("PUT", &format!("{endpoint}/latest/api/token"), ttl)?;
+                let token = send_local(http, "PUT", &format!("{endpoint}/latest/api/token"), ttl)?;
                 let token = [("x-aws-ec2-metadata-token", token.text())];
                 let roles = format!("{endpoint}/latest/meta-data/iam/security-credentials/");
-                let role = send_local("GET", &roles, token)?;
+                let role = send_local(http, "GET", &roles, token)?;
                 let role = role.text().lines().next().unwrap_or_default();
-                RoleResponse::from_json(&send_local("GET", &format!("{roles}{role}"), token)?)?
+                RoleResponse::from_json(&send_local(
+                    http,
+                    "GET",
+                    &format!("{roles}{role}"),
+                    token,
+                )?)?
             }
             Self::Disabled => return Err(io::Error::other("AWS_EC2_METADATA_DISABLED is set")),
         };
@@ -132,6 +142,7 @@ fn read_token(file: &str) -> io::Result<SecretAccessKey> {
 
 /// Sends a request to an endpoint of this machine, so without the proxy.
 fn send_local<'a>(
+    http: &HttpSettings,
     method: &str,
     url: &str,
     headers: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -144,7 +155,7 @@ fn send_local<'a>(
         // Without a length, the empty body goes in chunks, and its end may meet a closed connection.
         request = request.header("content-length", "0");
     }
-    let agent = Agent::from(http_client::config(TIMEOUT).proxy(None).build());
+    let agent = Agent::from(http.without_proxy(TIMEOUT).build());
     read_body(agent.run(request.body(()).map_err(io::Error::other)?).map_err(io::Error::other)?)
 }
 

@@ -7,7 +7,8 @@ use crate::mock_server::{MockServer, ok};
 
 fn provider(variables: &[(&str, &str)]) -> CredentialProvider {
     let variables: BTreeMap<_, _> = variables.iter().copied().collect();
-    CredentialProvider::new(None, FallbackSource::Role { region: "eu-central-1" }, &|name| {
+    let http = &HttpSettings::new(&|_| None).unwrap();
+    CredentialProvider::new(None, FallbackSource::Role { region: "eu-central-1", http }, &|name| {
         variables.get(name).map(|it| (*it).to_owned())
     })
 }
@@ -33,6 +34,26 @@ fn instance_role_is_cached_and_renewed_before_expiry() {
     assert!(
         requests[5].starts_with(last) && requests[5].contains("x-aws-ec2-metadata-token: a-token")
     );
+}
+
+#[test]
+fn a_profile_comes_before_the_containers_role_and_is_read_again() {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir(home.path().join(".aws")).unwrap();
+    let server = MockServer::start(vec![ok(JSON)]);
+    let provider = provider(&[
+        ("HOME", home.path().to_str().unwrap()),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &server.url()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "Bearer it"),
+    ]);
+    for (file, id) in [("config", "FIRST"), ("credentials", "SECOND")] {
+        let text = format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = s\n");
+        std::fs::write(home.path().join(".aws").join(file), text).unwrap();
+        assert_eq!(provider.credentials().unwrap().id, id);
+    }
+    home.close().unwrap();
+    assert_eq!(provider.credentials().unwrap().id, "ASIAROLE");
+    assert!(server.requests()[0].contains("authorization: Bearer it"));
 }
 
 #[test]

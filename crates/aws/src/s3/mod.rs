@@ -15,7 +15,8 @@ use std::path::Path;
 use serde::Deserialize;
 
 use crate::credentials::{CredentialProvider, Credentials, FallbackSource};
-use crate::profile::DEFAULT_REGION;
+use crate::http_client::HttpSettings;
+use crate::profile::{AwsProfile, DEFAULT_REGION};
 use crate::sigv4::SecretAccessKey;
 use crate::{Environment, xml};
 pub use environment::{ENV_CALLER, environment};
@@ -79,7 +80,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// The bucket at `s3://NAME/PREFIX`, with region, endpoint and credentials from AWS's variables.
+    /// The bucket at `s3://NAME/PREFIX`, with region, endpoint and credentials from AWS's variables and profile.
     ///
     /// # Errors
     /// The address or a variable is invalid.
@@ -101,21 +102,24 @@ impl Bucket {
     /// # Errors
     /// The settings are invalid.
     pub fn open(settings: &BucketSettings, env: Environment<'_>) -> io::Result<Self> {
+        let profile = AwsProfile::current(env);
         let region = settings
             .region
             .clone()
             .or_else(|| env("AWS_REGION"))
             .or_else(|| env("AWS_DEFAULT_REGION"))
+            .or_else(|| profile.setting("region"))
             .unwrap_or_else(|| DEFAULT_REGION.to_owned());
         let endpoint = settings
             .endpoint
             .clone()
             .or_else(|| env("AWS_ENDPOINT_URL_S3"))
             .or_else(|| env("AWS_ENDPOINT_URL"))
-            .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+            .or_else(|| profile.setting("endpoint_url"));
+        let http = HttpSettings::for_aws(env)?;
         let provider = CredentialProvider::new(
             settings.credentials()?,
-            FallbackSource::Role { region: &region },
+            FallbackSource::Role { region: &region, http: &http },
             env,
         );
         let prefix = settings.prefix.trim_matches('/').to_owned();
@@ -124,7 +128,7 @@ impl Bucket {
                 format!("invalid bucket prefix `{prefix}`: no segment may be empty, `.` or `..`");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
-        let client = S3Client::new(&endpoint, &settings.name, region, provider)?;
+        let client = S3Client::new(endpoint, &settings.name, region, provider, http)?;
         Ok(Self { client, name: settings.name.clone(), prefix })
     }
 

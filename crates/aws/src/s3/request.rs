@@ -1,6 +1,7 @@
 //! Sends one signed request to S3, and retries it if that may help.
 
 use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,13 +10,14 @@ use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
 use strongroom_pki::calendar;
 use ureq::Agent;
-use ureq::http::{Request, header};
+use ureq::http::{HeaderName, Request, header};
 
 use super::PART_BYTES;
 use crate::credentials::{CredentialProvider, Credentials};
 use crate::encoding::{percent_encode, percent_encode_path};
+use crate::http_client::{HttpSettings, parse_endpoint};
 use crate::sigv4::S3;
-use crate::{http_client, xml};
+use crate::{partition, xml};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// No retry begins after this time. Callers try again later.
@@ -66,12 +68,22 @@ pub(super) struct S3Response {
     pub(super) etag: Option<String>,
     /// `x-amz-delete-marker`: a deletion has only hidden the object.
     pub(super) is_delete_marker: bool,
+    /// `x-amz-bucket-region`.
+    bucket_region: Option<String>,
     pub(super) body: Vec<u8>,
 }
 
 impl S3Response {
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// Whether the server is busy, or has given up waiting for our bytes.
+    fn is_transient(&self) -> bool {
+        match self.status {
+            400 => xml::element(&self.text(), "Code").is_some_and(|code| code == "RequestTimeout"),
+            status => matches!(status, 408 | 429 | 500..),
+        }
     }
 
     fn to_error(&self, request: &S3Request<'_>) -> io::Error {
@@ -84,14 +96,24 @@ impl S3Response {
     }
 }
 
-/// A bucket's URL and credentials.
+/// A bucket's place and credentials.
 pub(super) struct S3Client {
+    /// The URL of a server other than AWS's.
+    endpoint: Option<String>,
+    bucket: String,
+    provider: CredentialProvider,
+    http: HttpSettings,
+    /// Replaced if S3 says that the bucket is in another region.
+    location: Mutex<Arc<BucketLocation>>,
+}
+
+/// Where requests go, and the region that they are signed for.
+struct BucketLocation {
     /// `https://s3.eu-central-1.amazonaws.com`
     origin: String,
     /// The path before an object's name.
     path: String,
     region: String,
-    provider: CredentialProvider,
     agent: Agent,
 }
 
@@ -99,24 +121,17 @@ impl S3Client {
     /// # Errors
     /// The endpoint is not a server's URL.
     pub(super) fn new(
-        endpoint: &str,
+        endpoint: Option<String>,
         bucket: &str,
         region: String,
         provider: CredentialProvider,
+        http: HttpSettings,
     ) -> io::Result<Self> {
-        let uri = http_client::parse_endpoint(endpoint)
-            .map_err(|message| io::Error::new(io::ErrorKind::InvalidInput, message))?;
-        let host = uri.authority().map_or("", |host| host.as_str());
-        Ok(Self {
-            origin: format!("{}://{host}", uri.scheme_str().unwrap_or_default()),
-            path: format!("{}/{}", uri.path().trim_end_matches('/'), percent_encode(bucket)),
-            region,
-            provider,
-            agent: http_client::agent(REQUEST_TIMEOUT),
-        })
+        let location = Mutex::new(BucketLocation::new(endpoint.as_deref(), bucket, region, &http)?);
+        Ok(Self { endpoint, bucket: bucket.to_owned(), provider, http, location })
     }
 
-    /// Sends a request, and retries if the server is busy or does not respond.
+    /// Sends a request, and retries if the server is busy, does not respond, or names another region.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] if there is no such object; else the server's error or the network's.
@@ -126,22 +141,60 @@ impl S3Client {
         loop {
             let credentials = self.provider.credentials()?;
             let is_last = retries == RETRIES_MAX || started.elapsed() > RETRY_TIMEOUT;
-            match self.send_once(request, &credentials) {
-                Ok(S3Response { status: 429 | 500.., .. }) | Err(_) if !is_last => {}
+            let location =
+                Arc::clone(&self.location.lock().unwrap_or_else(PoisonError::into_inner));
+            match location.send(request, &credentials) {
                 Ok(response @ S3Response { status: 200..=299, .. }) => return Ok(response),
+                Ok(response)
+                    if !is_last
+                        && (self.follow_region(&location, &response)?
+                            || response.is_transient()) => {}
                 Ok(response) => return Err(response.to_error(request)),
-                Err(e) => return Err(e),
+                Err(e) if is_last => return Err(e),
+                Err(_) => {}
             }
             thread::sleep(FIRST_BACKOFF * (1 << retries));
             retries += 1;
         }
     }
 
-    fn send_once(
-        &self,
-        request: &S3Request<'_>,
-        credentials: &Credentials,
-    ) -> io::Result<S3Response> {
+    /// Moves to the region that a refusal names, if that is another. It never follows a URL that the server gives.
+    fn follow_region(&self, used: &BucketLocation, response: &S3Response) -> io::Result<bool> {
+        let named =
+            response.bucket_region.clone().or_else(|| xml::element(&response.text(), "Region"));
+        let Some(region) =
+            named.filter(|region| *region != used.region && partition::is_region_name(region))
+        else {
+            return Ok(false);
+        };
+        tracing::info!("bucket {} is in region {region}, not {}", self.bucket, used.region);
+        let moved =
+            BucketLocation::new(self.endpoint.as_deref(), &self.bucket, region, &self.http)?;
+        *self.location.lock().unwrap_or_else(PoisonError::into_inner) = moved;
+        Ok(true)
+    }
+}
+
+impl BucketLocation {
+    fn new(
+        endpoint: Option<&str>,
+        bucket: &str,
+        region: String,
+        http: &HttpSettings,
+    ) -> io::Result<Arc<Self>> {
+        let endpoint = endpoint.map_or_else(|| partition::endpoint("s3", &region), str::to_owned);
+        let uri = parse_endpoint(&endpoint)
+            .map_err(|message| io::Error::new(io::ErrorKind::InvalidInput, message))?;
+        let host = uri.authority().map_or("", |host| host.as_str());
+        Ok(Arc::new(Self {
+            origin: format!("{}://{host}", uri.scheme_str().unwrap_or_default()),
+            path: format!("{}/{}", uri.path().trim_end_matches('/'), percent_encode(bucket)),
+            region,
+            agent: http.agent(&uri, REQUEST_TIMEOUT),
+        }))
+    }
+
+    fn send(&self, request: &S3Request<'_>, credentials: &Credentials) -> io::Result<S3Response> {
         let mut builder = Request::builder().method(request.method).uri(self.url(request));
         for (name, value) in request.headers {
             builder = builder.header(name, value);
@@ -170,6 +223,7 @@ impl S3Client {
                 .headers
                 .get("x-amz-delete-marker")
                 .is_some_and(|it| it == "true"),
+            bucket_region: text(HeaderName::from_static("x-amz-bucket-region")).map(str::to_owned),
             body: body.map_err(io::Error::other)?,
         })
     }
@@ -187,5 +241,33 @@ impl S3Client {
             url += &format!("{separator}{}={}", percent_encode(name), percent_encode(value));
         }
         url
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::credentials::FallbackSource;
+
+    #[test]
+    fn at_aws_another_region_is_another_host() {
+        let provider = CredentialProvider::new(None, FallbackSource::SharedFile, &|_| None);
+        let http = HttpSettings::new(&|_| None).unwrap();
+        let client = S3Client::new(None, "b", "cn-north-1".to_owned(), provider, http).unwrap();
+        let origin_after = |region: &str| {
+            let moved = S3Response {
+                status: 301,
+                content_length: None,
+                etag: None,
+                is_delete_marker: false,
+                bucket_region: Some(region.to_owned()),
+                body: Vec::new(),
+            };
+            let used = Arc::clone(&client.location.lock().unwrap());
+            client.follow_region(&used, &moved).unwrap();
+            client.location.lock().unwrap().origin.clone()
+        };
+        assert_eq!(origin_after("thief.example/"), "https://s3.cn-north-1.amazonaws.com.cn");
+        assert_eq!(origin_after("cn-northwest-1"), "https://s3.cn-northwest-1.amazonaws.com.cn");
     }
 }

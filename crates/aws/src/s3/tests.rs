@@ -39,6 +39,20 @@ fn a_list_has_all_its_pages_and_a_busy_server_is_asked_again() {
 }
 
 #[test]
+fn the_buckets_region_is_followed_and_a_request_timeout_is_retried() {
+    let error = |code: &str| (400, format!("<Error><Code>{code}</Code></Error>"));
+    let responses =
+        vec![(301, String::new()), error("RequestTimeout"), ok(""), error("InvalidArgument")];
+    let server = MockServer::start(responses);
+    let bucket = bucket(&server);
+    bucket.write("one", b"x", &[]).unwrap();
+    assert!(bucket.read("one").unwrap_err().to_string().contains("InvalidArgument"));
+    let signed_for_paris: Vec<_> =
+        server.requests().iter().map(|it| it.contains("/eu-west-3/s3/")).collect();
+    assert_eq!(signed_for_paris, [false, true, true, true]);
+}
+
+#[test]
 fn a_large_file_goes_up_in_parts_and_one_that_fails_leaves_none() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup");

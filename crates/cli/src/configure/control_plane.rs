@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom_aws::credentials::{CredentialProvider, Credentials, FallbackSource};
+use strongroom_aws::http_client::{self, HttpSettings};
 use strongroom_aws::sigv4::SecretAccessKey;
-use strongroom_aws::{env_var, http_client, profile};
+use strongroom_aws::{env_var, profile};
 use strongroom_client::config::ServerAddress;
 use strongroom_pki::{Certificate, calendar};
 use ureq::Agent;
@@ -95,7 +96,8 @@ fn call(
     signed.map_err(|e| Error::usage(e.to_string()))?;
 
     // No proxy: the control plane is on this machine or its network.
-    let config = http_client::config(3 * TIMEOUT).proxy(None).user_agent("");
+    let http = HttpSettings::for_aws(&env_var).map_err(|e| Error::usage(e.to_string()))?;
+    let config = http.without_proxy(3 * TIMEOUT).user_agent("");
     let config = config.timeout_connect(Some(TIMEOUT)).timeout_recv_response(Some(TIMEOUT));
     let failed = |e| {
         Error::Connection(format!("The request to the control plane at {endpoint} failed: {e}"))

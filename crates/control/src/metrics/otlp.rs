@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use strongroom_aws::env_var;
 use strongroom_aws::http_client;
+use strongroom_aws::http_client::HttpSettings;
 use strongroom_wire::admin::LoadReply;
 use tokio::runtime::Handle;
 use ureq::Agent;
@@ -75,7 +77,8 @@ impl OtlpExporter {
         }
         let url = format!("{}/v1/metrics", settings.endpoint.trim_end_matches('/'));
         let url = http_client::parse_endpoint(&url)?;
-        let (every_seconds, agent) = (settings.every_seconds, http_client::agent(TIMEOUT));
+        let http = HttpSettings::new(&env_var).map_err(|e| e.to_string())?;
+        let (every_seconds, agent) = (settings.every_seconds, http.agent(&url, TIMEOUT));
         Ok(Self { every_seconds, agent, url, headers, runtime: runtime.clone(), latest })
     }
 

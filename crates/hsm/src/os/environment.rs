@@ -20,7 +20,12 @@ const NEEDED: [&str; 9] = [
 const NEEDED_PREFIXES: [&str; 8] =
     ["LC_", "LD_", "MALLOC_", "OPENSSL_", "RUST_", "SSL_CERT_", "STRONGROOM_", "XDG_"];
 const PINS: [&str; 2] = ["CLOUDHSM_PIN", "STRONGROOM_KMS_PIN"];
-const AWS_SECRETS: [&str; 3] = ["AWS_SECRET_ACCESS_KEY", "AWS_SECURITY_TOKEN", "AWS_SESSION_TOKEN"];
+const AWS_SECRETS: [&str; 4] = [
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SECURITY_TOKEN",
+    "AWS_SESSION_TOKEN",
+];
 
 /// The part of this process's environment that an HSM, a control plane or a gateway needs.
 ///
