@@ -72,3 +72,18 @@ pub fn clock_library(scratch: &Scratch) -> PathBuf {
     program("cc").args(["-D_GNU_SOURCE", "-shared", "-fPIC", source, "-o"]).arg(&library).ok();
     library
 }
+
+/// Compiles `tests/clients/NAME.c` as a PKCS#11 module.
+#[must_use]
+pub fn compile_module(name: &str, scratch: &Scratch) -> PathBuf {
+    let source =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name).with_extension("c");
+    let module = scratch.file(&format!("{name}.so"));
+    program("cc")
+        .args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-I"])
+        .args([&debian_file(PKCS11_H), &source])
+        .arg("-o")
+        .arg(&module)
+        .ok();
+    module
+}

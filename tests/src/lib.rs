@@ -28,7 +28,7 @@ mod token;
 
 pub use acknowledged::AcknowledgedKeys;
 pub use any_token::Token;
-pub use c_program::{clock_library, compile, compile_for_windows, compile_with};
+pub use c_program::{clock_library, compile, compile_for_windows, compile_module, compile_with};
 pub use calls::{code, with_parameter};
 pub use clock::AdjustableClock;
 pub use debian::{debian_file, pkcs11_engine};

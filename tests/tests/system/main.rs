@@ -62,6 +62,7 @@ mod openssl_provider;
 mod openssl_servers;
 mod packages;
 mod pkcs11_provider;
+mod platforms;
 mod power_loss;
 mod region_folder;
 mod released;

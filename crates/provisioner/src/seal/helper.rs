@@ -72,11 +72,12 @@ fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Unseal
 }
 
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
-    let slots =
-        module.get_slots_with_initialized_token().map_err(failed("cannot list the tokens"))?;
+    let slots = module.get_slots_with_token().map_err(failed("cannot list the tokens"))?;
+    // Another reader may hold a card that the module does not know.
     let tokens: Vec<_> = slots
         .into_iter()
         .filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)))
+        .filter(|(_, token)| token.token_initialized())
         .collect();
     let is_named = |token: &TokenInfo| {
         [

@@ -1,0 +1,142 @@
+//! Machines that differ from ours: old kernels and sandboxes, a second smart card, S3 behind a private CA.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use strongroom_tests::{
+    ByHand, LocalToken, Program, Region, Scratch, compile, compile_module, debian_file, free_port,
+    hsm_process, moto_server, program, release,
+};
+
+/// An error, and the calls that fail with it: each alone, then as in gVisor, RHEL 8, and an old Docker's filter.
+const MISSING_CALLS: [(&str, &str); 8] = [
+    ("ENOSYS", "memfd_secret"),
+    ("ENOSYS", "pidfd_open"),
+    ("ENOSYS", "pidfd_send_signal"),
+    ("ENOSYS", "close_range"),
+    ("ENOSYS", "landlock_create_ruleset"),
+    ("ENOSYS", "memfd_secret,MADV_WIPEONFORK,fallocate,mlock2,mlockall"),
+    ("ENOSYS", "after-4.18"),
+    (
+        "EPERM",
+        "memfd_secret,pidfd_open,pidfd_send_signal,close_range,landlock_create_ruleset,statx",
+    ),
+];
+
+fn named(path: &Path) -> Program {
+    program(path.to_str().expect("a path"))
+}
+
+#[test]
+fn a_region_starts_signs_and_stops_without_newer_system_calls() {
+    let region = Region::up("seccomp");
+    let filter = compile("without_system_calls", &region.scratch);
+    for (error, calls) in MISSING_CALLS {
+        let strongroom = || named(&filter).args([error, calls]).arg(release().join("strongroom"));
+        strongroom().args(["down", "--dir"]).arg(region.dir()).ok();
+        assert_eq!(hsm_process(&region.dir()), None, "down without {calls}");
+        let output = region.start_with(strongroom());
+        assert!(output.contains("Verified OK"), "up without {calls}: {output}");
+    }
+}
+
+#[test]
+fn a_local_hsm_holds_no_descriptor_of_its_starter_without_close_range() {
+    let (token, scratch) = (LocalToken::fresh("descriptors"), Scratch::new("descriptors"));
+    let script = r#"exec 7> "$1"; flock 7
+                    "$0" ENOSYS close_range pkcs11-tool --module "$STRONGROOM_PKCS11" --list-slots
+                    exec 7>&-; flock --nonblock "$1" true"#;
+    token
+        .program("bash")
+        .args(["-ec", script])
+        .args([compile("without_system_calls", &scratch), scratch.file("lock")])
+        .ok();
+    assert!(hsm_process(&token.dir()).is_some(), "the HSM still runs");
+}
+
+#[test]
+fn a_token_seals_although_another_reader_holds_an_unknown_card() {
+    let region = Region::up("unknown-card");
+    let scratch = &region.scratch;
+    let softhsm2 = debian_file("/usr/lib/softhsm/libsofthsm2.so");
+    std::fs::create_dir(scratch.file("tokens")).expect("a directory");
+    let conf = scratch
+        .write("conf", format!("directories.tokendir = {}", scratch.file("tokens").display()));
+    let pin = scratch.write("pin", "123456");
+    program("chmod").arg("600").arg(&pin).ok();
+    for line in [
+        "--init-token --label root --so-pin 12345678",
+        "--login --login-type so --so-pin 12345678 --init-pin --new-pin 123456",
+        "--login --pin 123456 --keypairgen --key-type rsa:2048 --label seal --usage-decrypt",
+    ] {
+        let tool = program("pkcs11-tool").arg("--module").arg(&softhsm2);
+        tool.args(line.split(' ')).env("SOFTHSM2_CONF", &conf).ok();
+    }
+    let uri = format!(
+        "pkcs11:token=root;object=seal?module-path={}&pin-source={}&x-env=SOFTHSM2_CONF={}&x-env=WRAPPED_MODULE={}",
+        compile_module("unknown_card", scratch).display(),
+        pin.display(),
+        conf.display(),
+        softhsm2.display()
+    );
+    region.strongroom("down").ok();
+    region.strongroom("up").args(["--seal", &uri]).ok();
+    assert_eq!(region.hsms()[0]["seal"], "pkcs11");
+}
+
+#[test]
+fn s3_over_https_takes_key_endpoint_and_ca_from_a_profile() {
+    let region = Region::up("s3-profile");
+    let scratch = &region.scratch;
+    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
+    for line in [
+        format!("{request} -subj /CN=ca -keyout ca.key -out ca.crt"),
+        format!(
+            "{request} -subj /CN=s3 -keyout s3.key -out s3.crt -CA ca.crt -CAkey ca.key \
+             -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1"
+        ),
+    ] {
+        program("openssl").args(line.split(' ')).dir(scratch.path()).ok();
+    }
+    let port = free_port();
+    let server = named(&moto_server())
+        .args(["-H", "127.0.0.1", "-p", &port.to_string(), "-c", "s3.crt", "-k", "s3.key"])
+        .dir(scratch.path());
+    let server = server.into_command().stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let mut server = ByHand(server.expect("moto"));
+    while TcpStream::connect(("127.0.0.1", port)).is_err() {
+        assert!(server.0.try_wait().expect("its state").is_none(), "moto has ended");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let endpoint = format!("https://127.0.0.1:{port}");
+    let curl = || {
+        let curl = program("curl").args(["-sSf", "--noproxy", "*", "--cacert", "ca.crt"]);
+        curl.arg(format!("{endpoint}/logs")).dir(scratch.path())
+    };
+    curl().args(["-X", "PUT"]).ok();
+
+    let profile = format!(
+        "[profile hsm]\nendpoint_url = {endpoint}\naws_access_key_id = AKIA\naws_secret_access_key = secret\n"
+    );
+    let config = scratch.write("aws-config", profile);
+    let export = || {
+        program("strongroom")
+            .args(["audit", "export", "--archive", "s3://logs/hsm", "--ca"])
+            .arg(region.dir().join("customerCA.crt"))
+            .env("STRONGROOM_CONFIG", region.dir().join("client.json"))
+            .env("CLOUDHSM_ROLE", "admin")
+            .env("CLOUDHSM_PIN", format!("admin:{}", region.admin_password()))
+            .env("AWS_CONFIG_FILE", &config)
+            .env("AWS_PROFILE", "hsm")
+            .env("AWS_EC2_METADATA_DISABLED", "true")
+            // Nothing listens there.
+            .env("https_proxy", format!("http://127.0.0.1:{}", free_port()))
+            .env("no_proxy", "other.example")
+            .without("AWS_CA_BUNDLE")
+    };
+    assert!(export().fails().contains("certificate"));
+    export().env("AWS_CA_BUNDLE", scratch.file("ca.crt")).ok();
+    assert!(curl().text().contains("<Key>hsm/"));
+}
