@@ -104,7 +104,7 @@ fn environment_key_wins_over_roles() {
 }
 
 #[test]
-fn each_fallback_uses_only_its_own_source() {
+fn only_a_service_falls_back_to_a_role() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "[default]\naws_access_key_id=FILE\naws_secret_access_key=s\n").unwrap();
     let server = MockServer::start(vec![ok(JSON)]);
@@ -123,7 +123,12 @@ fn each_fallback_uses_only_its_own_source() {
     assert_eq!(id(FallbackSource::SharedFile, &names[..2]), "FILE");
     assert_eq!(id(FallbackSource::SharedFile, &[]), "");
     assert!(server.requests().is_empty());
-    assert_eq!(id(FallbackSource::Role { region: "eu-central-1" }, &names[..1]), "ASIAROLE");
+    let role = FallbackSource::Role {
+        region: "eu-central-1",
+        http: &HttpSettings::new(&|_| None).unwrap(),
+    };
+    assert_eq!(id(role, &names[..1]), "FILE");
+    assert_eq!(id(role, &[]), "ASIAROLE");
 }
 
 #[test]
