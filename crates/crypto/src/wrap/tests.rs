@@ -159,7 +159,7 @@ fn each_wrapping_mechanism_wraps_unwraps_and_detects_alteration() {
             MechanismKind::AesGcmWithIv => {
                 (Params::Gcm { iv: &[], aad: b"a", tag_bits: 96 }, &secret, &secret)
             }
-            MechanismKind::AesCbcPad => (Params::Iv(&iv), &secret, &secret),
+            MechanismKind::AesCbc | MechanismKind::AesCbcPad => (Params::Iv(&iv), &secret, &secret),
             _ => (Params::None, &secret, &secret),
         };
         let wrapped = wrap(wrapping, mechanism, &params, &material).expect(mechanism.name);
@@ -170,7 +170,9 @@ fn each_wrapping_mechanism_wraps_unwraps_and_detects_alteration() {
         let unwrapped = plain(unwrap(unwrapping, mechanism, &params, &altered));
         match mechanism.kind {
             // Says nothing, and gives something else.
-            MechanismKind::RsaPkcs => assert_ne!(unwrapped, Ok(material.to_vec())),
+            MechanismKind::RsaPkcs | MechanismKind::AesCbc => {
+                assert_ne!(unwrapped, Ok(material.to_vec()))
+            }
             _ => assert_eq!(unwrapped, Err(Error::WrappedKeyInvalid), "{}", mechanism.name),
         }
     }

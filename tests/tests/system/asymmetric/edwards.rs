@@ -149,7 +149,7 @@ fn what_is_no_edwards_key_or_parameter_is_refused() {
     };
     // Ed448, and a curve of another kind.
     assert_eq!(code(&curve(&[0x06, 0x03, 0x2b, 0x65, 0x71])), CKR_CURVE_NOT_SUPPORTED);
-    assert_eq!(code(&curve(&X25519)), CKR_CURVE_NOT_SUPPORTED);
+    assert_eq!(code(&curve(&[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22])), CKR_CURVE_NOT_SUPPORTED);
     assert_eq!(code(&curve(&[])), CKR_CURVE_NOT_SUPPORTED);
     let short = import(CKO_PRIVATE_KEY, CKK_EC_EDWARDS, &ED25519, &[1; 31]);
     assert_eq!(short, Err(CKR_ATTRIBUTE_VALUE_INVALID));
