@@ -66,7 +66,8 @@ def key_material(module, session):
         for object_class, handle in zip(["PUBLIC_KEY", "PRIVATE_KEY"], handles):
             values = [(name, module.attribute(session, handle, name)) for name in templates.MATERIAL]
             material[object_class, algorithm] = [entry for entry in values if isinstance(entry[1], bytes)]
-    return material
+    # A scalar with a zero in front reads back differently, which would give the seed other calls.
+    return material if len(dict(material["PRIVATE_KEY", "ec"])["VALUE"]) == 32 else key_material(module, session)
 
 
 class RandomCalls:
@@ -84,7 +85,9 @@ class RandomCalls:
         assert self.init_token(so_pin)
         self.open_session(True)
         self.log_in("user", b"1234")
-        assert self.log_in("so", so_pin) and self.init_pin(b"1234") and self.log_out() and self.log_in("user", b"1234")
+        assert self.log_in("so", so_pin) and self.init_pin(b"1234")
+        self.create_trusted_key()
+        assert self.log_out() and self.log_in("user", b"1234")
         self.material = key_material(comparison.modules[THEIRS], self.session.handles[THEIRS])
 
     def step(self):
@@ -242,9 +245,11 @@ class RandomCalls:
             object_class, family = self.random.choice(["PUBLIC_KEY", "PRIVATE_KEY"]), algorithm
             material = self.material[object_class, algorithm]
             if algorithm == "rsa":
-                variant = self.random.choice(["plain", "plain", "empty CRT", "no CRT", "zero in front"])
+                variant = self.random.choice(["plain", "plain", "empty CRT", "no CRT", "zero in front", "no exponent"])
                 tags = {variant}
                 changed = {"empty CRT": dict.fromkeys(CRT, b""), "no CRT": dict.fromkeys(CRT)}.get(variant, {})
+                if variant == "no exponent" and object_class == "PRIVATE_KEY":
+                    changed = {"PUBLIC_EXPONENT": None}
                 if variant == "zero in front":
                     changed = {name: b"\x00" + value for name, value in material}
                 material = [(name, changed.get(name, value)) for name, value in material if changed.get(name, 1) is not None]
@@ -258,11 +263,19 @@ class RandomCalls:
             name = self.random.choice(["VALUE_LEN", "CHECK_VALUE"])
             template.insert(0, (name, length if name == "VALUE_LEN" else b"bad"))
             faults = [f"with {name}"]
-        faults += ["key size"] * ("odd length" in tags)
+        faults += ["key size"] * ("odd length" in tags) + ["no exponent"] * (
+            "no exponent" in tags and object_class == "PRIVATE_KEY"
+        )
         pair = ObjectPair(object_class, algorithm, b"", [], family, True, traits=frozenset(tags))
         if any(name in CRT for fault in faults for name in fault.split()):
             pair.traits |= {"no CRT"}
         self.make("C_CreateObject", lambda *_: [], template, pair, faults=faults)
+
+    def create_trusted_key(self):
+        """Only the SO can, who is seldom logged in later."""
+        template = [*header("SECRET_KEY", "aes"), ("VALUE", self.random.randbytes(16)), ("PRIVATE", False)]
+        template += [("TRUSTED", True), ("DERIVE", True), ("EXTRACTABLE", True), ("LABEL", self.label())]
+        self.make("C_CreateObject", lambda *_: [], template, ObjectPair("SECRET_KEY", "aes", b"", [], object(), True))
 
     def secret_length(self, algorithm):
         return self.random.choice(
@@ -554,3 +567,6 @@ class RandomCalls:
         pair = ObjectPair("SECRET_KEY", algorithm, b"", [], object(), key.is_shared, traits=frozenset({"derived"}))
         arguments = lambda module, side: [module.mechanism(mechanism), key.handles[side]]
         self.make("C_DeriveKey", arguments, template, pair, f"{key.label} {mechanism[0]}", tags, faults)
+        if algorithm == "des3":
+            # Only SoftHSM2 has set its parity bits.
+            pair.is_shared = False

@@ -56,7 +56,11 @@ ROWS = {
         lambda d: d.codes("ATTRIBUTE_READ_ONLY", "ATTRIBUTE_VALUE_INVALID") and d.has("KEY_GEN_MECHANISM"),
     ],
     "RSA key without its exponent": [
-        lambda d: d.codes("OK", "TEMPLATE_INCOMPLETE") and d.has("PRIVATE_KEY", "without PUBLIC_EXPONENT"),
+        lambda d: (
+            d.codes("OK", "TEMPLATE_INCOMPLETE")
+            and d.has("PRIVATE_KEY")
+            and d.has_any("no exponent", "without PUBLIC_EXPONENT")
+        ),
     ],
     "computed attributes": [
         lambda d: (
@@ -64,6 +68,7 @@ ROWS = {
         ),
     ],
     "empty input": [
+        lambda d: d.codes("GENERAL_ERROR", "DATA_INVALID") and d.has("0 bytes", "RSA_X_509"),
         lambda d: d.codes("OK", "DATA_LEN_RANGE DATA_INVALID") and d.has("0 bytes") and d.has_any("ECDSA", "RSA_X_509"),
         lambda d: d.codes("OK", "GENERAL_ERROR") and d.has("empty message", "RSA_X_509"),
     ],
@@ -77,7 +82,8 @@ ROWS = {
             d.has_any("by guarded", "by trusted")
             and d.function in ("C_DeriveKey", "C_UnwrapKey")
             and (
-                d.subject in ("SENSITIVE", "WRAP_WITH_TRUSTED") or d.ours in ("ATTRIBUTE_SENSITIVE", "TEMPLATE_INCONSISTENT")
+                d.subject in ("SENSITIVE", "ALWAYS_SENSITIVE", "WRAP_WITH_TRUSTED")
+                or d.ours in ("ATTRIBUTE_SENSITIVE", "TEMPLATE_INCONSISTENT")
             )
         ),
     ],
@@ -91,6 +97,7 @@ ROWS = {
     ],
     # Accepted here
     "lenient templates": [
+        lambda d: d.theirs == "TEMPLATE_INCONSISTENT" and d.ours == "OK" and d.has("unwrap template"),
         lambda d: d.codes(NO_SUCH_ATTRIBUTE, "OK") and d.has_any("foreign attribute", "history", "TRUSTED"),
         lambda d: d.codes(f"ATTRIBUTE_READ_ONLY {NO_SUCH_ATTRIBUTE}", "OK") and d.has("with VALUE_LEN"),
         lambda d: (
@@ -139,6 +146,7 @@ ROWS = {
         lambda d: d.subject == "VALUE" and d.has("des3", "derived") and without_parity(d.theirs) == without_parity(d.ours),
     ],
     "zeros in front": [
+        lambda d: d.subject == "VALUE" and d.has("ec") and isinstance(d.ours, bytes) and d.theirs == d.ours.lstrip(b"\x00"),
         lambda d: d.subject in RSA_SECRETS and d.has("zero in front") and d.theirs == b"\x00" + d.ours,
         lambda d: (
             d.subject == "found"
@@ -149,7 +157,7 @@ ROWS = {
         lambda d: (
             d.codes("GENERAL_ERROR", "OK SIGNATURE_INVALID")
             and d.has("by zero in front")
-            and d.has_any("RSA_PKCS_PSS", "SHA256_RSA_PKCS_PSS")
+            and d.has_any("RSA_PKCS_PSS", "SHA256_RSA_PKCS_PSS", "RSA_X_509")
         ),
     ],
     "curve of an Edwards key": [

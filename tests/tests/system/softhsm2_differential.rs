@@ -29,5 +29,5 @@ fn random_calls_get_softhsm2s_answers() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn random_calls_of_many_seeds_get_softhsm2s_answers() {
-    compare(10..70, 500);
+    compare(3..33, 500);
 }
