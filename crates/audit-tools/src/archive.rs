@@ -75,6 +75,8 @@ pub struct AuditArchive<'a> {
     progress: &'a Progress,
     /// The day on which this process last had the keys listed.
     pub inventory_day: Option<u64>,
+    /// Where a file for a bucket is verified first.
+    pub scratch_dir: PathBuf,
 }
 
 impl<'a> AuditArchive<'a> {
@@ -82,7 +84,14 @@ impl<'a> AuditArchive<'a> {
     pub fn open(destination: &'a str, trust: TrustAnchors, progress: &'a Progress) -> Result<Self> {
         let bucket = destination.contains("://").then(|| Bucket::at(destination));
         let bucket = bucket.transpose().map_err(Error::io(destination))?;
-        Ok(Self { destination, bucket, trust, progress, inventory_day: None })
+        Ok(Self {
+            destination,
+            bucket,
+            trust,
+            progress,
+            inventory_day: None,
+            scratch_dir: std::env::temp_dir(),
+        })
     }
 
     /// Adds the new records of the named HSMs, or of all. With `prune`, the HSMs then delete them.
@@ -144,10 +153,10 @@ impl<'a> AuditArchive<'a> {
             names.iter().filter_map(|name| name.strip_prefix(&prefix)),
             &mut status,
         )?;
-        let scratch = ScratchDir::below(&if self.bucket.is_some() {
-            std::env::temp_dir()
+        let scratch = ScratchDir::below(if self.bucket.is_some() {
+            &self.scratch_dir
         } else {
-            self.destination.into()
+            Path::new(self.destination)
         })?;
         let (file, status) = export::export(client, status, &scratch.0)?;
         if status.last < status.first {
@@ -232,7 +241,10 @@ struct ScratchDir(PathBuf);
 
 impl ScratchDir {
     fn below(parent: &Path) -> Result<Self> {
-        let path = parent.join(format!(".strongroom-audit-{}", std::process::id()));
+        // Not the process's id: the servers in containers that share a volume all have the same.
+        let mut name = [0; 8];
+        strongroom_crypto::random(&mut name).map_err(Error::other)?;
+        let path = parent.join(format!(".strongroom-audit-{}", hex(&name)));
         create_private_dir(&path).map(|()| Self(path))
     }
 }

@@ -14,6 +14,7 @@ use strongroom_wire::message::{
     ReadAudit,
 };
 
+use crate::backups::SCRATCH_DIR;
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
@@ -69,6 +70,8 @@ impl AuditSchedule {
         let destination = server.settings.audit_destination();
         let mut archive = AuditArchive::open(&destination, trust, &progress)?;
         archive.inventory_day = self.inventory_day;
+        // A container may have no writable /tmp.
+        archive.scratch_dir = server.region.dir().join(SCRATCH_DIR);
         let log = OwnAuditLog { claimed, hsm: RefCell::new(server.connect(claimed)?) };
         let result = archive.round(&log, &[], prune);
         self.inventory_day = archive.inventory_day;

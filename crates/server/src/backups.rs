@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Each member waits this much longer than the one before it, so that one backup serves a shared destination.
 const STAGGER: Duration = Duration::from_secs(120);
 /// The directory of backups on their way in or out. A start empties it.
-const SCRATCH_DIR: &str = "scratch";
+pub(crate) const SCRATCH_DIR: &str = "scratch";
 
 /// When this server last looked at its destination.
 #[derive(Default)]
