@@ -45,7 +45,7 @@ pub use inspector::{
 };
 pub use server::ConsoleListener;
 pub use sessions::SessionStore;
-pub use settings::Settings;
+pub use settings::{OriginUrl, Settings};
 pub use standalone::{ClusterDirectory, ListedCluster, ListedHsm, StandaloneConsole};
 
 use crate::cache::Cache;

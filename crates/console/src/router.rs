@@ -100,6 +100,7 @@ impl Console {
             let mut message = format!("This console is available only at {url}.");
             if self.has_control_plane {
                 message += " To use another name, set console.url in the region file.";
+                message += " The container image also takes --console-url.";
             }
             return Err(PageError::new(StatusCode::MISDIRECTED_REQUEST, message));
         }

@@ -13,7 +13,7 @@ const PORTS_ABOVE_API: u16 = 4;
 const IDLE_SECONDS: u64 = 30 * 60;
 
 /// The console's settings. `docs/manual/console.md` explains them.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {
     listen: Option<SocketAddr>,
@@ -22,7 +22,7 @@ pub struct Settings {
     idle_seconds: Option<NonZeroU64>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TlsFiles {
     certificate: PathBuf,
@@ -45,6 +45,16 @@ impl Settings {
             }
             _ => Ok(()),
         }
+    }
+
+    /// With `url`, the console listens on the API's address, and browsers reach it there. The region file's own choice wins.
+    #[must_use]
+    pub fn published(&self, api: SocketAddr, url: Option<&OriginUrl>) -> Self {
+        if url.is_none() || self.listen.is_some() || self.url.is_some() || self.tls.is_some() {
+            return self.clone();
+        }
+        let listen = SocketAddr::new(api.ip(), self.listen(api).port());
+        Self { listen: Some(listen), url: url.cloned(), ..self.clone() }
     }
 
     /// The default is on loopback, even if the API is not.
@@ -70,7 +80,7 @@ impl Settings {
 /// The console's origin, written as browsers write it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct OriginUrl {
+pub struct OriginUrl {
     pub(crate) is_tls: bool,
     /// As in the Host header.
     pub(crate) host: String,

@@ -52,6 +52,8 @@ pub struct Config {
     pub folder: PathBuf,
     /// The API's address.
     pub listen: SocketAddr,
+    /// Serve the console on the API's address too, for browsers that use this URL.
+    pub console_url: Option<strongroom_console::OriginUrl>,
 }
 
 /// A control plane that listens.
@@ -113,8 +115,9 @@ impl ControlPlane {
         let state = Arc::new(StateDatabase::open(&database, file.database.as_ref(), &file.region)?);
         let identity = Arc::new(HardwareIdentity::open(&config.folder.join(IDENTITY))?);
         let wake = WorkSignal::default();
+        let console = file.console.published(config.listen, config.console_url.as_ref());
         // The API must start even if another program has the console's port.
-        let port = runtime.block_on(ConsoleListener::open(&file.console, config.listen));
+        let port = runtime.block_on(ConsoleListener::open(&console, config.listen));
         let port = port.inspect_err(|why| tracing::error!("cannot start the console: {why}"));
         let console = port.as_ref().map(ConsoleListener::sessions).map_err(Clone::clone);
         let api =

@@ -1,6 +1,9 @@
 //! `strongroom init`: from started servers to a cluster that has signed.
 
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use strongroom_client::pkcs11::{
@@ -16,6 +19,8 @@ use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
 use strongroom_provisioner::reconcile::{client_config, servers};
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_seal::write_atomically;
+use strongroom_wire::PORT_SUPERVISOR;
 use strongroom_wire::message::{
     Attribute, ClusterPhase, GenerateKeyPair, Mechanism, Role, Sign, Template,
 };
@@ -23,6 +28,9 @@ use strongroom_wire::message::{
 use crate::gateways::KmsAccount;
 use crate::{OwnerPrompts, OwnerSecret, PROGRAM, backups, claim, directory, gateways, members};
 
+const DONE_FILE: &str = "init-done";
+const SERVERS_START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MESSAGE: &[u8] = b"Signed by a key that only its HSM knows.";
 /// An uncompressed point of P-256.
 const POINT_BYTES: usize = 65;
@@ -78,6 +86,36 @@ pub fn run(
     sign_and_verify(&region, prompts)?;
     progress.step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
     Ok(())
+}
+
+/// Whether [`mark_done`] was called. Repeating [`run`] later would need the kit, and try a password that may have changed.
+pub fn is_marked_done(region: &Region) -> bool {
+    region.dir().join(DONE_FILE).exists()
+}
+
+/// Waits a while for servers that start at the same time as this command. [`run`] reports those that stay away.
+pub fn wait_for_servers(servers: &[ServerLocation], progress: &Progress) {
+    let deadline = Instant::now() + SERVERS_START_TIMEOUT;
+    for server in servers {
+        let is_listening = || {
+            let found = (server.host(), server.port(PORT_SUPERVISOR)).to_socket_addrs();
+            found
+                .into_iter()
+                .flatten()
+                .any(|it| TcpStream::connect_timeout(&it, POLL_INTERVAL).is_ok())
+        };
+        if !is_listening() {
+            progress.step(format_args!("waiting for {server}"));
+            while Instant::now() < deadline && !is_listening() {
+                thread::sleep(POLL_INTERVAL);
+            }
+        }
+    }
+}
+
+/// Notes in the directory that [`run`] has finished.
+pub fn mark_done(region: &Region) -> Result {
+    Ok(write_atomically(&region.dir().join(DONE_FILE), b"")?)
 }
 
 /// Checks all servers and secrets before it writes or changes anything.

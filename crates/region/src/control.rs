@@ -9,7 +9,8 @@
 //! DIR/control/control.log   what a detached one logs
 //! ```
 
-use std::net::{IpAddr, SocketAddr};
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -24,14 +25,45 @@ use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
 use crate::api::RegionApi;
+use crate::layout;
 
-const PORT: u16 = 8550;
+pub(crate) const PORT: u16 = 8550;
+const PORT_CONSOLE: u16 = 8554;
+/// Added to the ports of the API's HSMs, if the first HSM of `up` holds its own on every address.
+const API_HSMS_PORT_OFFSET: u16 = 200;
 /// A region's default name, to which the zones of `places` belong: it follows AWS's pattern, but AWS does not use it.
 pub const REGION: &str = "sr-central-1";
 const SECRET_CHARS: usize = 40;
 /// The default account of a region that `up` makes.
 pub const ACCOUNT: &str = "111122223333";
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The services of a region in a container. A published port does not reach loopback, so they listen on all addresses.
+pub struct PublishedServices {
+    /// The API's address for commands in the container.
+    pub(crate) api: SocketAddr,
+    /// The console's address in the browser.
+    pub(crate) console_url: String,
+}
+
+impl PublishedServices {
+    /// `None` if the offset is too large.
+    pub(crate) fn new(port_offset: u16, console_url: Option<String>) -> Option<Self> {
+        let console = PORT_CONSOLE.checked_add(port_offset)?;
+        Some(Self {
+            api: (Ipv4Addr::LOCALHOST, PORT + port_offset).into(),
+            console_url: console_url.unwrap_or_else(|| format!("http://127.0.0.1:{console}")),
+        })
+    }
+}
+
+/// The address that a service binds, so that this machine reaches it at `local`.
+pub(crate) fn bound_address(description: &ClusterDescription, local: SocketAddr) -> SocketAddr {
+    match description.published_console {
+        Some(_) => (Ipv4Addr::UNSPECIFIED, local.port()).into(),
+        None => local,
+    }
+}
 
 /// Called by the control plane once it listens, so that other commands find it.
 pub fn register(region: &Region, api: RegionApi) -> Result {
@@ -82,15 +114,18 @@ pub fn start(
         let region = &owned;
         create_private_dir(&region.control())?;
         write_region_file(region, &description)?;
-        let arguments: [std::ffi::OsString; 7] = [
+        let mut arguments: Vec<OsString> = vec![
             "control".into(),
             "--dir".into(),
             region.dir().into(),
             "--listen".into(),
-            listen.to_string().into(),
+            bound_address(&description, listen).to_string().into(),
             "--seal".into(),
             description.seal.name().into(),
         ];
+        if let Some(url) = &description.published_console {
+            arguments.extend(["--console-url".into(), url.into()]);
+        }
         let log = region.control().join("control.log");
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         let mut environment = description.seal.environment();
@@ -131,10 +166,16 @@ pub(crate) fn stop(region: &Region) -> Result<bool> {
 fn write_region_file(region: &Region, description: &ClusterDescription) -> Result {
     let path = region.region_file();
     let (Some(first), false) = (description.hsms.first(), path.exists()) else { return Ok(()) };
+    let (first_address, port_offset) = match first.address {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => {
+            (layout::ADDRESS, first.port_offset + API_HSMS_PORT_OFFSET)
+        }
+        address => (address, first.port_offset),
+    };
     let mut subnets = Vec::new();
     for (number, zone) in ZONES.iter().enumerate() {
         let Ok(IpAddr::V4(address)) =
-            hsm_location(first.address, number).map(|location| location.address)
+            hsm_location(first_address, number).map(|location| location.address)
         else {
             break;
         };
@@ -156,7 +197,7 @@ fn write_region_file(region: &Region, description: &ClusterDescription) -> Resul
     let mut text = serde_json::to_string_pretty(&json!({
         "region": description.region_name.as_deref().unwrap_or(REGION),
         "join_policy": "automatic",
-        "port_offset": first.port_offset,
+        "port_offset": port_offset,
         "backups": { "fleet": description.backup_key_dir },
         "accounts": [{
             "id": description.account.as_deref().unwrap_or(ACCOUNT),

@@ -78,6 +78,7 @@ pub(crate) fn start(
     let everywhere =
         everywhere.filter(|address| description.kms_emulator && address.is_unspecified());
     let plain = SocketAddr::new(everywhere.unwrap_or(plain.ip()), plain.port());
+    let bound = |address| control::bound_address(description, address);
     let apply_seed = || seed.map_or(Ok(()), |seed| seed.apply(region, progress));
     let start = || {
         set_up(region, description, tls.ip())?;
@@ -85,9 +86,9 @@ pub(crate) fn start(
         let (files, log) = (tls_files(region), dir(region).join("kms.log"));
         let options: [(&str, OsString); 8] = [
             ("--dir", region.dir().into()),
-            ("--listen", plain.to_string().into()),
-            ("--listen-tls", tls.to_string().into()),
-            ("--metrics", metrics.to_string().into()),
+            ("--listen", bound(plain).to_string().into()),
+            ("--listen-tls", bound(tls).to_string().into()),
+            ("--metrics", bound(metrics).to_string().into()),
             ("--certificate", files.certificate.into()),
             ("--private-key", files.key.into()),
             ("--events", dir(region).join("events").into()),
@@ -96,7 +97,7 @@ pub(crate) fn start(
         let arguments = ["kms".into()]
             .into_iter()
             .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]))
-            .chain(everywhere.map(|_| "--allow-plain-http".into()));
+            .chain(bound(plain).ip().is_unspecified().then(|| "--allow-plain-http".into()));
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         start_detached(arguments, None, log, child_environment(false))?;
         Ok::<_, Error>(())

@@ -26,7 +26,7 @@ pub struct HsmLayout {
 }
 
 /// The first HSM's default address.
-const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 10));
+pub(crate) const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 10));
 
 /// Sets the number of HSMs by adding at the end or marking the last ones to leave. Two HSMs can get a witness.
 pub(crate) fn resize(

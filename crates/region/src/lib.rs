@@ -9,11 +9,13 @@
 //! 2. [`control`], [`gateway`]: the two services.
 //! 3. [`backups`], [`removal`], [`env`](mod@env), [`upgrade`], [`down`]: commands on a running region.
 //! 4. [`identity`], [`layout`], [`first_use`], `foreground`, [`up`]: from nothing to a region that has signed.
+//! 5. [`container`]: that region, or a server, in the container image.
 
 #![forbid(unsafe_code)]
 
 pub mod api;
 pub mod backups;
+pub mod container;
 pub mod control;
 pub mod down;
 pub mod env;

@@ -3,9 +3,9 @@
 //! One file is the product. Copied alone to another machine, or made by `cargo install`, the program has no
 //! libraries beside it; it then writes its own into the region's directory, and programs load them from there.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io::ErrorKind;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use strongroom_provisioner::directory::{Region, create_private_dir};
@@ -32,19 +32,17 @@ pub fn module(region: &Region, embedded: EmbeddedLibraries) -> Result<PathBuf> {
     }
 }
 
+/// Writes the libraries into `dir` for the programs of any user, and returns their paths.
+pub fn install(dir: &Path, embedded: EmbeddedLibraries) -> Result<Vec<PathBuf>> {
+    fs::create_dir_all(dir).map_err(Error::file(dir))?;
+    embedded.iter().map(|(name, library)| write_library(dir, name, library)).collect()
+}
+
 /// Writes the libraries if they are missing or another version's; gives the module's place.
 fn unpack(dir: &Path, program: &Path, embedded: EmbeddedLibraries) -> Result<PathBuf> {
     create_private_dir(dir)?;
     for (name, library) in embedded.iter().copied() {
-        let path = dir.join(name);
-        if fs::read(&path).is_ok_and(|present| present == library) {
-            continue;
-        }
-        // Replace it by renaming, so that a running program keeps the one that it has mapped.
-        let fresh = dir.join(format!("{name}.{}", std::process::id()));
-        fs::write(&fresh, library)
-            .and_then(|()| fs::rename(&fresh, &path))
-            .map_err(Error::file(&path))?;
+        write_library(dir, name, library)?;
     }
     // The module starts local HSMs with the program beside it.
     let link = dir.join("strongroom");
@@ -55,6 +53,20 @@ fn unpack(dir: &Path, program: &Path, embedded: EmbeddedLibraries) -> Result<Pat
         }
     }
     Ok(dir.join(MODULE))
+}
+
+fn write_library(dir: &Path, name: &str, library: &[u8]) -> Result<PathBuf> {
+    let path = dir.join(name);
+    if fs::read(&path).is_ok_and(|present| present == library) {
+        return Ok(path);
+    }
+    // Replace it by renaming, so that a running program keeps the one that it has mapped.
+    let fresh = dir.join(format!("{name}.{}", std::process::id()));
+    fs::write(&fresh, library)
+        .and_then(|()| fs::set_permissions(&fresh, Permissions::from_mode(0o644)))
+        .and_then(|()| fs::rename(&fresh, &path))
+        .map_err(Error::file(&path))?;
+    Ok(path)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use strongroom_provisioner::reconcile::{Reconciler, users};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
+use crate::control::PublishedServices;
 use crate::identity::{RegionIdentity, SeedFile};
 use crate::layout::HsmLayout;
 use crate::libraries::EmbeddedLibraries;
@@ -38,6 +39,8 @@ pub struct UpSettings {
     pub fips: Option<bool>,
     /// Return only when the region has stopped.
     pub foreground: bool,
+    /// Serve the APIs and the console on all addresses.
+    pub published: Option<PublishedServices>,
     /// Start the KMS gateway.
     pub kms: bool,
     /// A file with keys and aliases for a KMS emulator.
@@ -91,6 +94,12 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
         }
     }
     drop(in_progress);
+    if settings.published.is_some() {
+        progress.step(
+            "! the APIs and the console also take plain HTTP from outside the container: publish their ports only to \
+             networks that you trust",
+        );
+    }
     let mut failures: Vec<String> = failures.iter().map(Error::to_string).collect();
     if settings.foreground {
         failures.drain(..).for_each(|failure| progress.step(format_args!("! {failure}")));
@@ -203,6 +212,12 @@ fn describe(
         description.backup_key_dir.take().unwrap_or_else(|| region.dir().join("fleet"));
     description.backup_key_dir =
         Some(backup_key_dir).filter(|folder| !markers::is_backup_key_given_up(region, folder));
+    // An `up` beside a container's own must not change where `upgrade` restarts the services.
+    if !control::is_running(region) {
+        let published = settings.published.as_ref();
+        description.published_console = published.map(|it| it.console_url.clone());
+        description.control = published.map(|it| it.api).or(description.control);
+    }
     if description.control.is_none()
         && let Some(first) = description.hsms.first()
     {

@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::directory::{create_private_dir, volume};
 use strongroom_provisioner::driver::server_protocol::PORT_MONITORING;
 use strongroom_provisioner::driver::supervisor::check_seal;
 use strongroom_provisioner::kit::protect_memory;
@@ -127,6 +127,7 @@ fn take_directory(settings: &ServerSettings) -> Result<File> {
             dir.display()
         );
     }
+    volume::prepare(dir)?;
     create_private_dir(dir)?;
     let file = File::open(dir).map_err(Error::file(dir))?;
     match file.try_lock() {

@@ -45,6 +45,9 @@ pub struct ClusterDescription {
     /// `up` has made the region with a KMS API that checks no credentials.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub kms_emulator: bool,
+    /// In a container: the console's address in the browser. It and the APIs then listen on all addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub published_console: Option<String>,
 }
 
 /// The KMS gateways of a cluster of servers.

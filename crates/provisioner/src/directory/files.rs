@@ -11,9 +11,11 @@ use strongroom_files::ParseError;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroize;
 
+use super::volume;
 use crate::{Error, Result};
 
-/// Makes a directory of mode 0700, or checks that the one that is there is closed to others.
+/// Makes a directory of mode 0700, or checks that the one that is there is closed to others, or is a container's
+/// [`volume`].
 ///
 /// # Errors
 /// If it is another user's, or open.
@@ -21,10 +23,16 @@ pub fn create_private_dir(path: &Path) -> Result {
     let what = path.display().to_string();
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(what.clone()))?;
     let metadata = path.metadata().map_err(Error::io(what))?;
+    if volume::is_mounted_by_root(path, &metadata) {
+        return Ok(());
+    }
     if metadata.uid() != rustix::process::geteuid().as_raw() {
-        return Err(Error::file(path)(
-            "the directory belongs to another user; run the command as that user",
-        ));
+        let cure = if volume::is_in_container() {
+            "give the volume to the container's user with `chown`, or to its group with fsGroup"
+        } else {
+            "run the command as that user"
+        };
+        return Err(Error::file(path)(format!("the directory belongs to another user; {cure}")));
     }
     if metadata.mode() & 0o077 != 0 {
         return Err(Error::file(path)(format!(

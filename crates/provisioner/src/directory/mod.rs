@@ -27,6 +27,7 @@
 //! DIR/operator.crt, .key    what commands call the servers with, without the kit
 //! DIR/viewer.crt, .key      the same for somebody who only looks
 //! DIR/kms-ca.crt            the CA of the KMS gateways
+//! DIR/init-done             left by `init --once` when it has finished
 //! ```
 
 pub mod addresses;
@@ -37,6 +38,7 @@ pub mod markers;
 pub mod relocation;
 mod server;
 mod stored_secret;
+pub mod volume;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use strongroom_console::OriginUrl;
 use strongroom_control::{Config, ControlPlane};
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_hsm::ParentLink;
 use strongroom_provisioner::control_plane::ProcessProvisioner;
-use strongroom_provisioner::directory::{create_private_dir, relocation};
+use strongroom_provisioner::directory::{create_private_dir, relocation, volume};
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result};
@@ -34,6 +35,9 @@ pub(crate) struct ControlOptions {
     /// The address on which the API listens
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8550")]
     pub(crate) listen: SocketAddr,
+    /// In a container: serve the console on the API's address, for browsers that use this URL
+    #[arg(long, hide = true, value_parser = super::container::console_url)]
+    pub(crate) console_url: Option<OriginUrl>,
     /// Started by another Strongroom process
     #[arg(long, hide = true)]
     pub(crate) detached: bool,
@@ -60,12 +64,18 @@ pub(crate) fn run(options: &ControlOptions) -> Result {
 
 fn start(options: &ControlOptions) -> Result<(ControlPlane, impl FnOnce() + Send + use<>)> {
     let region = options.region.region();
+    volume::prepare(region.dir())?;
     create_private_dir(region.dir())?;
     create_private_dir(&region.control())?;
     relocation::update_paths(&region)?;
     let wait_for_stop = catch_stop_signals()?;
     let region_file = options.region_file.clone().unwrap_or_else(|| region.region_file());
-    let config = Config { region_file, folder: region.control(), listen: options.listen };
+    let config = Config {
+        region_file,
+        folder: region.control(),
+        listen: options.listen,
+        console_url: options.console_url.clone(),
+    };
     supervisor::check_seal(&options.seal)?;
     let provisioner =
         |settings| Arc::new(ProcessProvisioner::new(&region, settings, options.seal.clone()));

@@ -7,6 +7,7 @@ mod attest;
 mod audit;
 mod backup;
 mod console;
+pub(crate) mod container;
 mod control;
 mod doctor;
 mod help;
@@ -181,6 +182,11 @@ pub(crate) enum Command {
     ManPages { dir: PathBuf },
     /// Print the version
     Version,
+    /// Run a region that is reachable from outside its container
+    ///
+    /// It takes the options of `up`, but a new region has one HSM. Any command of strongroom can stand in their place.
+    #[command(hide = true)]
+    Container(container::ContainerOptions),
     /// Asks a token for an HSM's seal key
     #[command(hide = true)]
     SealHelper { uri: KeyUri, cluster_id: String },
@@ -204,6 +210,7 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Add(options) => servers::add(&options),
         Command::Restore(options) => servers::restore(options),
         Command::Up(options) => up::run(options),
+        Command::Container(options) => return container::run(options),
         Command::Down(options) => down::run(&options.local_region()?, progress),
         Command::Status { region, json, digest, ready } => {
             return status::run(&region.open()?, json, digest, ready);

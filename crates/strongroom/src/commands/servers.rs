@@ -7,7 +7,7 @@ use strongroom_owner::gateways::KmsAccount;
 use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
 use strongroom_owner::members;
 use strongroom_owner::restore::{self, RestoreSettings};
-use strongroom_provisioner::directory::{Region, ServerLocation, shell_quote};
+use strongroom_provisioner::directory::{Region, ServerLocation, shell_quote, volume};
 use strongroom_provisioner::{Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
@@ -57,6 +57,10 @@ pub(crate) struct InitOptions {
     /// The region that KMS clients must name
     #[arg(long, value_name = "NAME", default_value = control::REGION, requires = "kms")]
     kms_region: String,
+    /// For a job that runs at each start, as in Compose: wait up to a minute for the servers, and do nothing if it has
+    /// finished in DIR before
+    #[arg(long)]
+    once: bool,
 }
 
 #[derive(Args)]
@@ -140,7 +144,21 @@ pub(crate) fn init(options: InitOptions) -> Result {
         account: KmsAccount { id: options.kms_account, region: options.kms_region },
     };
     let progress = progress();
+    volume::prepare(region.dir())?;
+    if options.once && init::is_marked_done(&region) {
+        progress.line(format_args!(
+            "{} is set up already; nothing was changed",
+            region.dir().display()
+        ));
+        return Ok(());
+    }
+    if options.once {
+        init::wait_for_servers(&cluster.servers, &progress);
+    }
     init::run(&region, &cluster, &settings, &prompts, &progress)?;
+    if options.once {
+        init::mark_done(&region)?;
+    }
     print_next_steps(&region, &cluster, &progress)
 }
 
@@ -155,6 +173,7 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
         clear_security_group,
     };
     let progress = progress();
+    volume::prepare(region.dir())?;
     restore::run(
         &region,
         &cluster,

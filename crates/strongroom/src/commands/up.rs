@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::{Region, shell_quote};
+use strongroom_provisioner::directory::{Region, shell_quote, volume};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_region::identity::RegionIdentity;
 use strongroom_region::layout::HsmLayout;
@@ -78,22 +78,29 @@ pub(crate) struct UpOptions {
     pub(crate) account: Option<String>,
 }
 
+impl UpOptions {
+    pub(crate) fn settings(self) -> UpSettings {
+        let Self { witness, address, port_offset, foreground, seal, test_credentials, .. } = self;
+        let Self { region_name: name, account, kms_emulator, kms_seed, .. } = self;
+        UpSettings {
+            identity: RegionIdentity { name, account, kms_emulator },
+            layout: HsmLayout { count: self.hsms.map(usize::from), witness, address, port_offset },
+            seal,
+            fips: self.mode.map(|mode| mode == ModeArgument::Fips),
+            foreground,
+            published: None,
+            kms: !self.no_kms,
+            kms_seed,
+            test_credentials,
+            libraries: LIBRARIES,
+        }
+    }
+}
+
 pub(crate) fn run(options: UpOptions) -> Result {
-    let UpOptions { witness, address, port_offset, foreground, seal, test_credentials, .. } =
-        options;
-    let UpOptions { region_name: name, account, kms_emulator, kms_seed, .. } = options;
-    let settings = UpSettings {
-        identity: RegionIdentity { name, account, kms_emulator },
-        layout: HsmLayout { count: options.hsms.map(usize::from), witness, address, port_offset },
-        seal,
-        fips: options.mode.map(|mode| mode == ModeArgument::Fips),
-        foreground,
-        kms: !options.no_kms,
-        kms_seed,
-        test_credentials,
-        libraries: LIBRARIES,
-    };
-    strongroom_region::up::run(&options.region.local_region()?, &settings, &progress())
+    let region = options.region.local_region()?;
+    volume::prepare(region.dir())?;
+    strongroom_region::up::run(&region, &options.settings(), &progress())
 }
 
 /// Prints `export` lines, or a JSON object.
