@@ -30,6 +30,7 @@ mod cluster_tamper;
 mod cluster_witness;
 mod code_signing;
 mod console;
+mod containers;
 mod control;
 mod crash;
 mod dns;

@@ -171,6 +171,30 @@ fn production_page_takes_three_machines_from_empty_to_a_restore() {
     crate::servers::run_with("production", |script| script.env("PACKAGE", made(".deb")));
 }
 
+#[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn the_image_runs_in_podman() {
+    crate::manual::pages(&Scratch::new("pages")).arg("containers").ok();
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn compose_makes_a_cluster_of_three_servers_once() {
+    let compose = strongroom_tests::conda("docker-compose", &["docker-compose"]);
+    crate::manual::pages(&Scratch::new("pages"))
+        .arg("containers")
+        .env("COMPOSE", compose.join("bin/docker-compose"))
+        .ok();
+}
+
+#[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn the_image_runs_a_server_on_a_group_volume_and_verifies_s3() {
+    crate::containers::run_with("server", |script| {
+        script.env("IMAGE", made(IMAGE)).env("S3", strongroom_tests::moto_server())
+    });
+}
+
 /// One file is the product: copied alone, or made by `cargo install`, it has no libraries beside it.
 #[test]
 fn the_program_alone_runs_a_region_and_gives_programs_their_module() {

@@ -71,6 +71,8 @@ pub(super) const SYSTEM: &[Package] = &[
 
 /// Extra packages for `--system --full`.
 pub(super) const LONG_FORMS: &[Package] = &[
+    ("netavark", "a network of Podman's for Compose"),
+    ("aardvark-dns", "the names on it"),
     ("golang-go", "suites that others wrote in Go"),
     ("debootstrap", "a clean Debian to install the package in"),
     ("cmake", "the build of the FIPS module"),

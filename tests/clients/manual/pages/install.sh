@@ -45,36 +45,11 @@ if is_long_form; then
     strongroom down
     hash -p $CARGO_HOME/bin/strongroom strongroom
 fi
-@ docker load
-# Podman takes Docker's commands, and needs no daemon.
-# The container gets no cgroup, so the host's layout of them must not matter.
-writable /sys/fs/cgroup
-cat > containers.conf <<END
-[containers]
-cgroups = "disabled"
-netns = "slirp4netns"
-default_ulimits = []
-[engine]
-cgroup_manager = "cgroupfs"
-events_logger = "none"
-lock_type = "file"
-END
-docker() { CONTAINERS_CONF=~/containers.conf podman --root ~/containers --storage-driver vfs "$@"; }
-means ' target/dist' " $ROOT/target/dist"
-# The container publishes its port on all addresses.
+@ tar -xzf
 for region in ~/region ~/.local/share/strongroom/region /var/lib/strongroom; do
     [ ! -e $region/region.json ] || strongroom down --dir $region
 done
 unset STRONGROOM_CONFIG STRONGROOM_DIR
-run
-@ docker run
-run
-await 'docker logs hsm 2>&1 | grep "Ready after"'
-@ ./libstrongroom_pkcs11.so
-run | grep 'Private Key Object'
-docker exec hsm strongroom env | grep CLOUDHSM_PIN
-docker stop hsm
-@ tar -xzf
 ln -s $ROOT/target/dist/*.tar.gz .
 means x86_64 $(uname -m)
 run

@@ -1,0 +1,82 @@
+"""What the scripts on the image share. Environment: STRONGROOM, WORK_DIR, and IMAGE for the archive."""
+
+import os
+import signal
+import stat
+import subprocess
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+from runner import Image, children, isolate, wait_for
+
+isolate()
+os.chdir(os.environ["WORK_DIR"])
+os.environ["XDG_STATE_HOME"] = os.path.abspath("state")
+STRONGROOM = os.environ["STRONGROOM"]
+IS_FULL = os.environ.get("STRONGROOM_FULL") == "1"
+TEST_CREDENTIALS = {"STRONGROOM_TEST_CREDENTIALS": "1"}
+GROUP = 4000
+image = Image("image", archive=os.environ.get("IMAGE"), program=STRONGROOM)
+
+
+def strongroom(*arguments, env=None):
+    """Runs the program outside the containers."""
+    ran = subprocess.run([STRONGROOM, *map(str, arguments)], env={**os.environ, **(env or {})}, stdin=subprocess.DEVNULL,
+                         capture_output=True, text=True)
+    assert ran.returncode == 0, ran
+    return ran.stdout
+
+
+def inside(container, *arguments):
+    ran = container.exec("strongroom", *arguments)
+    assert ran.returncode == 0, ran
+    return ran.stdout
+
+
+def cli(config, *arguments):
+    env = {"STRONGROOM_CONFIG": os.path.abspath(config), "CLOUDHSM_ROLE": "crypto-user", "CLOUDHSM_PIN": "crypto_user:test-password"}
+    return strongroom("cloudhsm-cli", *arguments, env=env)
+
+
+def make_key(config, label):
+    cli(config, "key", "generate-symmetric", "aes", "--label", label, "--key-length-bytes", "32")
+
+
+def http_status(url, context=None, **headers):
+    try:
+        with urllib.request.urlopen(urllib.request.Request(url, headers=headers), timeout=60, context=context) as response:
+            return response.status
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
+def assert_refused(container, words):
+    assert container.wait() != 0 and words in container.log(), (words, container.log())
+
+
+def assert_stops(container):
+    assert container.stop() == 0, container.log()
+
+
+def assert_closed_to_group(volume):
+    files = [path for path in volume.rglob("*") if not path.is_symlink() and path.name != "lost+found"]
+    assert files and not [path for path in files if path.stat().st_mode & stat.S_IWGRP]
+
+
+def wait_for_handler(container):
+    """The kernel drops a signal to a container's first process until that has a handler."""
+    def has_handler():
+        caught = Path(f"/proc/{container.pid}/status").read_text().split("SigCgt:")[1].split()[0]
+        return int(caught, 16) >> (signal.SIGTERM - 1) & 1
+    wait_for("SIGTERM has a handler", has_handler, pause=0.0005)
+
+
+def assert_reaps(container):
+    """An orphan, such as an HSM that `docker exec … upgrade` has started, leaves no zombie."""
+    [command] = children(container.pid)
+    join = ["nsenter", "--target", str(container.pid), "--pid"]
+    subprocess.run([*join, "sh", "-c", "sleep 1000 &"], check=True)
+    [orphan] = set(children(container.pid)) - {command}
+    os.kill(orphan, signal.SIGKILL)
+    wait_for("the orphan is collected", lambda: children(container.pid) == [command])
