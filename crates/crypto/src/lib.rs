@@ -69,6 +69,6 @@ pub use random::random;
 pub use scheme::{Scheme, SlhDsaSet};
 pub use schemes::{decapsulate, encapsulate};
 pub use secret::SecretBytes;
-pub use self_test::{broken, self_test};
+pub use self_test::{broken, self_test, test_all_mechanisms};
 pub use sign::{pss_salt_max, recover, sign, verify};
 pub use wrap::{unwrap, wrap};

@@ -43,6 +43,16 @@ pub fn self_test() -> Result<(), Error> {
     passes(|kind, _| kind == MechanismKind::GenerateMontgomery)
 }
 
+/// Runs the tests of every mechanism now, and returns the number of mechanisms.
+///
+/// # Errors
+/// As [`self_test()`].
+pub fn test_all_mechanisms() -> Result<usize, Error> {
+    self_test()?;
+    mechanism::MECHANISMS.iter().try_for_each(before)?;
+    Ok(mechanism::MECHANISMS.len())
+}
+
 /// The algorithm that gave a wrong answer, if any.
 pub fn broken() -> Option<&'static str> {
     BROKEN.get().copied()

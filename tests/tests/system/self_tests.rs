@@ -31,6 +31,9 @@ fn a_wrong_answer_ends_the_hsm_at_the_first_use_of_its_algorithm_with_a_message(
     }
     let broken = token.scratch.write("strongroom", program);
     std::fs::set_permissions(&broken, PermissionsExt::from_mode(0o755)).expect("a program");
+    let self_test = |file: &str| strongroom_tests::program(file).arg("self-test");
+    assert!(self_test("strongroom").text().contains("mechanisms passed"));
+    assert!(self_test(broken.to_str().expect("a path")).fails().contains("AES-CMAC"));
 
     // SAFETY: this is the only test of its process.
     unsafe {

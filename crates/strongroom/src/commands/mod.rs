@@ -180,6 +180,9 @@ pub(crate) enum Command {
     /// Write the man pages into a directory
     #[command(hide = true)]
     ManPages { dir: PathBuf },
+    /// Run the known-answer tests of all mechanisms
+    #[command(hide = true)]
+    SelfTest,
     /// Print the version
     Version,
     /// Run a region that is reachable from outside its container
@@ -251,6 +254,9 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::FirstUse { dir } => first_use::run(&Region::at(&dir), up::LIBRARIES, progress),
         Command::Completions { shell } => help::print_completions(shell),
         Command::ManPages { dir } => help::write_man_pages(&dir),
+        Command::SelfTest => strongroom_crypto::test_all_mechanisms()
+            .map(|count| print(format!("The known-answer tests of {count} mechanisms passed.")))
+            .map_err(strongroom_provisioner::Error::other),
         Command::Version => {
             print(concat!(
                 "strongroom ",
