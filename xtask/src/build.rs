@@ -33,6 +33,10 @@ pub(crate) const SOFTHSM2_UTIL: &str = "softhsm2/softhsm2-util";
 /// The OpenSSL provider's file: OpenSSL looks for a provider by its bare name.
 pub(crate) const PROVIDER: &str = "cloudhsm.so";
 
+/// The crates that give the program and the libraries.
+pub(crate) const CRATES: [&str; 5] =
+    ["strongroom", "strongroom-ossl", "strongroom-pkcs11", "strongroom-softhsm2", "strongroom-jce"];
+
 /// How often a build without a terminal reports progress.
 const NEWS_EVERY: Duration = Duration::from_secs(20);
 
@@ -82,15 +86,8 @@ fn fips() -> Result {
 
 /// Cargo's build of the Java provider's library. With the others beside it, dependencies get the same features.
 fn with_java() -> Command {
-    let packages = [
-        "strongroom",
-        "strongroom-ossl",
-        "strongroom-pkcs11",
-        "strongroom-softhsm2",
-        "strongroom-jce",
-    ];
     let mut build = cargo(&["build", "--release"]);
-    build.args(packages.into_iter().flat_map(|package| ["-p", package]));
+    build.args(CRATES.into_iter().flat_map(|package| ["-p", package]));
     build
 }
 
@@ -101,7 +98,7 @@ pub(crate) fn programs() -> Result {
 }
 
 /// Gives the built files the names that users know.
-fn add_names(folder: &Path) -> Result {
+pub(crate) fn add_names(folder: &Path) -> Result {
     place(folder, "libstrongroom_ossl.so", PROVIDER)?;
     LINKS.into_iter().try_for_each(|name| link("strongroom", &folder.join(name)))?;
     link("../strongroom", &folder.join(SOFTHSM2_UTIL))

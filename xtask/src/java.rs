@@ -21,7 +21,11 @@ const DATE: &str = "2000-01-01T00:00:00Z";
 
 /// Builds the jar around the native library in `release`, if a JDK is there.
 pub(crate) fn jar(release: &Path) -> Result {
-    let library = &*release.join(LIBRARY);
+    jar_with(release, &[(std::env::consts::ARCH, release.to_owned())])
+}
+
+/// Builds it in `release`, with the native library from each architecture's folder.
+pub(crate) fn jar_with(release: &Path, builds: &[(&str, PathBuf)]) -> Result {
     if !answers("javac", &["--release", RELEASE, "-version"]) {
         eprintln!(
             "xtask: no JDK {RELEASE} or later, so {JAR} was NOT built (Debian: openjdk-17-jdk-headless)"
@@ -33,21 +37,24 @@ pub(crate) fn jar(release: &Path) -> Result {
     walk(&main, &mut files)?;
     files.sort();
     let place = release.join(JAR);
-    let newest = files.iter().map(PathBuf::as_path).chain([library]).map(changed).max();
+    let libraries = builds.iter().map(|(_, folder)| changed(&folder.join(LIBRARY)));
+    let newest = files.iter().map(|file| changed(file)).chain(libraries).max();
     if changed(&place) > newest.unwrap_or(SystemTime::UNIX_EPOCH) {
         return Ok(());
     }
 
     let folder = release.with_file_name("java");
     let (classes, native) = (folder.join("classes"), folder.join("native"));
-    let carried = native.join(format!("strongroom/jce/linux-{}", std::env::consts::ARCH));
     for old in [&classes, &native] {
         let _ = fs::remove_dir_all(old);
     }
     let fault = |e: std::io::Error| format!("{}: {e}", folder.display());
     fs::create_dir_all(&classes).map_err(fault)?;
-    fs::create_dir_all(&carried).map_err(fault)?;
-    fs::copy(library, carried.join(LIBRARY)).map_err(fault)?;
+    for (architecture, built) in builds {
+        let carried = native.join(format!("strongroom/jce/linux-{architecture}"));
+        fs::create_dir_all(&carried).map_err(fault)?;
+        fs::copy(built.join(LIBRARY), carried.join(LIBRARY)).map_err(fault)?;
+    }
 
     let sources = files.iter().filter(|file| file.extension() == Some(OsStr::new("java")));
     run(Command::new("javac")

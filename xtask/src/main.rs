@@ -37,7 +37,10 @@ cargo xtask COMMAND
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider
-  reproduce          build and pack the last commit in two new folders, and compare the bytes
+  dist --all [--windows]
+                     all packages for x86-64 and arm64 with glibc 2.28, also RPMs and the client alone, in
+                     target/dist-all; fetches its compilers into target/ with micromamba
+  reproduce [--all]  build and pack the last commit in two new folders, and compare the bytes
   verify             format, lints, dependencies, docs, tidiness; writes nothing outside target/
   fix                fix the findings of verify that a tool can fix
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
@@ -64,7 +67,7 @@ fn main() -> ExitCode {
     let result = match command {
         "up" => suites::up(rest),
         "build" => build::build(rest),
-        "reproduce" => dist::reproduce::reproduce(),
+        "reproduce" => dist::reproduce::reproduce(rest),
         "dist" => dist::dist(rest),
         "test" => test::test(rest),
         "verify" => verify::verify(),

@@ -36,7 +36,7 @@ pub(crate) fn bench(names: &[String]) -> Result {
     if names == ["lambda"] {
         return run(Command::new("python3")
             .arg(root().join("tests/clients/lambda/run.py"))
-            .args([release().join("strongroom"), dist::lambda::pack()?])
+            .args([release().join("strongroom"), dist::lambda::pack(&dist::Platform::host())?])
             .arg("9"));
     }
     run(&mut cargo(&["build", "--release", "--workspace", "--bin", "strongroom-bench"]))?;

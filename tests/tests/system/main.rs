@@ -4,6 +4,7 @@
 mod abi;
 mod abuse;
 mod apache;
+mod architectures;
 mod asymmetric;
 mod audit;
 mod auth;

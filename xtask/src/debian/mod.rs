@@ -9,7 +9,7 @@ mod unpack;
 use std::process::{Command, Stdio};
 
 pub(crate) use self::install::require_root;
-pub(crate) use self::packages::{BENCHMARKS, FOR_WINDOWS, SHELLCHECK};
+pub(crate) use self::packages::{BENCHMARKS, FOR_ALL_PLATFORMS, FOR_WINDOWS, SHELLCHECK};
 use self::packages::{CLIENTS, INSTEAD, LONG_FORMS, Package, SYSTEM, TOOLCHAINS};
 pub(crate) use self::unpack::{Environment, unpack};
 use crate::run::{Result, answers};
@@ -24,7 +24,7 @@ pub(crate) fn unpack_for_tests() -> Result<Environment> {
 pub(crate) fn install_for_tests(full: bool) -> Result {
     let mut packages = [TOOLCHAINS, CLIENTS, SHELLCHECK, SYSTEM].concat();
     if full {
-        packages.extend([LONG_FORMS, FOR_WINDOWS].concat());
+        packages.extend([LONG_FORMS, FOR_ALL_PLATFORMS, FOR_WINDOWS].concat());
     }
     install::install(&missing(&packages))
 }

@@ -81,7 +81,13 @@ pub(super) const LONG_FORMS: &[Package] = &[
     ("php-async-aws-core", "its SDK"),
     ("wine", "programs for Windows"),
     ("wine64", "the same"),
+    // Not qemu-user-static, which registers itself with the machine's kernel.
+    ("qemu-user", "programs for arm64"),
 ];
+
+/// Packages for `cargo xtask dist --all`.
+pub(crate) const FOR_ALL_PLATFORMS: &[Package] =
+    &[("openjdk-17-jdk-headless", "the JCE provider"), ("rpm", "packages for RHEL")];
 
 /// Packages to build the key storage provider.
 pub(crate) const FOR_WINDOWS: &[Package] = &[

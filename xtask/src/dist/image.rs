@@ -3,15 +3,14 @@
 //!
 //! One layer has the program, the C library's files that it is linked with, and CA certificates: no shell, no packages.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{DOCUMENTS, VERSION, at, make, sbom, write};
+use super::{DOCUMENTS, Platform, VERSION, at, make, sbom, tar, time, write};
 use crate::build::LINKS;
-use crate::run::{Result, entries, release, run, stdout_of};
+use crate::run::{Result, entries, run, stdout_of};
 
 /// What an engine runs, and how. The tests' container runner reads the same file.
 const CONFIG: &str = include_str!("image-config.json");
@@ -25,29 +24,30 @@ const USER_FOLDERS: [&str; 3] = [REGION, "var/backups/strongroom", "var/lib/stro
 const CA_CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
 const CA_LICENCE: &str = "/usr/share/doc/ca-certificates/copyright";
 
-/// Writes the archive into `folder`; `time` is the commit's, `copyright` the text of all licences.
-pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
+/// The image of one architecture.
+pub(super) struct Image {
+    archive: PathBuf,
+    /// Its manifest's entry in an index, without the braces.
+    descriptor: String,
+}
+
+/// Writes one architecture's archive; `copyright` is the text of all licences.
+pub(super) fn pack(platform: &Platform, copyright: &str) -> Result<Image> {
+    let (folder, time) = (&platform.output, time()?);
     let root = folder.join("image");
-    lay_out(&root, copyright)?;
+    lay_out(platform, &root, copyright)?;
     let layout = make(&folder.join("oci"))?;
     let blobs = make(&layout.join("blobs/sha256"))?;
 
-    let tar = folder.join("layer.tar");
+    let layer = folder.join("layer.tar");
     let pack = |how: &str, owner: u32, what: &[&str]| {
-        run(Command::new("tar")
-            .args(["--sort=name", "--numeric-owner", "--format=gnu", &format!("--mtime=@{time}")])
-            .args([format!("--owner={owner}"), format!("--group={owner}")])
-            .arg("-C")
-            .arg(&root)
-            .arg(how)
-            .arg(&tar)
-            .args(what))
+        run(tar(owner)?.arg("-C").arg(&root).arg(how).arg(&layer).args(what))
     };
     pack("-cf", 0, &["usr", "lib", "lib64", "etc", "tmp"])?;
     pack("-rf", 0, &["--no-recursion", "var", "var/backups", "var/lib"])?;
     pack("-rf", USER, &USER_FOLDERS)?;
-    let unpacked = digest(&tar)?;
-    run(Command::new("gzip").arg("-n").arg(&tar))?;
+    let unpacked = digest(&layer)?;
+    run(Command::new("gzip").arg("-n").arg(&layer))?;
     let layer = keep(&blobs, &folder.join("layer.tar.gz"))?;
 
     let created = stdout_of(Command::new("date").args([
@@ -56,28 +56,19 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
         "-d",
         &format!("@{time}"),
     ]))?;
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
+    let architecture = platform.debian_architecture();
     let settings = CONFIG.replace("@VERSION@", VERSION);
     let config = format!(
         r#"{{"created":"{created}","architecture":"{architecture}","os":"linux","config":{settings},
 "rootfs":{{"type":"layers","diff_ids":["sha256:{unpacked}"]}}}}"#
     );
     let config = blob(&blobs, folder, &config)?;
-    let of = |kind: &str, (digest, size): &(String, u64)| {
-        format!(
-            r#""mediaType":"application/vnd.oci.image.{kind}+json","digest":"sha256:{digest}","size":{size}"#
-        )
-    };
     let (layer, size) = layer;
     let manifest = format!(
         r#"{{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",
 "config":{{{}}},"layers":[{{"mediaType":"application/vnd.oci.image.layer.v1.tar+gzip",
 "digest":"sha256:{layer}","size":{size}}}]}}"#,
-        of("config.v1", &config)
+        descriptor("config.v1", &config)
     );
     let manifest = blob(&blobs, folder, &manifest)?;
     // `docker load` needs this before version 25.
@@ -86,41 +77,77 @@ pub(super) fn pack(folder: &Path, time: &str, copyright: &str) -> Result {
         config.0
     );
     write(&layout.join("manifest.json"), &for_docker)?;
-    // The second name is the one that `docker load` gives it.
-    let names = format!(
-        r#""org.opencontainers.image.ref.name":"{VERSION}","io.containerd.image.name":"docker.io/library/strongroom:{VERSION}""#
+    let descriptor = format!(
+        r#"{},"platform":{{"architecture":"{architecture}","os":"linux"}}"#,
+        descriptor("manifest.v1", &manifest)
     );
-    let index = format!(
-        r#"{{"schemaVersion":2,"manifests":[{{{},"annotations":{{{names}}}}}]}}"#,
-        of("manifest.v1", &manifest)
-    );
-    write(&layout.join("index.json"), &index)?;
-    write(&layout.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
+    let archive = folder.join(format!("strongroom-{VERSION}-image-{architecture}.tar"));
+    pack_layout(&layout, &descriptor, &archive)?;
+    fs::remove_dir_all(&root).map_err(at(&root))?;
+    Ok(Image { archive, descriptor })
+}
 
-    let archive = format!("strongroom-{VERSION}-image-{architecture}.tar");
-    run(Command::new("tar")
-        .args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu"])
-        .arg(format!("--mtime=@{time}"))
+/// Writes an archive with one index of all the images, from which an engine takes that of its architecture.
+pub(super) fn pack_index(folder: &Path, images: &[Image]) -> Result {
+    let layout = make(&folder.join("oci"))?;
+    for image in images {
+        run(Command::new("tar")
+            .arg("-C")
+            .arg(&layout)
+            .arg("-xf")
+            .arg(&image.archive)
+            .arg("blobs"))?;
+    }
+    let manifests: Vec<_> = images.iter().map(|image| image.descriptor.as_str()).collect();
+    let index = blob(&layout.join("blobs/sha256"), folder, &index(&manifests))?;
+    let archive = folder.join(format!("strongroom-{VERSION}-image.tar"));
+    pack_layout(&layout, &descriptor("index.v1", &index), &archive)
+}
+
+/// Gives the described blob the image's name, packs the layout, and removes it.
+fn pack_layout(layout: &Path, descriptor: &str, archive: &Path) -> Result {
+    // The second name is the one that `docker load` gives it.
+    let named = format!(
+        r#"{descriptor},"annotations":{{"org.opencontainers.image.ref.name":"{VERSION}","io.containerd.image.name":"docker.io/library/strongroom:{VERSION}"}}"#
+    );
+    write(&layout.join("index.json"), &index(&[&named]))?;
+    write(&layout.join("oci-layout"), r#"{"imageLayoutVersion":"1.0.0"}"#)?;
+    let files = entries(layout)?;
+    let names = files.iter().filter_map(|file| file.file_name());
+    run(tar(0)?
+        .arg("--mode=u=rwX,go=rX")
         .arg("-C")
-        .arg(&layout)
+        .arg(layout)
         .arg("-cf")
-        .arg(folder.join(archive))
-        .args(["blobs", "index.json", "manifest.json", "oci-layout"]))?;
-    fs::remove_dir_all(&layout).map_err(at(&layout))?;
-    fs::remove_dir_all(&root).map_err(at(&root))
+        .arg(archive)
+        .args(names))?;
+    fs::remove_dir_all(layout).map_err(at(layout))
+}
+
+fn index(descriptors: &[&str]) -> String {
+    let manifests = descriptors.join("},{");
+    format!(
+        r#"{{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[{{{manifests}}}]}}"#
+    )
+}
+
+/// The members of an object that refers to a blob.
+fn descriptor(kind: &str, (digest, size): &(String, u64)) -> String {
+    format!(
+        r#""mediaType":"application/vnd.oci.image.{kind}+json","digest":"sha256:{digest}","size":{size}"#
+    )
 }
 
 /// Lays out the container's files.
-fn lay_out(root: &Path, copyright: &str) -> Result {
+fn lay_out(platform: &Platform, root: &Path, copyright: &str) -> Result {
     let bin = make(&root.join("usr/bin"))?;
-    let program = release().join("strongroom");
-    run(Command::new("strip").arg("-o").arg(bin.join("strongroom")).arg(&program))?;
+    platform.strip(&platform.release.join("strongroom"), &bin.join("strongroom"))?;
     for link in LINKS {
         let link = bin.join(link);
         symlink("strongroom", &link).map_err(at(&link))?;
     }
-    for library in linked(&[&program, &release().join(crate::build::MODULE)])? {
-        let place = root.join(library.strip_prefix("/").unwrap_or(&library));
+    for (library, place) in platform.system_libraries()? {
+        let place = root.join(place);
         make(place.parent().unwrap_or(root))?;
         fs::copy(&library, &place).map_err(at(&library))?;
     }
@@ -135,7 +162,7 @@ fn lay_out(root: &Path, copyright: &str) -> Result {
     write(&make(&root.join("usr").join(DOCUMENTS))?.join("copyright"), copyright)?;
     write(
         &root.join("usr").join(DOCUMENTS).join(sbom::FILE),
-        &sbom::text(&["--package", "strongroom"])?,
+        &sbom::text(&platform.selection(&["strongroom"]))?,
     )?;
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(root))?;
     run(Command::new("chmod").arg("0700").args(USER_FOLDERS).current_dir(root))?;
@@ -154,14 +181,6 @@ fn add_ca_certificates(root: &Path) -> Result {
     write(&make(&root.join("etc/ssl/certs"))?.join("ca-certificates.crt"), &bundle)?;
     let licence = make(&root.join("usr/share/doc/ca-certificates"))?.join("copyright");
     fs::copy(CA_LICENCE, licence).map(drop).map_err(at(Path::new(CA_LICENCE)))
-}
-
-/// The paths of the programs' shared libraries and loader.
-fn linked(programs: &[&Path]) -> Result<BTreeSet<PathBuf>> {
-    let output = stdout_of(Command::new("ldd").args(programs))?;
-    let paths =
-        output.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':'));
-    Ok(paths.map(PathBuf::from).collect())
 }
 
 /// Stores a text as a blob, and returns its digest and size.

@@ -4,13 +4,14 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::{DOCUMENTS, VERSION, at, entries, licences, make, newest_glibc, sbom, write, zip};
+use super::{
+    DOCUMENTS, Platform, VERSION, at, entries, licences, make, newest_glibc, sbom, write, zip,
+};
 use crate::build::{MODULE, PROVIDER};
 use crate::java::{self, JAR};
-use crate::run::{Result, release, root, run};
+use crate::run::{Result, root, run};
 
-const PACKAGES: &[&str] =
-    &["-p", "strongroom-pkcs11", "-p", "strongroom-ossl", "-p", "strongroom-jce"];
+const CRATES: &[&str] = &["strongroom-pkcs11", "strongroom-ossl", "strongroom-jce"];
 
 const LIBRARIES: [&str; 3] = [MODULE, PROVIDER, java::LIBRARY];
 
@@ -18,10 +19,10 @@ const LIBRARIES: [&str; 3] = [MODULE, PROVIDER, java::LIBRARY];
 const GLIBC_MINOR_MAX: u32 = 34;
 
 /// Packs the built files, and returns the layer's path.
-pub(crate) fn pack() -> Result<PathBuf> {
-    let folder = root().join("target/dist");
+pub(crate) fn pack(platform: &Platform) -> Result<PathBuf> {
+    let folder = &platform.output;
     let tree = folder.join("lambda");
-    let needed = newest_glibc(LIBRARIES.map(|file| release().join(file)))?;
+    let needed = newest_glibc(LIBRARIES.map(|file| platform.release.join(file)))?;
     if needed > GLIBC_MINOR_MAX {
         eprintln!(
             "xtask: the layer needs glibc 2.{needed}, and will NOT load on Amazon Linux 2023: build it on Debian 12"
@@ -29,19 +30,20 @@ pub(crate) fn pack() -> Result<PathBuf> {
     }
     for file in LIBRARIES {
         let target = make(&tree.join("lib"))?.join(file);
-        run(Command::new("strip").arg("-o").arg(target).arg(release().join(file)))?;
+        platform.strip(&platform.release.join(file), &target)?;
     }
     // Without a JDK there is no jar, and the build has said so.
-    if release().join(JAR).exists() {
-        java::bare_jar(&release(), &make(&tree.join("java/lib"))?.join(JAR))?;
+    if platform.host_release.join(JAR).exists() {
+        java::bare_jar(&platform.host_release, &make(&tree.join("java/lib"))?.join(JAR))?;
     }
     let settings = root().join("deploy/lambda/openssl.cnf");
     run(Command::new("cp").arg(settings).arg(make(&tree.join("etc/strongroom"))?))?;
     let documents = make(&tree.join(DOCUMENTS))?;
-    write(&documents.join("copyright"), &licences::text(PACKAGES)?)?;
-    write(&documents.join(sbom::FILE), &sbom::text(PACKAGES)?)?;
+    let selection = platform.selection(CRATES);
+    write(&documents.join("copyright"), &licences::text(&selection)?)?;
+    write(&documents.join(sbom::FILE), &sbom::text(&selection)?)?;
 
-    let layer = folder.join(format!("strongroom-{VERSION}-lambda-{}.zip", std::env::consts::ARCH));
+    let layer = folder.join(format!("strongroom-{VERSION}-lambda-{}.zip", platform.architecture));
     zip(&layer, &entries(&tree)?)?;
     fs::remove_dir_all(&tree).map_err(at(&tree))?;
     Ok(layer)

@@ -9,7 +9,7 @@ use super::entries;
 use crate::run::{Result, cargo, root, stdout_of};
 
 /// Our own licence, then each text with its crates. `linked` selects packages for `cargo tree`.
-pub(super) fn text(linked: &[&str]) -> Result<String> {
+pub(super) fn text(linked: &[String]) -> Result<String> {
     let listed = ["tree", "--prefix", "none", "--edges", "normal", "--format", "{p}|{l}"];
     let tree = stdout_of(cargo(&listed).args(linked))?;
     let sources = sources()?;

@@ -4,11 +4,21 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::at;
+use super::{at, checksums};
 use crate::run::{Result, cargo, root, run, stdout_of};
 
 /// Prints the packages' hashes, or fails and keeps both folders.
-pub(crate) fn reproduce() -> Result {
+pub(crate) fn reproduce(arguments: &[String]) -> Result {
+    let (options, output) = match arguments {
+        [] => (&["--image", "--lambda"][..], "target/dist"),
+        [option] if option == "--all" => (&["--all"][..], "target/dist-all"),
+        _ => return Err(format!("reproduce takes --all, and not {}", arguments.join(" "))),
+    };
+    let hashes = |folder: &Path| {
+        run(Command::new("git").args(["clone", "--quiet"]).arg(root()).arg(folder))?;
+        run(cargo(&["xtask", "dist"]).args(options).current_dir(folder))?;
+        checksums(&folder.join(output))
+    };
     // Outside the repository, because cargo also reads the settings of all folders above a build.
     let base = stdout_of(Command::new("mktemp").args(["-d", "-t", "strongroom-reproduce.XXXXXX"]))?;
     let base = Path::new(&base);
@@ -19,12 +29,4 @@ pub(crate) fn reproduce() -> Result {
     }
     println!("{first}\nBoth builds gave these bytes.");
     fs::remove_dir_all(base).map_err(at(base))
-}
-
-fn hashes(folder: &Path) -> Result<String> {
-    run(Command::new("git").args(["clone", "--quiet"]).arg(root()).arg(folder))?;
-    run(cargo(&["xtask", "dist", "--image", "--lambda"]).current_dir(folder))?;
-    stdout_of(
-        Command::new("sh").args(["-c", "sha256sum *"]).current_dir(folder.join("target/dist")),
-    )
 }

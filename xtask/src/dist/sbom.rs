@@ -13,7 +13,7 @@ pub(super) const FILE: &str = "sbom.cdx.json";
 const PRODUCT: &str = "strongroom";
 
 /// `selection` names the packages and the target for `cargo tree`.
-pub(super) fn text(selection: &[&str]) -> Result<String> {
+pub(super) fn text(selection: &[String]) -> Result<String> {
     let listed = [
         "tree",
         "--locked",

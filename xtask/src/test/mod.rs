@@ -75,6 +75,10 @@ pub(crate) fn test(arguments: &[String]) -> Result {
         build::windows()?;
         times.end_of("building for Windows");
     }
+    if scope.full && scope.system && wanted.all_platforms {
+        dist::all_platforms(false)?;
+        times.end_of("building for all platforms");
+    }
     let programs = programs::build(&wanted)?;
     times.end_of("building the tests");
     // Clippy and rustdoc get the time in which tests wait.
@@ -123,5 +127,5 @@ fn in_parallel<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce
 /// Makes the packages that tests install and unpack.
 fn pack() -> Result {
     dist::pack(true)?;
-    dist::lambda::pack().map(drop)
+    dist::lambda::pack(&dist::Platform::host()).map(drop)
 }

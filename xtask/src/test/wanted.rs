@@ -21,6 +21,8 @@ pub(crate) struct Wanted {
     pub(crate) product: bool,
     /// Whether the product's packages are needed.
     pub(crate) packages: bool,
+    /// Whether those of `dist --all` are needed.
+    pub(crate) all_platforms: bool,
 }
 
 impl Wanted {
@@ -33,7 +35,14 @@ impl Wanted {
             let targets =
                 ["--lib", "--bins", "--test=*"].map(|target| vec![target.to_owned()]).into();
             let selection = vec!["--workspace".to_owned()];
-            return Ok(Self { words, selection, targets, product: true, packages: true });
+            return Ok(Self {
+                words,
+                selection,
+                targets,
+                product: true,
+                packages: true,
+                all_platforms: true,
+            });
         }
         let mut this = Self {
             words,
@@ -41,6 +50,7 @@ impl Wanted {
             targets: BTreeSet::new(),
             product: false,
             packages: false,
+            all_platforms: false,
         };
         let mut packages = BTreeSet::new();
         for file in tidy::tracked()? {
@@ -54,6 +64,7 @@ impl Wanted {
             }
             this.product |= ["tests", "strongroom"].contains(&place.package.as_str());
             this.packages |= place.module.starts_with("packages::");
+            this.all_platforms |= place.module.starts_with("architectures::");
             packages.insert(place.cargo_package());
             this.targets.insert(place.target);
         }

@@ -1,0 +1,85 @@
+//! The built files of one architecture, and the tools that fit them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::toolchain::Toolchain;
+use crate::build::MODULE;
+use crate::run::{Result, release, root, run, stdout_of};
+
+/// What is packed, and where to.
+pub(crate) struct Platform {
+    /// As Rust, `uname` and RPM name it.
+    pub(super) architecture: &'static str,
+    /// The folder of its program and libraries.
+    pub(super) release: PathBuf,
+    /// The folder of the jar, and of a program that runs on this machine.
+    pub(super) host_release: PathBuf,
+    /// The folder of the packages.
+    pub(super) output: PathBuf,
+    /// What built it, unless this machine's own compilers did.
+    pub(super) toolchain: Option<Toolchain>,
+}
+
+impl Platform {
+    /// The files of `cargo xtask build`.
+    pub(crate) fn host() -> Self {
+        Self {
+            architecture: std::env::consts::ARCH,
+            release: release(),
+            host_release: release(),
+            output: root().join("target/dist"),
+            toolchain: None,
+        }
+    }
+
+    /// The architecture as Debian and OCI name it.
+    pub(super) fn debian_architecture(&self) -> &'static str {
+        match self.architecture {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        }
+    }
+
+    /// The arguments with which `cargo tree` lists what these crates link here.
+    pub(super) fn selection(&self, crates: &[&str]) -> Vec<String> {
+        let mut arguments: Vec<_> = crates.iter().map(|name| format!("--package={name}")).collect();
+        if self.toolchain.is_some() {
+            arguments.push(format!("--target={}", triple(self.architecture)));
+        }
+        arguments
+    }
+
+    /// Copies a program or library without its symbols.
+    pub(super) fn strip(&self, from: &Path, to: &Path) -> Result {
+        let cross = self.toolchain.as_ref().map(|it| it.tool(self.architecture, "strip"));
+        run(Command::new(cross.unwrap_or_else(|| "strip".into())).arg("-o").arg(to).arg(from))
+    }
+
+    /// The files that the program and the module load, each with its path in a root file system.
+    pub(super) fn system_libraries(&self) -> Result<Vec<(PathBuf, PathBuf)>> {
+        if let Some(toolchain) = &self.toolchain {
+            return toolchain.system_libraries(self.architecture);
+        }
+        let files = ["strongroom", MODULE].map(|file| self.release.join(file));
+        let output = stdout_of(Command::new("ldd").args(files))?;
+        let paths = output.split_whitespace().filter(|word| !word.ends_with(':'));
+        let paths: BTreeSet<&str> = paths.filter_map(|word| word.strip_prefix('/')).collect();
+        Ok(paths.into_iter().map(|path| (Path::new("/").join(path), path.into())).collect())
+    }
+}
+
+/// Rust's target for Linux on an architecture.
+pub(super) fn triple(architecture: &str) -> String {
+    format!("{architecture}-unknown-linux-gnu")
+}
+
+/// The newest minor version of glibc 2 that any of the files needs.
+pub(super) fn newest_glibc(files: impl IntoIterator<Item = PathBuf>) -> Result<u32> {
+    let versions = stdout_of(Command::new("readelf").arg("--version-info").args(files))?;
+    let minor = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
+    let newest = versions.split("GLIBC_2.").skip(1).filter_map(minor).max();
+    newest.ok_or_else(|| "readelf finds no version of glibc in the built files".to_owned())
+}
