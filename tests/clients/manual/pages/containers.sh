@@ -20,7 +20,7 @@ lock_type = "file"
 END
 [ -z "${COMPOSE:-}" ] || printf '[network]\nnetwork_backend = "netavark"\n' >> $CONTAINERS_CONF
 docker() {
-    if [ $1 = compose ]; then
+    if [ "$1" = compose ]; then
         DOCKER_HOST=unix:///run/podman.sock $COMPOSE "${@:2}"
     else
         podman --root ~/containers --storage-driver vfs "$@"
@@ -28,7 +28,7 @@ docker() {
 }
 has_compose() { [ -n "${COMPOSE:-}" ] || ! skip "a long form"; }
 means ' target/dist' " $ROOT/target/dist"
-means amd64 $(dpkg --print-architecture)
+means amd64 "$(dpkg --print-architecture)"
 @ docker run
 run
 await 'docker exec hsm strongroom container health'
@@ -49,11 +49,11 @@ if has_compose; then
     docker system service --time 0 unix:///run/podman.sock &
     await 'test -S /run/podman.sock'
     mkdir hsm
-    cd hsm
-    cp $ROOT/deploy/compose/compose.yaml .
+    cd hsm || exit
+    cp "$ROOT/deploy/compose/compose.yaml" .
     docker compose config --quiet
-    run > ~/first.log
-    grep 'the signature is verified' ~/first.log
+    means 'docker compose logs init' "await 'docker compose logs init | grep Ready'"
+    run
 fi
 @@ docker volume rm
 if has_compose; then
@@ -65,7 +65,7 @@ fi
 if has_compose; then
     run
     docker compose up -d
-    docker compose logs --follow init | grep 'nothing was changed'
+    await 'docker compose logs init | grep "nothing was changed"'
     await 'docker compose run --rm init status'
     await 'cloudhsm-cli key list | grep first'
     docker compose exec -T hsm2 strongroom container health
