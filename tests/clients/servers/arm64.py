@@ -114,7 +114,8 @@ first.start()
 
 
 def same_state():
-    digests = [it.get("digest") for it in json.loads(attempt("status", "--json", "--digest", "--dir", "prod").stdout)["hsms"]]
+    hsms = json.loads(attempt("status", "--json", "--digest", "--dir", "prod").stdout)["hsms"]
+    digests = [it.get("state-digest") for it in hsms]
     return len(digests) == 3 and all(digests) and len(set(digests)) == 1
 
 
