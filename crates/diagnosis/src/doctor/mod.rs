@@ -61,9 +61,15 @@ fn check(region: &Region, label: Option<&str>, report: &mut DoctorReport) {
     for member in &config.ignored {
         report.add(Finding::warning("configuration", member, IGNORED));
     }
+    let (config, is_forwarded) =
+        region::forwarded_config(region, &config).map_or((config, false), |found| (found, true));
     match &config.target {
         ConnectTarget::Cluster(cluster) => {
-            check_cluster(&config, cluster, label, report);
+            if is_forwarded {
+                check_forwarded(&config, cluster, label, report);
+            } else {
+                check_cluster(&config, cluster, label, report);
+            }
             region::check_hsms(region, &config, cluster, report);
         }
         ConnectTarget::Local { dir } if has_local_hsm(dir) => {
@@ -102,6 +108,20 @@ fn check_cluster(
             resolved.iter().all(|entry| entry.address.to_string() != other.to_string())
         });
         hsms::try_each(cluster, &others, true, report);
+    }
+}
+
+/// This machine needs neither the servers' own addresses nor their other ports.
+fn check_forwarded(
+    config: &Config,
+    cluster: &ClusterConfig,
+    label: Option<&str>,
+    report: &mut DoctorReport,
+) {
+    if !resolve(cluster, report).is_empty()
+        && hsms::try_each(cluster, &cluster.servers, false, report)
+    {
+        keys::check(config, label, report);
     }
 }
 

@@ -37,6 +37,18 @@ pub(crate) fn check_file(region: &Region, report: &mut DoctorReport) {
     }
 }
 
+/// The configuration with this machine's addresses for the servers, if it is that of an owner who gave `NAME=ADDRESS`.
+pub(crate) fn forwarded_config(region: &Region, config: &Config) -> Option<Config> {
+    let description = region.find().ok()??;
+    let mut locations = description.hsms.iter().filter_map(HsmDescription::location);
+    let is_own = config.source.as_ref() == Some(&region.client_config());
+    if is_own && locations.any(|location| location.via.is_some()) {
+        client_config::read(region).ok()
+    } else {
+        None
+    }
+}
+
 /// Asks the configured cluster's HSMs on port 2224, if this user can read its region's directory.
 pub(crate) fn check_hsms(
     region: &Region,
