@@ -51,6 +51,14 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
     Error::if_any(failures.iter().map(Error::to_string).collect())
 }
 
+/// Raises the level of the directory's own cluster, whose HSMs something else has restarted with the new version.
+///
+/// # Errors
+/// If there is no cluster, or an HSM does not respond.
+pub fn raise_without_restart(region: &Region, progress: &Progress) -> Result {
+    raise_level(region, &region.description()?.staying(), true, progress)
+}
+
 /// Takes the lock that marks a running upgrade.
 ///
 /// # Errors

@@ -73,7 +73,7 @@ pub(crate) fn report_moved_members(
     Ok(())
 }
 
-fn resolve(name: &str) -> Vec<IpAddr> {
+pub(crate) fn resolve(name: &str) -> Vec<IpAddr> {
     let found = (name, 0).to_socket_addrs().into_iter().flatten();
     found.map(|address| address.ip().to_canonical()).collect()
 }

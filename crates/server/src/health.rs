@@ -70,6 +70,8 @@ pub(crate) struct ServerHealth {
     /// The time of the newest backup at the destination, in seconds since 1970.
     pub last_backup: Option<u64>,
     pub hsm_restarts: u64,
+    /// Whether it is known that no server of `--peers` runs an HSM.
+    pub are_peers_empty: bool,
 }
 
 impl ServerHealth {

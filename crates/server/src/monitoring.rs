@@ -1,8 +1,10 @@
 //! `/live`, `/ready` and `/metrics`, in plain HTTP and without authentication. They show no key and no user.
 
 use std::fmt::Write as _;
-use std::net::TcpListener;
+use std::io::ErrorKind;
+use std::net::{IpAddr, TcpListener, TcpStream};
 use std::sync::Arc;
+use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -12,13 +14,15 @@ use strongroom_aws::http::HttpServer;
 use strongroom_control::{DiskSpace, HsmMetricsInput, hsm_metrics};
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::driver::Driver as _;
+use strongroom_wire::PORT_CLIENTS;
 
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
-use crate::{gateway, lock};
+use crate::{addresses, gateway, lock};
 
 const CONNECTIONS_MAX: u32 = 64;
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves until the process ends.
 pub(crate) fn serve(server: Arc<ServerSupervisor>, listener: TcpListener) -> std::io::Result<()> {
@@ -55,9 +59,33 @@ fn respond(server: &ServerSupervisor, path: &str) -> Response<Full<Bytes>> {
     response
 }
 
+/// Records whether an unclaimed server is one of a set that has no cluster yet.
+///
+/// An orchestrator must be able to finish a roll-out before `init`. But an empty server beside running HSMs may be a
+/// member that has lost its disk: if it counted as ready, the orchestrator could stop another, and so the majority.
+pub(crate) fn check_peers(server: &ServerSupervisor) {
+    let name = server.settings.peers.as_deref().filter(|_| server.claimed().is_none());
+    let peers = name.map(addresses::resolve).unwrap_or_default();
+    let port = server.settings.socket(PORT_CLIENTS).port();
+    // A peer that does not answer may have an HSM.
+    let has_no_hsm = |address: &IpAddr| {
+        TcpStream::connect_timeout(&(*address, port).into(), PEER_TIMEOUT)
+            .is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused)
+    };
+    let are_peers_empty = !peers.is_empty() && peers.iter().all(has_no_hsm);
+    lock(&server.health).are_peers_empty = are_peers_empty;
+}
+
 fn why_not_ready(server: &ServerSupervisor) -> Option<String> {
     if server.claimed().is_none() {
-        return Some("the server waits for `strongroom init`".to_owned());
+        return match &server.settings.peers {
+            None => Some("the server waits for `strongroom init`".to_owned()),
+            Some(_) if lock(&server.health).are_peers_empty => None,
+            Some(peers) => Some(format!(
+                "the server is empty, and {peers} has an HSM or does not respond: if the cluster exists, run \
+                 `strongroom add` or `replace`"
+            )),
+        };
     }
     let Some(sample) = server.sample() else {
         return Some("the HSM does not run, or does not respond".to_owned());

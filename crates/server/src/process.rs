@@ -89,6 +89,9 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
             tracing::warn!("cannot follow a change of addresses; will retry: {e}");
         }
     })?;
+    if server.settings.peers.is_some() {
+        repeat(server, "peers", RESOLVE_INTERVAL, monitoring::check_peers)?;
+    }
     let (mut backups, mut audit) = (BackupSchedule::default(), AuditSchedule::new());
     repeat(server, "backups", SAMPLE_INTERVAL, move |server| backups.run_if_due(server))?;
     repeat(server, "audit", SAMPLE_INTERVAL, move |server| audit.run_if_due(server))

@@ -18,6 +18,8 @@ pub struct ServerSettings {
     pub advertise: Option<IpAddr>,
     /// Where it serves `/live`, `/ready` and `/metrics`; `None` for port 9226 of `listen`.
     pub metrics: Option<SocketAddr>,
+    /// A DNS name with the addresses of all the cluster's servers; it decides whether an unclaimed server is ready.
+    pub peers: Option<String>,
     /// The file with its token; `None` makes one.
     pub token_file: Option<PathBuf>,
     /// Its availability zone; may be empty.

@@ -99,6 +99,9 @@ pub(crate) enum Command {
         /// Then switch on this version's new log format. After that you can't go back to an older version
         #[arg(long)]
         raise: bool,
+        /// With --raise: restart nothing, and raise only the directory's own cluster. For servers that Kubernetes has upgraded
+        #[arg(long, requires = "raise")]
+        no_restart: bool,
     },
     /// Replace a failed HSM or server. The new one gets the keys from the others
     Replace(servers::ReplaceOptions),
@@ -218,7 +221,10 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Status { region, json, digest, ready } => {
             return status::run(&region.open()?, json, digest, ready);
         }
-        Command::Upgrade { region, raise } => upgrade::run(&region.open()?, raise, progress),
+        Command::Upgrade { region, no_restart: true, .. } => {
+            upgrade::raise_without_restart(&region.open()?, progress)
+        }
+        Command::Upgrade { region, raise, .. } => upgrade::run(&region.open()?, raise, progress),
         Command::Replace(options) => servers::replace(&options),
         Command::Leave(options) => servers::leave(&options),
         Command::Zeroise { hsm_id, region, force } => {

@@ -46,6 +46,10 @@ pub(crate) struct ServerOptions {
     /// Where to serve /live, /ready and /metrics, without authentication [default: port 9226 of --listen]
     #[arg(long, value_name = "IP:PORT")]
     metrics: Option<SocketAddr>,
+    /// A DNS name with the addresses of all the cluster's servers, such as a headless Service. While none of them runs an
+    /// HSM, /ready succeeds, so that a roll-out can finish before `init`
+    #[arg(long, value_name = "NAME")]
+    peers: Option<String>,
     /// The availability zone. Clients prefer HSMs in their own zone
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true, value_parser = zone)]
     zone: String,
@@ -64,6 +68,7 @@ pub(crate) fn run(options: ServerOptions) -> Result {
         port_offset: ServerLocation::offset_of(listen.port()).map_err(Error::Usage)?,
         advertise: options.advertise,
         metrics: options.metrics,
+        peers: options.peers,
         token_file: options.token_file,
         zone: options.zone,
         seal: options.seal,
