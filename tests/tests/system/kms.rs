@@ -13,7 +13,7 @@ use crate::manual::{pages, providers};
 
 /// The pages whose commands run here.
 pub(crate) const PAGES: [&str; 6] =
-    ["kms", "envelope", "xks", "kms-clients", "kubernetes", "kms-emulator"];
+    ["kms", "envelope", "xks", "kms-clients", "kms-kubernetes", "kms-emulator"];
 
 const ENCRYPTION_SDK: &str = "aws-encryption-sdk==4.0.7";
 

@@ -42,6 +42,7 @@ mod garbage;
 mod gnupg;
 mod gnutls;
 mod guards;
+mod helm_chart;
 mod idle_logins;
 mod import;
 mod java;

@@ -1,13 +1,18 @@
 //! `strongroom server` and its owner's commands, by the scripts in `tests/clients/servers`. `packages` runs the page on
 //! production.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use strongroom_tests::{
     Program, Scratch, kept, moto_server, program, python_with, release, unused_networks,
 };
 
 use crate::released::released_program;
+
+/// Python with PyKCS11 and boto3.
+pub(crate) fn python() -> PathBuf {
+    python_with(&kept("servers-1"), &["PyKCS11==1.5.20", "boto3==1.43.11"])
+}
 
 fn run(name: &str) {
     run_with(name, |script| script);
@@ -22,9 +27,8 @@ pub(crate) fn run_with(name: &str, more: impl FnOnce(Program) -> Program) {
         .arg(&kill_library)
         .arg(clients.join("kill_at.c"))
         .ok();
-    let python = python_with(&kept("servers-1"), &["PyKCS11==1.5.20", "boto3==1.43.11"]);
     let [network, ..] = unused_networks();
-    let output = more(program(python.to_str().expect("a path")))
+    let output = more(program(python().to_str().expect("a path")))
         .arg(clients.join(format!("{name}.py")))
         .env("STRONGROOM", release().join("strongroom"))
         .env("WORK_DIR", scratch.path())

@@ -1,0 +1,24 @@
+{{- if .Values.serviceMonitor.enabled -}}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "strongroom.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- merge (include "strongroom.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "strongroom.selector" . | nindent 6 }}
+      app.kubernetes.io/component: servers
+  endpoints:
+    - port: metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      # The alert rules expect this job.
+      relabelings: [{action: replace, targetLabel: job, replacement: strongroom}]
+    {{- if .Values.kms.enabled }}
+    - port: kms-metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      relabelings: [{action: replace, targetLabel: job, replacement: strongroom-kms}]
+    {{- end }}
+{{- end }}

@@ -1,0 +1,110 @@
+# docs/manual/kubernetes.md is the guide.
+
+image:
+  # Required: where you have pushed the image.
+  repository: ""
+  # The default is the chart's version.
+  tag: ""
+  # sha256:…, instead of the tag.
+  digest: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# 3, or 5 to survive the loss of two. Run `strongroom add` after you raise it, and `strongroom leave` before you lower it.
+replicas: 3
+
+# It is part of the servers' names.
+clusterDomain: cluster.local
+
+# Each server's volume. Kubernetes can't change these after the installation.
+storage:
+  size: 30Gi
+  # The default is the cluster's default class.
+  className: ""
+
+token:
+  # A Secret with the key `token`. By default the chart makes one, and keeps it. Tools that only render the chart, such as
+  # Argo CD, would get a new token each time, and need this.
+  existingSecret: ""
+
+seal:
+  # A Secret with the key `passphrase`. Without it, a copy of a server's volume has the keys. You can add it later, but
+  # neither change nor remove it.
+  existingSecret: ""
+
+# Set s3.url or existingClaim. With neither, each server keeps its backups on its own volume.
+backup:
+  every: 6h
+  keep: 120
+  # A PersistentVolumeClaim that all servers can mount (ReadWriteMany), and that the pods' user or group can write to.
+  existingClaim: ""
+  s3:
+    # s3://BUCKET/PREFIX
+    url: ""
+    region: ""
+    # For another service than AWS's.
+    endpoint: ""
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a role, use serviceAccount.annotations.
+    existingSecret: ""
+
+# A Service for AWS's KMS API. The gateways start when `strongroom init` is given --kms.
+kms:
+  enabled: false
+  serviceType: ClusterIP
+  serviceAnnotations: {}
+
+# Each list of callers has the form of a NetworkPolicy's `from`. An empty one admits nobody.
+networkPolicy:
+  enabled: true
+  # Ports 2223 and 8552.
+  clients:
+    - namespaceSelector:
+        matchLabels:
+          strongroom-client: "true"
+  # Ports 9226 and 8553.
+  monitoring:
+    - namespaceSelector: {}
+  # Ports 2223 and 2226. `kubectl port-forward` needs no rule.
+  owners: []
+  # Egress rules that apply with backup.s3.url. The default allows everything.
+  s3Egress:
+    - {}
+
+# It needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# `required` leaves a pod pending rather than break the rule; `preferred` does not.
+spread:
+  nodes: required
+  zones: preferred
+
+# With OnDelete, a pod changes only when you delete it.
+updateStrategy: RollingUpdate
+# How long a restarted pod must be ready before the next one stops.
+minReadySeconds: 10
+
+resources:
+  requests:
+    cpu: "1"
+    memory: 1Gi
+
+# Set all three to null where the platform chooses them, as OpenShift does.
+podSecurityContext:
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+
+serviceAccount:
+  annotations: {}
+
+# More variables, in the form of a container's `env`.
+env: []
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""

@@ -1,0 +1,266 @@
+"""Runs the commands of docs/manual/kubernetes.md and of the chart's notes, with pods that `kubelet` starts.
+
+Environment, beside that of control_plane.py: STRONGROOM, S3 (moto's server), and CoreDNS on the PATH.
+"""
+
+import base64
+import json
+import os
+import re
+import socket
+import sys
+from pathlib import Path
+
+import boto3
+import control_plane
+import laptop
+from control_plane import CHART, REPOSITORY, add_volume, api, create, daemon, refused, run
+from kubelet import Kubelet
+from runner import GATEWAY, Image, root_volume, set_names, wait_for
+
+sys.path.append(str(REPOSITORY / "tests/clients/manual"))
+
+import pages  # noqa: E402
+
+PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/kubernetes.md") for it in pages.commands(block)]
+UNUSED = set(PRINTED)
+SERVERS = {f"strongroom-{number}" for number in range(3)}
+KIT = "--passphrase-file passphrase"
+LOGIN = "CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:$(cat user-password)"
+UPGRADE = ["helm", "upgrade", "strongroom", CHART, "-n", "hsm", "--reset-then-reuse-values"]
+KEYS = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
+FORWARDS = []
+
+
+def manual(words, more=""):
+    """Types the page's commands that have these words."""
+    commands = [it for it in PRINTED if re.search(words, it)]
+    assert commands, words
+    UNUSED.difference_update(commands)
+    typed = "\n".join(commands).replace("REGISTRY", "registry.example").replace("BUCKET", "bucket")
+    return laptop.type_in(f"{typed} {more}")
+
+
+def notes():
+    text = run("helm", "get", "notes", "strongroom", "-n", "hsm")
+    return list(pages.commands("\n".join(line for line in text.splitlines() if line.startswith("  "))))
+
+
+def forward_ports():
+    """Follows the notes' `kubectl port-forward` lines anew."""
+    while FORWARDS:
+        FORWARDS.pop().close()
+    for address, pod, ports in re.findall(r"port-forward --address (\S+) pod/(\S+) ([\d ]+)", "\n".join(notes())):
+        FORWARDS.extend(laptop.PortForward(address, int(port), kubelet.pods[pod].container.network) for port in ports.split())
+
+
+def wait_until_ready(names):
+    wait_for(f"exactly {names} are ready", lambda: kubelet.ready() == names)
+
+
+def addresses():
+    return {pod.address for name, pod in kubelet.pods.copy().items() if name in SERVERS}
+
+
+def delete(*names):
+    run("kubectl", "-n", "hsm", "delete", "pod", *names)
+
+
+def may_evict(name):
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+    return {201: True, 429: False}[api(f"/api/v1/namespaces/hsm/pods/{name}/eviction?dryRun=All", eviction)["code"]]
+
+
+def application_signs():
+    manual("apply -f")
+    wait_for("the application ends", lambda: "signer" in kubelet.pods and kubelet.pods["signer"].has_ended)
+    Path("signature").write_bytes(base64.b64decode(kubelet.pods["signer"].container.log().split("SHA256\n")[-1]))
+    run("openssl", "dgst", "-sha256", "-verify", "signer.pem", "-signature", "signature", stdin="hello")
+    run("kubectl", "-n", "apps", "delete", "pod", "signer")
+
+
+def start_writer():
+    """The example's pod, but it makes keys, which needs a majority. Each run of the program resolves the names anew."""
+    pod = json.loads(run("kubectl", "-n", "apps", "create", "--dry-run=client", "-ojson", "-f", CHART.parent / "application.yaml"))
+    pod["metadata"]["name"] = "writer"
+    pod["spec"]["containers"][0]["command"][2] = """trap exit TERM; while sleep 1; do
+        pkcs11-tool --module /opt/strongroom/libstrongroom_pkcs11.so -l -p env:PIN --keygen --key-type AES:32 --sensitive --private
+        echo made; done"""
+    create(pod)
+    return wait_for("the writer starts", lambda: kubelet.pods.get("writer")).container
+
+
+def fingerprint(name):
+    pod = kubelet.pods[name]
+    return "--fingerprint " + wait_for("it is logged", lambda: re.search(r"fingerprint is (\S+)", pod.container.log()))[1]
+
+
+def install():
+    daemon(os.environ["S3"], "-H", GATEWAY, "-p", "5000")
+    for number in range(8):
+        add_volume(f"disk-{number}", root_volume(f"disk-{number}"))
+    add_volume("shared", root_volume("shared"), "ReadWriteMany")
+    manual("namespace hsm|generic seal")
+    run("kubectl", "-n", "hsm", "create", "secret", "generic", "aws", *(f"--from-literal={k.upper()}={v}" for k, v in KEYS.items()))
+    manual("helm install", f"--set backup.s3.endpoint=http://{GATEWAY}:5000,backup.s3.existingSecret=aws,minReadySeconds=1 "
+                           "--set spread.zones=required --timeout 2m")
+    assert kubelet.ready() == SERVERS
+    old = addresses()
+    run(*UPGRADE, "--wait", "--timeout=2m", "--set", "kms.enabled=true,backup.s3.region=us-east-1")
+    assert kubelet.ready() == SERVERS and not addresses() & old, "unclaimed servers don't block a roll-out"
+    boto3.client("s3", "us-east-1", endpoint_url=f"http://{GATEWAY}:5000", **KEYS).create_bucket(Bucket="bucket")
+
+
+def follow_notes():
+    """Runs the notes' commands up to `init`, and returns that."""
+    *preparation, init = [it for it in notes() if "port-forward" not in it]
+    laptop.type_in("\n".join(preparation))
+    forward_ports()
+    return init
+
+
+def initialise():
+    output = laptop.type_in(f"{follow_notes()} {KIT} --admin-password-file admin-password --user-password-file user-password")
+    assert "s3://bucket/PREFIX/" in output, output
+    wait_until_ready(SERVERS)
+    status = json.loads(laptop.type_in("strongroom status --json --dir strongroom"))
+    assert sorted(hsm["zone"] for hsm in status["hsms"]) == ["a", "b", "c"], status
+    findings = laptop.type_in(f"{LOGIN} strongroom doctor --dir strongroom")
+    assert "ok    login" in findings and "127.0.0.12" in findings, findings
+    manual("laptop.json|configure-cli|generate-asymmetric-pair")
+    laptop.type_in(f"STRONGROOM_CONFIG=laptop.json {LOGIN} "
+                   "cloudhsm-cli key generate-file --encoding pem --filter attr.label=signer-public --path signer.pem")
+    manual("namespace apps|apps create")
+    with laptop.socket_in(kubelet.pods["strongroom-0"].container.network) as caller:
+        caller.settimeout(0.5)
+        assert caller.connect_ex((kubelet.pods["strongroom-1"].address, 2226)), "the network policy closes the owner's port"
+
+
+def kms_service_answers():
+    """Without kube-proxy, the Service's name leads to one of its endpoints."""
+    def endpoints():
+        [found] = api("/apis/discovery.k8s.io/v1/namespaces/hsm/endpointslices?labelSelector=app.kubernetes.io/component=kms")["items"]
+        ready = {it["addresses"][0] for it in found["endpoints"] if it["conditions"]["ready"]}
+        return ready == addresses() and (ready.pop(), found["ports"][0]["port"])
+    address, port = wait_for("all servers are endpoints", endpoints)
+    set_names({"strongroom-kms.hsm.svc": address})
+    access = json.loads(laptop.type_in(f"strongroom kms access-key create --user app --rights full --dir strongroom {KIT}"))
+    kms = boto3.client("kms", "sr-central-1", endpoint_url=f"https://strongroom-kms.hsm.svc:{port}", verify="strongroom/kms-ca.crt",
+                       aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"])
+    assert len(kms.generate_data_key(KeyId=kms.create_key()["KeyMetadata"]["KeyId"], KeySpec="AES_256")["Plaintext"]) == 32
+
+
+def upgrade_keeps_the_majority():
+    create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups", "namespace": "hsm"},
+            "spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}})
+    writer, old, kubelet.fewest_ready = start_writer(), addresses(), 3
+    wait_for("the writer makes a key", lambda: "made" in writer.log())
+    manual("helm upgrade", "--set backup.existingClaim=backups,backup.s3.url=,backup.s3.region=,backup.s3.endpoint=,"
+                           "backup.s3.existingSecret= --timeout 2m")
+    assert kubelet.fewest_ready == 2 and kubelet.ready() == SERVERS and not addresses() & old
+    made = writer.log().count("made")
+    wait_for("the writer has never failed", lambda: writer.log().count("made") > made)
+    run("kubectl", "-n", "apps", "delete", "pod", "writer")
+    forward_ports()
+    laptop.type_in("strongroom backup create --dir strongroom")
+    assert any(Path("shared").glob("cluster-*/*.backup"))
+    assert "the highest that all HSMs support" in manual("strongroom upgrade")
+
+
+def lone_server_is_not_ready_but_signs():
+    wait_for("the budget allows one eviction", lambda: may_evict("strongroom-1"))
+    kubelet.held = {"strongroom-0", "strongroom-1"}
+    delete("strongroom-0")
+    wait_for("the budget allows no second one", lambda: not may_evict("strongroom-1"))
+    refused("strongroom-0 is not ready", *UPGRADE, "--set", "image.tag=other")
+    run(*UPGRADE, "--set", "kms.serviceAnnotations.restarts=nothing")
+    delete("strongroom-1")
+    wait_until_ready(set())
+    assert kubelet.pods["strongroom-2"].passes("livenessProbe")
+    application_signs()
+
+
+def all_pods_are_replaced():
+    kubelet.held = set(SERVERS)
+    delete("strongroom-2")
+    kubelet.held = {"strongroom-0", "strongroom-1"}
+    alone = wait_for("one pod starts", lambda: kubelet.pods.get("strongroom-2"))
+    wait_for("its HSM answers", lambda: not alone.passes("readinessProbe") and is_listening(alone.address))
+    wait_for("it fails its probe again and again", lambda: alone.failures.get("readinessProbe", 0) > 2)
+    assert not alone.was_ready, "a restarted server is ready only with a majority"
+    kubelet.held = set()
+    wait_until_ready(SERVERS)
+    old = addresses()
+    delete(*SERVERS)
+    wait_until_ready(SERVERS)
+    assert not addresses() & old
+
+
+def is_listening(address):
+    with socket.socket() as caller:
+        return caller.connect_ex((address, 2223)) == 0
+
+
+def wait_until_empty(name):
+    """An empty server beside a cluster must not count towards the budget."""
+    wait_for("it starts empty", lambda: name in kubelet.pods and "fingerprint is" in kubelet.pods[name].container.log())
+    wait_for("it fails its probe again and again", lambda: kubelet.pods[name].failures.get("readinessProbe", 0) > 2)
+    assert not kubelet.pods[name].was_ready and not may_evict("strongroom-0")
+    forward_ports()
+
+
+def lost_volume_is_replaced():
+    old = kubelet.pods["strongroom-1"]
+    manual("delete --wait")
+    wait_for("the pod ends", lambda: kubelet.pods.get("strongroom-1") is not old)
+    wait_until_empty("strongroom-1")
+    manual("strongroom replace", f"{KIT} {fingerprint('strongroom-1')}")
+    wait_until_ready(SERVERS)
+
+
+def server_is_added_and_leaves():
+    run(*UPGRADE, "--set", "replicas=4")
+    wait_until_empty("strongroom-3")
+    manual("strongroom add", f"{KIT} {fingerprint('strongroom-3')}")
+    wait_until_ready(SERVERS | {"strongroom-3"})
+    manual("strongroom leave")
+    wait_until_ready(SERVERS)
+
+
+def lost_release_is_restored():
+    run("helm", "uninstall", "strongroom", "-n", "hsm")
+    run("kubectl", "-n", "hsm", "delete", "pvc", "-l", "app.kubernetes.io/name=strongroom")
+    run("helm", "install", "strongroom", CHART, "-n", "hsm", "--wait", "--timeout=2m", "--set",
+        "image.repository=registry.example/strongroom,backup.existingClaim=backups,minReadySeconds=1")
+    servers = " ".join(re.findall(r"\S+=127\S+", follow_notes()))
+    newest = max(Path("shared").glob("cluster-*/*.backup"))
+    laptop.type_in(f"strongroom restore {newest} {servers} --kit strongroom/recovery-kit {KIT} --dir new --token-file token --yes")
+    wait_until_ready(SERVERS)
+
+
+control_plane.start()
+Path("Corefile").write_text(f""".:53 {{
+    bind {GATEWAY}
+    kubernetes cluster.local {{
+        kubeconfig {os.environ["KUBECONFIG"]} test
+    }}
+    cache 30
+}}""")
+daemon("coredns")
+laptop.start()
+Path("deploy").symlink_to(REPOSITORY / "deploy")
+for file in ["passphrase", "admin-password", "user-password"]:
+    Path(file).write_text(f"the-test's-{file}\n")
+# The application's image is this machine's system.
+application = Image("application", program="/bin/true")
+application.config["Env"] = ["PATH=/usr/bin"]
+kubelet = Kubelet({"strongroom": (Image("image", program=os.environ["STRONGROOM"]), {}),
+                   "application": (application, {"/usr": "/usr", "/lib": "/lib"})})
+for step in [install, initialise, application_signs, kms_service_answers, upgrade_keeps_the_majority, lone_server_is_not_ready_but_signs,
+             all_pods_are_replaced, application_signs, lost_volume_is_replaced, server_is_added_and_leaves,
+             lost_release_is_restored, application_signs]:
+    print(f"== {step.__name__}", flush=True)
+    step()
+assert not laptop.FORWARD_ERRORS, f"kubectl port-forward would have ended: {laptop.FORWARD_ERRORS}"
+assert not UNUSED, f"the page prints commands that were not run: {UNUSED}"
+print("cluster: done")

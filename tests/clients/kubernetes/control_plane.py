@@ -1,0 +1,103 @@
+"""Kubernetes' real control plane, in the script's own namespaces, with nodes that have no kubelet. Needs root.
+
+Environment: WORK_DIR, and a PATH with Kubernetes' programs, etcd and Helm.
+"""
+
+import json
+import os
+import secrets
+import ssl
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "containers"))
+
+from runner import REPOSITORY, isolate, wait_for  # noqa: E402
+
+CHART = REPOSITORY / "deploy/helm/strongroom"
+API = "https://127.0.0.1:6443"
+TOKEN = secrets.token_hex(16)
+CONTROLLERS = "statefulset,endpointslice,disruption,serviceaccount,persistentvolume-binder,pvc-protection,garbagecollector"
+# Most are in one zone, so that chance does not spread the pods.
+NODE_ZONES = ["a", "a", "a", "a", "a", "b", "c"]
+
+
+def run(*command, stdin=None):
+    ran = subprocess.run(list(map(str, command)), input=stdin or "", capture_output=True, text=True)
+    assert ran.returncode == 0, (command, ran.stdout, ran.stderr)
+    return ran.stdout
+
+
+def refused(words, *command):
+    ran = subprocess.run(list(map(str, command)), stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    assert ran.returncode != 0 and words in ran.stderr, (words, command, ran.stdout[-500:], ran.stderr)
+
+
+def daemon(*command):
+    with open(f"{Path(command[0]).name}.log", "wb") as log:
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+
+def api(path, body=None, method=None):
+    """Calls the API server. An error's answer is returned too: it has a `code`."""
+    kind = "merge-patch+json" if method == "PATCH" else "json"
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": f"application/{kind}"}
+    request = urllib.request.Request(API + path, body and json.dumps(body).encode(), headers, method=method)
+    try:
+        return json.load(urllib.request.urlopen(request, context=ssl.create_default_context(cafile="certificates/apiserver.crt")))
+    except urllib.error.HTTPError as error:
+        return json.load(error)
+
+
+def create(*objects):
+    run("kubectl", "create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+
+
+def pods(namespace):
+    return {pod["metadata"]["name"]: pod for pod in api(f"/api/v1/namespaces/{namespace}/pods")["items"]}
+
+
+def is_up():
+    try:
+        return "code" not in api("/api/v1/namespaces/default")
+    except OSError:
+        return False
+
+
+def start():
+    isolate()
+    os.chdir(os.environ["WORK_DIR"])
+    for name in [name for name in os.environ if name.startswith(("AWS_", "HELM_", "KUBE", "XDG_"))]:
+        del os.environ[name]
+    os.environ.update(HOME=os.getcwd(), KUBECONFIG=os.path.abspath("kubeconfig"))
+    Path("tokens.csv").write_text(f"{TOKEN},admin,1,system:masters\n")
+    Path("kubeconfig").touch(0o600)
+    Path("kubeconfig").write_text(json.dumps({
+        "apiVersion": "v1", "kind": "Config", "current-context": "test",
+        "clusters": [{"name": "test", "cluster": {"server": API, "certificate-authority": "certificates/apiserver.crt"}}],
+        "users": [{"name": "test", "user": {"token": TOKEN}}],
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}))
+    run("openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", "accounts.pem")
+    daemon("etcd", "--data-dir=/run/etcd")
+    daemon("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--token-auth-file=tokens.csv",
+           "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
+           "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=test", "--service-account-key-file=accounts.pem",
+           "--service-account-signing-key-file=accounts.pem", "--disable-admission-plugins=TaintNodesByCondition",
+           "--feature-gates=PodTopologyLabelsAdmission=true")
+    wait_for("the API server answers", is_up, pause=0.3)
+    alone = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"]
+    daemon("kube-controller-manager", *alone, f"--controllers={CONTROLLERS}")
+    daemon("kube-scheduler", *alone)
+    room = {"cpu": "4", "memory": "8Gi", "pods": "20"}
+    for number, zone in enumerate(NODE_ZONES):
+        labels = {"kubernetes.io/hostname": f"node-{number}", "topology.kubernetes.io/zone": zone}
+        node = api("/api/v1/nodes", {"metadata": {"name": f"node-{number}", "labels": labels}, "status": {"capacity": room}})
+        assert "code" not in node, node
+
+
+def add_volume(name, path, mode="ReadWriteOnce"):
+    create({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
+            "spec": {"capacity": {"storage": "30Gi"}, "accessModes": [mode], "hostPath": {"path": str(path)}}})
