@@ -51,6 +51,8 @@ const TAKEN: &[(&str, &str)] = &[
     ("deploy/systemd/strongroom-kms.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-server.service", "lib/systemd/system"),
     ("deploy/p11-kit/strongroom-softhsm2.module", "share/strongroom"),
+    ("deploy/polkit/strongroom.rules", "share/polkit-1/rules.d"),
+    ("deploy/compose", "share/doc/strongroom/deploy"),
     ("deploy/monitoring", "share/doc/strongroom/deploy"),
     ("proto", DOCUMENTS),
 ];
