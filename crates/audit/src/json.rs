@@ -18,7 +18,7 @@ pub fn of_record(record: &Record) -> Vec<Value> {
     let fields = match record.kind {
         RecordKind::Uses => {
             let uses = uses::decode(body).unwrap_or_default();
-            return uses.iter().map(|one| with_number(record, of_use(one))).collect();
+            return uses.iter().map(|one| of_use(record, one)).collect();
         }
         RecordKind::Start => StartRecord::decode(body).ok().map(|start| {
             let mut fields = json!({
@@ -74,7 +74,9 @@ fn with_number(record: &Record, fields: Value) -> Value {
     object
 }
 
-fn of_use(one: &KeyUse) -> Value {
+/// One use of the block `record`.
+#[must_use]
+pub fn of_use(record: &Record, one: &KeyUse) -> Value {
     let mut value = json!({
         "time": time(one.time_ms),
         "function": one.function.name(),
@@ -90,7 +92,7 @@ fn of_use(one: &KeyUse) -> Value {
         value["login"] = json!(one.login);
         value["client"] = json!(hex(&one.client));
     }
-    value
+    with_number(record, value)
 }
 
 fn of_change(change: &ChangeRecord) -> Value {

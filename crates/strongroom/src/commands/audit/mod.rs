@@ -1,6 +1,7 @@
 //! `strongroom audit`: exports, verifies, searches and prunes the HSMs' audit logs.
 
 mod arguments;
+mod search_progress;
 
 use std::io::Write as _;
 
@@ -8,7 +9,7 @@ use serde_json::json;
 use strongroom_audit::{Record, text};
 use strongroom_audit_tools::archive::ArchiveSettings;
 use strongroom_audit_tools::login::connect;
-use strongroom_audit_tools::query::RecordFilter;
+use strongroom_audit_tools::query::RecordMatcher;
 use strongroom_audit_tools::{archive, export, query, verify};
 use strongroom_client::Call as _;
 use strongroom_files::escape;
@@ -19,6 +20,7 @@ pub(crate) use self::arguments::{AuditCommand, TrustOptions};
 use self::arguments::{
     ExportOptions, PolicyOptions, QueryOptions, StatusOptions, TailOptions, UsesArgument,
 };
+use self::search_progress::SearchProgress;
 use super::{print, progress};
 
 pub(crate) fn run(command: AuditCommand) -> Result {
@@ -37,15 +39,21 @@ pub(crate) fn run(command: AuditCommand) -> Result {
             &progress(),
         ),
         AuditCommand::Query(QueryOptions { region, files, hsm, filter, text }) => {
-            let filter = filter.parse()?;
-            let each = |record| print_record(&record, &filter, text);
+            let (matcher, mut progress) =
+                (RecordMatcher::new(filter.parse()?), SearchProgress::new());
+            let mut each = |record: Record| {
+                let lines = matcher.matching(&record);
+                progress.advance(!lines.is_empty());
+                print_record(&record, &lines, text)
+            };
             if files.is_empty() {
                 return query::on_hsm(&connect(&region.region())?, &hsm, None, false, each);
             }
-            files.iter().try_for_each(|path| query::in_file(path, each))
+            files.iter().try_for_each(|path| query::in_file(path, &mut each))
         }
         AuditCommand::Tail(TailOptions { region, hsm, records, text, follow }) => {
-            let each = |record| print_record(&record, &RecordFilter::default(), text);
+            let each =
+                |record| print_record(&record, &strongroom_audit::json::of_record(&record), text);
             query::on_hsm(&connect(&region.region())?, &hsm, Some(records), follow, each)
         }
     }
@@ -103,12 +111,13 @@ fn policy(options: &PolicyOptions) -> Result {
     Ok(client.session(0).set_audit_policy(SetAuditPolicy { uses: uses.into() })?)
 }
 
-fn print_record(record: &Record, filter: &RecordFilter, as_text: bool) -> Result {
+fn print_record(record: &Record, fitting: &[serde_json::Value], as_text: bool) -> Result {
+    if fitting.is_empty() {
+        return Ok(());
+    }
     let mut out = std::io::stdout().lock();
-    let fitting = filter.matching(record);
     let written = if as_text {
-        let text = text::of_record(record).filter(|_| !fitting.is_empty());
-        text.map_or(Ok(()), |text| out.write_all(text.as_bytes()))
+        text::of_record(record).map_or(Ok(()), |text| out.write_all(text.as_bytes()))
     } else {
         fitting.iter().try_for_each(|value| writeln!(out, "{}", escape::line(&value.to_string())))
     };
