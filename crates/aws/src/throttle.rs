@@ -23,7 +23,7 @@ impl Default for RateLimit {
     }
 }
 
-/// The buckets. Only authenticated access keys come here, so there are not many.
+/// The buckets. It never forgets one, so strangers must not choose their names freely.
 pub struct RateLimiter {
     rate: RateLimit,
     buckets: HashMap<String, TokenBucket>,
@@ -43,6 +43,20 @@ impl RateLimiter {
 
     /// Admits and counts a request, if the rate allows it.
     pub fn admits(&mut self, access_key: &str, now_ms: u64) -> bool {
+        let bucket = self.refill(access_key, now_ms);
+        let admitted = bucket.content >= 1_000;
+        if admitted {
+            bucket.content -= 1_000;
+        }
+        admitted
+    }
+
+    /// Whether it would refuse a request. Counts none.
+    pub fn is_exhausted(&mut self, access_key: &str, now_ms: u64) -> bool {
+        self.buckets.contains_key(access_key) && self.refill(access_key, now_ms).content < 1_000
+    }
+
+    fn refill(&mut self, access_key: &str, now_ms: u64) -> &mut TokenBucket {
         let full = u64::from(self.rate.burst) * 1_000;
         let bucket = self
             .buckets
@@ -54,11 +68,7 @@ impl RateLimiter {
         if since > 0 || bucket.filled_ms - now_ms > LATE_MS {
             bucket.filled_ms = now_ms;
         }
-        let admitted = bucket.content >= 1_000;
-        if admitted {
-            bucket.content -= 1_000;
-        }
-        admitted
+        bucket
     }
 }
 

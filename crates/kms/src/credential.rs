@@ -1,11 +1,12 @@
 //! Access keys. They belong to the crypto user, and each secret is encrypted under a key that its record holds.
 
 use std::cell::OnceCell;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex};
 
 use prost::Message;
 use strongroom_aws::sigv4::{self, Request, SecretAccessKey};
-use strongroom_aws::throttle::RateLimiter;
+use strongroom_aws::throttle::{RateLimit, RateLimiter};
 use strongroom_wire::message::{PutRecord, RecordContent};
 
 use crate::account::is_word;
@@ -114,10 +115,28 @@ impl Record<AccessKey> {
 /// Checks the signatures and rates of one listener's callers.
 pub(crate) struct Authenticator {
     pub(crate) listener_kind: ListenerKind,
-    pub(crate) throttle: Mutex<RateLimiter>,
+    throttle: Mutex<RateLimiter>,
+    /// The reads that wrongly signed requests have cost, by their source.
+    wasted_reads: Mutex<RateLimiter>,
+    source_hasher: RandomState,
 }
 
+/// A refusal reads the access key from an HSM, in case it is new. One address may cause this many such reads.
+const WASTED_READS: RateLimit = RateLimit { per_second: 50, burst: 200 };
+/// Addresses share this many buckets, which bounds the memory and the reads of all together.
+const SOURCE_BUCKETS: u64 = 64;
+
 impl Authenticator {
+    /// `rate` applies to each access key.
+    pub(crate) fn new(listener_kind: ListenerKind, rate: RateLimit) -> Self {
+        Self {
+            listener_kind,
+            throttle: Mutex::new(RateLimiter::new(rate)),
+            wasted_reads: Mutex::new(RateLimiter::new(WASTED_READS)),
+            source_hasher: RandomState::new(),
+        }
+    }
+
     /// Returns the access key that signed a request, and notes it in the event.
     pub(crate) fn admit(
         &self,
@@ -130,11 +149,28 @@ impl Authenticator {
             ListenerKind::Kms => "kms",
             ListenerKind::Xks => "kms-xks-proxy",
         };
+        let source = (self.source_hasher.hash_one(&event.source) % SOURCE_BUCKETS).to_string();
+        let is_cache_only = event.access_key.get().is_none()
+            && lock(&self.wasted_reads).is_exhausted(&source, event.time_ms);
+        if is_cache_only {
+            let cached = OnceCell::new();
+            let verified = sigv4::verify(request, region, service, event.time_ms / 1000, |id| {
+                let record = || attempt.cached::<AccessKey>(&self.listener_kind.record_name(id));
+                cached.get_or_init(record).as_ref()?.derived.get()
+            });
+            if verified.is_err() {
+                attempt.settle();
+                bail!(ErrorCode::Throttling, "Too many wrongly signed requests from this address.");
+            }
+        }
         // A malformed or expired request is refused before any HSM is asked.
         let found = OnceCell::new();
         let id = sigv4::verify(request, region, service, event.time_ms / 1000, |id| {
             found.get_or_init(|| self.find(attempt, id)).as_ref().ok()?.as_ref()?.derived.get()
         });
+        if id.is_err() && matches!(found.get(), Some(Ok(_))) {
+            lock(&self.wasted_reads).admits(&source, event.time_ms);
+        }
         let (record, id) = (found.into_inner().transpose()?.flatten(), id?);
         self.count(attempt, &id, &id, event)?;
         record.ok_or_else(|| internal("the signature was accepted for an unknown access key"))

@@ -13,7 +13,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, BlockingPool, HttpServer};
 use strongroom_aws::sigv4;
-use strongroom_aws::throttle::{RateLimit, RateLimiter};
+use strongroom_aws::throttle::RateLimit;
 use strongroom_wire::health::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -83,10 +83,7 @@ impl BoundGateway {
     /// If there is no account, the Kubernetes key can't encrypt, or an address is taken.
     pub fn bind(AccountOwner(cluster): AccountOwner, config: Config) -> Result<Self, Error> {
         let rate = RateLimit { per_second: config.rate, burst: config.rate };
-        let authenticator = |listener_kind| Authenticator {
-            listener_kind,
-            throttle: Mutex::new(RateLimiter::new(rate)),
-        };
+        let authenticator = |listener_kind| Authenticator::new(listener_kind, rate);
         let account = cluster.run(RecordSource::Fresh, Account::read)?;
         account.check_emulator(config.is_emulator)?;
         let gateway = Arc::new(Gateway {

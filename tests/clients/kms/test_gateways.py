@@ -46,6 +46,17 @@ def test_idle_connections_keep_a_gateway_neither_from_serving_nor_from_stopping(
         assert process.wait(timeout=120) == 0
 
 
+def test_wrongly_signed_requests_are_throttled_and_a_known_access_key_is_not():
+    with gateway() as process:
+        honest = client(process.url)
+        blob = encrypted(EXAMPLE, by=honest)
+        headers = {"X-Amz-Target": "TrentService.ListKeys"}
+        answers = (send(process.url, b"{}", headers, (f"AKIA{number:016}", "guess"))[1] for number in range(20_000))
+        assert "UnrecognizedClientException" in next(answers)
+        assert any("ThrottlingException" in answer for answer in answers)
+        assert decrypted(blob, by=honest) == b"secret"
+
+
 def test_a_gateways_cache_never_outlives_a_change_by_another():
     key, other = new_key(), new_key()
     alias = new_alias(key)

@@ -117,6 +117,11 @@ impl Attempt<'_> {
         Ok(found)
     }
 
+    /// A record that may be old, without asking an HSM. The attempt does not depend on it.
+    pub(crate) fn cached<T: RecordValue>(&self, name: &str) -> Option<Arc<Record<T>>> {
+        self.cluster.cache.get(name)
+    }
+
     /// Whether a record with this prefix fits. If one does, the attempt depends on it.
     pub(crate) fn any<T: RecordValue>(
         &self,
