@@ -16,8 +16,9 @@ use strongroom_engine::{
 };
 use strongroom_store::{ClusterSecrets, EpochKey, KeyRing, RootSecrets};
 use strongroom_vault::{
-    Actor, Command, CommittedEntry, Entry, LEVEL, LogIndex, MajorityContact, Member, NodeId,
-    ObjectId, Outcome, Refusal, ReplicationError, Replicator, SharedState, State, UserId,
+    Actor, Command, CommittedEntry, Entry, LEVEL, LogIndex, LoginCharge, MajorityContact, Member,
+    NodeId, ObjectId, Outcome, Refusal, ReplicationError, Replicator, SharedState, State, User,
+    UserId,
 };
 use strongroom_wire::peer::{PeerReply, PeerRequest};
 use strongroom_wire::position::DiskPosition;
@@ -531,6 +532,33 @@ impl Replicator for FaultyReplicator {
                 let user = state.user_by_name(name).cloned();
                 let (index, result) = (state.applied(), Ok(Outcome::LoginCharged { user }));
                 return Ok(CommittedEntry { index, result });
+            }
+            (Some(Mutant::RefundedMiss), &Command::ConfirmCharge { user, charge }) => {
+                return self
+                    .node
+                    .propose(Entry { command: Command::RefundCharge { user, charge }, ..entry });
+            }
+            (Some(Mutant::LateCharge), Command::ChargeLogin { name, .. }) => {
+                let state = self.node.state().read();
+                if let Some(mut user) =
+                    state.user_by_name(name).filter(|user| !user.is_locked()).cloned()
+                {
+                    user.open_charges
+                        .push(LoginCharge { index: state.applied(), time_ms: entry.time_ms });
+                    let result = Ok(Outcome::LoginCharged { user: Some(user) });
+                    return Ok(CommittedEntry { index: state.applied(), result });
+                }
+            }
+            (Some(Mutant::LateCharge), &Command::ConfirmCharge { user, .. }) => {
+                let user = self.node.state().read().user(user).cloned();
+                if let Some(User { id, name, role, .. }) = user {
+                    let command = Command::ChargeLogin { name, role };
+                    let charge = self.node.propose(Entry { command, ..entry.clone() })?.index;
+                    return self.node.propose(Entry {
+                        command: Command::ConfirmCharge { user: id, charge },
+                        ..entry
+                    });
+                }
             }
             (Some(Mutant::StaleTicket), Command::CloseLogins { .. })
             | (Some(Mutant::NoTick), Command::Tick { .. }) => {

@@ -21,6 +21,10 @@ pub enum Mutant {
     NoBarrier,
     /// A login is not charged before its hash is computed, nor afterwards.
     UnchargedGuess,
+    /// A wrong password gets its charge back.
+    RefundedMiss,
+    /// A miss is charged only after its check, so misses in flight do not count.
+    LateCharge,
     /// A change that was authorised when it was proposed is made though its login has ended since.
     NoSecondAuthorise,
     /// A logout does nothing, so its ticket stays good.
@@ -64,6 +68,8 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::ForgottenReplies, "crashes", 5),
     (Mutant::NoBarrier, "network", 60),
     (Mutant::UnchargedGuess, "logins", 5),
+    (Mutant::RefundedMiss, "logins", 5),
+    (Mutant::LateCharge, "logins", 60),
     (Mutant::NoSecondAuthorise, "logins", 60),
     (Mutant::StaleTicket, "calm", 5),
     (Mutant::DoubleProposal, "calm", 2),
@@ -125,6 +131,8 @@ impl Mutant {
             // The affected code checks for these itself.
             Self::NoBarrier
             | Self::UnchargedGuess
+            | Self::RefundedMiss
+            | Self::LateCharge
             | Self::NoSecondAuthorise
             | Self::StaleTicket
             | Self::DoubleProposal

@@ -13,9 +13,10 @@ pub struct Opcode {
 }
 
 /// Commands that are the cluster's own housekeeping, or steps of another command.
-const NOT_MANAGEMENT: [&str; 12] = [
+const NOT_MANAGEMENT: [&str; 13] = [
     crate::inventory::COMMAND,
     "charge-login",
+    "confirm-charge",
     "refund-login",
     "see-logins",
     "remask",

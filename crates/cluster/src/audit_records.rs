@@ -84,6 +84,7 @@ fn target_role(state: &State, command: &Command) -> u32 {
         | Command::AdoptLogin { user, .. }
         | Command::UnlockAdmin { user, .. }
         | Command::RefundCharge { user, .. }
+        | Command::ConfirmCharge { user, .. }
         | Command::RefundLogin { user, .. } => state.user(*user).map(|user| user.role),
         Command::ActivateCluster { .. } => Some(Role::UnactivatedAdmin),
         _ => None,
@@ -160,6 +161,7 @@ fn name(command: &Command) -> &'static str {
         Command::AdoptLogin { .. } => "adopt-login",
         Command::SeeLogins { .. } => "see-logins",
         Command::RefundLogin { .. } | Command::RefundCharge { .. } => "refund-login",
+        Command::ConfirmCharge { .. } => "confirm-charge",
         Command::RotatePassword { .. } => "rotate-password",
         Command::CloseLogins { .. } => "close-logins",
         Command::CreateObjects { .. } => "create-objects",
@@ -232,6 +234,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::AdoptLogin { user, .. }
         | Command::UnlockAdmin { user, .. }
         | Command::RefundCharge { user, .. }
+        | Command::ConfirmCharge { user, .. }
         | Command::RefundLogin { user, .. } => {
             (Vec::new(), state.user(*user).map(|user| user.name.clone()).unwrap_or_default())
         }

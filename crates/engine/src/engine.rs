@@ -12,6 +12,7 @@ use strongroom_vault::{
 use crate::audit::uses::{UseBuffers, UseLog};
 use crate::auth::cut_off_logins::PartitionLogins;
 use crate::auth::password::PasswordHasher;
+use crate::auth::password_cache::PasswordCache;
 use crate::auth::ticket::TicketIssuer;
 use crate::cluster::barrier::ReadBarriers;
 use crate::cluster::host::EngineEnvironment;
@@ -19,6 +20,7 @@ use crate::cluster::time::RunningClock;
 use crate::connection::{Channel, Connection};
 use crate::error::Error;
 use crate::keys::leases::UseLeases;
+use crate::low_priority::SlowWorkQueue;
 use crate::masking::cache::ContentCache;
 use crate::masking::content::ObjectContent;
 use crate::masking::mask::ObjectMasker;
@@ -50,6 +52,8 @@ pub struct Engine {
     pub(crate) tickets: TicketIssuer,
     pub(crate) object_sealer: SessionObjectSealer,
     pub(crate) passwords: PasswordHasher,
+    pub(crate) verified_passwords: PasswordCache,
+    pub(crate) slow_work: SlowWorkQueue,
     pub(crate) contents: ContentCache,
     pub(crate) leases: UseLeases,
     pub(crate) clients: ClientTable,
@@ -100,6 +104,8 @@ impl Engine {
             tickets: TicketIssuer::new(Arc::clone(&secrets)),
             object_sealer: SessionObjectSealer::new(secrets),
             passwords,
+            verified_passwords: PasswordCache::default(),
+            slow_work: SlowWorkQueue::new(),
             contents: ContentCache::default(),
             leases: UseLeases::default(),
             clients: ClientTable::new(first_handle),
@@ -144,6 +150,18 @@ impl Engine {
     #[must_use]
     pub fn session_objects(&self) -> u64 {
         self.clients.session_objects()
+    }
+
+    /// How many logins since the start have needed the memory-hard hash.
+    #[must_use]
+    pub fn password_hashes(&self) -> u64 {
+        self.passwords.checks.load(Ordering::Relaxed)
+    }
+
+    /// For how many users this HSM remembers a verified password.
+    #[must_use]
+    pub fn cached_passwords(&self) -> usize {
+        self.verified_passwords.len()
     }
 
     /// Redirects all new requests to other HSMs, and lets running ones finish. Call it before the process closes its
@@ -220,6 +238,7 @@ impl Engine {
             tracing::warn!("cannot correct a count of failed logins; will retry: {error}");
         }
         self.sweep();
+        self.verified_passwords.sweep(&self.replicator.state().read(), (self.clock)());
         if connected && let Err(error) = self.remask_step(SCANNED_MAX) {
             tracing::warn!(
                 "cannot re-encrypt objects with the new masking key; will retry: {error}"

@@ -21,6 +21,7 @@
 //! | `masking` | The contents of objects, sealed for storage and cached in the clear. |
 //! | `cluster` | This HSM among the others: topology, policies, and contact with the majority. |
 //! | `audit` | The audit log: recording uses of keys, and reading and pruning it. |
+//! | `low_priority` | Keeps slow work, such as RSA key generation, from delaying signatures. |
 //! | `supervisor` | The few requests that a server makes of its own HSM without a login. |
 
 #![forbid(unsafe_code)]
@@ -34,6 +35,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod keys;
+mod low_priority;
 mod masking;
 mod mechanisms;
 mod options;

@@ -178,6 +178,13 @@ pub enum Command {
         /// The attempt's [`crate::LoginCharge::index`].
         charge: LogIndex,
     },
+    /// The hash was wrong: this attempt's charge stays, and nobody need wait for its refund.
+    ConfirmCharge {
+        /// The user; 0 for an unknown name, which must take as long.
+        user: UserId,
+        /// The attempt's [`crate::LoginCharge::index`].
+        charge: LogIndex,
+    },
     /// Ends logins: logout, or those whose clients are gone for long (`System`).
     CloseLogins {
         /// The logins to end. Unknown ones are skipped.

@@ -14,7 +14,7 @@ use crate::{Member, Refusal, State};
 /// |---|---|
 /// | 0 | version 0.1.0 |
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
-/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals; members' names; rotation of passwords; auditors; long generic secrets and X25519 keys of type CKK_EC_EDWARDS in personality `token` |
+/// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals; members' names; rotation of passwords; auditors; long generic secrets and X25519 keys of type CKK_EC_EDWARDS in personality `token`; open charges of logins |
 pub const LEVEL: u32 = 2;
 
 /// The first level at which the state holds the token's serial number.
@@ -38,6 +38,8 @@ pub(crate) const NEW_REFUSAL_TEXTS: u32 = 2;
 pub const MEMBERS_HAVE_NAMES: u32 = 2;
 /// The first level with [`crate::PreviousPassword`].
 pub const PASSWORDS_ROTATE: u32 = 2;
+/// The first level with [`crate::User::open_charges`].
+pub const CHARGES_ARE_SETTLED: u32 = 2;
 /// The first level with [`crate::Role::Auditor`]. An older HSM stops at any entry that names the role.
 pub const HAS_AUDITORS: u32 = 2;
 /// The first level at which every HSM can use a generic secret of over 800 bytes, and an X25519 key of type

@@ -53,6 +53,9 @@ pub struct User {
     pub verifier: Option<PasswordVerifier>,
     /// Logins charged and not refunded since the last good one.
     pub failures: u32,
+    /// The failures whose attempts are still being checked, oldest first. An attempt settles its own and no other, even if
+    /// the count was reset in between.
+    pub open_charges: Vec<LoginCharge>,
     /// Rises when the password, the role, the lock or the second factor changes: older tickets end, except after a
     /// rotation of the password.
     pub epoch: u64,
@@ -85,6 +88,13 @@ impl User {
         self.failures >= crate::limits::LOGIN_FAILURES_MAX
     }
 
+    /// The failures at the wall time `now_ms`, without the attempts that may still turn out right.
+    #[must_use]
+    pub fn settled_failures(&self, now_ms: u64) -> u32 {
+        let open = self.open_charges.iter().filter(|charge| charge.time_left_ms(now_ms) > 0);
+        self.failures.saturating_sub(u32::try_from(open.count()).unwrap_or(u32::MAX))
+    }
+
     /// Whether a login needs a signature beside the password.
     #[must_use]
     pub fn has_mfa(&self) -> bool {
@@ -96,15 +106,12 @@ impl User {
         // "Changing an MFA user's password drops the quorum registration."
         let signer =
             self.signer.map(|signer| Signer { quorum: signer.quorum && !signer.mfa, ..signer });
-        Self { verifier: Some(verifier), failures: 0, signer, previous: None, ..self }
+        Self { verifier: Some(verifier), signer, previous: None, ..self }.without_failures()
     }
 
     /// The user with all failed logins forgotten.
-    pub(crate) fn without_failures(mut self) -> Self {
-        if let Some(previous) = &mut self.previous {
-            previous.charges.clear();
-        }
-        Self { failures: 0, ..self }
+    pub(crate) fn without_failures(self) -> Self {
+        Self { failures: 0, open_charges: Vec::new(), ..self }
     }
 
     /// The key by which the user approves.
@@ -126,9 +133,6 @@ pub struct PreviousPassword {
     pub valid_until_ms: u64,
     /// Logins from this epoch on go on. Those below the user's epoch were made with an earlier password.
     pub oldest_login_epoch: u64,
-    /// The charges among the user's failures, oldest first. An attempt with this password takes back its own and no
-    /// other, even if the count was reset in between.
-    pub charges: Vec<LoginCharge>,
 }
 
 /// A failure that `ChargeLogin` has counted in advance.
@@ -165,4 +169,15 @@ pub struct Login {
     pub client_key: [u8; 32],
     /// When an HSM last said that its client is there, in applied time.
     pub seen_ms: u64,
+}
+
+impl LoginCharge {
+    /// An attempt that is not settled within this time has failed: its HSM has died.
+    const TIMEOUT_MS: u64 = 10_000;
+
+    /// How much longer the attempt may take, at the wall time `now_ms`.
+    #[must_use]
+    pub fn time_left_ms(&self, now_ms: u64) -> u64 {
+        Self::TIMEOUT_MS.saturating_sub(now_ms.abs_diff(self.time_ms))
+    }
 }

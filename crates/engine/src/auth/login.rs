@@ -3,7 +3,8 @@
 //! An attempt is charged, durably and for the whole cluster, before its hash is computed, and given
 //! back when the hash was right: a crash, or many HSMs asked at once, win no guesses. An unknown user,
 //! a wrong role and a wrong password cost the same work and give the same error. An attempt with the password
-//! that a rotation has replaced gets back its own charge and no other.
+//! that a rotation has replaced gets back its own charge and no other. A login that finds the count full waits for the
+//! attempts that other HSMs are still checking.
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use strongroom_wire::message::{self, ChildTicket, Login, LoginReply, MfaProof};
 use crate::auth::password::{HashPermit, PasswordHasher, PasswordMatch};
 use crate::auth::ticket::{ChildKey, LoginClaim};
 use crate::connection::Connection;
+use crate::engine::Engine;
 use crate::error::{Error, bail};
 
 /// The message for every failed login.
@@ -45,8 +47,10 @@ impl Connection {
         self.check_pin_is_set(role)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &public_key));
         self.check_factor_is_given(&login.user, role, proof.is_some())?;
-        let ProvenUser { user, epoch } =
-            match self.check_password(&login.user, role, &login.password, proof) {
+        let engine = Arc::clone(&self.engine);
+        // The permit lasts until `OpenLogin` has refunded the charge.
+        let (ProvenUser { user, epoch }, _permit) =
+            match self.check_password(&engine, &login.user, role, &login.password, proof) {
                 // Applications start then, too.
                 Err(Error::CutOff(_)) if !login.only_in_touch => {
                     return self.log_in_while_cut_off(login, role, public_key);
@@ -132,21 +136,22 @@ impl Connection {
     /// # Errors
     /// CKR_PIN_INCORRECT, CKR_PIN_LOCKED.
     pub(crate) fn prove(&mut self, name: &str, role: Role, password: &[u8]) -> Result<User, Error> {
-        match self.check_password(name, role, password, None)? {
+        let engine = Arc::clone(&self.engine);
+        match self.check_password(&engine, name, role, password, None)?.0 {
             ProvenUser { user, epoch } if epoch == user.epoch => Ok(user),
             _ => Err(self.login_failed(name, role, PasswordMatch::Previous)),
         }
     }
 
     /// As [`Self::prove`], with a second factor. It also accepts the previous password until that expires.
-    fn check_password(
+    fn check_password<'a>(
         &mut self,
+        engine: &'a Engine,
         name: &str,
         role: Role,
         password: &[u8],
         factor: Option<(&MfaProof, &[u8; 32])>,
-    ) -> Result<ProvenUser, Error> {
-        let engine = Arc::clone(&self.engine);
+    ) -> Result<(ProvenUser, HashPermit<'a>), Error> {
         // Failures that were counted here while this HSM was cut off count.
         engine.merge_partition_logins()?;
         engine.retry_refunds()?;
@@ -155,22 +160,23 @@ impl Connection {
         let epoch = match (&user, matched) {
             (Some(user), PasswordMatch::Current) => Some(user.epoch),
             (Some(user), PasswordMatch::Previous) => {
-                // Under the permit, so that each HSM has at most one such charge open.
-                let charge = user.previous.as_ref().and_then(|previous| previous.charges.last());
-                let charge = charge.ok_or(Error::Bug("charge"))?;
+                let charge = user.open_charges.last().ok_or(Error::Bug("charge"))?;
                 engine.refund_charge(user.id, charge.index)?;
                 user.previous_epoch(charge.time_ms)
             }
-            _ => None,
+            _ => {
+                engine.confirm_charge(user.as_ref());
+                None
+            }
         };
-        drop(permit);
         match user.zip(epoch) {
-            Some((user, epoch)) => Ok(ProvenUser { user, epoch }),
+            Some((user, epoch)) => Ok((ProvenUser { user, epoch }, permit)),
             None => Err(self.login_failed(name, role, matched)),
         }
     }
 
-    /// Checks both factors before it reports either: without the second one, no password matches.
+    /// Checks both factors before it reports either: without the second one, no password matches. Call it only for an
+    /// attempt that is charged.
     pub(crate) fn check_factors(
         &mut self,
         permit: &HashPermit<'_>,
@@ -178,11 +184,17 @@ impl Connection {
         password: &[u8],
         factor: Option<(&MfaProof, &[u8; 32])>,
     ) -> Result<PasswordMatch, Error> {
-        let matched = permit.check(password, user)?;
-        match user {
-            Some(user) if self.has_factor(user, factor)? => Ok(matched),
-            _ => Ok(PasswordMatch::Neither),
+        // Without the second factor the cache is not asked, or a quick refusal would confirm the password.
+        let user = match user {
+            Some(user) if self.has_factor(user, factor)? => user,
+            _ => return permit.check(password, user).map(|_| PasswordMatch::Neither),
+        };
+        if let Some(matched) = self.engine.verified_passwords.find(user, password) {
+            return Ok(matched);
         }
+        let matched = permit.check(password, Some(user))?;
+        self.engine.verified_passwords.insert(user, matched, password);
+        Ok(matched)
     }
 
     /// Waits for a turn to hash, and counts a failure in advance. The user is `None` for an unknown name.

@@ -4,6 +4,7 @@ pub(crate) mod cut_off_logins;
 pub(crate) mod idle_logins;
 pub(crate) mod login;
 pub(crate) mod password;
+pub(crate) mod password_cache;
 pub(crate) mod quorum;
 mod refunds;
 pub(crate) mod ticket;

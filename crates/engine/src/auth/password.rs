@@ -4,19 +4,20 @@
 //! 800-132). A verifier is a PHC string, so a later change of parameters leaves old ones readable. Logins must not take
 //! the cores from signatures: at most [`HASHES_AT_ONCE`] hashes run at a time, each on a low-priority thread.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use argon2::password_hash::{Ident, Output, ParamsString, PasswordHash, Salt, SaltString};
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use cryptoki_sys::*;
 use strongroom_crypto::{Hash, pbkdf2};
-use strongroom_vault::{PasswordVerifier, Personality, User, WaitCondition};
+use strongroom_vault::{PasswordVerifier, Personality, User};
 use strongroom_wire::limits;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
+use crate::low_priority::{self, Semaphore, SemaphorePermit};
 use crate::options::PasswordCost;
 
 /// Bytes of a salt.
@@ -25,9 +26,6 @@ const SALT_BYTES: usize = 16;
 const HASH_BYTES: usize = 32;
 /// Hashes that run at the same time on one HSM.
 const HASHES_AT_ONCE: usize = 1;
-/// The nice value of password hashing, relative to signatures. Under full load it gets about a tenth of a core: a storm
-/// of logins costs no more than that, and a login takes part of a second and not for ever.
-const NICE: i32 = 10;
 /// How long a login waits for its turn.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limits on what a stored verifier may ask for.
@@ -71,8 +69,9 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
 pub(crate) struct PasswordHasher {
     cost: PasswordCost,
     fips_mode: bool,
-    free: AtomicUsize,
-    freed: WaitCondition,
+    turns: Semaphore,
+    /// How many passwords were checked by their hash.
+    pub(crate) checks: AtomicU64,
 }
 
 /// Which of a user's passwords an attempt gave.
@@ -85,37 +84,26 @@ pub(crate) enum PasswordMatch {
 }
 
 /// The right to compute one hash.
-pub(crate) struct HashPermit<'a>(&'a PasswordHasher);
+pub(crate) struct HashPermit<'a> {
+    hasher: &'a PasswordHasher,
+    _turn: SemaphorePermit<'a>,
+}
 
 impl PasswordHasher {
     pub(crate) fn new(cost: PasswordCost, fips_mode: bool) -> Self {
-        Self {
-            cost,
-            fips_mode,
-            free: AtomicUsize::new(HASHES_AT_ONCE),
-            freed: WaitCondition::new(),
-        }
+        Self { cost, fips_mode, turns: Semaphore::new(HASHES_AT_ONCE), checks: AtomicU64::new(0) }
     }
 
-    /// Waits for a turn. A login holds it from the charge to the comparison, so the rate of
-    /// attempts, and of log entries that they write, is bounded by the hash's cost.
+    /// Waits for a turn. A login holds it until its charge is settled. So each HSM has at most one open charge, and
+    /// the hash's cost bounds the rate of wrong attempts and of their log entries.
     ///
     /// # Errors
     /// [`Error::Busy`] if too many others wait.
     pub(crate) fn permit(&self) -> Result<HashPermit<'_>, Error> {
-        let take = |free: usize| free.checked_sub(1);
-        let taken = || self.free.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
-        if !self.freed.wait(QUEUE_TIMEOUT, taken) {
-            return Err(Error::Busy);
-        }
-        Ok(HashPermit(self))
-    }
-}
-
-impl Drop for HashPermit<'_> {
-    fn drop(&mut self) {
-        self.0.free.fetch_add(1, Ordering::AcqRel);
-        self.0.freed.notify();
+        Ok(HashPermit {
+            hasher: self,
+            _turn: self.turns.acquire(QUEUE_TIMEOUT).ok_or(Error::Busy)?,
+        })
     }
 }
 
@@ -142,7 +130,7 @@ impl HashPermit<'_> {
     }
 
     fn salted_verifier(&self, password: &[u8], salt: &[u8]) -> Result<PasswordVerifier, Error> {
-        let PasswordHasher { cost, fips_mode, .. } = *self.0;
+        let PasswordHasher { cost, fips_mode, .. } = *self.hasher;
         let function = match fips_mode {
             true => HashAlgorithm::Pbkdf2 { iterations: cost.iterations },
             false => Params::new(cost.memory_kib, cost.passes, 1, Some(HASH_BYTES))
@@ -172,6 +160,7 @@ impl HashPermit<'_> {
         password: &[u8],
         user: Option<&User>,
     ) -> Result<PasswordMatch, Error> {
+        self.hasher.checks.fetch_add(1, Ordering::Relaxed);
         let previous =
             user.and_then(|user| user.previous.as_ref()).map(|previous| &previous.verifier);
         match user.and_then(|user| user.verifier.as_ref()) {
@@ -229,22 +218,8 @@ impl HashAlgorithm {
         }
     }
 
-    /// A priority that was given away does not come back, so each hash has a thread of its own.
     fn hash(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; HASH_BYTES]>, Error> {
-        let on_its_own = || {
-            // If that fails, the hash runs at normal priority.
-            let _ = rustix::process::nice(NICE);
-            self.compute(password, salt)
-        };
-        std::thread::scope(|scope| {
-            let builder = std::thread::Builder::new().name("password".into());
-            match builder.spawn_scoped(scope, on_its_own) {
-                Ok(thread) => {
-                    thread.join().unwrap_or(Err(Error::Bug("the password hashing thread panicked")))
-                }
-                Err(_) => self.compute(password, salt),
-            }
-        })
+        low_priority::run("password", || self.compute(password, salt))
     }
 
     fn compute(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; HASH_BYTES]>, Error> {

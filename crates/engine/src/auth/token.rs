@@ -62,7 +62,7 @@ impl Connection {
     /// The data for C_GetTokenInfo, without a login.
     pub(crate) fn token_info(&mut self) -> Result<Outcome, Error> {
         let cloudhsm = self.personality() == Personality::CloudHsm;
-        let own = self.engine.identity.hsm_id.clone();
+        let (own, now_ms) = (self.engine.identity.hsm_id.clone(), (self.engine.clock)());
         let info = self.read_state(|state| {
             // A local HSM is alone and has no member record.
             let mut serial_number = state.serial_number().map_or(own, str::to_owned);
@@ -75,9 +75,9 @@ impl Connection {
                 state.token_label().to_vec()
             };
             label.resize(LABEL_BYTES, b' ');
-            let locked = |user: Option<&User>| {
-                user.is_some_and(|user| user.failures >= limits::LOGIN_FAILURES_MAX)
-            };
+            let failures =
+                |user: Option<&User>| user.map_or(0, |user| user.settled_failures(now_ms));
+            let locked = |user| failures(user) >= limits::LOGIN_FAILURES_MAX;
             TokenInfoReply {
                 label,
                 initialized: state.phase() == Phase::Active,
@@ -88,9 +88,9 @@ impl Connection {
                     user.is_some_and(|user| user.verifier.is_some())
                 },
                 user_locked: locked(user),
-                user_failures: user.map_or(0, |user| user.failures),
+                user_failures: failures(user),
                 so_locked: locked(so),
-                so_failures: so.map_or(0, |user| user.failures),
+                so_failures: failures(so),
                 serial_number,
             }
         });

@@ -147,9 +147,9 @@ impl Connection {
                 .map(|user| UserReply {
                     user: user.name.clone(),
                     role: wire_role(user.role).into(),
-                    locked: user.failures >= limits::LOGIN_FAILURES_MAX,
+                    locked: user.settled_failures(now_ms) >= limits::LOGIN_FAILURES_MAX,
                     id: user.id.0,
-                    failures: user.failures,
+                    failures: user.settled_failures(now_ms),
                     mfa: user.has_mfa(),
                     quorum: user.approver().is_some(),
                     previous_password_until_ms: match (&user.previous, user.previous_epoch(now_ms))

@@ -19,6 +19,7 @@ mod malformed;
 mod memory;
 mod operations;
 mod origins;
+mod password_cache;
 mod password_rotation;
 mod permissions;
 mod quorum;

@@ -229,6 +229,11 @@ fn with_a_second_factor_a_password_alone_opens_nothing() {
     assert_eq!(log_in(b"wrong password", &signer, public), Err(CKR_PIN_INCORRECT));
     assert_eq!(log_in(PASSWORD, &signer, &[7; 32]), Err(CKR_PIN_INCORRECT), "another client's");
     assert_eq!(log_in(PASSWORD, &signer, public), Ok(()));
+    // The password is cached now, but a quick refusal would confirm it.
+    let hashes = hsm.engine.password_hashes();
+    assert_eq!(log_in(PASSWORD, &other, public), Err(CKR_PIN_INCORRECT));
+    assert_eq!(log_in(PASSWORD, &signer, public), Ok(()));
+    assert_eq!(hsm.engine.password_hashes(), hashes + 1);
     // Anyone who only knows the password doesn't change it either.
     let set_pin = change_password("alice", Role::CryptoUser, Some(PASSWORD), b"another one");
     assert_eq!(hsm.client().refused(set_pin), CKR_PIN_INCORRECT);

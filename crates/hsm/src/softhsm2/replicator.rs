@@ -247,6 +247,7 @@ fn concerns_only_logins(command: &Command) -> bool {
             | Command::OpenLogin { .. }
             | Command::RefundLogin { .. }
             | Command::RefundCharge { .. }
+            | Command::ConfirmCharge { .. }
             | Command::SeeLogins { .. }
             | Command::CloseLogins { .. }
             | Command::Tick { .. }

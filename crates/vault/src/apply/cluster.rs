@@ -88,7 +88,7 @@ impl State {
         self.put_cluster();
         let epoch = admin.epoch + 1;
         let verifier = Some(verifier);
-        self.put_user(User { role: Role::Admin, verifier, failures: 0, epoch, ..admin });
+        self.put_user(User { role: Role::Admin, verifier, epoch, ..admin.without_failures() });
         Ok(Outcome::Done)
     }
 
@@ -169,6 +169,7 @@ fn fixed_user(id: UserId, name: &str, role: Role) -> User {
         failures: 0,
         epoch: 1,
         signer: None,
+        open_charges: Vec::new(),
         previous: None,
     }
 }

@@ -5,12 +5,12 @@ use cryptoki_sys::{
 };
 
 use super::Reply;
-use crate::level::OWNER_UNLOCKS_ADMINS;
+use crate::level::{CHARGES_ARE_SETTLED, OWNER_UNLOCKS_ADMINS};
 use crate::limits::{LOGINS_MAX, SEEN_LOGINS_MAX};
 use crate::refusal::failed;
 use crate::{
-    Action, JoinPolicy, Login, LoginCharge, LoginId, Outcome, Personality, Principal, Refusal,
-    Role, State, User, UserId,
+    Action, JoinPolicy, LogIndex, Login, LoginCharge, LoginId, Outcome, Personality, Principal,
+    Refusal, Role, State, User, UserId,
 };
 
 impl State {
@@ -40,11 +40,31 @@ impl State {
         let failures =
             if self.personality() == Personality::SoftHsm2 { 1 } else { user.failures + 1 };
         let mut user = User { failures, ..user };
-        if let Some(previous) = &mut user.previous {
-            previous.charges.push(LoginCharge { index: self.applied(), time_ms: self.time_ms() });
+        if self.level() >= CHARGES_ARE_SETTLED {
+            user.open_charges.push(LoginCharge { index: self.applied(), time_ms: self.time_ms() });
         }
         self.put_user(user.clone());
         Ok(Outcome::LoginCharged { user: Some(user) })
+    }
+
+    /// Ends the attempt that the entry `index` charged. With `refund`, it no longer counts as a failure.
+    pub(super) fn settle_charge(
+        &mut self,
+        who: &Principal,
+        id: UserId,
+        index: LogIndex,
+        refund: bool,
+    ) -> Reply {
+        self.authorise(who, &Action::LogIn)?;
+        self.require_level(CHARGES_ARE_SETTLED)?;
+        if let Some(mut user) = self.user(id).cloned()
+            && let Some(at) = user.open_charges.iter().position(|charge| charge.index == index)
+        {
+            user.open_charges.remove(at);
+            user.failures = user.failures.saturating_sub(refund.into());
+            self.put_user(user);
+        }
+        Ok(Outcome::Done)
     }
 
     pub(super) fn open_login(

@@ -169,7 +169,10 @@ impl State {
             Command::RotatePassword { name, role, verifier, keep_previous_seconds } => {
                 self.rotate_password(&who, (&name, role), verifier, keep_previous_seconds)
             }
-            Command::RefundCharge { user, charge } => self.refund_charge(&who, user, charge),
+            Command::RefundCharge { user, charge } => self.settle_charge(&who, user, charge, true),
+            Command::ConfirmCharge { user, charge } => {
+                self.settle_charge(&who, user, charge, false)
+            }
             Command::ChargeLogin { name, role } => self.charge_login(&who, &name, role),
             Command::OpenLogin { user, epoch, client_key } => {
                 self.open_login(&who, user, epoch, client_key)
@@ -331,6 +334,7 @@ fn is_remembered(command: &Command) -> bool {
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
             | Command::RefundCharge { .. }
+            | Command::ConfirmCharge { .. }
             | Command::CloseLogins { .. }
     )
 }

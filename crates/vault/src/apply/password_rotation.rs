@@ -8,8 +8,8 @@ use super::{Reply, bad};
 use crate::level::PASSWORDS_ROTATE;
 use crate::limits::KEEP_PREVIOUS_SECONDS_MAX;
 use crate::{
-    Action, LogIndex, Login, Outcome, PasswordVerifier, PreviousPassword, Principal, Refusal, Role,
-    State, User, UserId,
+    Action, Login, Outcome, PasswordVerifier, PreviousPassword, Principal, Refusal, Role, State,
+    User,
 };
 
 impl State {
@@ -45,7 +45,6 @@ impl State {
                 .previous
                 .as_ref()
                 .map_or(user.epoch, |older| older.oldest_login_epoch),
-            charges: Vec::new(),
         };
         let epoch = user.epoch + 1;
         // The login that sets the new password knows it.
@@ -68,20 +67,6 @@ impl State {
             previous.valid_until_ms = valid_until_ms;
         }
         self.put_user(user.without_failures());
-    }
-
-    pub(super) fn refund_charge(&mut self, who: &Principal, id: UserId, index: LogIndex) -> Reply {
-        self.authorise(who, &Action::LogIn)?;
-        self.require_level(PASSWORDS_ROTATE)?;
-        if let Some(mut user) = self.user(id).cloned()
-            && let Some(previous) = &mut user.previous
-            && let Some(at) = previous.charges.iter().position(|charge| charge.index == index)
-        {
-            previous.charges.remove(at);
-            user.failures = user.failures.saturating_sub(1);
-            self.put_user(user);
-        }
-        Ok(Outcome::Done)
     }
 
     /// Call it before the state's time goes back to `now_ms`. A password that was rotated by the wrong clock keeps the

@@ -111,6 +111,7 @@ impl State {
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
             | Command::RefundCharge { .. }
+            | Command::ConfirmCharge { .. }
             | Command::CloseLogins { .. }
             | Command::CreateObjects { .. }
             | Command::DestroyObject { .. }

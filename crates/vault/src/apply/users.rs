@@ -61,6 +61,7 @@ impl State {
             failures: 0,
             epoch: 1,
             signer,
+            open_charges: Vec::new(),
             previous: None,
         });
         Ok(Outcome::UserCreated(id))

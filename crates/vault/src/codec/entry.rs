@@ -97,7 +97,10 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
             })
         }
         Command::RefundCharge { user, charge } => {
-            To::RefundCharge(messages::RefundCharge { user: user.0, charge: charge.0 })
+            To::RefundCharge(messages::ChargeReference { user: user.0, charge: charge.0 })
+        }
+        Command::ConfirmCharge { user, charge } => {
+            To::ConfirmCharge(messages::ChargeReference { user: user.0, charge: charge.0 })
         }
         Command::ChargeLogin { name, role } => To::ChargeLogin(named(name, *role, None)),
         Command::OpenLogin { user, epoch, client_key } => To::OpenLogin(messages::Login {
@@ -300,6 +303,9 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
                 keep_previous_seconds: rotate.keep_previous_seconds,
             }
         }
+        From::ConfirmCharge(miss) => {
+            Command::ConfirmCharge { user: UserId(miss.user), charge: LogIndex(miss.charge) }
+        }
         From::RefundCharge(refund) => {
             Command::RefundCharge { user: UserId(refund.user), charge: LogIndex(refund.charge) }
         }
@@ -450,12 +456,17 @@ pub(super) fn new_object_from(message: messages::NewObject) -> Result<NewObject,
 }
 
 pub(super) fn user_to(user: &User) -> messages::User {
+    let charge_to = |charge: &LoginCharge| messages::LoginCharge {
+        index: charge.index.0,
+        time_ms: charge.time_ms,
+    };
     messages::User {
         id: user.id.0,
         name: user.name.clone(),
         role: user.role as u32,
         verifier: user.verifier.as_ref().map(verifier_to),
         failures: user.failures,
+        open_charges: user.open_charges.iter().map(charge_to).collect(),
         epoch: user.epoch,
         signer: user.signer.as_ref().map(quorum::signer_to),
         previous: user.previous.as_deref().map(previous_to).map(Box::new),
@@ -463,12 +474,20 @@ pub(super) fn user_to(user: &User) -> messages::User {
 }
 
 pub(super) fn user_from(message: messages::User) -> Result<User, Error> {
+    if message.open_charges.len() > LOGIN_FAILURES_MAX as usize {
+        return Err(Error::Invalid("login charges"));
+    }
+    let charge_from = |charge: &messages::LoginCharge| LoginCharge {
+        index: LogIndex(charge.index),
+        time_ms: charge.time_ms,
+    };
     Ok(User {
         id: UserId(message.id),
         name: message.name,
         role: role_from(message.role)?,
         verifier: message.verifier.map(verifier_from),
         failures: message.failures,
+        open_charges: message.open_charges.iter().map(charge_from).collect(),
         epoch: message.epoch,
         signer: message.signer.map(quorum::signer_from),
         previous: message
@@ -479,33 +498,20 @@ pub(super) fn user_from(message: messages::User) -> Result<User, Error> {
 }
 
 fn previous_to(previous: &PreviousPassword) -> messages::PreviousPassword {
-    let charge_to = |charge: &LoginCharge| messages::LoginCharge {
-        index: charge.index.0,
-        time_ms: charge.time_ms,
-    };
     messages::PreviousPassword {
         verifier: Some(verifier_to(&previous.verifier)),
         rotated_ms: previous.rotated_ms,
         valid_until_ms: previous.valid_until_ms,
         oldest_login_epoch: previous.oldest_login_epoch,
-        charges: previous.charges.iter().map(charge_to).collect(),
     }
 }
 
 fn previous_from(message: messages::PreviousPassword) -> Result<PreviousPassword, Error> {
-    if message.charges.len() > LOGIN_FAILURES_MAX as usize {
-        return Err(Error::Invalid("login charges"));
-    }
-    let charge_from = |charge: &messages::LoginCharge| LoginCharge {
-        index: LogIndex(charge.index),
-        time_ms: charge.time_ms,
-    };
     Ok(PreviousPassword {
         verifier: given_verifier(message.verifier)?,
         rotated_ms: message.rotated_ms,
         valid_until_ms: message.valid_until_ms,
         oldest_login_epoch: message.oldest_login_epoch,
-        charges: message.charges.iter().map(charge_from).collect(),
     })
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212"
     )]
     pub(super) command: Option<Command>,
 }
@@ -153,7 +153,9 @@ pub(super) enum Command {
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
-    RefundCharge(RefundCharge),
+    RefundCharge(ChargeReference),
+    #[prost(message, tag = "212")]
+    ConfirmCharge(ChargeReference),
 }
 
 #[derive(PartialEq, Message)]
@@ -228,7 +230,7 @@ pub(super) struct RotatePassword {
 }
 
 #[derive(PartialEq, Message)]
-pub(super) struct RefundCharge {
+pub(super) struct ChargeReference {
     #[prost(uint32, tag = "1")]
     pub(super) user: u32,
     #[prost(uint64, tag = "2")]
@@ -396,6 +398,8 @@ pub(super) struct User {
     pub(super) signer: Option<quorum::SignerMessage>,
     #[prost(message, optional, boxed, tag = "8")]
     pub(super) previous: Option<Box<PreviousPassword>>,
+    #[prost(message, repeated, tag = "9")]
+    pub(super) open_charges: Vec<LoginCharge>,
 }
 
 #[derive(PartialEq, Message)]
@@ -408,8 +412,6 @@ pub(super) struct PreviousPassword {
     pub(super) valid_until_ms: u64,
     #[prost(uint64, tag = "4")]
     pub(super) oldest_login_epoch: u64,
-    #[prost(message, repeated, tag = "5")]
-    pub(super) charges: Vec<LoginCharge>,
 }
 
 #[derive(PartialEq, Message)]

@@ -142,6 +142,8 @@ fn command() -> impl Strategy<Value = Command> {
         ),
         1 => ((0..6_u32).prop_map(UserId), (0..64_u64).prop_map(crate::LogIndex))
             .prop_map(|(user, charge)| Command::RefundCharge { user, charge }),
+        1 => ((0..6_u32).prop_map(UserId), (0..64_u64).prop_map(crate::LogIndex))
+            .prop_map(|(user, charge)| Command::ConfirmCharge { user, charge }),
         3 => (name(), role()).prop_map(|(name, role)| Command::ChargeLogin { name, role }),
         6 => (user_epoch(), any::<[u8; 32]>())
             .prop_map(|((user, epoch), client_key)| Command::OpenLogin { user, epoch, client_key }),

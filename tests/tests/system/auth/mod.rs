@@ -9,6 +9,7 @@
 //! - `users`: kills and cuts while users change, and a thousand wrong logins at once.
 
 mod auditor;
+mod lock_out;
 mod mfa;
 mod mtls;
 mod password_rotation;
