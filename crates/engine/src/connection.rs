@@ -23,6 +23,7 @@ use crate::engine::Engine;
 use crate::error::{Error, bail};
 use crate::masking::cache::AuthorizationCache;
 use crate::sessions::clients::{ClientContext, LoginContext};
+use strongroom_wire::limits::DEFERRED_DESTRUCTIONS_MAX;
 
 /// A connection's transport.
 #[derive(Clone, Debug)]
@@ -74,6 +75,8 @@ pub struct Connection {
     pub(crate) saw: LogIndex,
     /// Session objects that the running request made or changed.
     pub(crate) handed_out: Vec<SessionObject>,
+    /// Those of them that the client may destroy without asking.
+    pub(crate) destroyable: Vec<u64>,
     /// The topology's version, and the index at which it was read.
     pub(crate) topology: (LogIndex, LogIndex),
     /// The running request's approvals.
@@ -107,6 +110,7 @@ impl Connection {
             header: RequestHeader::default(),
             saw: LogIndex(0),
             handed_out: Vec::new(),
+            destroyable: Vec::new(),
             topology: UNKNOWN_TOPOLOGY,
             approvals: Vec::new(),
             access: None,
@@ -142,8 +146,13 @@ impl Connection {
             access,
             conditions,
             pace,
+            destroyed,
             operation,
         } = request;
+        // First of all, and whatever the answer will be: the application takes them for gone.
+        if let Some(client) = self.client.as_ref().filter(|_| !destroyed.is_empty()) {
+            client.objects.forget(&destroyed[..destroyed.len().min(DEFERRED_DESTRUCTIONS_MAX)]);
+        }
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
         let batched = pace == i32::from(Pace::Batched);
@@ -190,6 +199,7 @@ impl Connection {
             retry: retry.into(),
             topology: self.topology_version(),
             session_objects,
+            destroyable: std::mem::take(&mut self.destroyable),
             short: self.header.short,
         }
     }

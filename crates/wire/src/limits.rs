@@ -134,3 +134,6 @@ pub const QUORUM_TOKENS_MAX: usize = 1024;
 pub const TRUST_ANCHORS_MAX: usize = 2;
 /// One such anchor with its chain, PEM, in bytes (AWS: 6,980).
 pub const TRUST_ANCHOR_BYTES_MAX: usize = 6_980;
+
+/// Session objects that one request may name as destroyed.
+pub const DEFERRED_DESTRUCTIONS_MAX: usize = 64;

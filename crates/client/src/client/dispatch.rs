@@ -239,6 +239,18 @@ impl ClientState {
         connection: &mut Connection,
         request: &mut Request,
     ) -> Result<Reply, RequestFailure> {
+        match &request.operation {
+            Some(Operation::DestroyObject(destroy))
+                if self.objects.defer_destruction(destroy.handle, &connection.target.objects) =>
+            {
+                return Ok(Reply::default());
+            }
+            // It may forbid the destruction, or make a token object.
+            Some(Operation::SetAttributes(set)) => {
+                self.objects.set_destroyable(&[set.handle], false)
+            }
+            _ => {}
+        }
         let needs_objects = request.operation.as_ref().is_some_and(needs_objects);
         if needs_objects && self.objects.is_behind(&connection.target.objects) {
             self.sync_objects(connection)?;
@@ -275,6 +287,7 @@ impl ClientState {
         } else {
             connection.exchange(request, wait)?
         };
+        connection.target.objects.confirm_destructions(&request.destroyed);
         connection.short.learn(request, &reply);
         self.watermarks.answered(indices, &reply);
         Ok(reply)
@@ -284,6 +297,11 @@ impl ClientState {
     pub(crate) fn stamp(&self, connection: &Connection, request: &mut Request) -> RequestIndices {
         request.api_level = connection.api_level;
         request.lowest_unanswered = self.sequences.lowest_unanswered();
+        // Before Attach, the HSM does not know whose objects they are.
+        request.destroyed = match connection.attached {
+            Some(_) => connection.target.objects.deferred_destructions(),
+            None => Vec::new(),
+        };
         let indices =
             request.operation.as_ref().map(|o| self.watermarks.ask(o)).unwrap_or_default();
         (request.seen_index, request.needs_index) = (indices.seen, indices.needs);
@@ -397,6 +415,7 @@ impl ClientState {
     ) {
         let hsm = &connection.target.objects;
         self.objects.keep(std::mem::take(&mut reply.session_objects), hsm);
+        self.objects.set_destroyable(&reply.destroyable, true);
         match &request.operation {
             Some(Operation::CloseSession(_)) => self.objects.closed(request.session, Some(hsm)),
             Some(Operation::DestroyObject(destroy)) if reply.status == 0 => {

@@ -9,18 +9,21 @@
 //!
 //! Threads update an HSM side by side, so a copy can arrive after its object was destroyed. Each object therefore knows
 //! the HSMs that may have it from before it is sent. They all get its destruction, and then refuse late copies.
+//!
+//! An object that only its maker has is destroyed without a round trip: every later request to that HSM names it, until
+//! one is answered. So no thread can reach it in between.
 
 use std::{
     collections::HashMap,
     sync::{
         Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use strongroom_wire::{
     SESSION_HANDLE_BIT,
-    limits::{FRAME_BYTES_MAX, SESSION_OBJECTS_MAX},
+    limits::{DEFERRED_DESTRUCTIONS_MAX, FRAME_BYTES_MAX, SESSION_OBJECTS_MAX},
     message::{Operation, RestoreObjects, SessionObject},
     recent_handles::RecentHandles,
     wipe::Wiped,
@@ -62,6 +65,8 @@ struct CachedObject {
     holders: Vec<HsmId>,
     /// Whether it was ever sent to an HSM.
     copied: bool,
+    /// Its HSM has said that destroying it will succeed, and nothing has changed it since.
+    is_destroyable: bool,
 }
 
 /// An object to destroy on an HSM.
@@ -82,12 +87,21 @@ pub(crate) struct SyncProgress {
     id: HsmId,
     /// It has all objects as of this change, for as long as it has not lost its memory.
     known: AtomicU64,
+    /// Destroyed objects that it may still have.
+    deferred: Mutex<Vec<u64>>,
+    /// Whether there are any, so that most requests take no lock.
+    has_deferred: AtomicBool,
 }
 
 impl Default for SyncProgress {
     fn default() -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), known: AtomicU64::new(0) }
+        Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            known: AtomicU64::new(0),
+            deferred: Mutex::default(),
+            has_deferred: AtomicBool::new(false),
+        }
     }
 }
 
@@ -95,6 +109,24 @@ impl SyncProgress {
     /// The HSM may have forgotten everything.
     pub(crate) fn invalidate(&self) {
         self.known.store(0, Ordering::Release);
+    }
+
+    /// The objects that a request to this HSM must name as destroyed.
+    pub(crate) fn deferred_destructions(&self) -> Vec<u64> {
+        if self.has_deferred.load(Ordering::Acquire) {
+            lock(&self.deferred).clone()
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// The HSM has answered a request that named these.
+    pub(crate) fn confirm_destructions(&self, handles: &[u64]) {
+        if !handles.is_empty() {
+            let mut deferred = lock(&self.deferred);
+            deferred.retain(|handle| !handles.contains(handle));
+            self.has_deferred.store(!deferred.is_empty(), Ordering::Release);
+        }
     }
 }
 
@@ -133,6 +165,31 @@ impl SessionObjectCache {
                 self.changed(change, Some(hsm));
             }
         }
+    }
+
+    /// Records whether destroying these objects is sure to succeed.
+    pub(crate) fn set_destroyable(&self, handles: &[u64], is_destroyable: bool) {
+        for handle in handles.iter().filter(|handle| *handle & SESSION_HANDLE_BIT != 0) {
+            if let Some(object) = lock(&self.state).objects.get_mut(handle) {
+                object.is_destroyable = is_destroyable;
+            }
+        }
+    }
+
+    /// Destroys an object without a request, if that is safe. Returns whether it did.
+    pub(crate) fn defer_destruction(&self, handle: u64, hsm: &SyncProgress) -> bool {
+        let (mut state, mut deferred) = (lock(&self.state), lock(&hsm.deferred));
+        let is_safe = deferred.len() < DEFERRED_DESTRUCTIONS_MAX
+            && state.objects.get(&handle).is_some_and(|object| {
+                object.is_destroyable && !object.copied && object.holders == [hsm.id]
+            });
+        if is_safe {
+            state.remove(handle);
+            state.destroyed.insert(handle);
+            deferred.push(handle);
+            hsm.has_deferred.store(true, Ordering::Release);
+        }
+        is_safe
     }
 
     /// An object was destroyed, on this HSM.
@@ -283,7 +340,8 @@ impl CacheState {
         self.bytes = bytes;
         let (holders, copied) =
             self.objects.remove(&handle).map(|old| (old.holders, old.copied)).unwrap_or_default();
-        let mut object = CachedObject { session, version, blob, change, holders, copied };
+        let mut object =
+            CachedObject { session, version, blob, change, holders, copied, is_destroyable: false };
         object.add_holder(hsm);
         self.objects.insert(handle, object);
         true
@@ -485,5 +543,30 @@ mod tests {
         for request in objects.pending_updates(&SyncProgress::default()).restore {
             assert!(prost::Message::encoded_len(&request) < FRAME_BYTES_MAX);
         }
+    }
+
+    #[test]
+    fn only_an_unchanged_object_of_one_hsm_is_destroyed_without_a_request() {
+        let (objects, hsm, other) =
+            (SessionObjectCache::default(), SyncProgress::default(), SyncProgress::default());
+        let handles = [1, 2, 3].map(|number| object(number, 1, 1).handle);
+        objects.keep([1, 2, 3].map(|number| object(number, 1, 1)).into(), &hsm);
+        objects.set_destroyable(&handles, true);
+        objects.set_destroyable(&handles[1..2], false);
+        assert!(
+            !objects.defer_destruction(handles[0], &other)
+                && !objects.defer_destruction(handles[1], &hsm)
+        );
+        assert!(
+            objects.defer_destruction(handles[0], &hsm)
+                && !objects.defer_destruction(handles[0], &hsm)
+        );
+        assert_eq!(objects.pending_updates(&other).restore[0].objects.len(), 2);
+        assert!(!objects.defer_destruction(handles[2], &hsm), "another HSM has a copy");
+
+        hsm.confirm_destructions(&[]);
+        assert_eq!(hsm.deferred_destructions(), handles[..1]);
+        hsm.confirm_destructions(&handles[..1]);
+        assert!(hsm.deferred_destructions().is_empty());
     }
 }

@@ -148,7 +148,7 @@ impl Connection {
     ) -> Result<Key, Error> {
         let mut params = || template::require(public, CKA_EC_PARAMS, "CKA_EC_PARAMS");
         Ok(match mechanism.kind {
-            MechanismKind::GenerateRsa => generate_rsa(public, self.allows_weak_keys())?,
+            MechanismKind::GenerateRsa => self.generate_rsa(public)?,
             MechanismKind::GenerateEc => {
                 let params = params()?;
                 match Scheme::from_params(&params) {
@@ -179,7 +179,8 @@ impl Connection {
                         "CKA_PARAMETER_SET differs between the two templates"
                     );
                 }
-                strongroom_crypto::generate_scheme(scheme)?
+                let is_slow = mechanism.kind == MechanismKind::GenerateSlhDsa;
+                self.yielding_if(is_slow, || strongroom_crypto::generate_scheme(scheme))?
             }
             _ => return Err(Error::Bug("the mechanism does not generate key pairs")),
         })
@@ -419,33 +420,36 @@ impl Connection {
         }
         Ok(())
     }
-}
 
-fn generate_rsa(given: &mut Vec<Attribute>, weak_too: bool) -> Result<Key, Error> {
-    let bits = template::require(given, CKA_MODULUS_BITS, "CKA_MODULUS_BITS")?;
-    let bits = template::ulong(&bits, "CKA_MODULUS_BITS")?;
-    let bits = u32::try_from(bits).unwrap_or(u32::MAX);
-    if !weak_too && (bits < RSA_BITS_MIN || !bits.is_multiple_of(RSA_BITS_STEP))
-        || bits < RSA_BITS_MIN_TOKEN
-    {
-        return Err(strongroom_crypto::Error::KeySize.into());
+    fn generate_rsa(&self, given: &mut Vec<Attribute>) -> Result<Key, Error> {
+        let weak_too = self.allows_weak_keys();
+        let bits = template::require(given, CKA_MODULUS_BITS, "CKA_MODULUS_BITS")?;
+        let bits = template::ulong(&bits, "CKA_MODULUS_BITS")?;
+        let bits = u32::try_from(bits).unwrap_or(u32::MAX);
+        if !weak_too && (bits < RSA_BITS_MIN || !bits.is_multiple_of(RSA_BITS_STEP))
+            || bits < RSA_BITS_MIN_TOKEN
+        {
+            return Err(strongroom_crypto::Error::KeySize.into());
+        }
+        let exponent = template::require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
+        let invalid = || {
+            let least = if weak_too { "3" } else { "65537" };
+            let message = format!("CKA_PUBLIC_EXPONENT must be odd and at least {least}");
+            Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, message)
+        };
+        let zeros = exponent.iter().take_while(|byte| **byte == 0).count();
+        let below_65537 = exponent.len() - zeros < 3 || exponent[zeros..] == [1, 0, 0];
+        if below_65537 && !weak_too {
+            return Err(invalid());
+        }
+        self.yielding_if(true, || strongroom_crypto::generate_rsa(bits, &exponent)).map_err(
+            |error| match error {
+                // The exponent comes in the template here, not as a parameter.
+                strongroom_crypto::Error::ParameterInvalid => invalid(),
+                error => error.into(),
+            },
+        )
     }
-    let exponent = template::require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
-    let invalid = || {
-        let least = if weak_too { "3" } else { "65537" };
-        let message = format!("CKA_PUBLIC_EXPONENT must be odd and at least {least}");
-        Error::caller(CKR_ATTRIBUTE_VALUE_INVALID, message)
-    };
-    let zeros = exponent.iter().take_while(|byte| **byte == 0).count();
-    let below_65537 = exponent.len() - zeros < 3 || exponent[zeros..] == [1, 0, 0];
-    if below_65537 && !weak_too {
-        return Err(invalid());
-    }
-    strongroom_crypto::generate_rsa(bits, &exponent).map_err(|error| match error {
-        // The exponent comes in the template here, not as a parameter.
-        strongroom_crypto::Error::ParameterInvalid => invalid(),
-        error => error.into(),
-    })
 }
 
 pub(crate) fn generated(draft: ObjectDraft, key: Key) -> PendingObject {

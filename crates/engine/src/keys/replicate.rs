@@ -181,8 +181,17 @@ impl Connection {
             let unknown = || Error::arguments("there is no user with this name and role");
             // The destination gives its own number, and counts failures and epochs itself. No program has used a previous
             // password there.
-            let User { name, role, verifier, signer, id: _, failures: _, epoch: _, previous: _ } =
-                user.cloned().ok_or_else(unknown)?;
+            let User {
+                name,
+                role,
+                verifier,
+                signer,
+                id: _,
+                failures: _,
+                open_charges: _,
+                epoch: _,
+                previous: _,
+            } = user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
                 Error::arguments("cannot replicate a built-in user that has no password")
             })?;

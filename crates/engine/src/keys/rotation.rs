@@ -7,7 +7,7 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::mechanism::MECHANISMS;
-use strongroom_crypto::{Key, KeyKind, MechanismKind, mechanism};
+use strongroom_crypto::{Key, KeyKind, MechanismKind, Scheme, mechanism};
 use strongroom_vault::attributes;
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, NewObject, Object, Outcome, Refusal,
@@ -142,7 +142,10 @@ impl Engine {
             bail!("cannot rotate this object: name a secret key or a private key");
         }
         self.self_tested()?;
-        let key = generate_like(old)?;
+        let is_slow =
+            matches!(old.kind(), KeyKind::RsaPrivate | KeyKind::SchemePrivate(Scheme::SlhDsa(_)));
+        let generate = || generate_like(old);
+        let key = if is_slow { self.slow_work.run(generate) } else { generate() }?;
         let public = match old.public_key() {
             Some(old) => self.public_half(&domain, object, &old)?.zip(key.public_key()),
             None => None,

@@ -94,8 +94,9 @@ impl Connection {
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
         check_input(mechanism, &params, &request.data, request.prehashed)?;
         let key = content.key()?;
-        let data =
-            strongroom_crypto::sign(key, mechanism, &params, &request.data, request.prehashed)?;
+        let data = self.yielding_if(mechanism.key_type == Some(CKK_SLH_DSA), || {
+            strongroom_crypto::sign(key, mechanism, &params, &request.data, request.prehashed)
+        })?;
         Ok(Outcome::Signature(Data { data }))
     }
 

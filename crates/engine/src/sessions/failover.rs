@@ -1,7 +1,7 @@
 //! Session objects that outlive their HSM: given to the client with each reply that made or changed
 //! one, taken back on another HSM.
 
-use strongroom_vault::{Handle, LoginId, State};
+use strongroom_vault::{Action, Handle, LoginId, State};
 use strongroom_wire::limits;
 use strongroom_wire::message::{Outcome, RestoreObjects};
 
@@ -68,6 +68,11 @@ impl Connection {
         for handle in handles.iter().filter(|handle| handle.is_session()) {
             if let Some(kept) = self.client()?.objects.kept(*handle) {
                 self.hand_out(&kept)?;
+                if let ClientCopy::Object(made) = &kept
+                    && self.may(&Action::Destroy(&made.object)).is_ok()
+                {
+                    self.destroyable.push(handle.0);
+                }
             }
         }
         Ok(())

@@ -340,6 +340,7 @@ impl Client {
         let reply = self.connection.handle(Request {
             conditions: Vec::new(),
             pace: self.pace.into(),
+            destroyed: Vec::new(),
             api_level: 1,
             sequence,
             lowest_unanswered: if self.shared { 0 } else { sequence },

@@ -93,6 +93,10 @@ pub struct Request {
     /// How the client waits for the reply.
     #[prost(enumeration = "Pace", tag = "10")]
     pub pace: i32,
+    /// Session objects from this HSM's [`Reply::destroyable`] that the application has destroyed. The HSM drops them
+    /// before anything else. Every request repeats them until one is answered.
+    #[prost(uint64, repeated, tag = "11")]
+    pub destroyed: Vec<u64>,
     /// The operation.
     #[prost(
         oneof = "Operation",
@@ -469,6 +473,9 @@ pub struct Reply {
     /// The request was a short use of a key: others like it may be [`Pace::Batched`].
     #[prost(bool, tag = "8")]
     pub short: bool,
+    /// The new session objects that the client may destroy by [`Request::destroyed`], until it changes them.
+    #[prost(uint64, repeated, tag = "9")]
+    pub destroyable: Vec<u64>,
 }
 
 /// The answers that carry something.

@@ -48,3 +48,31 @@ fn destroyed_session_keys_stay_destroyed_on_three_hsms() {
     });
     module.finalize().expect("C_Finalize");
 }
+
+/// The destruction travels with the next request, which here is another thread's, on another connection.
+#[test]
+fn no_thread_can_use_or_find_a_session_key_once_its_destruction_has_returned() {
+    let region = Region::up("deferred-destruction");
+    let module = &logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let session = module.session().expect("a session");
+    let (sender, destroyed) = std::sync::mpsc::sync_channel(0);
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            let session = module.session().expect("a session");
+            for (round, key) in destroyed.into_iter().enumerate() {
+                if round % 2 == 0 {
+                    let signed = module.sign(session, CKM_ECDSA, key, &[7; 32], &mut [0; 64]);
+                    assert!(signed.is_err(), "the destroyed key {key:#x} signs");
+                }
+                assert!(!module.find_all(session, &[]).expect("a search").contains(&key));
+            }
+        });
+        for _ in 0..200 {
+            let (_, private) = module.p256_pair(session, None).expect("a pair");
+            module.destroy(session, private).expect("C_DestroyObject");
+            sender.send(private).expect("the other thread");
+        }
+        drop(sender);
+    });
+    module.finalize().expect("C_Finalize");
+}
