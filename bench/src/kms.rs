@@ -47,7 +47,7 @@ fn rates(region: &Region, ours: Endpoint<'_>) -> Result<Value, String> {
         "KMS on 3 HSMs, 32 bytes, P-256: calls/s (p50 in µs)\n{:22}{:>20}{:>20}{:>20}",
         "", "gateway", "moto", "PKCS#11"
     );
-    let mut rows = Vec::new();
+    let (mut rows, mut encryptions) = (Vec::new(), f64::NAN);
     for (operation, threads) in ROWS {
         let mut rounds = Vec::new();
         for _ in 0..ROUNDS {
@@ -79,6 +79,15 @@ fn rates(region: &Region, ours: Endpoint<'_>) -> Result<Value, String> {
                 })
             }
             _ => {}
+        }
+        if operation == "Encrypt" {
+            encryptions = figure(2, "operations_per_second");
+        }
+        if threads > 1 && ["Encrypt", "GenerateDataKey"].contains(&operation) {
+            let share = figure(0, "operations_per_second") / encryptions;
+            budget(&format!("{operation} ≥ 0.2 of PKCS#11's encryptions"), share, |share| {
+                share >= 0.2
+            });
         }
         rows.push(json!({ "operation": operation, "rounds": rounds }));
     }

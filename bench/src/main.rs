@@ -9,6 +9,7 @@
 
 mod audit;
 mod cluster;
+mod contention;
 mod jce;
 mod kms;
 mod measure;
@@ -95,6 +96,8 @@ fn main() -> ExitCode {
         mechanisms::child(&arguments[1..])
     } else if arguments.first().is_some_and(|a| a == "--kms-by-module") {
         kms::by_module(&arguments[1..])
+    } else if arguments.first().is_some_and(|a| a == "--sign-beside-generation") {
+        contention::sign_beside_generation()
     } else if let Some(what) = arguments.first().filter(|a| a.starts_with("--objects-")) {
         objects::child_main(what, &arguments[1..])
     } else {

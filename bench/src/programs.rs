@@ -39,7 +39,13 @@ pub(crate) fn run() -> Result<Value, String> {
         )?;
     }
     let what = "programs that log in, sign once and end";
-    rows.push(json!({ "what": what, "per_second": compare(what, |side| storm(&field, side))? }));
+    let rates = compare(what, |side| storm(&field, side))?;
+    budget(
+        &format!("{what}: ≥ 1.5 × softhsm2"),
+        median(&rates[0]) / median(&rates[2]),
+        |ratio| ratio >= 1.5,
+    );
+    rows.push(json!({ "what": what, "per_second": rates }));
     Ok(rows.into())
 }
 

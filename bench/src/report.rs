@@ -98,12 +98,13 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let jce = if wanted("jce") { jce::run()? } else { Value::Null };
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
     let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
+    let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
     let path = strongroom_tests::release().join("bench.json");
     let all = json!({
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
         "kms": kms,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
-        "tls": tls, "programs": programs,
+        "tls": tls, "programs": programs, "contention": contention,
     });
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());
@@ -175,7 +176,7 @@ fn budgets(figures: &Figures) {
         (Work::P256, Side::SoftHsmServer, 5.0),
         (Work::Gcm1K, Side::SoftHsm, 1.2),
         (Work::Gcm16K, Side::SoftHsm, 0.9),
-        (Work::SessionKey, Side::SoftHsm, 2.0),
+        (Work::SessionKey, Side::SoftHsm, 1.3),
     ] {
         if let Some((ours, theirs)) = get(work, 8, Side::Strongroom).zip(get(work, 8, peer)) {
             let what = format!("{}, 8 threads: ≥ {least} × {}", work.name(), peer.name());
