@@ -51,7 +51,7 @@ fn a_change_a_lock_and_a_deletion_clear_another_hsms_entry() {
     for change in changes {
         let hsm = Hsm::raised();
         let other = hsm.beside();
-        other.alice();
+        other.alice().done(logout());
         other.engine.housekeeping();
         assert_eq!(other.engine.cached_passwords(), 1);
         change(&hsm);

@@ -53,7 +53,8 @@ fn simultaneous_right_logins_after_four_typos_are_never_locked_out() {
 #[test]
 fn guessers_that_race_hang_up_and_kill_an_hsm_get_at_most_five_answers() {
     let (region, configs) = warm_cluster("hang-ups");
-    let victim = region.process_of(region.leader());
+    let leader = region.leader();
+    let victim = region.process_of(leader);
     let guess = |number: usize| {
         let mut command = log_in(&region, &configs[number % 3], WRONG).into_command();
         let mut child =
@@ -74,7 +75,7 @@ fn guessers_that_race_hang_up_and_kill_an_hsm_get_at_most_five_answers() {
     });
     let refused = answers.iter().filter(|answer| answer.contains("CKR_PIN_INCORRECT")).count();
     assert!(refused <= 5, "{answers:?}");
-    for config in &configs {
+    for (_, config) in configs.iter().enumerate().filter(|(hsm, _)| *hsm != leader) {
         let output = log_in(&region, config, region.variable("CLOUDHSM_PIN")).fails();
         assert!(output.contains("CKR_PIN_LOCKED"), "{output}");
     }
