@@ -483,6 +483,9 @@ impl UserManager {
     }
 }
 
+/// Guessers meet at multiples of this time.
+const RACE_MS: u64 = 250;
+
 /// Somebody who tries passwords, right ones and wrong ones.
 pub struct PasswordGuesser {
     world: Arc<World>,
@@ -502,8 +505,13 @@ impl PasswordGuesser {
         let servers = self.world.servers();
         let mut client = Client::new(Arc::clone(&self.world), self.machine, &servers);
         while self.world.trace.now_ms() < until_ms {
-            pass(Duration::from_millis(client.rng.between(1, 250)));
-            let Some(&name) = client.rng.pick(&NAMES) else { continue };
+            // Half of the time all guessers attack one account at the same moment.
+            let (now_ms, races) = (self.world.trace.now_ms(), client.rng.chance(500));
+            let pause_ms =
+                if races { RACE_MS - now_ms % RACE_MS } else { client.rng.between(1, RACE_MS) };
+            pass(Duration::from_millis(pause_ms));
+            let account = if races { now_ms / RACE_MS } else { client.rng.between(0, 1000) };
+            let name = NAMES[account as usize % NAMES.len()];
             let right = self.accounts.lock().get(name).copied().unwrap_or(0);
             // One account gets only wrong guesses.
             let knows = name != NAMES[0] && client.rng.chance(400);
