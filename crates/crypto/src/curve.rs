@@ -13,11 +13,35 @@ pub enum Curve {
     P521,
     /// SEC 2's Koblitz curve, as cryptocurrencies use it.
     Secp256k1,
+    /// RFC 5639's brainpoolP256r1.
+    BrainpoolP256r1,
+    /// RFC 5639's brainpoolP384r1.
+    BrainpoolP384r1,
+    /// RFC 5639's brainpoolP512r1.
+    BrainpoolP512r1,
 }
 
 impl Curve {
     /// All curves.
+    #[cfg(not(feature = "fips"))]
+    pub const ALL: [Self; 8] = [
+        Self::P224,
+        Self::P256,
+        Self::P384,
+        Self::P521,
+        Self::Secp256k1,
+        Self::BrainpoolP256r1,
+        Self::BrainpoolP384r1,
+        Self::BrainpoolP512r1,
+    ];
+    /// All curves that the validated module has.
+    #[cfg(feature = "fips")]
     pub const ALL: [Self; 5] = [Self::P224, Self::P256, Self::P384, Self::P521, Self::Secp256k1];
+
+    /// Whether it is one of RFC 5639's.
+    pub fn is_brainpool(self) -> bool {
+        matches!(self, Self::BrainpoolP256r1 | Self::BrainpoolP384r1 | Self::BrainpoolP512r1)
+    }
 
     /// The curve of a `CKA_EC_PARAMS` value: a DER object identifier, or a name as a PrintableString
     /// (PKCS#11 v3.1, 6.3.3). `None` for a curve that isn't offered, explicit parameters included.
@@ -43,6 +67,10 @@ impl Curve {
             Self::P521 => &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23],
             // 1.3.132.0.10
             Self::Secp256k1 => &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a],
+            // 1.3.36.3.3.2.8.1.1.7, .11 and .13
+            Self::BrainpoolP256r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x07",
+            Self::BrainpoolP384r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x0b",
+            Self::BrainpoolP512r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x0d",
         }
     }
 
@@ -50,8 +78,9 @@ impl Curve {
     pub fn bits(self) -> u32 {
         match self {
             Self::P224 => 224,
-            Self::P256 | Self::Secp256k1 => 256,
-            Self::P384 => 384,
+            Self::P256 | Self::Secp256k1 | Self::BrainpoolP256r1 => 256,
+            Self::P384 | Self::BrainpoolP384r1 => 384,
+            Self::BrainpoolP512r1 => 512,
             Self::P521 => 521,
         }
     }
@@ -77,6 +106,9 @@ impl Curve {
             Self::P384 => "secp384r1",
             Self::P521 => "secp521r1",
             Self::Secp256k1 => "secp256k1",
+            Self::BrainpoolP256r1 => "brainpoolP256r1",
+            Self::BrainpoolP384r1 => "brainpoolP384r1",
+            Self::BrainpoolP512r1 => "brainpoolP512r1",
         }
     }
 }
@@ -94,8 +126,8 @@ mod tests {
         assert_eq!(Curve::from_params(&[]), None);
         assert_eq!(Curve::from_params(b"\x13\x09secp256r1"), Some(Curve::P256));
         assert_eq!(Curve::from_params(b"\x13\x08secp256r1"), None);
-        // brainpoolP256r1 is not offered.
-        let brainpool = [0x06, 0x09, 0x2b, 0x24, 0x03, 0x03, 0x02, 0x08, 0x01, 0x01, 0x07];
+        // brainpoolP256t1 is not offered.
+        let brainpool = [0x06, 0x09, 0x2b, 0x24, 0x03, 0x03, 0x02, 0x08, 0x01, 0x01, 0x08];
         assert_eq!(Curve::from_params(&brainpool), None);
     }
 

@@ -48,6 +48,9 @@ pub enum Error {
     /// The mechanism is not made for this operation.
     #[error("the mechanism does not offer this operation")]
     MechanismInvalid,
+    /// BIP-32 or SLIP-10 has no key for this seed or path.
+    #[error(transparent)]
+    Bip32(#[from] crate::bip32::DerivationError),
     /// A self-test failed ([`crate::broken`]), so all operations are refused.
     #[error("the {0} failed")]
     SelfTest(&'static str),
@@ -76,6 +79,7 @@ impl Error {
             Self::KeyInvalid => ck::CKR_ATTRIBUTE_VALUE_INVALID,
             Self::ParameterInvalid => ck::CKR_MECHANISM_PARAM_INVALID,
             Self::MechanismInvalid => ck::CKR_MECHANISM_INVALID,
+            Self::Bip32(error) => error.ckr(),
             Self::SelfTest(_) => ck::CKR_DEVICE_ERROR,
             Self::Backend(_) => ck::CKR_FUNCTION_FAILED,
         }

@@ -150,7 +150,7 @@ fn counter(key: &SecretKey, kdf: &CounterKdf<'_>, length: usize) -> Result<Secre
     Ok(out)
 }
 
-fn hmac(hash: Hash, key: &[u8], data: &[u8]) -> Result<SecretBytes, Error> {
+pub(crate) fn hmac(hash: Hash, key: &[u8], data: &[u8]) -> Result<SecretBytes, Error> {
     let mut out = [0; LONGEST];
     let length = digest::hmac(hash, key, data, &mut out).map_err(Error::backend("HMAC"))?;
     let block = SecretBytes::copied(&out[..length]);

@@ -1,11 +1,12 @@
 //! Known-answer tests beyond aws-lc's own (RSA, ECDSA, ECDH, EdDSA, ML-DSA, ML-KEM, hashes, HMAC, AES): the signer for
-//! secp256k1, X25519, key derivation out of an agreed secret, and SLH-DSA.
+//! secp256k1, BIP-340, BIP-32, X25519, key derivation out of an agreed secret, and SLH-DSA.
 //!
 //! In: nothing. Out: whether all came out as published. It never draws a key that anybody uses.
 
 use cryptoki_sys as ck;
 
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
+use crate::bip32::{self, HARDENED, TreeCurve, VersionBytes};
 use crate::{
     AgreementKdf, Curve, Error, Hash, Key, MechanismKind, Params, Scheme, SlhDsaSet, agreement,
     mechanism, verify,
@@ -39,6 +40,8 @@ pub(crate) const CHECKS: &[KnownAnswerTest] = &[
         &[MechanismKind::GenerateEc, MechanismKind::Ecdsa],
         secp256k1,
     ),
+    check("self-test of BIP-340", &[MechanismKind::Schnorr], schnorr),
+    check("self-test of BIP-32", &[MechanismKind::Bip32Master, MechanismKind::Bip32Child], bip32),
     check("self-test of X25519", &[MechanismKind::GenerateMontgomery, MechanismKind::Ecdh], x25519),
     check("self-test of ANSI X9.63's key derivation", &[MechanismKind::Ecdh], x963),
     check("self-test of SP 800-56C's one-step key derivation", &[MechanismKind::Ecdh], one_step),
@@ -56,6 +59,31 @@ fn secp256k1() -> Result<bool, Error> {
     let good = verify(&public, ecdsa, &Params::None, &[7; 32], false, &signature);
     let other = verify(&public, ecdsa, &Params::None, &[8; 32], false, &signature);
     Ok(good.is_ok() && other == Err(Error::SignatureInvalid))
+}
+
+/// BIP-340's vector 0. Signing verifies its own result.
+fn schnorr() -> Result<bool, Error> {
+    const SIGNATURE: [u8; 64] =
+        *b"\xe9\x07\x83\x1f\x80\x84\x8d\x10\x69\xa5\x37\x1b\x40\x24\x10\x36\
+        \x4b\xdf\x1c\x5f\x83\x07\xb0\x08\x4c\x55\xf1\xce\x2d\xca\x82\x15\
+        \x25\xf6\x6a\x4a\x85\xea\x8b\x71\xe4\x82\xa7\x4f\x38\x2d\x2c\xe5\
+        \xeb\xee\xe8\xfd\xb2\x17\x2f\x47\x7d\xf4\x90\x0d\x31\x05\x36\xc0";
+    let public =
+        Key::from_ec_private(Curve::Secp256k1, &[3])?.public_key().ok_or(Error::KeyInvalid)?;
+    let schnorr =
+        mechanism::find(mechanism::CKM_STRONGROOM_SCHNORR).ok_or(Error::MechanismInvalid)?;
+    let verifies =
+        |message| verify(&public, schnorr, &Params::None, message, false, &SIGNATURE).is_ok();
+    Ok(verifies(&[0; 32]) && !verifies(&[1; 32]))
+}
+
+/// BIP-32's vector 1, at m/0'/1.
+fn bip32() -> Result<bool, Error> {
+    const XPUB: &str = "xpub6ASuArnXKPbfEwhqN6e3mwBcDTgzisQN1wXN9BJcM47sSikHjJf3UFHKkNAWbWMiGj7Wf5uMash7SyYq527Hqck2AxYysAA7xmALppuCkwQ";
+    let seed = Key::from_secret(ck::CKK_GENERIC_SECRET, (0..16).collect())?;
+    let (master, info) = bip32::master(&seed, TreeCurve::Secp256k1)?;
+    let (key, info) = bip32::descendant(&master, info, &[HARDENED, 1])?;
+    Ok(bip32::encode_public(&key, &info, VersionBytes::MAIN.public).as_deref() == Some(XPUB))
 }
 
 /// RFC 7748, 5.2.

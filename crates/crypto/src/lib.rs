@@ -19,6 +19,7 @@
 mod agreement;
 #[allow(unsafe_code)]
 mod backend;
+pub mod bip32;
 mod cipher;
 mod curve;
 mod derive;
@@ -42,6 +43,7 @@ mod pkcs1;
 mod random;
 mod scheme;
 mod schemes;
+mod schnorr;
 pub mod sealing;
 mod secret;
 mod self_test;
@@ -68,6 +70,7 @@ pub use params::Params;
 pub use random::random;
 pub use scheme::{Scheme, SlhDsaSet};
 pub use schemes::{decapsulate, encapsulate};
+pub use schnorr::SCHNORR_SIGNATURE_BYTES;
 pub use secret::SecretBytes;
 pub use self_test::{broken, self_test, test_all_mechanisms};
 pub use sign::{pss_salt_max, recover, sign, verify};

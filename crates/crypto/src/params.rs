@@ -50,6 +50,11 @@ pub enum Params<'a> {
         /// The context, of at most 255 bytes.
         context: &'a [u8],
     },
+    /// BIP-340 under the key that BIP-341 tweaks.
+    Taproot {
+        /// The script tree's root, 32 bytes; empty without scripts (BIP-86).
+        merkle_root: &'a [u8],
+    },
     /// ML-DSA.
     SigningContext {
         /// The context, of at most 255 bytes.

@@ -1,11 +1,11 @@
-//! Signing and verifying: RSA, ECDSA and MACs.
+//! Signing and verifying: RSA, ECDSA, Schnorr and MACs.
 
 use cryptoki_sys as ck;
 use subtle::ConstantTimeEq;
 
 use crate::hash::{Digest, LONGEST};
 use crate::mac::mac;
-use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, schemes};
+use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, schemes, schnorr};
 
 /// Signs `data` with a private or secret key.
 ///
@@ -54,6 +54,7 @@ pub fn sign(
                 None => key.sign(data),
             }
         }
+        (MechanismKind::Schnorr, Key::EcPrivate(key)) => schnorr::sign(key, params, data),
         (operation, Key::Secret(key)) if operation.is_mac() => {
             unhashed(prehashed)?;
             mac(key, mechanism, params, &[], data)
@@ -153,6 +154,9 @@ pub fn verify(
             let (r, s) = signature.split_at(signature.len() / 2);
             key.verify(hashed, r, s).map_err(|_| Error::SignatureInvalid)
         }
+        (MechanismKind::Schnorr, Key::EcPublic(key)) => {
+            schnorr::verify(key, params, data, signature)
+        }
         (operation, Key::Secret(key)) if operation.is_mac() => {
             unhashed(prehashed)?;
             let tag = mac(key, mechanism, params, &[], data)?;
@@ -193,6 +197,7 @@ fn is_signature(operation: MechanismKind) -> bool {
                 | MechanismKind::RsaRaw
                 | MechanismKind::RsaPss
                 | MechanismKind::Ecdsa
+                | MechanismKind::Schnorr
         )
 }
 

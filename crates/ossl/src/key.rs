@@ -220,6 +220,9 @@ impl Key {
             Curve::P384 => c"secp384r1",
             Curve::P521 => c"secp521r1",
             Curve::Secp256k1 => c"secp256k1",
+            Curve::BrainpoolP256r1 => c"brainpoolP256r1",
+            Curve::BrainpoolP384r1 => c"brainpoolP384r1",
+            Curve::BrainpoolP512r1 => c"brainpoolP512r1",
         })
     }
 }

@@ -26,12 +26,16 @@ pub enum AttackGuard {
     TrustedSettings,
     /// CKA_SENSITIVE, CKA_EXTRACTABLE, CKA_WRAP_WITH_TRUSTED and others change in one direction.
     OneWay,
-    /// A key inherits protection from a trusted unwrapping key, or from a base key that only trusted keys may wrap.
+    /// A key inherits protection from a trusted unwrapping key, from a base key that only trusted keys may wrap, and in a wallet from its parent.
     Inheritance,
     /// Keys belong to their owner.
     Ownership,
     /// A wrapping mechanism that could serve to decrypt needs a key that may decrypt.
     Oracles,
+    /// The quorum, policy and limits of a key bind the wallet keys that are derived from it.
+    Ancestry,
+    /// HKDF does not compute an unreadable seed's master key.
+    SeedSecrecy,
 }
 
 thread_local! {

@@ -23,6 +23,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+pub mod ancestry;
 mod apply;
 pub mod attributes;
 mod audit;

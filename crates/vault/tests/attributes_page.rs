@@ -21,7 +21,7 @@ This page lists the attributes, the objects that have them, and who may set and 
 Objects are named by letters: **ec** and **EC** are EC private and public keys, **rsa** and **RSA** RSA
 private and public keys, **pq** and **PQ** private and public keys of ML-DSA and ML-KEM, **a** AES keys,
 **g** generic secrets, **c** certificates, **d** data objects. Keys of Edwards and Montgomery curves are as
-EC keys.
+EC keys. Only [keys of wallets](wallets.md) have the attributes from CKA_BIP32_CHAIN_CODE on.
 
 ## What they are
 

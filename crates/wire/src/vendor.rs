@@ -24,5 +24,14 @@ pub const CKA_STRONGROOM_VERSION: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0002;
 /// Ours, for searches alone: keys with a tag, `NAME=VALUE`, or `NAME` whatever its value.
 pub const CKA_STRONGROOM_TAG: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0003;
 
+/// Ours: a CKK_BIP32 public key as text, `xpub…`. C_CreateObject takes it in place of the key's parts.
+pub const CKA_STRONGROOM_XPUB: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0004;
+/// Thales Luna's: the first four bytes of an extended key's serialisation.
+pub const CKA_BIP32_VERSION_BYTES: CK_ATTRIBUTE_TYPE = VENDOR | 0x1101;
+/// Thales Luna's: the last step of an extended key's path (CK_ULONG).
+pub const CKA_BIP32_CHILD_INDEX: CK_ATTRIBUTE_TYPE = VENDOR | 0x1102;
+/// Thales Luna's: the length of an extended key's path (CK_ULONG).
+pub const CKA_BIP32_CHILD_DEPTH: CK_ATTRIBUTE_TYPE = VENDOR | 0x1103;
+
 /// Ours: a record that a request names as its condition has changed.
 pub const CKR_STRONGROOM_RECORD_CHANGED: u64 = 0xd352_0001;

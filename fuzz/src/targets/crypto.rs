@@ -63,7 +63,7 @@ pub(super) fn key(data: &[u8]) -> bool {
     true
 }
 
-const KINDS: [KeyKind; 35] = [
+const KINDS: [KeyKind; 41] = [
     KeyKind::Secret(CKK_AES),
     KeyKind::Secret(CKK_GENERIC_SECRET),
     KeyKind::RsaPrivate,
@@ -99,6 +99,12 @@ const KINDS: [KeyKind; 35] = [
     KeyKind::Secret(CKK_AES_XTS),
     KeyKind::SchemePrivate(Scheme::SlhDsa(SlhDsaSet::Sha2_128f)),
     KeyKind::SchemePublic(Scheme::SlhDsa(SlhDsaSet::Sha2_128f)),
+    KeyKind::EcPrivate(Curve::BrainpoolP256r1),
+    KeyKind::EcPrivate(Curve::BrainpoolP384r1),
+    KeyKind::EcPrivate(Curve::BrainpoolP512r1),
+    KeyKind::EcPublic(Curve::BrainpoolP256r1),
+    KeyKind::EcPublic(Curve::BrainpoolP384r1),
+    KeyKind::EcPublic(Curve::BrainpoolP512r1),
 ];
 
 fn exercise(key: &Key) {

@@ -17,6 +17,7 @@ mod server;
 mod state;
 mod store;
 mod vault;
+mod wallets;
 mod wire;
 mod work;
 
@@ -76,6 +77,8 @@ targets! {
     "crypto-key", 5_000: crypto::key, crypto::key_seeds;
     "crypto-rsa-numbers", 500: crypto::rsa_numbers, crypto::rsa_numbers_seeds;
     "crypto-operation", 5_000: crypto::operation, crypto::operation_seeds;
+    "bip32-path", 20_000: wallets::path, wallets::path_seeds;
+    "bip32-xpub", 10_000: wallets::xpub, wallets::xpub_seeds;
     "engine-ticket", 5_000: engine::ticket, engine::ticket_seeds;
     "engine-body", 10_000: engine::body, engine::body_seeds;
     "engine-session-object", 10_000: engine::session_object, engine::session_object_seeds;

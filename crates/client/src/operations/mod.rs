@@ -110,6 +110,7 @@ operations! {
         copy_object(CopyObject) -> u64;
         unwrap_key(UnwrapKey) -> u64;
         derive_key(DeriveKey) -> u64;
+        derive_key_pair(DeriveKeyPair) -> PairReply;
         encapsulate_key(EncapsulateKey) -> EncapsulatedReply;
         decapsulate_key(DecapsulateKey) -> u64;
         destroy_object(DestroyObject) -> ();

@@ -394,6 +394,7 @@ pub(crate) fn needs_objects(operation: &Operation) -> bool {
         Operation::WriteRecords(m) => m.puts.iter().any(|put| !put.add.is_empty()),
         Operation::UnwrapKey(m) => is_session_object(m.wrapping_handle),
         Operation::DeriveKey(m) => is_session_object(m.handle),
+        Operation::DeriveKeyPair(m) => is_session_object(m.handle),
         Operation::EncapsulateKey(m) => is_session_object(m.handle),
         Operation::DecapsulateKey(m) => is_session_object(m.handle),
         _ => false,

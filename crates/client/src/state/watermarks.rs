@@ -185,13 +185,15 @@ fn changes(operation: &Operation) -> ChangeEffect {
     match operation {
         Operation::DestroyObject(m) => ChangeEffect::Object(m.handle),
         Operation::SetAttributes(m) => ChangeEffect::Object(m.handle),
-        Operation::SetKeyRules(m) => ChangeEffect::Object(m.handle),
+        // A policy also binds the wallet keys that were derived from its key.
+        Operation::SetKeyRules(_) => ChangeEffect::Floor,
         // An HSM waits for an object that it does not know yet.
         Operation::GenerateKey(_)
         | Operation::GenerateKeyPair(_)
         | Operation::CreateObject(_)
         | Operation::CopyObject(_)
         | Operation::RotateKey(_)
+        | Operation::DeriveKeyPair(_)
         | Operation::UnwrapKey(_) => ChangeEffect::Nothing,
         other if other.is_change() || matches!(other, Operation::Login(_)) => ChangeEffect::Floor,
         _ => ChangeEffect::Nothing,

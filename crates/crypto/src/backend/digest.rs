@@ -121,6 +121,14 @@ impl Clone for DigestContext {
     }
 }
 
+/// RIPEMD-160, for BIP-32's identifiers.
+pub(crate) fn ripemd160(data: &[u8]) -> [u8; 20] {
+    let mut out = [0; 20];
+    // SAFETY: the data is read by its length, and the output has the hash's 20 bytes.
+    unsafe { sys::RIPEMD160(data.as_ptr(), data.len(), out.as_mut_ptr()) };
+    out
+}
+
 /// HMAC of `data` into the front of `out`; returns its length.
 pub(crate) fn hmac(
     hash: Hash,

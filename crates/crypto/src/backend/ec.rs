@@ -17,6 +17,9 @@ fn nid(curve: Curve) -> c_int {
         Curve::P384 => sys::NID_secp384r1,
         Curve::P521 => sys::NID_secp521r1,
         Curve::Secp256k1 => sys::NID_secp256k1,
+        Curve::BrainpoolP256r1 => sys::NID_brainpoolP256r1,
+        Curve::BrainpoolP384r1 => sys::NID_brainpoolP384r1,
+        Curve::BrainpoolP512r1 => sys::NID_brainpoolP512r1,
     }
 }
 

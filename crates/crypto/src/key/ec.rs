@@ -40,9 +40,14 @@ impl EcPrivate {
             Curve::Secp256k1 => {
                 Some(Signer::new(scalar.as_bytes()).map_err(|_| Error::KeyInvalid)?)
             }
-            Curve::P224 | Curve::P256 | Curve::P384 | Curve::P521 => None,
+            _ => None,
         };
         Ok(Self { key, signer })
+    }
+
+    /// Its signer, or [`Error::KeyType`] unless it is on secp256k1.
+    pub(crate) fn secp256k1(&self) -> Result<&Signer, Error> {
+        self.signer.as_ref().ok_or(Error::KeyType)
     }
 
     /// ECDSA over a hash: r || s.

@@ -7,6 +7,7 @@
 use cryptoki_sys as ck;
 
 use super::{GENERIC_SECRET_BYTES_MAX, RSA_BITS_MAX, RSA_BITS_MIN};
+use crate::bip32::{CKK_BIP32, SEED_BYTES_MAX, SEED_BYTES_MIN};
 
 /// The implementation that a mechanism selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -126,6 +127,12 @@ pub enum MechanismKind {
     Shake256Derive,
     /// PBKDF2 (RFC 8018): a key from a password.
     Pbkdf2,
+    /// Schnorr signatures on secp256k1 (BIP-340).
+    Schnorr,
+    /// [`crate::bip32::master`].
+    Bip32Master,
+    /// [`crate::bip32::descendant`].
+    Bip32Child,
 }
 
 /// The keys of a kind: their type, and their sizes in the unit that PKCS#11 gives the mechanism.
@@ -145,6 +152,10 @@ const fn keys(key_type: u64, min: u64, max: u64) -> KeyConstraints {
 
 const RSA: KeyConstraints = keys(ck::CKK_RSA, RSA_BITS_MIN as u64, RSA_BITS_MAX as u64);
 const EC: KeyConstraints = keys(ck::CKK_EC, 224, 521);
+const SECP256K1: KeyConstraints = keys(ck::CKK_EC, 256, 256);
+const BIP32: KeyConstraints = keys(CKK_BIP32, 256, 256);
+const SEED: KeyConstraints =
+    keys(ck::CKK_GENERIC_SECRET, SEED_BYTES_MIN as u64, SEED_BYTES_MAX as u64);
 const EDWARDS: KeyConstraints = keys(ck::CKK_EC_EDWARDS, 255, 255);
 const MONTGOMERY: KeyConstraints = keys(ck::CKK_EC_MONTGOMERY, 255, 255);
 const ML_DSA: KeyConstraints = keys(ck::CKK_ML_DSA, 1312, 2592);
@@ -205,6 +216,10 @@ pub enum ParameterForm {
     SigningContext,
     /// CK_HASH_SIGN_ADDITIONAL_CONTEXT.
     HashSigningContext,
+    /// CK_STRONGROOM_TAPROOT_PARAMS, or nothing.
+    Taproot,
+    /// CK_BIP32_MASTER_DERIVE_PARAMS or CK_BIP32_CHILD_DERIVE_PARAMS, which become a request of their own.
+    Bip32,
 }
 
 /// How the data of an encryption can be cut into requests that run separately.
@@ -242,6 +257,8 @@ pub enum MechanismFamily {
     Ecdsa,
     /// EdDSA.
     Eddsa,
+    /// BIP-32, SLIP-10 and BIP-340.
+    Wallets,
     /// ML-DSA, SLH-DSA and ML-KEM.
     PostQuantum,
     /// Key agreement.
@@ -271,6 +288,7 @@ impl MechanismFamily {
         (Self::Eddsa, "EdDSA"),
         (Self::Agreement, "Key agreement"),
         (Self::Derivation, "Key derivation"),
+        (Self::Wallets, "Wallets"),
         (Self::PostQuantum, "ML-DSA, SLH-DSA and ML-KEM"),
         (Self::Macs, "MACs"),
         (Self::Digests, "Digests"),
@@ -337,7 +355,13 @@ impl MechanismKind {
                 "OAEP: any hash and mask function of SHA-1 to SHA-512, and a label."),
             Self::Ecdsa => facts(MechanismFamily::Ecdsa, EC, ParameterForm::None, Whole,
                 "ECDSA signatures are r || s, each as long as the curve's field. CKM_ECDSA takes the digest, of \
-                 which the leftmost bits count (FIPS 186-5, 6.4)."),
+                 which the leftmost bits count (FIPS 186-5, 6.4). On secp256k1, s is always the lower of its two values."),
+            Self::Schnorr => facts(MechanismFamily::Wallets, SECP256K1, ParameterForm::Taproot, Whole,
+                "CKM_STRONGROOM_SCHNORR signs the message itself by BIP-340, with a key on secp256k1. With \
+                 CK_STRONGROOM_TAPROOT_PARAMS it uses the key as BIP-341 tweaks it."),
+            Self::Bip32Master => facts(MechanismFamily::Wallets, SEED, ParameterForm::Bip32, Whole,
+                "CKM_BIP32_MASTER_DERIVE and CKM_BIP32_CHILD_DERIVE have Thales Luna's numbers and structures: see [wallets](wallets.md)."),
+            Self::Bip32Child => facts(MechanismFamily::Wallets, BIP32, ParameterForm::Bip32, Whole, ""),
             Self::GenerateEdwards => facts(MechanismFamily::Generation, EDWARDS, ParameterForm::None, Whole,
                 "CKM_EC_EDWARDS_KEY_PAIR_GEN: CKA_EC_PARAMS names Ed25519, by object identifier or as `edwards25519`. \
                  Ed448 is not supported: the backend lacks it."),

@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 
 use cryptoki_sys as ck;
 
+use crate::bip32::CKK_BIP32;
 use crate::{Hash, module};
 
 pub use chain::ChainingState;
@@ -43,6 +44,13 @@ pub const CKM_CLOUDHSM_EDDSA: u64 = ck::CKM_VENDOR_DEFINED | ck::CKM_EDDSA;
 pub const CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD: u64 = ck::CKM_VENDOR_DEFINED | 0x216f;
 /// SP 800-108's counter mode, with numbers of its own for the parts of its parameter.
 pub const CKM_CLOUDHSM_SP800_108_COUNTER_KDF: u64 = ck::CKM_VENDOR_DEFINED | 1;
+
+/// Thales Luna's number for a master key pair from a seed.
+pub const CKM_BIP32_MASTER_DERIVE: u64 = ck::CKM_VENDOR_DEFINED | 0xe00;
+/// Thales Luna's number for a key pair from its ancestor.
+pub const CKM_BIP32_CHILD_DERIVE: u64 = ck::CKM_VENDOR_DEFINED | 0xe01;
+/// Ours: BIP-340.
+pub const CKM_STRONGROOM_SCHNORR: u64 = ck::CKM_VENDOR_DEFINED | 0x5352_0001;
 
 /// One line of the table.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +96,8 @@ impl Mechanism {
         self.key_type == Some(key_type)
             || match self.kind {
                 // CloudHSM's Ed25519 keys are of this type.
-                MechanismKind::Eddsa => key_type == ck::CKK_EC,
+                MechanismKind::Eddsa => matches!(key_type, ck::CKK_EC | CKK_BIP32),
+                MechanismKind::Ecdsa | MechanismKind::Schnorr => key_type == CKK_BIP32,
                 // SoftHSM2's X25519 keys are of the Edwards type.
                 MechanismKind::Ecdh => {
                     matches!(key_type, ck::CKK_EC_MONTGOMERY | ck::CKK_EC_EDWARDS)
@@ -331,6 +340,10 @@ const TABLE: &[Mechanism] = &[
     hashed(ck::CKM_ECDSA_SHA3_256, "CKM_ECDSA_SHA3_256", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_256),
     hashed(ck::CKM_ECDSA_SHA3_384, "CKM_ECDSA_SHA3_384", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_384),
     hashed(ck::CKM_ECDSA_SHA3_512, "CKM_ECDSA_SHA3_512", MechanismKind::Ecdsa, SIGN | EC, Hash::Sha3_512),
+
+    line(CKM_STRONGROOM_SCHNORR, "CKM_STRONGROOM_SCHNORR", MechanismKind::Schnorr, SIGN | EC).not_fips(SIGN | EC),
+    line(CKM_BIP32_MASTER_DERIVE, "CKM_BIP32_MASTER_DERIVE", MechanismKind::Bip32Master, DERIVE).not_fips(DERIVE),
+    line(CKM_BIP32_CHILD_DERIVE, "CKM_BIP32_CHILD_DERIVE", MechanismKind::Bip32Child, DERIVE).not_fips(DERIVE),
 
     line(ck::CKM_EC_EDWARDS_KEY_PAIR_GEN, "CKM_EC_EDWARDS_KEY_PAIR_GEN", MechanismKind::GenerateEdwards, GENERATE_PAIR).not_fips(GENERATE_PAIR),
     line(ck::CKM_EC_MONTGOMERY_KEY_PAIR_GEN, "CKM_EC_MONTGOMERY_KEY_PAIR_GEN", MechanismKind::GenerateMontgomery, GENERATE_PAIR).not_fips(GENERATE_PAIR),

@@ -19,9 +19,12 @@ C_GetMechanismList shows these, in both personalities. Key sizes are in the unit
 C_GetMechanismInfo: bits for RSA, EC, ChaCha20 and the generation of generic secrets, bytes for AES, DES3 and MACs.
 
 - Keys: RSA of 2,048 to 4,096 bits in steps of 256 (personalities `token` and `softhsm2`, for tests
-  of others: from 1,024); curves P-224, P-256, P-384, P-521 and secp256k1, Ed25519 and X25519; ML-DSA-44, 65
+  of others: from 1,024); curves P-224, P-256, P-384, P-521, secp256k1, brainpoolP256r1, P384r1 and P512r1, Ed25519 and X25519; ML-DSA-44, 65
   and 87; ML-KEM-512, 768 and 1024; SLH-DSA's twelve sets; AES of
   128, 192 and 256 bits; generic secrets of 1 to 800 bytes (personalities `token` and `softhsm2`: to 8,192).
+- Brainpool curves use aws-lc's generic code: Montgomery arithmetic, and a fixed window whose table it reads in full. That is
+  written to be constant-time, but we have not measured it. FIPS mode and the FIPS build don't have these curves.
+- [Wallets](wallets.md) describes BIP-32 and Schnorr signatures. ECDSA signatures on secp256k1 have a low S.
 - C_SignInit and its like also ask the key: its CKA_SIGN, CKA_WRAP, … and CKA_ALLOWED_MECHANISMS.
 - Data of RSA, ECDSA and HashML-DSA and HashSLH-DSA signatures with a hash is hashed in the library, so it may be of any size.
   Everything else goes to the HSM, up to 1 MiB for one operation; but ciphers without a tag (AES-XTS
@@ -45,7 +48,10 @@ const FOOT: &str = "
 | SHAKE as a digest | PKCS#11 has no mechanism for it; CKM_SHAKE_…_KEY_DERIVATION is there |
 | SHAKE as HashSLH-DSA's and HashML-DSA's hash | as a digest it is not there either |
 | SLH-DSA without hedging | as for ML-DSA |
-| Ed448, X448, brainpool, P-192 | aws-lc has none; RustCrypto's crates for the first three say that nobody has audited them |
+| Ed448, X448, P-192 | aws-lc has none; RustCrypto's crate for the first two says that nobody has audited it |
+| BLS12-381 | PKCS#11 has no mechanism, and validators' signers sign in their own memory |
+| LMS, XMSS | their keys have a state that must never be copied, which a replicated key can't promise; use ML-DSA or SLH-DSA |
+| TR-31 key blocks | PKCS#11 has no mechanism, and their users need certified payment HSMs |
 | ML-DSA without hedging (CKH_DETERMINISTIC_REQUIRED) | aws-lc has no such function, and a fault in a signature would reveal its key |
 | ML-DSA and ML-KEM private keys without their seed | the seed is what is kept and wrapped (RFC 9881 and 9935) |
 | RSA of less than 2,048 bits in personality `cloudhsm` and in FIPS mode, and anywhere of less than 1,024 | too short |
@@ -129,6 +135,7 @@ fn key_type(mechanism: &Mechanism) -> &'static str {
         Some(CKK_CHACHA20) => "ChaCha20",
         Some(CKK_AES_XTS) => "AES-XTS",
         Some(CKK_HKDF) => "HKDF",
+        Some(strongroom_crypto::bip32::CKK_BIP32) => "BIP-32",
         Some(other) if Hash::ALL.iter().any(|hash| hash.hmac_key_type() == other) => "HMAC",
         Some(other) => panic!("{}: key type {other:#x} has no name here", mechanism.name),
     }

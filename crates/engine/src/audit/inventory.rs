@@ -8,6 +8,7 @@ use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::KeyKind;
 use strongroom_vault::attributes::table::{AttributeStorage, TABLE};
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
+use strongroom_vault::quorum::Service;
 use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, State, UserId};
 
 use crate::audit::reading::refused;
@@ -126,7 +127,8 @@ fn cluster(state: &State) -> ClusterInventory {
 }
 
 /// All but the algorithm; `None` for certificates and data.
-fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<KeyEntry> {
+fn key(state: &State, object: &Object) -> Option<KeyEntry> {
+    let Object { handle, owner, meta, .. } = object;
     let class = match meta.class {
         CKO_PRIVATE_KEY => "private",
         CKO_PUBLIC_KEY => "public",
@@ -155,8 +157,8 @@ fn key(state: &State, Object { handle, owner, meta, .. }: &Object) -> Option<Key
         flags: flags.map(|row| row.cli_name.to_owned()).collect(),
         owner: name(owner).unwrap_or_default(),
         shared_with: access.shared.iter().filter_map(name).collect(),
-        use_quorum: access.use_quorum,
-        manage_quorum: access.manage_quorum,
+        use_quorum: state.quorum_value(Service::KeyUsage, object),
+        manage_quorum: state.quorum_value(Service::KeyManagement, object),
         version: state.version(*handle),
         replaced: rules.and_then(|rules| rules.version).is_some_and(|version| version.replaced),
         rotate_at_ms: rules.map_or(0, |rules| rules.rotate_at_ms),

@@ -130,7 +130,11 @@ impl Connection {
         let (owner, handle) = (object.record().owner, object.record().handle);
         let reply = self.read_state(|state| KeyInfoReply {
             owner: user_name(state, owner).unwrap_or_default(),
-            access: Some(key_access(state, handle)),
+            access: Some(KeyAccess {
+                manage_quorum: state.quorum_value(Service::KeyManagement, object.record()),
+                use_quorum: state.quorum_value(Service::KeyUsage, object.record()),
+                ..key_access(state, handle)
+            }),
             rules: rules::shown(state, handle),
         });
         Ok(Outcome::KeyInfo(reply))
@@ -147,7 +151,13 @@ impl Connection {
             None => {
                 let service = requested_service(request.service)?;
                 let key = match service.is_of_key() {
-                    true => self.token_key(request.handle)?,
+                    true => {
+                        // A wallet's key is approved under the ancestor that has the quorum.
+                        let object = self.object(Handle(request.handle))?;
+                        let key =
+                            self.read_state(|state| state.quorum_key(service, object.record()));
+                        self.token_key(key.map_or(request.handle, |key| key.0))?
+                    }
                     false => Handle(request.handle),
                 };
                 let nonce: [u8; 16] = crate::random()?;

@@ -5,11 +5,13 @@
 //! before any key is made again.
 
 use cryptoki_sys::*;
+use strongroom_crypto::bip32::CKK_BIP32;
 use strongroom_crypto::mechanism::{
     DERIVED_BYTES_MIN, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN, RSA_BITS_STEP,
 };
-use strongroom_crypto::{Hash, Key, Mechanism, MechanismKind, Params, Scheme};
+use strongroom_crypto::{Hash, Key, KeyKind, Mechanism, MechanismKind, Params, Scheme};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
+use strongroom_vault::level::HAS_WALLETS;
 use strongroom_vault::{
     Action, AttributeFlags, Command, Handle, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
     Principal, UserId,
@@ -21,7 +23,7 @@ use strongroom_wire::message::{
 use crate::connection::Connection;
 use crate::error::{Error, bail};
 use crate::keys::compatibility::secret_bytes_max;
-use crate::keys::{material, template};
+use crate::keys::{extended, material, template};
 use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
 use crate::sessions::objects::SessionObject;
@@ -191,7 +193,8 @@ impl Connection {
         &mut self,
         request: CreateObject,
     ) -> Result<message::Outcome, Error> {
-        let given = template::attributes(request.template)?;
+        let mut given = template::attributes(request.template)?;
+        extended::expand_xpub(&mut given)?;
         let draft = self.draft(CreationMethod::Create, None, &given)?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
@@ -318,6 +321,7 @@ impl Connection {
         self.check_sizes(&objects)?;
         for new in &mut objects {
             self.finish_compatible(new)?;
+            self.check_new_kind(&new.meta, new.key.as_ref())?;
         }
         let (domain, owner) = self.view(|state, who| {
             let owner = match who {
@@ -395,6 +399,29 @@ impl Connection {
     /// The smallest RSA modulus here, in bits.
     pub(crate) fn rsa_bits_min(&self) -> u32 {
         if self.allows_weak_keys() { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN }
+    }
+
+    /// Refuses Brainpool and BIP-32 keys in FIPS mode, and all that HSMs of version 0.2.0 could not read while the
+    /// cluster may have such HSMs.
+    pub(crate) fn check_new_kind(
+        &mut self,
+        meta: &ObjectMetadata,
+        key: Option<&Key>,
+    ) -> Result<(), Error> {
+        let is_unapproved = meta.key_type == Some(CKK_BIP32)
+            || matches!(key.map(Key::kind), Some(KeyKind::EcPrivate(curve) | KeyKind::EcPublic(curve)) if curve.is_brainpool());
+        if is_unapproved && self.engine.identity.fips_mode {
+            bail!(CKR_CURVE_NOT_SUPPORTED, "FIPS mode has no Brainpool curves and no BIP-32 keys");
+        }
+        // A local HSM has no peer, so only its store matters.
+        let is_private_to_this_hsm =
+            self.channel.local && !meta.flags.contains(AttributeFlags::TOKEN);
+        if (is_unapproved || meta.more.contains_key(&CKA_DERIVE_TEMPLATE))
+            && !is_private_to_this_hsm
+        {
+            self.require_level(HAS_WALLETS)?;
+        }
+        Ok(())
     }
 
     /// Short RSA keys, long secrets and two-key triple-DES are for generic programs only.
@@ -494,8 +521,13 @@ pub(crate) fn object_reply(made: &[Handle]) -> Result<message::Outcome, Error> {
     }
 }
 
-fn pair_reply(made: &[Handle]) -> Result<message::Outcome, Error> {
+/// A public key that was derived from a public key comes alone.
+pub(crate) fn pair_reply(made: &[Handle]) -> Result<message::Outcome, Error> {
     match made {
+        [public] => Ok(message::Outcome::Pair(PairReply {
+            public_handle: public.0,
+            private_handle: CK_INVALID_HANDLE,
+        })),
         [public, private] => Ok(message::Outcome::Pair(PairReply {
             public_handle: public.0,
             private_handle: private.0,

@@ -1,6 +1,7 @@
 //! Key material in templates and in wrapped form: from attributes or bytes to a key.
 
 use cryptoki_sys::*;
+use strongroom_crypto::bip32::{CKK_BIP32, TreeCurve};
 use strongroom_crypto::{Curve, Key, KeyKind, RsaImport, Scheme, SecretBytes};
 use strongroom_vault::attributes::Attribute;
 use strongroom_vault::{ObjectMetadata, Personality};
@@ -8,8 +9,8 @@ use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
 use crate::keys::compatibility::{AES_BLOCK, secret_bytes_max};
-use crate::keys::der;
 use crate::keys::template::{require, take, ulong};
+use crate::keys::{der, extended};
 
 /// The key that C_CreateObject's template gives, whose attributes are taken out of `given`; `None` for an object that
 /// is not a key.
@@ -38,6 +39,17 @@ pub(crate) fn imported(
         }
         (CKO_PRIVATE_KEY, Some(key_type @ (CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY))) => {
             ec_private(any_curve(personality, key_type, given)?, given)?
+        }
+        (class @ (CKO_PUBLIC_KEY | CKO_PRIVATE_KEY), Some(CKK_BIP32)) => {
+            let curve = match extended::complete(class, given)? {
+                TreeCurve::Secp256k1 => AnyCurve::Curve(Curve::Secp256k1),
+                TreeCurve::Ed25519 => AnyCurve::Scheme(Scheme::Ed25519),
+            };
+            if class == CKO_PUBLIC_KEY {
+                ec_public(curve, given)?
+            } else {
+                ec_private(curve, given)?
+            }
         }
         (CKO_PUBLIC_KEY, Some(CKK_ML_DSA | CKK_ML_KEM | CKK_SLH_DSA)) => {
             let scheme = parameter_set(meta.key_type, given)?;

@@ -5,6 +5,7 @@ pub(crate) mod compatibility;
 pub(crate) mod copy;
 pub(crate) mod create;
 pub(crate) mod der;
+pub(crate) mod extended;
 pub(crate) mod leases;
 pub(crate) mod material;
 pub(crate) mod objects;

@@ -137,6 +137,7 @@ impl Connection {
             AttributeFlags::MODIFIABLE | AttributeFlags::DESTROYABLE | AttributeFlags::COPYABLE,
             false,
         );
+        self.check_new_kind(&meta, session.content.key.as_ref())?;
         let (id, domain) = (create::object_id()?, self.read_state(State::masking_domain));
         let blob = self.engine.masking.mask(&domain, id, &session.content)?;
         let object = NewObject { id, owner: session.object.owner, meta, blob };

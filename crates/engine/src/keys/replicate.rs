@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use cryptoki_sys::*;
 use prost::Message;
 use strongroom_crypto::symmetric::{self, AeadKey};
+use strongroom_vault::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
 use strongroom_vault::rules::Rules;
 use strongroom_vault::{
     Action, Command, Handle, KeyPermissions, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
@@ -153,6 +154,12 @@ impl Connection {
             if who.role() != Some(Role::Admin) {
                 state.authorise(who, &Action::Own(&object))?;
             }
+            if state.has_guarded_ancestor(&object.meta) {
+                bail!(
+                    CKR_ACTION_PROHIBITED,
+                    "the key has an ancestor's quorum or policy: replicate that key, and derive this one there"
+                );
+            }
             let access = key_access(state, object.handle);
             // The copy is a first version that does not rotate by itself.
             let Rules { policy, tags, version: _, rotate_every_s: _, rotate_at_ms: _ } =
@@ -162,10 +169,12 @@ impl Connection {
             Ok((owner, access, codec::encode_rules(&rules)))
         })?;
         let content = VisibleObject::Token(object.clone()).content(self)?;
-        let Object { id, meta, handle: _, owner: _, version: _ } = &*object;
+        let Object { id, mut meta, handle: _, owner: _, version: _ } = *object;
+        // Its handles mean other keys in the destination.
+        meta.more.remove(&CKA_STRONGROOM_ANCESTORS);
         Ok(KeyBody {
             id: id.0.to_vec(),
-            meta: codec::encode_meta(meta),
+            meta: codec::encode_meta(&meta),
             content: Some(mask::encode(&content)),
             owner,
             access: Some(access),
@@ -246,6 +255,7 @@ impl Connection {
         if !content.origin.allows(&meta) {
             return Err(DAMAGED);
         }
+        self.check_new_kind(&meta, content.key.as_ref())?;
         let rules = codec::decode_rules(&body.rules).map_err(|_| DAMAGED)?;
         if let Some(handle) = self.engine.holder_of(id) {
             bail!(

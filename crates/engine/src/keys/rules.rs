@@ -6,7 +6,7 @@ use std::sync::Arc;
 use strongroom_vault::rules::{
     KeyPolicy, KeyUseRequest, KeyVersion, Network, RateLimit, Rules, RulesChange,
 };
-use strongroom_vault::{AttributeFlags, Command, Handle, LogIndex, State};
+use strongroom_vault::{AttributeFlags, Command, Handle, LogIndex, Object, State};
 use strongroom_wire::message::{KeyRules, SetKeyRules, UseRate};
 
 use crate::connection::{Channel, Connection};
@@ -14,13 +14,12 @@ use crate::engine::Engine;
 use crate::error::Error;
 use crate::keys::leases::UseLease;
 
-/// A key's policy, as it applies to one connection.
+/// The policies of a key and its ancestors, as they apply to one connection.
 pub(crate) struct EffectivePolicy {
-    policy: KeyPolicy,
+    /// Each with this HSM's block, if it limits uses.
+    policies: Vec<(KeyPolicy, Option<Arc<UseLease>>)>,
     /// The client's address.
     client: Option<IpAddr>,
-    /// This HSM's block, if uses are limited.
-    lease: Option<Arc<UseLease>>,
 }
 
 impl EffectivePolicy {
@@ -31,26 +30,40 @@ impl EffectivePolicy {
         mechanism: u64,
         flag: AttributeFlags,
     ) -> Result<(), Error> {
-        let (now_ms, client) = ((engine.clock)(), self.client);
-        Ok(self.policy.check(&KeyUseRequest { mechanism, flag, now_ms, client })?)
+        let request =
+            KeyUseRequest { mechanism, flag, now_ms: (engine.clock)(), client: self.client };
+        Ok(self.policies.iter().try_for_each(|(policy, _)| policy.check(&request))?)
     }
 
     /// Whether uses are limited, so that one may have to wait for a lease.
     pub(crate) fn is_limited(&self) -> bool {
-        self.lease.is_some()
+        self.policies.iter().any(|(_, lease)| lease.is_some())
     }
 
-    /// Counts one use.
+    /// Counts one use against each limit.
     pub(crate) fn count(&self, engine: &Engine) -> Result<(), Error> {
-        self.lease.as_ref().map_or(Ok(()), |lease| lease.take(engine, &self.policy))
+        let mut limits =
+            self.policies.iter().filter_map(|(policy, lease)| Some((policy, lease.as_ref()?)));
+        limits.try_for_each(|(policy, lease)| lease.take(engine, policy))
     }
 }
 
-/// A key's policy with the entry that set its limits, if it has one.
-pub(crate) fn policy_of(state: &State, handle: Handle) -> Option<(KeyPolicy, Option<LogIndex>)> {
-    let rules = state.rules(handle)?;
-    let set = rules.policy != KeyPolicy::default();
-    set.then(|| (rules.policy.clone(), state.ledger(handle).map(|ledger| ledger.since)))
+/// A key's policy, with the entry that set its limits.
+pub(crate) struct StoredPolicy {
+    key: Handle,
+    policy: KeyPolicy,
+    since: Option<LogIndex>,
+}
+
+/// The policies that bind a key. Most keys have none.
+pub(crate) fn policies_of(state: &State, object: &Object) -> Vec<StoredPolicy> {
+    let policy = |key| {
+        let policy = Some(&state.rules(key)?.policy)
+            .filter(|policy| **policy != KeyPolicy::default())?
+            .clone();
+        Some(StoredPolicy { key, policy, since: state.ledger(key).map(|ledger| ledger.since) })
+    };
+    object.governing_keys().filter_map(policy).collect()
 }
 
 /// A client's address. One on a UNIX socket is on this machine.
@@ -63,14 +76,14 @@ pub(crate) fn address_of(channel: &Channel) -> Option<IpAddr> {
 }
 
 impl Connection {
-    /// A policy's terms for this connection.
-    pub(crate) fn terms(
-        &self,
-        handle: Handle,
-        (policy, since): (KeyPolicy, Option<LogIndex>),
-    ) -> EffectivePolicy {
-        let lease = since.map(|since| self.engine.leases.of(handle, since));
-        EffectivePolicy { policy, client: address_of(&self.channel), lease }
+    /// The terms of these policies for this connection; `None` without any.
+    pub(crate) fn terms(&self, policies: Vec<StoredPolicy>) -> Option<Arc<EffectivePolicy>> {
+        let with_lease = |StoredPolicy { key, policy, since }| {
+            (policy, since.map(|since| self.engine.leases.of(key, since)))
+        };
+        let policies: Vec<_> = policies.into_iter().map(with_lease).collect();
+        (!policies.is_empty())
+            .then(|| Arc::new(EffectivePolicy { policies, client: address_of(&self.channel) }))
     }
 
     /// Changes a key's policy, tags and rotation.

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::keys::compatibility::SPELLED_ATTRIBUTES;
-use crate::keys::der;
+use crate::keys::{der, extended};
 
 /// Flags that are set when an object is made and never change.
 pub(crate) const IMMUTABLE_FLAGS: AttributeFlags = AttributeFlags(
@@ -104,7 +104,10 @@ impl ObjectContent {
     /// may be shown.
     pub(crate) fn attribute(&self, kind: u64) -> Option<Zeroizing<Vec<u8>>> {
         let given = || self.given(kind).map(|value| Zeroizing::new(value.to_vec()));
-        let of_key = || self.key.as_ref().and_then(|key| of_key(key, kind));
+        let of_key = || {
+            let key = self.key.as_ref()?;
+            of_key(key, kind).or_else(|| extended::computed(self, key, kind).map(Zeroizing::new))
+        };
         if SPELLED_ATTRIBUTES.contains(&kind) {
             given().or_else(of_key)
         } else {

@@ -4,8 +4,9 @@
 //! (PKCS#11 v3.1, 6.3.18 and others in the same words).
 
 use cryptoki_sys::*;
-use strongroom_crypto::{AgreementKdf, Key, KeyKind, Mechanism, MechanismKind, Params};
-use strongroom_vault::attributes::{self, Attribute, CreationMethod};
+use strongroom_crypto::{AgreementKdf, Key, KeyKind, Mechanism, MechanismKind, Params, bip32};
+use strongroom_vault::attributes::{self, Attribute, AttributeValue, CreationMethod};
+use strongroom_vault::guard::{AttackGuard, is_enforced};
 use strongroom_vault::{AttributeFlags, Handle, ObjectMetadata, Personality};
 use strongroom_wire::message::{DeriveKey, Outcome};
 
@@ -18,7 +19,7 @@ use crate::keys::{der, material, template};
 use crate::mechanisms::operations::{self, KeyFunction, kind, parameter};
 use crate::mechanisms::parameters;
 
-const DERIVE: KeyFunction = operations::purpose(CKF_DERIVE, AttributeFlags::DERIVE);
+pub(crate) const DERIVE: KeyFunction = operations::purpose(CKF_DERIVE, AttributeFlags::DERIVE);
 
 impl Connection {
     /// C_DeriveKey.
@@ -35,16 +36,17 @@ impl Connection {
         if self.engine.identity.fips_mode && matches!(base.key()?, Key::SchemePrivate(_)) {
             return Err(operations::mechanism_invalid());
         }
-        let mut given = template::attributes(request.template.take())?;
+        let base_meta = self.object(Handle(request.handle))?.meta().clone();
+        refuse_master_key(&params, &base_meta)?;
+        let given = template::attributes(request.template.take())?;
+        let mut given = attributes::merge(&given, &attributes::derive_template(&base_meta)?)?;
         if mechanism.derives_data() {
-            let base_meta = self.object(Handle(request.handle))?.meta().clone();
             return self.derive_data(mechanism, &params, base.key()?, &base_meta, given);
         }
         if self.personality().is_generic_token() {
             material::generic_secret_unless_said(&mut given);
         }
         self.drop_zero_length(mechanism, &mut given);
-        let base_meta = self.object(Handle(request.handle))?.meta().clone();
         let given =
             attributes::merge(&given, &attributes::inherited(CreationMethod::Derive, &base_meta))?;
         let mut draft = self.draft(CreationMethod::Derive, Some(CKO_SECRET_KEY), &given)?;
@@ -109,6 +111,19 @@ impl Connection {
     }
 }
 
+/// Any generic secret may be a wallet's seed. HKDF would give its master key as an object that inherits nothing.
+fn refuse_master_key(params: &Params<'_>, base: &ObjectMetadata) -> Result<(), Error> {
+    if bip32::is_master_derivation(params)
+        && attributes::read(base, CKA_VALUE) == AttributeValue::Sensitive
+        && is_enforced(AttackGuard::SeedSecrecy)
+    {
+        return Err(Error::parameter(
+            "HKDF-Extract with SHA-512 and this salt would reveal a wallet's master key: use CKM_BIP32_MASTER_DERIVE",
+        ));
+    }
+    Ok(())
+}
+
 /// How many bytes to derive: the template's length, else the key type's `fixed` one. `None` leaves it to the mechanism.
 fn derived_length(
     mechanism: &Mechanism,
@@ -124,7 +139,7 @@ fn derived_length(
 }
 
 /// Sets the flags that the new key inherits.
-fn inherit(flags: &mut AttributeFlags, base: AttributeFlags) {
+pub(crate) fn inherit(flags: &mut AttributeFlags, base: AttributeFlags) {
     let sensitive = flags.contains(AttributeFlags::SENSITIVE)
         && base.contains(AttributeFlags::ALWAYS_SENSITIVE);
     let kept = !flags.contains(AttributeFlags::EXTRACTABLE)

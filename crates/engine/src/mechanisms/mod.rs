@@ -1,5 +1,6 @@
 //! Cryptographic operations with keys.
 
+mod bip32;
 pub(crate) mod derive;
 pub(crate) mod encapsulation;
 pub(crate) mod operations;

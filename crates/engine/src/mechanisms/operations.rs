@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use cryptoki_sys::*;
-use strongroom_crypto::{Key, Mechanism, MechanismKind, Params, mechanism};
+use strongroom_crypto::{Key, KeyKind, Mechanism, MechanismKind, Params, mechanism};
 use strongroom_vault::quorum::Service;
 use strongroom_vault::{Action, AttributeFlags, Handle, ObjectMetadata, attributes};
 use strongroom_wire::limits;
@@ -20,7 +20,7 @@ use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
 use crate::keys::objects::see_for_use;
-use crate::keys::rules::{EffectivePolicy, policy_of};
+use crate::keys::rules::{EffectivePolicy, policies_of};
 use crate::masking::cache::CachedAuthorization;
 use crate::masking::content::ObjectContent;
 use crate::mechanisms::parameters;
@@ -290,15 +290,14 @@ impl Connection {
         // Read this first, so that a later change voids the authorisation.
         let session_changes = self.client()?.objects.changes();
         let service = service_of(flag);
-        let (object, (index, quorum, policy)) = self.look_up(handle, |state, who, object| {
-            see_for_use(state, who, object, flag)?;
-            check_key(purpose, mechanism, &object.meta)?;
-            state.authorise(who, &Action::Use { object, flag })?;
-            let quorum = state.needs_quorum(service, object.handle);
-            Ok((state.applied(), quorum, policy_of(state, object.handle)))
-        })?;
-        let token = object.record().handle;
-        let terms = policy.map(|policy| Arc::new(self.terms(token, policy)));
+        let (object, (index, quorum_key, policies)) =
+            self.look_up(handle, |state, who, object| {
+                see_for_use(state, who, object, flag)?;
+                check_key(purpose, mechanism, &object.meta)?;
+                state.authorise(who, &Action::Use { object, flag })?;
+                Ok((state.applied(), state.quorum_key(service, object), policies_of(state, object)))
+            })?;
+        let (quorum, terms) = (quorum_key.is_some(), self.terms(policies));
         if let Some(terms) = &terms {
             terms.check(&self.engine, mechanism.number, flag)?;
         }
@@ -307,8 +306,8 @@ impl Connection {
         if !self.header.short {
             self.leave_batch()?;
         }
-        if quorum {
-            self.use_approval(service, token)?;
+        if let Some(key) = quorum_key {
+            self.use_approval(service, key)?;
         }
         if let Some(terms) = &terms {
             terms.count(&self.engine)?;
@@ -329,7 +328,10 @@ fn is_short(
     terms: Option<&EffectivePolicy>,
 ) -> bool {
     let quick = |key: &Key| match mechanism.kind {
-        MechanismKind::Ecdsa | MechanismKind::Eddsa => key.size_bits() == 256,
+        MechanismKind::Ecdsa | MechanismKind::Eddsa | MechanismKind::Schnorr => {
+            let is_brainpool = matches!(key.kind(), KeyKind::EcPrivate(curve) | KeyKind::EcPublic(curve) if curve.is_brainpool());
+            key.size_bits() == 256 && !is_brainpool
+        }
         _ => matches!(key, Key::Secret(_)) && mechanism.key_type != Some(CKK_DES3),
     };
     content.key().is_ok_and(quick) && !terms.is_some_and(EffectivePolicy::is_limited)

@@ -85,7 +85,12 @@ pub(crate) fn read<'a>(
         (ParameterForm::Pss, Some(Parameter::Pss(pss))) => read_pss(mechanism, pss),
         (ParameterForm::Oaep, Some(Parameter::Oaep(oaep))) => read_oaep(oaep),
         (ParameterForm::Ecdh, Some(Parameter::Ecdh(ecdh))) => read_ecdh(ecdh),
-        (ParameterForm::Eddsa | ParameterForm::SigningContext, None) => Ok(Params::None),
+        (ParameterForm::Eddsa | ParameterForm::SigningContext | ParameterForm::Taproot, None) => {
+            Ok(Params::None)
+        }
+        (ParameterForm::Taproot, Some(Parameter::Taproot(merkle_root))) => {
+            Ok(Params::Taproot { merkle_root })
+        }
         (ParameterForm::Eddsa, Some(Parameter::Eddsa(eddsa))) => {
             Ok(Params::Eddsa { prehash: eddsa.prehash, context: context(&eddsa.context)? })
         }

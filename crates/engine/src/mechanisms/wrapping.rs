@@ -61,9 +61,9 @@ impl Connection {
             bail!(CKR_KEY_NOT_WRAPPABLE, "only secret and private keys can be wrapped");
         }
         self.may(&Action::Wrap { wrapping: wrapping.record(), target: target.record() })?;
-        let leaves = target.record().handle;
-        if self.read_state(|state| state.needs_quorum(Service::KeyManagement, leaves)) {
-            self.use_approval(Service::KeyManagement, leaves)?;
+        let service = Service::KeyManagement;
+        if let Some(key) = self.read_state(|state| state.quorum_key(service, target.record())) {
+            self.use_approval(service, key)?;
         }
         let content = target.content(self).map_err(invalid)?;
         let bytes = self.fill_blocks(mechanism, content.key()?, exported(content.key()?)?);

@@ -14,10 +14,10 @@ use strongroom_wire::message::{
 use crate::support::*;
 
 /// A person's key on a disk of their own.
-struct Signer(RsaKeyPair);
+pub(crate) struct Signer(RsaKeyPair);
 
 impl Signer {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(RsaKeyPair::generate(KeySize::Rsa2048).expect("an RSA key"))
     }
 
@@ -36,13 +36,13 @@ impl Signer {
         SignerKey { public_key, approval_data, signature }
     }
 
-    fn register(&self, client: &mut Client) {
+    pub(crate) fn register(&self, client: &mut Client) {
         let key = Some(self.proof(client));
         client.done(Operation::RegisterQuorumKey(RegisterQuorumKey { key }));
     }
 }
 
-fn token(client: &mut Client, service: QuorumService, handle: u64) -> Vec<u8> {
+pub(crate) fn token(client: &mut Client, service: QuorumService, handle: u64) -> Vec<u8> {
     let generate = GenerateQuorumToken { service: service.into(), handle };
     match client.call(Operation::GenerateQuorumToken(generate)) {
         Ok(Some(Outcome::QuorumToken(token))) => token.approval_data,
@@ -50,7 +50,7 @@ fn token(client: &mut Client, service: QuorumService, handle: u64) -> Vec<u8> {
     }
 }
 
-fn approval(approval_data: Vec<u8>, signers: &[(&str, &Signer)]) -> Approval {
+pub(crate) fn approval(approval_data: Vec<u8>, signers: &[(&str, &Signer)]) -> Approval {
     let signatures = signers.iter().map(|(user, signer)| ApprovalSignature {
         user: (*user).to_owned(),
         signature: signer.sign(&approval_data),

@@ -142,7 +142,8 @@ impl State {
     fn management_of(&self, who: &Principal, handle: Handle) -> Option<(Service, Handle)> {
         let object = self.object(handle)?;
         self.owns(who, object).ok()?;
-        Some((Service::KeyManagement, handle))
+        let service = Service::KeyManagement;
+        Some((service, self.quorum_key(service, object).unwrap_or(handle)))
     }
 
     /// Checks an approval, and returns its token's number.

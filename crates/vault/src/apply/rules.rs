@@ -62,6 +62,9 @@ impl State {
                 "only secret and private keys can be rotated: for a pair, name the private key",
             ));
         }
+        if object.meta.key_type == Some(attributes::bip32::CKK_BIP32) {
+            return Err(bad("cannot rotate a wallet's key: derive the next index instead"));
+        }
         if object.meta.flags.contains(AttributeFlags::TRUSTED) {
             return Err(prohibited(
                 "cannot rotate a trusted key: create a new one, and have an admin mark it as trusted",

@@ -3,6 +3,7 @@
 use cryptoki_sys::{CKO_PRIVATE_KEY, CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
 
 use super::{Reply, bad};
+use crate::ancestry::ancestors;
 use crate::codec::{self, RecordKey};
 use crate::limits::{QUORUM_MAX, SHARED_USERS_MAX};
 use crate::refusal::prohibited;
@@ -20,6 +21,13 @@ impl State {
     ) -> Reply {
         self.require_cloudhsm()?;
         self.check_access(who, access)?;
+        let has_quorum = |key| self.access(key).is_some_and(|access| access.highest_quorum() > 1);
+        if objects.iter().flat_map(|object| ancestors(&object.meta)).any(|it| has_quorum(it.handle))
+        {
+            return Err(bad(
+                "the key inherits its ancestor's quorum: derive it without users and quorum values, then share it",
+            ));
+        }
         let private: Vec<bool> =
             objects.iter().map(|object| has_owner_alone(&object.meta)).collect();
         let outcome = self.create_objects(who, objects)?;

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use cryptoki_sys::*;
 
-use super::softhsm2;
 use super::table::{self, AttributeSpec, AttributeStorage, ObjectKind, TemplateRule};
 use super::value::{Attribute, invalid};
+use super::{bip32, softhsm2};
 use crate::limits::{META_VALUE_BYTES_MAX, TEMPLATE_ATTRIBUTES_MAX};
 use crate::{AttributeFlags, ObjectMetadata, Personality, Refusal};
 
@@ -110,7 +110,10 @@ pub fn draft(
             )
         })?;
         row.check(personality, attribute)?;
-        let rule = row.rule(personality, origin, object_kind);
+        let rule = match bip32::is_misplaced(row.kind, key_type) {
+            true => TemplateRule::Absent,
+            false => row.rule(personality, origin, object_kind),
+        };
         let misplaced = match personality {
             Personality::SoftHsm2 => softhsm2::misplaced_code(row.is_of(object_kind)),
             Personality::CloudHsm | Personality::Token => CKR_TEMPLATE_INCONSISTENT,

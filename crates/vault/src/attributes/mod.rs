@@ -10,8 +10,10 @@
 //! - [`change`]: new metadata out of old, by the rules of one-way attributes.
 //! - [`copy`]: a copy's metadata, where CKA_TOKEN and CKA_PRIVATE may differ.
 //! - [`successor`]: that of a key's next version.
+//! - [`bip32`]: the numbers of extended keys.
 //! - [`softhsm2`]: where that personality's rules differ.
 
+pub mod bip32;
 mod change;
 mod copy;
 mod draft;
@@ -32,7 +34,9 @@ pub use copy::copy;
 pub use draft::{CreationMethod, ObjectDraft, draft};
 pub use read::{AttributeValue, allows_mechanism, matches, read};
 pub use successor::successor;
-pub use template::{decode_template, encode_template, inherited, merge};
+pub use template::{
+    decode_template, derive_template, encode_template, inherited, inherited_by_child, merge,
+};
 pub use value::Attribute;
 
 pub(crate) use draft::check_new;

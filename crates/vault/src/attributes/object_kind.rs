@@ -2,12 +2,14 @@
 
 use cryptoki_sys::*;
 
+use super::bip32::CKK_BIP32;
+
 /// A sort of object, as far as attributes differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ObjectKind {
-    /// CKO_PRIVATE_KEY, CKK_EC, CKK_EC_EDWARDS or CKK_EC_MONTGOMERY.
+    /// CKO_PRIVATE_KEY, CKK_EC, CKK_EC_EDWARDS, CKK_EC_MONTGOMERY or CKK_BIP32.
     EcPrivate,
-    /// CKO_PUBLIC_KEY, CKK_EC, CKK_EC_EDWARDS or CKK_EC_MONTGOMERY.
+    /// CKO_PUBLIC_KEY, CKK_EC, CKK_EC_EDWARDS, CKK_EC_MONTGOMERY or CKK_BIP32.
     EcPublic,
     /// CKO_PRIVATE_KEY, CKK_RSA.
     RsaPrivate,
@@ -38,8 +40,12 @@ impl ObjectKind {
     #[must_use]
     pub fn of(class: u64, key_type: Option<u64>) -> Option<Self> {
         Some(match (class, key_type) {
-            (CKO_PRIVATE_KEY, Some(CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY)) => Self::EcPrivate,
-            (CKO_PUBLIC_KEY, Some(CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY)) => Self::EcPublic,
+            (CKO_PRIVATE_KEY, Some(CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY | CKK_BIP32)) => {
+                Self::EcPrivate
+            }
+            (CKO_PUBLIC_KEY, Some(CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY | CKK_BIP32)) => {
+                Self::EcPublic
+            }
             (CKO_PRIVATE_KEY, Some(CKK_RSA)) => Self::RsaPrivate,
             (CKO_PUBLIC_KEY, Some(CKK_RSA)) => Self::RsaPublic,
             (CKO_PRIVATE_KEY, Some(CKK_ML_DSA | CKK_ML_KEM)) => Self::PqPrivate,

@@ -2,6 +2,7 @@
 
 use cryptoki_sys::{CK_UNAVAILABLE_INFORMATION, CKA_ALLOWED_MECHANISMS};
 
+use super::bip32;
 use super::table::{self, AttributeSpec, AttributeStorage, ObjectKind, ValueType};
 use super::value::Attribute;
 use crate::guard::{AttackGuard, is_enforced};
@@ -94,7 +95,7 @@ fn view(meta: &ObjectMetadata, kind: u64) -> AttributeView<'_> {
     else {
         return AttributeView::Invalid;
     };
-    if !row.is_of(object_kind) {
+    if !row.is_of(object_kind) || bip32::is_misplaced(kind, meta.key_type) {
         return AttributeView::Invalid;
     }
     match row.storage {

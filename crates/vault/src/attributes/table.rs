@@ -17,6 +17,7 @@
 
 use cryptoki_sys::*;
 
+use super::bip32::*;
 use super::draft::CreationMethod;
 pub use super::object_kind::ObjectKind;
 pub use super::template_rule::{AttributeSources, TemplateRule};
@@ -361,8 +362,29 @@ table! {
         [b"-y-y--" b"yy" b"-y-y--yy--" b"---yy" b"yy"];
     CKA_UNWRAP_TEMPLATE "unwrap-template" Template More, UntilTrusted,
         [b"y-y---" b"yy" b"y-y---yy--" b"yy-yy" b"yy"];
+    CKA_DERIVE_TEMPLATE "derive-template" Template More, Never,
+        [b"y-y---" b"yy" b"y-y---yy--" b"yy-yy" b"yy"];
     CKA_ALLOWED_MECHANISMS "" Mechanisms More, Never,
         [b"yyyyyy" b"yy" b"yyyyyyyy--" b"yyyyy" b"yy"];
+    // Only keys of type CKK_BIP32 have the rest. Their derivation follows the column of pairs.
+    CKA_BIP32_CHAIN_CODE "" Bytes Public, Never,
+        [b"RR----" b"--" b"yy--------" b"-----" b"--"];
+    CKA_BIP32_VERSION_BYTES "" Bytes Public, Never,
+        [b"yy----" b"--" b"yy--------" b"-----" b"--"];
+    CKA_BIP32_CHILD_INDEX "" Number Public, Never,
+        [b"RR----" b"--" b"yy--------" b"-----" b"--"];
+    CKA_BIP32_CHILD_DEPTH "" Number Public, Never,
+        [b"RR----" b"--" b"yy--------" b"-----" b"--"];
+    CKA_BIP32_ID "" Bytes Public, Never,
+        [b"RR----" b"--" b"RR--------" b"-----" b"--"];
+    CKA_BIP32_FINGERPRINT "" Bytes Public, Never,
+        [b"RR----" b"--" b"RR--------" b"-----" b"--"];
+    CKA_BIP32_PARENT_FINGERPRINT "" Bytes Public, Never,
+        [b"RR----" b"--" b"yy--------" b"-----" b"--"];
+    CKA_STRONGROOM_XPUB "xpub" Bytes Public, Never,
+        [b"-R----" b"--" b"-y--------" b"-----" b"--"];
+    CKA_STRONGROOM_ANCESTORS "" Bytes More, Never,
+        [b"R-----" b"--" b"R---------" b"-----" b"--"];
 }
 
 #[cfg(test)]

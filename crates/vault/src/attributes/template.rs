@@ -1,4 +1,4 @@
-//! Templates that are themselves an attribute's value: CKA_WRAP_TEMPLATE, CKA_UNWRAP_TEMPLATE.
+//! Templates that are themselves an attribute's value: CKA_WRAP_TEMPLATE, CKA_UNWRAP_TEMPLATE, CKA_DERIVE_TEMPLATE.
 
 use cryptoki_sys::*;
 use prost::Message;
@@ -95,7 +95,41 @@ pub fn inherited(origin: CreationMethod, from: &ObjectMetadata) -> Vec<Attribute
     [CKA_SENSITIVE, CKA_WRAP_WITH_TRUSTED].map(|kind| Attribute::new(kind, [1])).to_vec()
 }
 
-/// The caller's template with another key's additions: its CKA_UNWRAP_TEMPLATE, or the [`inherited`] attributes.
+/// The attributes that a private key of BIP-32 inherits from its parent or seed, for [`merge`].
+///
+/// An unhardened child's private key and its parent's extended public key give the parent's private key. So a child
+/// is never easier to read or wrap. A seed's mechanisms and template concern its master key alone.
+#[must_use]
+pub fn inherited_by_child(parent: &ObjectMetadata) -> Vec<Attribute> {
+    if !is_enforced(AttackGuard::Inheritance) {
+        return Vec::new();
+    }
+    let restrictions = [
+        (CKA_SENSITIVE, AttributeFlags::SENSITIVE, true),
+        (CKA_EXTRACTABLE, AttributeFlags::EXTRACTABLE, false),
+        (CKA_WRAP_WITH_TRUSTED, AttributeFlags::WRAP_WITH_TRUSTED, true),
+        (CKA_PRIVATE, AttributeFlags::PRIVATE, true),
+        (CKA_ALWAYS_AUTHENTICATE, AttributeFlags::ALWAYS_AUTHENTICATE, true),
+    ];
+    let flags =
+        restrictions.into_iter().filter(|(_, flag, value)| parent.flags.contains(*flag) == *value);
+    let lists = [CKA_ALLOWED_MECHANISMS, CKA_DERIVE_TEMPLATE]
+        .into_iter()
+        .filter(|_| parent.class == CKO_PRIVATE_KEY);
+    let lists =
+        lists.filter_map(|kind| Some(Attribute::new(kind, parent.more.get(&kind)?.clone())));
+    flags.map(|(kind, _, value)| Attribute::boolean(kind, value)).chain(lists).collect()
+}
+
+/// The attributes of a base key's CKA_DERIVE_TEMPLATE, for [`merge`].
+///
+/// # Errors
+/// As [`decode_template`].
+pub fn derive_template(base: &ObjectMetadata) -> Result<Vec<Attribute>, Refusal> {
+    base.more.get(&CKA_DERIVE_TEMPLATE).map_or(Ok(Vec::new()), |template| decode_template(template))
+}
+
+/// The caller's template with another key's additions: its CKA_UNWRAP_TEMPLATE or CKA_DERIVE_TEMPLATE, or the [`inherited`] attributes.
 ///
 /// CloudHSM adds silently what the caller's template lacks; PKCS#11 v3.1, section 4.8, would have the caller's applied
 /// after the key's, which is the same if they don't contradict each other.
@@ -111,10 +145,11 @@ pub fn merge(caller: &[Attribute], added: &[Attribute]) -> Result<Vec<Attribute>
             None => merged.push(attribute.clone()),
             Some(_) if given.all(|given| given.value == attribute.value) => {}
             Some(_) => {
-                return Err(inconsistent(
-                    "the template conflicts with an attribute inherited from the unwrapping or base key: check \
-                     its CKA_UNWRAP_TEMPLATE, CKA_SENSITIVE and CKA_WRAP_WITH_TRUSTED",
-                ));
+                let name = table::find(attribute.kind).map_or("an attribute", |row| row.name);
+                return Err(inconsistent(format!(
+                    "the new key inherits {name} from the unwrapping or base key, or from that key's \
+                     CKA_UNWRAP_TEMPLATE or CKA_DERIVE_TEMPLATE: leave it out of the template"
+                )));
             }
         }
     }

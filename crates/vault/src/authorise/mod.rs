@@ -167,6 +167,7 @@ impl State {
             }
             Action::Destroy(object) => {
                 self.owns(who, object)?;
+                self.check_no_dependants(object.handle)?;
                 if object.meta.flags.contains(AttributeFlags::DESTROYABLE) {
                     Ok(())
                 } else {

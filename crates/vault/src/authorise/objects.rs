@@ -91,6 +91,7 @@ impl State {
 
     pub(super) fn may_create(&self, who: &Principal, meta: &ObjectMetadata) -> Result<(), Refusal> {
         self.in_phase(Phase::Active)?;
+        self.check_ancestors_exist(meta)?;
         let by_admin = who.role() == Some(Role::Admin) || !is_enforced(AttackGuard::TrustedByAdmin);
         if meta.flags.contains(AttributeFlags::TRUSTED) && !by_admin {
             return Err(Refusal::new(
@@ -123,6 +124,7 @@ impl State {
             return Err(self.hidden_key(who));
         }
         self.check_enabled(object.handle, CKR_KEY_FUNCTION_NOT_PERMITTED)?;
+        self.check_ancestors_exist(&object.meta)?;
         let admin = who.role() == Some(Role::Admin);
         if admin && self.personality() == Personality::CloudHsm {
             return Err(not_permitted("an admin cannot use keys: log in as a crypto user"));
@@ -175,6 +177,7 @@ impl State {
         }
         // CloudHSM: a user with whom a key is shared may not wrap it.
         self.owns(who, target)?;
+        self.check_ancestors_exist(&target.meta)?;
         let flags = target.meta.flags;
         if !flags.contains(AttributeFlags::EXTRACTABLE) && is_enforced(AttackGuard::Extractable) {
             return Err(Refusal::new(

@@ -10,6 +10,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use cryptoki_sys::{CKA_CLASS, CKA_ID, CKA_KEY_TYPE, CKA_LABEL, CKA_UNIQUE_ID};
 
+use crate::ancestry::{Ancestor, ancestors};
 use crate::attributes::{self, Attribute};
 use crate::{Handle, Object, ObjectMetadata, UserId};
 
@@ -25,6 +26,8 @@ pub(crate) struct ObjectTable {
     owned: BTreeMap<UserId, usize>,
     /// How many there are of each class.
     classes: BTreeMap<u64, usize>,
+    /// How many objects name each ancestor.
+    descendants: BTreeMap<Ancestor, usize>,
     /// Objects that are loaded but not yet inserted, already boxed.
     #[expect(clippy::vec_box)]
     loading: Vec<Box<Object>>,
@@ -84,9 +87,18 @@ impl ObjectTable {
     pub(crate) fn put(&mut self, object: Object) {
         self.remove(object.handle);
         self.index.extend(keys(&object.meta).map(|key| (key, object.handle)));
+        self.add_to_counts(&object);
+        self.by_handle.insert(object.handle, Box::new(object));
+    }
+
+    fn add_to_counts(&mut self, object: &Object) {
         *self.owned.entry(object.owner).or_default() += 1;
         *self.classes.entry(object.meta.class).or_default() += 1;
-        self.by_handle.insert(object.handle, Box::new(object));
+        ancestors(&object.meta).for_each(|it| *self.descendants.entry(it).or_default() += 1);
+    }
+
+    pub(crate) fn has_descendants(&self, ancestor: Ancestor) -> bool {
+        self.descendants.contains_key(&ancestor)
     }
 
     /// Takes an object of a store, in any order. It is in its place after [`ObjectTable::loaded`].
@@ -104,10 +116,10 @@ impl ObjectTable {
         let mut index = Vec::with_capacity(INDEXED.len() * objects.len());
         self.owned = BTreeMap::new();
         self.classes = BTreeMap::new();
+        self.descendants = BTreeMap::new();
         for object in &objects {
             index.extend(keys(&object.meta).map(|key| (key, object.handle)));
-            *self.owned.entry(object.owner).or_default() += 1;
-            *self.classes.entry(object.meta.class).or_default() += 1;
+            self.add_to_counts(object);
         }
         index.sort_unstable();
         self.index = index.into_iter().collect();
@@ -121,6 +133,7 @@ impl ObjectTable {
         }
         decrement(&mut self.owned, object.owner);
         decrement(&mut self.classes, object.meta.class);
+        ancestors(&object.meta).for_each(|it| decrement(&mut self.descendants, it));
         Some(object)
     }
 

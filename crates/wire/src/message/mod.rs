@@ -100,7 +100,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 210"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210"
     )]
     pub operation: Option<Operation>,
 }
@@ -171,6 +171,9 @@ pub enum Operation {
     /// C_DeriveKey.
     #[prost(message, tag = "35")]
     DeriveKey(DeriveKey),
+    /// See [`DeriveKeyPair`].
+    #[prost(message, tag = "170")]
+    DeriveKeyPair(DeriveKeyPair),
     /// C_CloseSession: destroys the session's objects.
     #[prost(message, tag = "36")]
     CloseSession(CloseSession),
@@ -364,6 +367,7 @@ impl Operation {
             | Self::SetAttributes(_)
             | Self::UnwrapKey(_)
             | Self::DeriveKey(_)
+            | Self::DeriveKeyPair(_)
             | Self::EncapsulateKey(_)
             | Self::DecapsulateKey(_)
             | Self::CreateUser(_)

@@ -194,6 +194,29 @@ pub struct DeriveKey {
     pub template: Option<Template>,
 }
 
+/// C_DeriveKey by BIP-32 or SLIP-10. If the base key is public, the answer's private handle is 0.
+#[derive(PartialEq, Message)]
+pub struct DeriveKeyPair {
+    /// The seed, or an extended key.
+    #[prost(uint64, tag = "1")]
+    pub handle: u64,
+    /// CKM_BIP32_MASTER_DERIVE or CKM_BIP32_CHILD_DERIVE.
+    #[prost(uint64, tag = "2")]
+    pub mechanism: u64,
+    /// The steps from the extended key, or from the seed's master key. Bit 31 means hardened.
+    #[prost(uint32, repeated, tag = "3")]
+    pub path: Vec<u32>,
+    /// The path began with `m`, so an extended key must be a master key.
+    #[prost(bool, tag = "4")]
+    pub is_absolute: bool,
+    /// The public key's template.
+    #[prost(message, optional, tag = "5")]
+    pub public_template: Option<Template>,
+    /// The private key's template.
+    #[prost(message, optional, tag = "6")]
+    pub private_template: Option<Template>,
+}
+
 /// C_EncapsulateKey.
 #[derive(PartialEq, Message)]
 pub struct EncapsulateKey {

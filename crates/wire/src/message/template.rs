@@ -31,7 +31,7 @@ pub struct Mechanism {
     #[prost(uint64, tag = "1")]
     pub kind: u64,
     /// Its parameter.
-    #[prost(oneof = "Parameter", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 20, 21, 22")]
+    #[prost(oneof = "Parameter", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 20, 21, 22, 23")]
     pub parameter: Option<Parameter>,
 }
 
@@ -63,6 +63,9 @@ pub enum Parameter {
     /// CK_KEY_DERIVATION_STRING_DATA and CK_AES_CBC_ENCRYPT_DATA_PARAMS: data that is encrypted.
     #[prost(message, tag = "22")]
     EncryptData(EncryptDataParameter),
+    /// CK_STRONGROOM_TAPROOT_PARAMS: the Merkle root of BIP-341's tweak, or no bytes without scripts.
+    #[prost(bytes, tag = "23")]
+    Taproot(Vec<u8>),
     /// CK_MAC_GENERAL_PARAMS: the length of a truncated MAC, in bytes.
     #[prost(uint64, tag = "7")]
     MacLength(u64),

@@ -9,6 +9,7 @@ mod curves;
 mod extraction;
 mod oracles;
 mod rsa;
+mod wallets;
 
 use cryptoki_sys::*;
 use strongroom_vault::guard::{self, AttackGuard};

@@ -1,0 +1,100 @@
+//! The token keys from which a private key of BIP-32 was derived.
+//!
+//! Their quorum and policy bind the key too, and its uses count against their limits. The key lists them in
+//! [`CKA_STRONGROOM_ANCESTORS`], which no template can set. Destroying an ancestor must not set its descendants free: the
+//! vault refuses that while token keys descend from it, and a session key stops working.
+
+use cryptoki_sys::CKR_KEY_FUNCTION_NOT_PERMITTED;
+
+use crate::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
+use crate::guard::{AttackGuard, is_enforced};
+use crate::quorum::Service;
+use crate::refusal::prohibited;
+use crate::{Handle, Object, ObjectMetadata, Refusal, State};
+
+/// One entry of the attribute: 8 bytes, little-endian.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Ancestor {
+    pub(crate) handle: Handle,
+    /// It had a quorum or a policy at the derivation.
+    pub(crate) was_guarded: bool,
+}
+
+/// No token handle has this bit.
+const WAS_GUARDED_BIT: u64 = Handle::SESSION_BIT;
+
+pub(crate) fn ancestors(meta: &ObjectMetadata) -> impl Iterator<Item = Ancestor> {
+    let list = meta.more.get(&CKA_STRONGROOM_ANCESTORS).map_or(&[][..], Vec::as_slice);
+    list.as_chunks().0.iter().map(|entry| {
+        let entry = u64::from_le_bytes(*entry);
+        Ancestor {
+            handle: Handle(entry & !WAS_GUARDED_BIT),
+            was_guarded: entry & WAS_GUARDED_BIT != 0,
+        }
+    })
+}
+
+impl State {
+    /// Notes in `child` that it descends from `parent` and from the parent's ancestors.
+    pub fn record_ancestors(&self, parent: &Object, child: &mut ObjectMetadata) {
+        let own = Ancestor { handle: parent.handle, was_guarded: false };
+        let entry = |Ancestor { handle, was_guarded }| {
+            let is_guarded = was_guarded || self.is_guarded(handle);
+            (handle.0 | if is_guarded { WAS_GUARDED_BIT } else { 0 }).to_le_bytes()
+        };
+        let all = ancestors(&parent.meta).chain([own]).filter(|it| !it.handle.is_session());
+        let list: Vec<u8> = all.flat_map(entry).collect();
+        if !list.is_empty() && is_enforced(AttackGuard::Ancestry) {
+            child.more.insert(CKA_STRONGROOM_ANCESTORS, list);
+        }
+    }
+
+    /// The key whose approvals a use or change of `object` needs, if any: itself or an ancestor.
+    #[must_use]
+    pub fn quorum_key(&self, service: Service, object: &Object) -> Option<Handle> {
+        object.governing_keys().find(|key| self.needs_quorum(service, *key))
+    }
+
+    /// The number of approvals that it has or inherits.
+    #[must_use]
+    pub fn quorum_value(&self, service: Service, object: &Object) -> u32 {
+        self.approvals_required(service, self.quorum_key(service, object).unwrap_or(object.handle))
+    }
+
+    /// Whether an ancestor has, or had, a quorum or a policy.
+    #[must_use]
+    pub fn has_guarded_ancestor(&self, meta: &ObjectMetadata) -> bool {
+        ancestors(meta).any(|it| it.was_guarded || self.is_guarded(it.handle))
+    }
+
+    /// Refuses a key whose quorum or policy has gone with an ancestor.
+    pub(crate) fn check_ancestors_exist(&self, meta: &ObjectMetadata) -> Result<(), Refusal> {
+        match ancestors(meta).find(|it| it.was_guarded && self.object(it.handle).is_none()) {
+            None => Ok(()),
+            Some(Ancestor { handle, .. }) => Err(Refusal::new(
+                CKR_KEY_FUNCTION_NOT_PERMITTED,
+                format!(
+                    "the key has the quorum or policy of key {handle:#x}, which no longer exists"
+                ),
+            )),
+        }
+    }
+
+    /// Refuses to destroy a key whose quorum or policy binds token keys.
+    pub(crate) fn check_no_dependants(&self, handle: Handle) -> Result<(), Refusal> {
+        let has = |was_guarded| self.objects.has_descendants(Ancestor { handle, was_guarded });
+        if has(true) || (has(false) && self.is_guarded(handle)) {
+            return Err(prohibited(format!(
+                "cannot destroy key {handle:#x}: keys that were derived from it have its quorum or policy. Destroy them first"
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl Object {
+    /// The keys whose quorum and policy apply to it: itself and its ancestors.
+    pub fn governing_keys(&self) -> impl Iterator<Item = Handle> {
+        [self.handle].into_iter().chain(ancestors(&self.meta).map(|it| it.handle))
+    }
+}
