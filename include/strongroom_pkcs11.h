@@ -1,8 +1,7 @@
 /*
- * Strongroom's own functions in libstrongroom_pkcs11.so: many signatures from one thread.
+ * What libstrongroom_pkcs11.so has beyond PKCS#11 and CloudHSM: wallets, and many signatures from one thread.
  *
- * Find them with dlsym(). They take the sessions, mechanisms and keys of C_SignInit, and leave the session's other
- * operations alone. See docs/manual/batches.md. Include the standard's header first, or let this one include "pkcs11.h".
+ * Include the standard's header first, or let this one include "pkcs11.h".
  *
  * Copyright the Strongroom authors. SPDX-License-Identifier: Apache-2.0
  */
@@ -17,6 +16,66 @@
 #ifdef __cplusplus
 extern "C" {
 #endif
+
+/* BIP-32 and SLIP-10, with Thales Luna's names and numbers. See docs/manual/wallets.md. */
+#ifndef CKM_BIP32_MASTER_DERIVE
+#define CKM_BIP32_MASTER_DERIVE 0x80000E00UL
+#define CKM_BIP32_CHILD_DERIVE 0x80000E01UL
+#define CKK_BIP32 0x80000014UL
+
+#define CKA_BIP32_CHAIN_CODE 0x80001100UL         /* 32 bytes */
+#define CKA_BIP32_VERSION_BYTES 0x80001101UL      /* 4 bytes, big-endian */
+#define CKA_BIP32_CHILD_INDEX 0x80001102UL        /* CK_ULONG */
+#define CKA_BIP32_CHILD_DEPTH 0x80001103UL        /* CK_ULONG */
+#define CKA_BIP32_ID 0x80001104UL                 /* 20 bytes */
+#define CKA_BIP32_FINGERPRINT 0x80001105UL        /* 4 bytes */
+#define CKA_BIP32_PARENT_FINGERPRINT 0x80001106UL /* 4 bytes */
+
+#define CKR_BIP32_CHILD_INDEX_INVALID 0x80000083UL
+#define CKR_BIP32_INVALID_HARDENED_DERIVATION 0x80000084UL
+#define CKR_BIP32_MASTER_SEED_LEN_INVALID 0x80000085UL
+#define CKR_BIP32_MASTER_SEED_INVALID 0x80000086UL
+#define CKR_BIP32_INVALID_KEY_PATH_LEN 0x80000087UL
+
+#define CKF_BIP32_HARDENED 0x80000000UL
+
+typedef struct CK_BIP32_MASTER_DERIVE_PARAMS {
+    CK_ATTRIBUTE_PTR pPublicKeyTemplate;
+    CK_ULONG ulPublicKeyAttributeCount;
+    CK_ATTRIBUTE_PTR pPrivateKeyTemplate;
+    CK_ULONG ulPrivateKeyAttributeCount;
+    CK_OBJECT_HANDLE hPublicKey;  /* out */
+    CK_OBJECT_HANDLE hPrivateKey; /* out */
+} CK_BIP32_MASTER_DERIVE_PARAMS;
+
+typedef struct CK_BIP32_CHILD_DERIVE_PARAMS {
+    CK_ATTRIBUTE_PTR pPublicKeyTemplate;
+    CK_ULONG ulPublicKeyAttributeCount;
+    CK_ATTRIBUTE_PTR pPrivateKeyTemplate;
+    CK_ULONG ulPrivateKeyAttributeCount;
+    CK_ULONG_PTR pulPath;
+    CK_ULONG ulPathLen;
+    CK_OBJECT_HANDLE hPublicKey;  /* out */
+    CK_OBJECT_HANDLE hPrivateKey; /* out: CK_INVALID_HANDLE if the parent is a public key */
+    CK_ULONG ulPathErrorIndex;    /* out: the step that has failed */
+} CK_BIP32_CHILD_DERIVE_PARAMS;
+#endif
+
+/* A CKK_BIP32 public key as text, "xpub…". C_CreateObject takes it in place of the key's parts. */
+#define CKA_STRONGROOM_XPUB 0xD3520004UL
+
+/* BIP-340. With the parameter below, it signs and verifies under the key as BIP-341 tweaks it. */
+#define CKM_STRONGROOM_SCHNORR 0xD3520001UL
+
+typedef struct CK_STRONGROOM_TAPROOT_PARAMS {
+    CK_BYTE_PTR pMerkleRoot;
+    CK_ULONG ulMerkleRootLen; /* 32, or 0 for an output without scripts */
+} CK_STRONGROOM_TAPROOT_PARAMS;
+
+/*
+ * Find the functions below with dlsym(). They take the sessions, mechanisms and keys of C_SignInit, and leave the
+ * session's other operations alone. See docs/manual/batches.md.
+ */
 
 /* The arguments and the result of one C_Sign. */
 typedef struct SR_SIGN_ITEM {

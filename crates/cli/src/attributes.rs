@@ -129,6 +129,7 @@ pub(crate) static KEY_TYPES: &[(&str, u64)] = &[
     ("slh-dsa", CKK_SLH_DSA),
     ("ec-edwards", CKK_EC_EDWARDS),
     ("ec-montgomery", CKK_EC_MONTGOMERY),
+    ("bip32", strongroom_crypto::bip32::CKK_BIP32),
 ];
 
 /// CKA_EC_PARAMS by the names of curves, Ed25519's too.
@@ -150,6 +151,9 @@ pub(crate) static CURVES: &[(&str, Curve)] = &[
     ("secp384r1", Curve::P384),
     ("secp521r1", Curve::P521),
     ("secp256k1", Curve::Secp256k1),
+    ("brainpoolP256r1", Curve::BrainpoolP256r1),
+    ("brainpoolP384r1", Curve::BrainpoolP384r1),
+    ("brainpoolP512r1", Curve::BrainpoolP512r1),
 ];
 
 /// The row of a name.
@@ -233,6 +237,9 @@ impl std::str::FromStr for AttributeAssignment {
         let (name, value) = text.split_once('=').ok_or_else(|| {
             usage!("Invalid attribute '{text}': expected KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE")
         })?;
+        if name == "derive-template" {
+            return nested_template(CKA_DERIVE_TEMPLATE, value).map(Self);
+        }
         let row = find(name)?;
         if !row.settable {
             bail!("Attribute {name} cannot be set when a key is created");
@@ -244,17 +251,22 @@ impl std::str::FromStr for AttributeAssignment {
 /// Parses a change for `key set-attribute`: any attribute by its name (the HSM says which may change), and the
 /// templates of wrapping keys, whose value is a list of assignments.
 pub(crate) fn change(name: &str, value: &str) -> Result<Attribute> {
-    let template = match name {
-        "wrap-template" => CKA_WRAP_TEMPLATE,
-        "unwrap-template" => CKA_UNWRAP_TEMPLATE,
+    match name {
+        "wrap-template" => nested_template(CKA_WRAP_TEMPLATE, value),
+        "unwrap-template" => nested_template(CKA_UNWRAP_TEMPLATE, value),
+        "derive-template" => nested_template(CKA_DERIVE_TEMPLATE, value),
         _ => {
             let row = find(name)?;
-            return Ok(attribute(row.cka, row.parse(value)?));
+            Ok(attribute(row.cka, row.parse(value)?))
         }
-    };
+    }
+}
+
+/// An attribute whose value is a template, written as assignments between blanks.
+fn nested_template(kind: u64, value: &str) -> Result<Attribute> {
     let parts = value.split_whitespace().map(str::parse::<AttributeAssignment>);
     let attributes = parts.map(|part| Ok(part?.0)).collect::<Result<_>>()?;
-    Ok(attribute(template, Template { attributes }.encode_to_vec()))
+    Ok(attribute(kind, Template { attributes }.encode_to_vec()))
 }
 
 /// The template of a new key: the defaults of its kind, its label, then the caller's attributes, which win. A usage
@@ -289,6 +301,20 @@ pub(crate) fn template(
         }
     }
     values.into_iter().map(|(cka, value)| attribute(cka, value)).collect()
+}
+
+/// The template of a derived key, which must leave room for what the key inherits.
+pub(crate) fn template_without_defaults(
+    label: &str,
+    session: bool,
+    assignments: &[AttributeAssignment],
+) -> Vec<Attribute> {
+    let is_given = |kind| {
+        [CKA_LABEL, CKA_TOKEN].contains(&kind) || assignments.iter().any(|it| it.0.kind == kind)
+    };
+    let mut template = template(KeyKind::Private, label, session, assignments);
+    template.retain(|attribute| is_given(attribute.kind));
+    template
 }
 
 /// `0x…`, an even number of digits or not, as bytes; `None` if the text is something else.

@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
 use strongroom_crypto::{Curve, Scheme};
 use strongroom_wire::message::KeyInfoReply;
+use strongroom_wire::vendor::CKA_STRONGROOM_XPUB;
 
 use crate::attributes::{self, AttributeSpec, ROWS, ValueFormat};
 use crate::commands::{Session, rules};
@@ -25,7 +26,10 @@ impl Session {
         let stored = ROWS.iter().filter(|row| row.shape != ValueFormat::Computed);
         self.read(
             handle,
-            stored.map(|row| row.cka).chain([CKA_VALUE_LEN, CKA_PUBLIC_KEY_INFO]).collect(),
+            stored
+                .map(|row| row.cka)
+                .chain([CKA_VALUE_LEN, CKA_PUBLIC_KEY_INFO, CKA_STRONGROOM_XPUB])
+                .collect(),
         )
     }
 
@@ -141,8 +145,10 @@ impl KeyAttributes {
 
     /// All attributes that this key has, in the table's order.
     pub(crate) fn attributes(&self) -> Map<String, Value> {
+        let xpub = self.value(CKA_STRONGROOM_XPUB).filter(|xpub| !xpub.is_empty());
         ROWS.iter()
             .filter_map(|row| self.show(row).map(|value| (row.name.to_owned(), value)))
+            .chain(xpub.map(|xpub| ("xpub".to_owned(), json!(String::from_utf8_lossy(xpub)))))
             .collect()
     }
 

@@ -10,11 +10,12 @@ use jni::objects::{JByteArray, JClass, JLongArray, JObjectArray, JString};
 use jni::sys::{jint, jlong};
 use jni::{Env, EnvUnowned, jni_mangle};
 use strongroom_client::{Call, Search};
+use strongroom_crypto::bip32::DerivationPath;
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
-    CreateObject, Decrypt, DeriveKey, DestroyObject, Encrypt, GenerateKey, GenerateKeyPair, Known,
-    Mechanism, Operation, Outcome, Personality, Random, Role, SetAttributes, Sign, Template,
-    UnwrapKey, Verify, WrapKey,
+    CreateObject, Decrypt, DeriveKey, DeriveKeyPair, DestroyObject, Encrypt, GenerateKey,
+    GenerateKeyPair, Known, Mechanism, Operation, Outcome, Personality, Random, Role,
+    SetAttributes, Sign, Template, UnwrapKey, Verify, WrapKey,
 };
 use strongroom_wire::wipe::Wiped;
 use zeroize::Zeroizing;
@@ -519,6 +520,37 @@ pub fn derive<'a>(
             template: Some(template(env, &kinds, &values)?),
         };
         Ok(Hsm(hsm).derive_key(request)?.cast_signed())
+    })
+}
+
+#[jni_mangle("strongroom.jce.Native")]
+pub fn derive_key_pair<'a>(
+    env: EnvUnowned<'a>,
+    _: JClass<'a>,
+    hsm: jlong,
+    base_key: jlong,
+    kind: jlong,
+    path: JByteArray<'a>,
+    public_kinds: JLongArray<'a>,
+    public_values: ByteArrays<'a>,
+    private_kinds: JLongArray<'a>,
+    private_values: ByteArrays<'a>,
+) -> JLongArray<'a> {
+    enter(env, |env| {
+        let path = String::from_utf8_lossy(&bytes(env, &path)?).parse();
+        let DerivationPath { is_absolute, steps } = path.map_err(|_| {
+            NativeError::argument("invalid path: expected numbers below 2^31, with ' or h if hardened, as in m/44'/0'/0'/0/5")
+        })?;
+        let request = DeriveKeyPair {
+            handle: base_key.cast_unsigned(),
+            mechanism: kind.cast_unsigned(),
+            path: steps,
+            is_absolute,
+            public_template: Some(template(env, &public_kinds, &public_values)?),
+            private_template: Some(template(env, &private_kinds, &private_values)?),
+        };
+        let pair = Hsm(hsm).derive_key_pair(request)?;
+        long_array(env, &[pair.public_handle, pair.private_handle])
     })
 }
 

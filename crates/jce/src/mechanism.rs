@@ -64,7 +64,12 @@ pub(crate) fn mechanism(kind: u64, mut given: JavaParameter) -> Result<Mechanism
     let Some(entry) = mechanism::find(kind) else { return Err(unknown) };
     let parameter = match entry.parameter() {
         ParameterForm::None | ParameterForm::KeyWrapIv => None,
-        ParameterForm::Eddsa | ParameterForm::SigningContext if given.is_empty() => None,
+        ParameterForm::Eddsa | ParameterForm::SigningContext | ParameterForm::Taproot
+            if given.is_empty() =>
+        {
+            None
+        }
+        ParameterForm::Taproot => Some(Parameter::Taproot(given.take(0)?)),
         ParameterForm::Iv(_) | ParameterForm::Counter => Some(Parameter::Iv(given.take(0)?)),
         ParameterForm::Pss => Some(Parameter::Pss(PssParameter {
             hash: given.number(0)?,

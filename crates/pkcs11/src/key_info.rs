@@ -35,6 +35,8 @@ pub(crate) struct KeyInfo {
     pub(crate) always_authenticate: bool,
     /// The key's scheme; `None` for RSA and the curves of FIPS 186 and SEC 2.
     pub(crate) scheme: Option<Scheme>,
+    /// The curve of the others.
+    curve: Option<Curve>,
     /// Bytes of an RSA modulus, or of an elliptic curve's field; 0 for other keys.
     pub(crate) bytes: usize,
     /// CKA_ALLOWED_MECHANISMS. It is read only in personality `softhsm2`; elsewhere the use itself fails, not its Init call.
@@ -91,7 +93,7 @@ impl KeyInfo {
             let zeroes = modulus.iter().take_while(|&&byte| byte == 0).count();
             modulus.len() - zeroes
         });
-        let field = value(CKA_EC_PARAMS).and_then(Curve::from_params).map(|c| c.field_bytes());
+        let curve = value(CKA_EC_PARAMS).and_then(Curve::from_params);
         let key_type = number(CKA_KEY_TYPE).unwrap_or(u64::MAX);
         let of_set =
             number(CKA_PARAMETER_SET).and_then(|set| Scheme::from_parameter_set(key_type, set));
@@ -105,7 +107,8 @@ impl KeyInfo {
                 .filter(|(attribute, _)| is_set(*attribute))
                 .fold(0, |flags, (_, flag)| flags | flag),
             always_authenticate: is_set(CKA_ALWAYS_AUTHENTICATE),
-            bytes: modulus.or(field).unwrap_or(0),
+            curve,
+            bytes: modulus.or(curve.map(Curve::field_bytes)).unwrap_or(0),
             allowed_mechanisms: allowed.iter().copied().map(u64::from_le_bytes).collect(),
         })
     }
@@ -121,6 +124,7 @@ impl KeyInfo {
         let of_other_curve = match mechanism.kind {
             MechanismKind::Eddsa => !is_ed25519,
             MechanismKind::Ecdsa | MechanismKind::Ecdh => is_ed25519,
+            MechanismKind::Schnorr => self.curve != Some(Curve::Secp256k1),
             _ => false,
         };
         if of_other_curve {

@@ -24,6 +24,7 @@
 mod abi;
 mod attribute_cache;
 mod authenticated_wrap;
+mod bip32;
 mod cipher;
 mod digest;
 mod dual;

@@ -63,7 +63,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
         ParameterForm::Pss => Some(Parameter::Pss(pss(given, entry.hash)?)),
         ParameterForm::Oaep => Some(Parameter::Oaep(oaep(given)?)),
         ParameterForm::Ecdh => Some(Parameter::Ecdh(ecdh(given)?)),
-        ParameterForm::Eddsa | ParameterForm::SigningContext
+        ParameterForm::Eddsa | ParameterForm::SigningContext | ParameterForm::Taproot
             if given.parameter().is_ok_and(|parameter| parameter.len() == 0) =>
         {
             None
@@ -94,6 +94,12 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
                 hash: wide(hash),
             }))
         }
+        ParameterForm::Taproot => match given.taproot()? {
+            root if root.len() == 0 => Some(Parameter::Taproot(Vec::new())),
+            root => Some(Parameter::Taproot(exactly(root, 32)?)),
+        },
+        // C_DeriveKey reads these itself, and no other function has them.
+        ParameterForm::Bip32 => return Err(Ckr(CKR_MECHANISM_INVALID)),
         ParameterForm::Iv(length) => Some(Parameter::Iv(exactly(given.parameter()?, length)?)),
         ParameterForm::Counter => {
             let ctr = given.ctr()?;

@@ -126,6 +126,7 @@ impl SignOperation {
             // PKCS#11 2.40 mechanisms, section 2.3.1: r and s, each as long as the order of the
             // base point, which has the field's length for the curves offered.
             (MechanismKind::Ecdsa, _) => 2 * self.info.bytes,
+            (MechanismKind::Schnorr, _) => strongroom_crypto::SCHNORR_SIGNATURE_BYTES,
             (
                 MechanismKind::Eddsa
                 | MechanismKind::MlDsa

@@ -6,7 +6,9 @@
 
 use cryptoki_sys::*;
 use strongroom_wire::message::Template;
-use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
+use strongroom_wire::vendor::{
+    CKA_BIP32_CHILD_DEPTH, CKA_BIP32_CHILD_INDEX, CKA_STRONGROOM_VERSION,
+};
 
 use crate::module::{narrow, wide};
 
@@ -43,7 +45,11 @@ pub(crate) fn form(kind: u64) -> ValueType {
         | CKA_MECHANISM_TYPE
         | CKA_PROFILE_ID
         | CKA_PARAMETER_SET => ValueType::Number,
-        _ if kind == CKA_STRONGROOM_VERSION => ValueType::Number,
+        _ if [CKA_STRONGROOM_VERSION, CKA_BIP32_CHILD_INDEX, CKA_BIP32_CHILD_DEPTH]
+            .contains(&kind) =>
+        {
+            ValueType::Number
+        }
         CKA_ALLOWED_MECHANISMS => ValueType::Numbers,
         CKA_WRAP_TEMPLATE | CKA_UNWRAP_TEMPLATE | CKA_DERIVE_TEMPLATE => ValueType::Template,
         _ => ValueType::Bytes,

@@ -11,7 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
-use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
+use strongroom_crypto::mechanism::{CKM_CLOUDHSM_EXT_MU_ML_DSA, CKM_STRONGROOM_SCHNORR};
 use strongroom_crypto::{Hash, MechanismKind};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{EddsaParameter, Mechanism, Parameter, PssParameter, Sign, Verify};
@@ -22,7 +22,7 @@ use crate::error::{Error, Result, bail, usage};
 use crate::filter::FilterCriterion;
 use crate::grammar::{
     CryptoCommand, DataArgs, DataInput, DataType, MlDsaArgs, MlDsaData, PlainArgs, PssArgs,
-    SignCommand, SignatureArgs, VerifyCommand,
+    SignCommand, SignatureArgs, TaprootArgs, VerifyCommand,
 };
 use crate::key::KeyAttributes;
 
@@ -54,6 +54,7 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
                 SignCommand::MlDsa(data) => ml_dsa(data),
                 SignCommand::RsaPkcs(data) => hashing(RsaPkcs, data),
                 SignCommand::RsaPkcsPss { data, pss } => hashing(RsaPss(pss), data),
+                SignCommand::Schnorr { data, tweak } => schnorr(data, tweak),
             };
             sign(session, request?)
         }
@@ -66,6 +67,9 @@ pub(super) fn run(session: &mut Session, command: &CryptoCommand) -> Result<Valu
                 }
                 VerifyCommand::MlDsa { data, signature } => (ml_dsa(data), signature),
                 VerifyCommand::RsaPkcs { data, signature } => (hashing(RsaPkcs, data), signature),
+                VerifyCommand::Schnorr { data, tweak, signature } => {
+                    (schnorr(data, tweak), signature)
+                }
                 VerifyCommand::RsaPkcsPss { data, pss, signature } => {
                     (hashing(RsaPss(pss), data), signature)
                 }
@@ -92,6 +96,17 @@ fn ml_dsa(args: &MlDsaArgs) -> Result<SignatureRequest<'_>> {
         MlDsaData::Raw => pure(CKM_ML_DSA, &args.plain),
         MlDsaData::ExternalMu => pure(CKM_CLOUDHSM_EXT_MU_ML_DSA, &args.plain),
     }
+}
+
+fn schnorr<'a>(args: &'a PlainArgs, tweak: &TaprootArgs) -> Result<SignatureRequest<'a>> {
+    let merkle_root = tweak.merkle_root.as_ref().map(|root| root.0.clone());
+    if merkle_root.as_ref().is_some_and(|root| root.len() != 32) {
+        bail!("--merkle-root must have 32 bytes: leave it out for an output without scripts");
+    }
+    let mut request = pure(CKM_STRONGROOM_SCHNORR, args)?;
+    request.mechanism.parameter =
+        tweak.taproot.then(|| Parameter::Taproot(merkle_root.unwrap_or_default()));
+    Ok(request)
 }
 
 fn sign(session: &mut Session, request: SignatureRequest<'_>) -> Result<Value> {

@@ -1,4 +1,4 @@
-//! `key import pem`: public keys.
+//! `key import`: public keys.
 
 use std::path::Path;
 
@@ -8,14 +8,21 @@ use strongroom_client::Call as _;
 use strongroom_crypto::{Key, Scheme};
 use strongroom_wire::message::{Attribute, CreateObject, Template};
 
-use super::{Session, files};
+use super::{Session, files, wallets};
 use crate::attributes::{KeyKind, attribute, class_and_type, template};
 use crate::ec_point;
 use crate::error::{Result, bail, usage};
 use crate::grammar::{ImportCommand, PublicKeyTypeClass};
 
 pub(super) fn run(session: &mut Session, command: &ImportCommand) -> Result<Value> {
-    let ImportCommand::Pem { path, label, key_type_class, attributes } = command;
+    let (path, label, key_type_class, attributes) = match command {
+        ImportCommand::Pem { path, label, key_type_class, attributes } => {
+            (path, label, key_type_class, attributes)
+        }
+        ImportCommand::Xpub { xpub, label, attributes } => {
+            return wallets::import_xpub(session, xpub, label, attributes);
+        }
+    };
     let mut wanted = template(KeyKind::Public, label, false, attributes);
     let (found, material) = read_public(path)?;
     if found != *key_type_class {

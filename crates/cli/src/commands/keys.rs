@@ -11,11 +11,11 @@ use strongroom_wire::message::{
     DestroyObject, FindObjects, KeyInfo, SetAttributes, ShareKey, Template,
 };
 
-use super::{Session, attest, generate, import, rules, wrapping};
+use super::{Session, attest, generate, import, rules, wallets, wrapping};
 use crate::attributes::{self, ulong};
 use crate::error::{Error, Result, bail, usage};
 use crate::filter::{FilterCriterion, KeyFilter};
-use crate::grammar::{KeyCommand, KeyFileEncoding, Role, ShareArgs};
+use crate::grammar::{DeriveCommand, KeyCommand, KeyFileEncoding, Role, ShareArgs};
 use crate::key::KeyAttributes;
 use crate::key_file::{self, PublicKeyParts};
 
@@ -66,6 +66,7 @@ pub(super) fn run(session: &mut Session, command: &KeyCommand) -> Result<Value> 
         }
         KeyCommand::GenerateSymmetric(command) => generate::symmetric(session, command),
         KeyCommand::GenerateAsymmetricPair(command) => generate::pair(session, command),
+        KeyCommand::Derive(DeriveCommand::Bip32(args)) => wallets::derive(session, args),
         KeyCommand::Import(command) => import::run(session, command),
         KeyCommand::Wrap(command) => wrapping::wrap(session, command),
         KeyCommand::Unwrap(command) => wrapping::unwrap(session, command),

@@ -3,7 +3,7 @@
 //!
 //! - `cluster`, `mtls`, `security_domain`: `cluster …`.
 //! - `users`, `quorum`, `tokens`: `user …`, `quorum …`, and their token files.
-//! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`: `key …`.
+//! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`, `wallets`: `key …`.
 //! - `crypto`: `crypto …`. `files`: the input files of all commands.
 
 mod attest;
@@ -20,6 +20,7 @@ pub(crate) mod rules;
 mod security_domain;
 mod tokens;
 mod users;
+mod wallets;
 pub(crate) mod wrapping;
 
 use serde_json::{Value, json};

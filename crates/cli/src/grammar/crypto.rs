@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use strongroom_crypto::Hash;
 
-use super::ApprovalArg;
 use super::values::{Base64Bytes, DataType, MlDsaData, hash_parser, mgf_parser};
+use super::{ApprovalArg, TaprootArgs};
 use crate::filter::FilterCriterion;
 
 /// `crypto …`
@@ -39,6 +39,13 @@ pub(crate) enum SignCommand {
         data: DataArgs,
         #[command(flatten)]
         pss: PssArgs,
+    },
+    /// Sign with BIP-340's Schnorr scheme on secp256k1. Not in FIPS mode.
+    Schnorr {
+        #[command(flatten)]
+        data: PlainArgs,
+        #[command(flatten)]
+        tweak: TaprootArgs,
     },
 }
 
@@ -86,6 +93,15 @@ pub(crate) enum VerifyCommand {
         data: DataArgs,
         #[command(flatten)]
         pss: PssArgs,
+        #[command(flatten)]
+        signature: SignatureArgs,
+    },
+    /// Verify a Schnorr signature (BIP-340). Not in FIPS mode.
+    Schnorr {
+        #[command(flatten)]
+        data: PlainArgs,
+        #[command(flatten)]
+        tweak: TaprootArgs,
         #[command(flatten)]
         signature: SignatureArgs,
     },
@@ -142,7 +158,9 @@ impl CryptoCommand {
             | SignCommand::Ed25519ph(data)
             | SignCommand::RsaPkcs(data)
             | SignCommand::RsaPkcsPss { data, .. } => &data.approval.approval,
-            SignCommand::Ed25519(plain) => &plain.approval.approval,
+            SignCommand::Ed25519(plain) | SignCommand::Schnorr { data: plain, .. } => {
+                &plain.approval.approval
+            }
             SignCommand::MlDsa(args) => &args.plain.approval.approval,
         }
     }

@@ -8,7 +8,7 @@ use strongroom_wire::message::KeyAccess;
 use super::rules::{AttestArgs, PolicyArgs, RotateArgs, RotationArgs, TagArgs, UntagArgs};
 use super::values::{KeyFileEncoding, PublicKeyTypeClass, curve_parser, ml_dsa_parser};
 use super::wrapping::{UnwrapCommand, WrapCommand};
-use super::{ApprovalArg, BetweenArgs, UserArg};
+use super::{ApprovalArg, BetweenArgs, DeriveCommand, UserArg};
 use crate::attributes::AttributeAssignment;
 use crate::filter::FilterCriterion;
 
@@ -37,6 +37,9 @@ pub(crate) enum KeyCommand {
     /// Generate a key pair.
     #[command(subcommand)]
     GenerateAsymmetricPair(PairCommand),
+    /// Derive keys from another key.
+    #[command(subcommand)]
+    Derive(DeriveCommand),
     /// Delete one key.
     Delete {
         /// Which key: key-reference=0x… or attr.KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
@@ -114,6 +117,7 @@ impl KeyCommand {
         match self {
             Self::SetAttribute { approval, .. } => [&approval.approval, &None],
             Self::Share(args) | Self::Unshare(args) => [&args.approval.approval, &None],
+            Self::Derive(DeriveCommand::Bip32(args)) => [&args.approval.approval, &None],
             Self::SetPolicy(args) => [&args.approval.approval, &None],
             Self::Tag(args) => [&args.approval.approval, &None],
             Self::Untag(args) => [&args.approval.approval, &None],
@@ -260,6 +264,18 @@ pub(crate) enum ImportCommand {
         /// Type and class of the key.
         #[arg(long)]
         key_type_class: PublicKeyTypeClass,
+        /// Attributes of the key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
+        #[arg(long, num_args = 0.., value_name = "PUBLIC_KEY_ATTRIBUTES")]
+        attributes: Vec<AttributeAssignment>,
+    },
+    /// Import a wallet's extended public key, to derive its public keys. Not in FIPS mode.
+    Xpub {
+        /// The key: xpub…, ypub…, zpub…, or one of a test network.
+        #[arg(long)]
+        xpub: String,
+        /// Label of the key.
+        #[arg(long)]
+        label: String,
         /// Attributes of the key, each as KEY_ATTRIBUTE_NAME=KEY_ATTRIBUTE_VALUE.
         #[arg(long, num_args = 0.., value_name = "PUBLIC_KEY_ATTRIBUTES")]
         attributes: Vec<AttributeAssignment>,

@@ -12,6 +12,7 @@ mod quorum;
 mod rules;
 mod security_domain;
 mod values;
+mod wallets;
 mod wrapping;
 
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ pub(crate) use quorum::*;
 pub(crate) use rules::*;
 pub(crate) use security_domain::SecurityDomainCommand;
 pub(crate) use values::*;
+pub(crate) use wallets::{Bip32Args, DeriveCommand, TaprootArgs, WalletCurve};
 pub(crate) use wrapping::*;
 
 /// Manage the users and keys of a cluster of HSMs.

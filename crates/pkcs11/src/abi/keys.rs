@@ -5,9 +5,10 @@ use cryptoki_sys::*;
 use super::mechanism::Mechanism;
 use super::raw::{InputBuffer, OutPointer, OutputArray, OutputBuffer};
 use super::template::Template;
+use super::wallets::Bip32Params;
 use super::{with_library, with_session};
 use crate::error::Ckr;
-use crate::{authenticated_wrap, key, random};
+use crate::{authenticated_wrap, bip32, key, random};
 
 /// PKCS#11 2.40, section 5.13.
 ///
@@ -131,6 +132,15 @@ pub(crate) unsafe extern "C" fn C_DeriveKey(
     handle: CK_OBJECT_HANDLE_PTR,
 ) -> CK_RV {
     with_session("C_DeriveKey", session, |session| {
+        // SAFETY: PKCS#11's contract, and Luna's for its mechanisms.
+        if let Some(params) = unsafe { Bip32Params::read(mechanism)? } {
+            let key = bip32::derive(session, params, base_key)?;
+            // SAFETY: PKCS#11's contract. Programs that were written for Luna pass null.
+            if let Ok(mut handle) = unsafe { OutPointer::new(handle) } {
+                handle.set(key);
+            }
+            return Ok(());
+        }
         // SAFETY: PKCS#11's contract.
         let mechanism = unsafe { Mechanism::required(mechanism)? };
         // SAFETY: PKCS#11's contract.

@@ -23,6 +23,7 @@ pub(crate) mod raw;
 mod sign_batch;
 pub(crate) mod template;
 pub(crate) mod unsupported;
+pub(crate) mod wallets;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

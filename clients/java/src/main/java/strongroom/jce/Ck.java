@@ -23,6 +23,7 @@ final class Ck {
     static final long CKA_EC_POINT = 0x181;
     static final long CKA_WRAP_WITH_TRUSTED = 0x210;
     static final long CKA_PARAMETER_SET = 0x61d;
+    static final long CKA_STRONGROOM_XPUB = 0xd3520004L;
 
     static final long CKK_RSA = 0x00;
     static final long CKK_EC = 0x03;
@@ -31,6 +32,7 @@ final class Ck {
     static final long CKK_AES = 0x1f;
     static final long CKK_EC_EDWARDS = 0x40;
     static final long CKK_ML_DSA = 0x4a;
+    static final long CKK_BIP32 = 0x80000014L;
 
     static final long CKD_NULL = 1;
 
@@ -64,6 +66,9 @@ final class Ck {
     static final long CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD = CKM_VENDOR_DEFINED | 0x2109;
     static final long CKM_CLOUDHSM_AES_KEY_WRAP_PKCS5_PAD = CKM_VENDOR_DEFINED | 0x210a;
     static final long CKM_CLOUDHSM_AES_KEY_WRAP_ZERO_PAD = CKM_VENDOR_DEFINED | 0x216f;
+    static final long CKM_BIP32_MASTER_DERIVE = CKM_VENDOR_DEFINED | 0xe00;
+    static final long CKM_BIP32_CHILD_DERIVE = CKM_VENDOR_DEFINED | 0xe01;
+    static final long CKM_STRONGROOM_SCHNORR = CKM_VENDOR_DEFINED | 0x53520001;
 
     static final long CKR_DATA_LEN_RANGE = 0x21;
     static final long CKR_ENCRYPTED_DATA_INVALID = 0x40;

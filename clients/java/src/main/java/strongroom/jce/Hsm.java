@@ -7,6 +7,7 @@ import com.amazonaws.cloudhsm.jce.jni.exception.AuthenticationExceptionCause;
 import com.amazonaws.cloudhsm.jce.jni.exception.FailedLoginException;
 import com.amazonaws.cloudhsm.jce.provider.CloudHsmProviderConfig;
 import java.lang.ref.Reference;
+import java.nio.charset.StandardCharsets;
 import java.util.function.LongFunction;
 import java.util.function.Supplier;
 import javax.security.auth.login.LoginException;
@@ -229,6 +230,11 @@ public final class Hsm {
     long derive(HsmKey baseKey, Mechanism how, Template template) {
         return use(baseKey, handle -> Native.derive(
                 number, handle, how.kind(), how.numbers(), how.parts(), template.kinds(), template.bytes()));
+    }
+
+    long[] deriveKeyPair(HsmKey baseKey, long kind, String path, Template publicKey, Template privateKey) {
+        return use(baseKey, handle -> Native.deriveKeyPair(number, handle, kind, path.getBytes(StandardCharsets.UTF_8),
+                publicKey.kinds(), publicKey.bytes(), privateKey.kinds(), privateKey.bytes()));
     }
 
     /** Derives an extractable key, returns its value, and destroys it. */

@@ -1,6 +1,8 @@
 package strongroom.jce;
 
+import java.lang.ref.Reference;
 import java.math.BigInteger;
+import java.nio.charset.StandardCharsets;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.ProviderException;
@@ -44,6 +46,13 @@ public class HsmPublicKey extends HsmKey implements PublicKey {
     @Override
     public byte[] getEncoded() {
         return facts().value(Ck.CKA_PUBLIC_KEY_INFO).clone();
+    }
+
+    /** The extended public key ({@code xpub…}) of a wallet's key on secp256k1; null for other keys. */
+    public final String getExtendedPublicKey() {
+        byte[] text = hsm().read(handle(), Ck.CKA_STRONGROOM_XPUB)[0];
+        Reference.reachabilityFence(this);
+        return text == null || text.length == 0 ? null : new String(text, StandardCharsets.US_ASCII);
     }
 
     /** Equal to any provider's object for the same key, such as a certificate's. */

@@ -19,12 +19,12 @@ import java.security.spec.PSSParameterSpec;
 final class HsmSignature extends SignatureSpi {
     /** How a message becomes a signature. */
     enum Family {
-        RSA_PKCS, RSA_PSS, ECDSA, ECDSA_PLAIN, ED25519, ED25519PH, ML_DSA, ML_DSA_MU;
+        RSA_PKCS, RSA_PSS, ECDSA, ECDSA_PLAIN, SCHNORR, ED25519, ED25519PH, ML_DSA, ML_DSA_MU;
 
         boolean takes(KeyFacts facts) {
             return switch (this) {
                 case RSA_PKCS, RSA_PSS -> facts.type() == Ck.CKK_RSA;
-                case ECDSA, ECDSA_PLAIN -> facts.type() == Ck.CKK_EC && !facts.isEdwards();
+                case ECDSA, ECDSA_PLAIN, SCHNORR -> facts.type() == Ck.CKK_EC && !facts.isEdwards();
                 case ED25519, ED25519PH -> facts.isEdwards();
                 case ML_DSA, ML_DSA_MU -> facts.type() == Ck.CKK_ML_DSA;
             };
@@ -36,6 +36,7 @@ final class HsmSignature extends SignatureSpi {
     /** The hash that the algorithm's name fixes, or null. */
     private final Hash fixedHash;
     private PSSParameterSpec pss;
+    private TaprootParameterSpec taproot;
 
     private HsmKey key;
     private PublicKey foreignKey;
@@ -160,6 +161,7 @@ final class HsmSignature extends SignatureSpi {
                 yield Mechanism.pss(hash().rsaPss, hash(), mask, pss.getSaltLength());
             }
             case ECDSA, ECDSA_PLAIN -> Mechanism.plain(fixedHash == null ? Ck.CKM_ECDSA : fixedHash.ecdsa);
+            case SCHNORR -> taproot == null ? Mechanism.plain(Ck.CKM_STRONGROOM_SCHNORR) : taproot.mechanism();
             case ED25519 -> Mechanism.plain(Ck.CKM_EDDSA);
             case ED25519PH -> Mechanism.ed25519ph();
             case ML_DSA -> Mechanism.plain(Ck.CKM_ML_DSA);
@@ -169,6 +171,13 @@ final class HsmSignature extends SignatureSpi {
 
     @Override
     protected void engineSetParameter(AlgorithmParameterSpec params) throws InvalidAlgorithmParameterException {
+        if (family == Family.SCHNORR) {
+            if (params != null && !(params instanceof TaprootParameterSpec)) {
+                throw new InvalidAlgorithmParameterException("BIP340 takes a TaprootParameterSpec or no parameter");
+            }
+            taproot = (TaprootParameterSpec) params;
+            return;
+        }
         if (family != Family.RSA_PSS) {
             if (params != null) {
                 throw new InvalidAlgorithmParameterException("this algorithm takes no parameters");

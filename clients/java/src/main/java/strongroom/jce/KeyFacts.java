@@ -25,7 +25,12 @@ record KeyFacts(long objectClass, long type, byte[][] values) {
     /** Null if the object is no key. */
     static KeyFacts read(Hsm hsm, long handle) {
         byte[][] values = hsm.read(handle, KINDS);
-        return values[1] == null ? null : new KeyFacts(Template.number(values[0]), Template.number(values[1]), values);
+        if (values[1] == null) {
+            return null;
+        }
+        // A wallet's key signs as any key on its curve does.
+        long type = Template.number(values[1]);
+        return new KeyFacts(Template.number(values[0]), type == Ck.CKK_BIP32 ? Ck.CKK_EC : type, values);
     }
 
     /** The value of an attribute, or null. */

@@ -72,5 +72,9 @@ final class Native {
     static native long derive(long hsm, long baseKey, long kind, long[] numbers, byte[][] parts, long[] kinds,
             byte[][] values);
 
+    /** The public key's handle, then the private key's or 0. The path is UTF-8. */
+    static native long[] deriveKeyPair(long hsm, long baseKey, long kind, byte[] path, long[] publicKinds,
+            byte[][] publicValues, long[] privateKinds, byte[][] privateValues);
+
     static native byte[] random(long hsm, int length);
 }

@@ -57,6 +57,7 @@ public final class Services {
         keyPairs("EC", Ck.CKK_EC);
         keyPairs("EdDSA", Ck.CKK_EC_EDWARDS, "Ed25519");
         keyPairs("ML-DSA", Ck.CKK_ML_DSA);
+        add("KeyPairGenerator", "BIP32", Bip32Generator::new);
     }
 
     private void signature(String algorithm, Family family, Hash hash, String... aliases) {
@@ -74,6 +75,7 @@ public final class Services {
             signature(hash + "withECDSA", Family.ECDSA, hash);
             signature(hash + "withECDSAinP1363Format", Family.ECDSA_PLAIN, hash);
         }
+        signature("BIP340", Family.SCHNORR, null);
         signature("EdDSA", Family.ED25519, null);
         signature("Ed25519", Family.ED25519, null);
         signature("Ed25519ph", Family.ED25519PH, Hash.SHA512);

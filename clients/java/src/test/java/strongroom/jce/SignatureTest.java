@@ -84,6 +84,9 @@ class SignatureTest {
         // Curves that the JDK does not compute with.
         check("SHA256withECDSA", null, Cluster.ec("secp256k1"), null);
         check("SHA224withECDSA", null, Cluster.ec("secp224r1"), null);
+        for (String curve : List.of("brainpoolP256r1", "brainpoolP384r1", "brainpoolP512r1")) {
+            check("SHA384withECDSA", null, Cluster.ec(curve), null);
+        }
     }
 
     @Test
