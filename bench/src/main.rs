@@ -22,6 +22,7 @@ mod report;
 mod sides;
 mod start;
 mod tls;
+mod wallets;
 
 use std::process::ExitCode;
 
@@ -47,10 +48,16 @@ pub(crate) enum Work {
     SessionKey,
     /// As [`Work::P256`], by SR_SignBatch.
     Batch,
+    /// CKM_ECDSA over a 32-byte digest, secp256k1.
+    Secp256k1,
+    /// CKM_STRONGROOM_SCHNORR over 32 bytes, with the verification that BIP-340 demands of a signer.
+    Schnorr,
+    /// CKM_BIP32_CHILD_DERIVE of m/44'/60'/0'/0/0 as session keys, one ECDSA signature, and C_DestroyObject of both.
+    DeriveAndSign,
 }
 
 impl Work {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Rsa2048,
         Self::P256,
         Self::Gcm1K,
@@ -60,6 +67,9 @@ impl Work {
         Self::DurableKey,
         Self::SessionKey,
         Self::Batch,
+        Self::Secp256k1,
+        Self::Schnorr,
+        Self::DeriveAndSign,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -73,6 +83,9 @@ impl Work {
             Self::DurableKey => "durable-aes-key",
             Self::SessionKey => "session-key",
             Self::Batch => "p-256-batch",
+            Self::Secp256k1 => "wallet-ecdsa",
+            Self::Schnorr => "wallet-schnorr",
+            Self::DeriveAndSign => "wallet-derive-and-sign",
         }
     }
 
@@ -98,6 +111,8 @@ fn main() -> ExitCode {
         kms::by_module(&arguments[1..])
     } else if arguments.first().is_some_and(|a| a == "--sign-beside-generation") {
         contention::sign_beside_generation()
+    } else if arguments.first().is_some_and(|a| a == "--wallet-memory") {
+        wallets::memory_child(&arguments[1..])
     } else if let Some(what) = arguments.first().filter(|a| a.starts_with("--objects-")) {
         objects::child_main(what, &arguments[1..])
     } else {

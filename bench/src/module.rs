@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use cryptoki_sys::{
-    CK_OBJECT_HANDLE, CK_SESSION_HANDLE, CKM_AES_ECB, CKM_ECDSA, CKM_SHA256_RSA_PKCS,
-};
-use strongroom_tests::{Failed, Module};
+use cryptoki_sys::*;
+use strongroom_tests::{CKM_STRONGROOM_SCHNORR, Failed, Module, SECP256K1, attribute, bytes};
 
 use crate::Work;
 use crate::measure::Step;
@@ -32,6 +30,14 @@ impl LoggedIn {
                 self.module.p256_pair(self.session, None).map(|(_, private)| private)
             }
             Work::Gcm1K | Work::Gcm16K | Work::Ecb1K => self.module.aes_key(self.session, false),
+            Work::Secp256k1 | Work::Schnorr => {
+                let templates =
+                    ([bytes(CKA_EC_PARAMS, SECP256K1)], [attribute(CKA_SIGN, &CK_TRUE)]);
+                self.module
+                    .pair(self.session, CKM_EC_KEY_PAIR_GEN, &templates.0, &templates.1)
+                    .map(|(_, private)| private)
+            }
+            Work::DeriveAndSign => self.module.master_key(self.session),
             Work::Empty | Work::DurableKey | Work::SessionKey => Ok(0),
         }
         .map_err(text)
@@ -59,7 +65,11 @@ impl LoggedIn {
         };
         Ok(match work {
             Work::Rsa2048 => sign(CKM_SHA256_RSA_PKCS),
-            Work::P256 => sign(CKM_ECDSA),
+            Work::P256 | Work::Secp256k1 => sign(CKM_ECDSA),
+            Work::Schnorr => sign(CKM_STRONGROOM_SCHNORR),
+            Work::DeriveAndSign => Box::new(move || {
+                crate::wallets::derive_and_sign(module, session, key).map_err(text)
+            }),
             Work::Gcm1K => encrypt(1024),
             Work::Gcm16K => encrypt(16 * 1024),
             Work::Ecb1K => {

@@ -340,12 +340,12 @@ fn list(logged_in: &LoggedIn) -> Result<Value, String> {
 }
 
 /// Resident memory of a process, in bytes.
-struct Memory {
-    now: u64,
+pub(crate) struct Memory {
+    pub(crate) now: u64,
     peak: u64,
 }
 
-fn memory(process: u32) -> Result<Memory, String> {
+pub(crate) fn memory(process: u32) -> Result<Memory, String> {
     let path = format!("/proc/{process}/status");
     let status = std::fs::read_to_string(&path).map_err(|e| format!("{path}: {e}"))?;
     let of = |name: &str| {
@@ -356,7 +356,7 @@ fn memory(process: u32) -> Result<Memory, String> {
     Ok(Memory { now: of("VmRSS:")?, peak: of("VmHWM:")? })
 }
 
-fn mib(bytes: u64) -> f64 {
+pub(crate) fn mib(bytes: u64) -> f64 {
     (bytes >> 20) as f64
 }
 

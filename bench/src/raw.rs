@@ -1,4 +1,6 @@
-//! The raw library: aws-lc in this process, with a parsed key, and nothing else.
+//! The raw library: aws-lc or k256 in this process, with a parsed key, and nothing else.
+
+use std::hint::black_box;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
@@ -6,6 +8,8 @@ use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair,
 };
+use k256::ecdsa::signature::hazmat::{PrehashSigner as _, PrehashVerifier as _};
+use k256::{ecdsa, schnorr};
 
 use crate::Work;
 use crate::measure::Step;
@@ -16,6 +20,8 @@ pub(crate) enum Key {
     P256(Box<EcdsaKeyPair>),
     Gcm(Box<LessSafeKey>, usize),
     Random,
+    Secp256k1(Box<ecdsa::SigningKey>),
+    Schnorr(Box<schnorr::SigningKey>),
 }
 
 impl Key {
@@ -31,7 +37,15 @@ impl Key {
             Work::Gcm1K => Self::Gcm(Box::new(gcm()?), 1024),
             Work::Gcm16K => Self::Gcm(Box::new(gcm()?), 16 * 1024),
             Work::Ecb1K | Work::Empty | Work::DurableKey | Work::SessionKey => Self::Random,
-            Work::Batch => return Err("aws-lc has no batches".to_owned()),
+            Work::Secp256k1 => Self::Secp256k1(Box::new(
+                ecdsa::SigningKey::from_slice(&[0x42; 32]).map_err(|e| e.to_string())?,
+            )),
+            Work::Schnorr => Self::Schnorr(Box::new(
+                schnorr::SigningKey::from_slice(&[0x42; 32]).map_err(|e| e.to_string())?,
+            )),
+            Work::Batch | Work::DeriveAndSign => {
+                return Err(format!("no library has {}", work.name()));
+            }
         })
     }
 
@@ -64,6 +78,16 @@ impl Key {
                     .map_err(|_| "aws-lc does not encrypt".to_owned())
                 })
             }
+            Self::Secp256k1(key) => Box::new(move || {
+                let signature: Result<ecdsa::Signature, _> = key.sign_prehash(black_box(&[7; 32]));
+                black_box(signature).map(drop).map_err(|e| e.to_string())
+            }),
+            Self::Schnorr(key) => Box::new(move || {
+                let message = black_box(&[7; 32]);
+                key.sign_prehash(message)
+                    .and_then(|signature| key.verifying_key().verify_prehash(message, &signature))
+                    .map_err(|e| e.to_string())
+            }),
             Self::Random => Box::new(move || {
                 let mut byte = [0; 1];
                 random.fill(&mut byte).map_err(|_| "no random".to_owned())

@@ -40,6 +40,10 @@ const ROWS: &[(Work, usize, &[Side])] = &[
     (Work::SessionKey, 1, &TOKENS),
     (Work::SessionKey, 8, &TOKENS),
     (Work::DurableKey, 16, &TOKENS),
+    (Work::Secp256k1, 8, &[Side::Strongroom, Side::Local, Side::Raw]),
+    (Work::Schnorr, 8, &[Side::Strongroom, Side::Local, Side::Raw]),
+    (Work::DeriveAndSign, 1, &[Side::Strongroom, Side::Local]),
+    (Work::DeriveAndSign, 8, &[Side::Strongroom, Side::Local]),
 ];
 
 /// Medians of one row and side.
@@ -99,12 +103,14 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
     let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
     let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
+    let wallet_memory =
+        if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
     let path = strongroom_tests::release().join("bench.json");
     let all = json!({
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
         "kms": kms,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
-        "tls": tls, "programs": programs, "contention": contention,
+        "tls": tls, "programs": programs, "contention": contention, "wallet_memory": wallet_memory,
     });
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());
@@ -177,6 +183,8 @@ fn budgets(figures: &Figures) {
         (Work::Gcm1K, Side::SoftHsm, 1.2),
         (Work::Gcm16K, Side::SoftHsm, 0.9),
         (Work::SessionKey, Side::SoftHsm, 1.3),
+        (Work::Secp256k1, Side::Raw, 0.7),
+        (Work::Schnorr, Side::Raw, 0.7),
     ] {
         if let Some((ours, theirs)) = get(work, 8, Side::Strongroom).zip(get(work, 8, peer)) {
             let what = format!("{}, 8 threads: ≥ {least} × {}", work.name(), peer.name());

@@ -26,7 +26,7 @@ pub(crate) enum Side {
     /// Strongroom's module over a UNIX socket, the on-demand local HSM, audit on: the replacement for SoftHSM2 on one
     /// machine.
     Local,
-    /// aws-lc in the measuring process.
+    /// aws-lc, or k256 for secp256k1, in the measuring process.
     Raw,
     /// SoftHSM2 in the measuring process.
     SoftHsm,
@@ -44,7 +44,7 @@ impl Side {
         match self {
             Self::Strongroom => "strongroom",
             Self::Local => "strongroom, local",
-            Self::Raw => "aws-lc",
+            Self::Raw => "library",
             Self::SoftHsm => "softhsm2",
             Self::SoftHsmServer => "softhsm2 + p11-kit server",
             Self::Kryoptic => "kryoptic",

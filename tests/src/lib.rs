@@ -25,6 +25,7 @@ mod site;
 mod suites;
 mod tls;
 mod token;
+mod wallets;
 
 pub use acknowledged::AcknowledgedKeys;
 pub use any_token::Token;
@@ -49,6 +50,7 @@ pub use suites::{
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};
+pub use wallets::{CKM_STRONGROOM_SCHNORR, HARDENED, SECP256K1};
 
 /// Reports that the running test can't run here. Return from it afterwards: `cargo xtask test` counts it as skipped.
 pub fn skip(reason: &str) {

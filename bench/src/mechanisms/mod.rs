@@ -94,6 +94,7 @@ impl Subject {
         match mechanism.key_type {
             None => Self::None,
             Some(CKK_RSA) => Self::Rsa,
+            Some(_) if mechanism.kind == MechanismKind::Schnorr => Self::Ec(Curve::Secp256k1),
             Some(CKK_EC) => Self::Ec(Curve::P256),
             Some(CKK_EC_EDWARDS) => Self::Scheme(Scheme::Ed25519),
             Some(CKK_EC_MONTGOMERY) => Self::Scheme(Scheme::X25519),

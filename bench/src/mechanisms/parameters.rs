@@ -27,6 +27,8 @@ pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
         ParameterForm::None
         | ParameterForm::KeyWrapIv
         | ParameterForm::Eddsa
+        | ParameterForm::Taproot
+        | ParameterForm::Bip32
         | ParameterForm::SigningContext => match mechanism.kind {
             MechanismKind::AesGcmWithIv => Params::Gcm { iv: &[], aad: &[], tag_bits: 128 },
             _ => Params::None,
@@ -96,6 +98,8 @@ pub(super) fn with<T>(
         ParameterForm::None
         | ParameterForm::KeyWrapIv
         | ParameterForm::Eddsa
+        | ParameterForm::Taproot
+        | ParameterForm::Bip32
         | ParameterForm::SigningContext => body(plain(kind)),
         ParameterForm::Iv(length) => body(CK_MECHANISM {
             mechanism: kind,

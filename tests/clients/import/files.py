@@ -45,7 +45,7 @@ pk12util -o nss.p12 -n nss -d nss -w java
 head -c 500 p12/modern.p12 > bad/cut.p12
 LC_ALL=C sed 's/plain/plaim/' p12/plain.p12 > bad/altered.p12
 sed 3d web.key > bad/line.pem
-openssl ecparam -genkey -name brainpoolP256r1 -out bad/brainpool.pem
+openssl ecparam -genkey -name brainpoolP320r1 -out bad/brainpool.pem
 : > bad/nothing.key
 cp nss/key4.db bad
 

@@ -153,7 +153,7 @@ assert private_keys(report(f"files {' '.join(expected)} {PASSWORDS}")) == expect
 
 sh("""
 openssl genpkey -algorithm ed448 > Ed448; openssl genrsa -primes 3 1024 > primes; openssl genrsa 512 > 512
-openssl ecparam -genkey -name brainpoolP256r1 -param_enc explicit > curve
+openssl ecparam -genkey -name brainpoolP320r1 -param_enc explicit > curve
 """)
 unsupported = ["Ed448", "primes", "512", "curve"]
 found = reasons(unsupported)

@@ -9,7 +9,8 @@ from common import IS_CLUSTER, find, line, log_in, refusals, report, sh, statuse
 MODULE = os.environ["SOFTHSM2_MODULE"]
 P256 = bytes.fromhex("06082a8648ce3d030107")
 DATA = bytes(range(32))
-PAIRS = {"rsa": (1, p11.CKM_SHA256_RSA_PKCS), "p384": (2, p11.CKM_ECDSA), "ed": (3, p11.CKM_EDDSA)}
+PAIRS = {"rsa": (1, p11.CKM_SHA256_RSA_PKCS), "p384": (2, p11.CKM_ECDSA), "ed": (3, p11.CKM_EDDSA),
+         "brainpool256": (0x14, p11.CKM_ECDSA)}
 
 os.environ["SOFTHSM2_CONF"] = "softhsm2.conf"
 sh(f"""
@@ -23,7 +24,8 @@ $tool --write-object rsa.der --type cert --label without-id
 $tool --write-object rsa.der --type cert --label wrong-id --id 02
 $tool --keypairgen --key-type EC:secp384r1 --label p384 --id 02
 $tool --keypairgen --key-type EC:edwards25519 --label ed --id 03
-$tool --keypairgen --key-type EC:brainpoolP256r1 --label brainpool --id 04
+$tool --keypairgen --key-type EC:brainpoolP320r1 --label brainpool --id 04
+$tool --keypairgen --key-type EC:brainpoolP256r1 --label brainpool256 --id 14
 $tool --keypairgen --key-type rsa:1024 --label short --id 05
 $tool --keypairgen --key-type EC:prime256v1 --label limited --id 06 --allowed-mechanisms ECDH1-DERIVE
 $tool --keygen --key-type AES:32 --label exposed --id 07 --sensitive

@@ -138,6 +138,7 @@ fn params(curve: EllipticCurve) -> Option<&'static str> {
         EllipticCurve::Secp384r1 => Some("06052b81040022"),
         EllipticCurve::Secp521r1 => Some("06052b81040023"),
         EllipticCurve::Secp256k1 => Some("06052b8104000a"),
+        EllipticCurve::Brainpool256r1 => Some("06092b2403030208010107"),
         _ => None,
     }
 }

@@ -84,4 +84,5 @@ mod symmetric;
 mod token_suites;
 mod tools;
 mod vendor;
+mod wallets;
 mod wycheproof;

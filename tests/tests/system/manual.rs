@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_tests::{Program, Scratch, conda, program};
+use strongroom_tests::{Program, Scratch, conda, kept, program, python_with};
 
 use crate::control::python;
 
@@ -11,8 +11,22 @@ const ON_CLUSTERS: [&str; 3] = ["audit", "cluster", "recovery"];
 
 /// The runner; its further arguments name the pages.
 pub(crate) fn pages(scratch: &Scratch) -> Program {
+    pages_with(python(), scratch)
+}
+
+/// The same with another Python, which the pages' commands get too.
+fn pages_with(python: &Path, scratch: &Scratch) -> Program {
     let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/manual/pages.py");
-    program(python().to_str().expect("a path")).arg(runner).arg(scratch.path())
+    program(python.to_str().expect("a path")).arg(runner).arg(scratch.path())
+}
+
+#[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn wallet_libraries_accept_the_addresses_and_transactions_of_the_page_on_wallets() {
+    let libraries = ["embit==0.8.0", "eth-account==0.14.0", "solders==0.29.0", "PyKCS11==1.5.20"];
+    pages_with(&python_with(&kept("wallet-libraries"), &libraries), &Scratch::new("pages"))
+        .arg("wallets")
+        .ok();
 }
 
 #[test]
@@ -74,6 +88,7 @@ fn the_commands_of_all_other_pages_work() {
             "terraform",
             "production",
             "kubernetes",
+            "wallets",
         ])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)

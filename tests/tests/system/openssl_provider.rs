@@ -8,8 +8,12 @@ use strongroom_tests::{
 };
 
 /// The keys that OpenSSL signs with, and the digest that its commands name for them.
-const KINDS: [(&str, &str); 3] =
-    [("rsa", RSA_2048), ("ec", P256), ("p384", "ec --curve secp384r1")];
+const KINDS: [(&str, &str); 4] = [
+    ("rsa", RSA_2048),
+    ("ec", P256),
+    ("p384", "ec --curve secp384r1"),
+    ("brainpool", "ec --curve brainpoolP512r1"),
+];
 
 #[test]
 fn the_manuals_commands_lead_from_the_installation_to_a_certificate() {

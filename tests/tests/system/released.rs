@@ -12,6 +12,7 @@ use strongroom_tests::{
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");
+const BRAINPOOL_PAIR: [&str; 3] = ["--keypairgen", "--key-type", "EC:brainpoolP256r1"];
 
 #[test]
 fn data_stored_by_0_1_0_opens_whole() {
@@ -73,8 +74,11 @@ fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
     region.has_kms = true;
     upgrade_and_roll_back(&region, &old, "0.2.0", |output| {
         assert!(output.contains("Verified OK"), "{output}");
+        // Whichever HSM answers, none makes a key that the older ones could not read.
+        region.pkcs11_tool().args(BRAINPOOL_PAIR).fails();
     });
     upgrade_for_good(&region, "0.2.0");
+    region.pkcs11_tool().args(BRAINPOOL_PAIR).ok();
     let started = region.start();
     assert!(
         started.contains("Verified OK") && started.contains("the KMS API listens"),

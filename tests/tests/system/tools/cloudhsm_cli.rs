@@ -9,7 +9,11 @@ use super::shape::assert_shape;
 
 static TYPED: Typed = Typed::none();
 /// Commands that other tests run, because they need two clusters, a second factor, or a session that goes on.
-const ELSEWHERE: [(&str, &str); 7] = [
+const ELSEWHERE: [(&str, &str); 11] = [
+    ("key derive bip32", "../clients/manual/pages/wallets.sh"),
+    ("key import xpub", "../clients/manual/pages/wallets.sh"),
+    ("crypto sign schnorr", "system/wallets.rs"),
+    ("crypto verify schnorr", "system/wallets.rs"),
     ("key attest", "../clients/manual/pages/attestation.sh"),
     ("cluster join approve", "system/cluster_joining.rs"),
     ("key replicate", "../clients/control/clones.py"),

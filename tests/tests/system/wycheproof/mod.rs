@@ -6,7 +6,9 @@
 //! them.
 
 use cryptoki_sys::*;
-use strongroom_tests::{Called, LocalToken, Module, USER_PIN, attribute, bytes, release};
+use strongroom_tests::{
+    Called, LocalToken, Module, Region, USER_PIN, attribute, bytes, logged_in, release,
+};
 
 use counts::Row;
 
@@ -47,6 +49,17 @@ fn no_vector_of_an_offered_algorithm_gets_a_wrong_answer() {
         rows
     });
     counts::compare("wycheproof", &rows);
+}
+
+#[test]
+fn no_vector_of_a_brainpool_curve_gets_a_wrong_answer_from_three_hsms() {
+    let region = Region::cluster("brainpool", 3);
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let [ecdsa, ecdh] = asymmetric::brainpool(&Caller {
+        module: &module,
+        session: module.session().expect("a session"),
+    });
+    counts::compare("brainpool", &[("ecdsa_brainpool*", ecdsa), ("ecdh_brainpool*", ecdh)]);
 }
 
 /// The module, and a session that is logged in.
