@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use cryptoki_sys::{CKR_KEY_HANDLE_INVALID, CKR_OBJECT_HANDLE_INVALID};
+
 /// Why a command failed. Never carries a password or key material.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -52,6 +54,14 @@ impl Error {
     pub(crate) fn file(path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::File { path, source }
+    }
+}
+
+/// `None` for a key that a search found, and that somebody deleted before it was read.
+pub(crate) fn unless_deleted<T>(read: Result<T>) -> Result<Option<T>> {
+    match read {
+        Err(Error::Hsm { ckr: CKR_OBJECT_HANDLE_INVALID | CKR_KEY_HANDLE_INVALID, .. }) => Ok(None),
+        read => read.map(Some),
     }
 }
 

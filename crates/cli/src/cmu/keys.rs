@@ -6,7 +6,7 @@ use strongroom_wire::message::{SetAttributes, Template};
 
 use super::{CloudHsmMgmtUtil, usage_error, user_id};
 use crate::attributes::{attribute, to_hex};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, unless_deleted};
 use crate::legacy::constants::{self, AttributeConstant};
 use crate::legacy::keys::{dump, handle};
 
@@ -25,7 +25,9 @@ pub(super) fn find_all(cmu: &mut CloudHsmMgmtUtil, arguments: &[&str]) -> Result
     let mut keys = Vec::new();
     let users = cmu.session.users()?;
     for handle in cmu.session.find(&[])? {
-        let ownership = cmu.session.ownership_among(handle, &users)?;
+        let Some(ownership) = unless_deleted(cmu.session.ownership_among(handle, &users))? else {
+            continue;
+        };
         if ownership.owner == user {
             keys.push((format!("{handle}(o)"), handle));
         } else if ownership.shared.contains(&user) {

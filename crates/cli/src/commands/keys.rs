@@ -13,7 +13,7 @@ use strongroom_wire::message::{
 
 use super::{Session, attest, generate, import, rules, wallets, wrapping};
 use crate::attributes::{self, ulong};
-use crate::error::{Error, Result, bail, usage};
+use crate::error::{Error, Result, bail, unless_deleted, usage};
 use crate::filter::{FilterCriterion, KeyFilter};
 use crate::grammar::{DeriveCommand, KeyCommand, KeyFileEncoding, Role, ShareArgs};
 use crate::key::KeyAttributes;
@@ -89,24 +89,26 @@ fn list(
     verbose: bool,
 ) -> Result<Value> {
     let handles = session.find(criteria)?;
-    let page: Vec<u64> = handles.iter().copied().skip(start).take(max_items).collect();
     // The guide: "This flag when used by Admins has no effect".
     let verbose = verbose && session.role != Some(Role::Admin);
-    let mut matched = Vec::with_capacity(page.len());
-    for handle in &page {
-        matched.push(if verbose {
-            session.show(*handle)?
-        } else {
-            session.read(*handle, vec![CKA_LABEL])?.brief()
-        });
+    let (mut matched, mut total) = (Vec::new(), handles.len());
+    for handle in handles.into_iter().skip(start).take(max_items) {
+        let shown = match verbose {
+            true => session.show(handle),
+            false => session.read(handle, vec![CKA_LABEL]).map(|key| key.brief()),
+        };
+        match unless_deleted(shown)? {
+            Some(key) => matched.push(key),
+            None => total -= 1,
+        }
     }
     let mut data = json!({
         "matched_keys": matched,
-        "total_key_count": handles.len(),
-        "returned_key_count": page.len()
+        "total_key_count": total,
+        "returned_key_count": matched.len()
     });
-    let next = start.saturating_add(page.len());
-    if !page.is_empty() && next < handles.len() {
+    let next = start.saturating_add(matched.len());
+    if max_items > 0 && next < total {
         data["next_token"] = json!(next.to_string());
     }
     Ok(data)
@@ -126,7 +128,9 @@ fn name_keys(
     };
     let mut named = BTreeMap::new();
     for handle in handles {
-        let key = session.read(handle, vec![CKA_CLASS, CKA_LABEL])?;
+        let Some(key) = unless_deleted(session.read(handle, vec![CKA_CLASS, CKA_LABEL]))? else {
+            continue;
+        };
         let label = key.label();
         if key.class() != Some(CKO_PRIVATE_KEY) || label.is_empty() {
             bail!(
@@ -203,7 +207,9 @@ impl Session {
         }
         let mut admitted = Vec::new();
         for handle in handles {
-            if filter.admits(&self.read_all(handle)?.attributes()) {
+            if unless_deleted(self.read_all(handle))?
+                .is_some_and(|key| filter.admits(&key.attributes()))
+            {
                 admitted.push(handle);
             }
         }

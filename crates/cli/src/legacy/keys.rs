@@ -7,7 +7,7 @@ use strongroom_wire::message::{KeyInfo, UserReply};
 use super::constants::{self, AttributeConstant, CONSTANTS};
 use crate::attributes::parse_number;
 use crate::commands::Session;
-use crate::error::{Result, bail, usage};
+use crate::error::{Result, bail, unless_deleted, usage};
 
 /// A handle as it is typed: decimal, or hexadecimal with its prefix.
 pub(crate) fn handle(text: &str) -> Result<u64> {
@@ -84,8 +84,8 @@ impl Session {
         }
         let mut shared = Vec::new();
         for handle in handles {
-            let sharers =
-                self.key_info(KeyInfo { handle })?.access.unwrap_or_default().shared_users;
+            let Some(info) = unless_deleted(self.key_info(KeyInfo { handle }))? else { continue };
+            let sharers = info.access.unwrap_or_default().shared_users;
             if names.iter().all(|name| sharers.contains(name)) {
                 shared.push(handle);
             }

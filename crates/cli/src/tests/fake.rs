@@ -51,6 +51,8 @@ pub(super) struct State {
     pub(super) points_of_private_keys: bool,
     /// How far the cluster's set-up has come.
     pub(super) phase: ClusterPhase,
+    /// A key that somebody else deletes as soon as a search has found it.
+    pub(super) deleted_once_found: Option<u64>,
 }
 
 impl Default for State {
@@ -72,6 +74,7 @@ impl Default for State {
             rules: None,
             points_of_private_keys: false,
             phase: ClusterPhase::Active,
+            deleted_once_found: None,
         }
     }
 }
@@ -352,6 +355,9 @@ impl State {
                 let max = usize::try_from(find.max).unwrap();
                 let more = handles.len() > max;
                 handles.truncate(max);
+                if let Some(deleted) = self.deleted_once_found.filter(|it| handles.contains(it)) {
+                    self.objects.remove(&deleted);
+                }
                 Some(Outcome::Found(FoundReply { handles, more, ..FoundReply::default() }))
             }
             Operation::DestroyObject(destroy) => {

@@ -241,6 +241,12 @@ fn a_list_is_paged_and_shows_labels() {
     let beyond = print(&mut session, "key list --starting-token 99");
     assert!(beyond.contains(r#""matched_keys": []"#), "{beyond}");
     assert!(!beyond.contains("next_token"), "{beyond}");
+
+    let first = session.find(&[]).unwrap().first().copied();
+    fake.0.borrow_mut().deleted_once_found = first;
+    let raced = print(&mut session, "key list");
+    assert!(raced.contains(r#""total_key_count": 11"#), "{raced}");
+    assert!(raced.contains(r#""next_token": "9""#), "the next page skips no key: {raced}");
 }
 
 #[test]
