@@ -42,7 +42,8 @@ def transcript():
 
 
 def same_output_as_softhsm2():
-    sh("head -c 32 /dev/urandom > aes")
+    # SoftHSM2's tool reads the file as a line of text, and cuts a key at its first NUL or newline.
+    Path("aes").write_text(os.urandom(16).hex())
     key_file("ec.pem")
     key_file("ed.pem", "ED25519")
     key_file("rsa.pem", "RSA -aes256 -pass pass:secret")

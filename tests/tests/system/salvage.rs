@@ -64,6 +64,8 @@ fn a_damaged_audit_record_costs_a_lone_hsm_no_key() {
 fn a_damaged_key_costs_a_token_that_key_alone() {
     let token = LocalToken::initialised("salvage");
     generate(token.logged_in(), "01");
+    // Keys that are written in one batch get their rows in the order of their random ids.
+    token.stop();
     generate(token.logged_in(), "02");
     let before = encrypt(token.logged_in(), "01");
     token.stop();
