@@ -11,6 +11,7 @@ mod audit;
 mod cluster;
 mod contention;
 mod jce;
+mod kmip;
 mod kms;
 mod measure;
 mod mechanisms;

@@ -98,6 +98,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let objects = objects::run(wanted)?;
     let mechanisms = if wanted("mechanisms") { mechanisms::run()? } else { Value::Null };
     let kms = if wanted("kms") { crate::kms::run()? } else { Value::Null };
+    let kmip = if wanted("kmip") { crate::kmip::run()? } else { Value::Null };
     let audit = if wanted("audit") { audit::run()? } else { Value::Null };
     let jce = if wanted("jce") { jce::run()? } else { Value::Null };
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
@@ -108,7 +109,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let path = strongroom_tests::release().join("bench.json");
     let all = json!({
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
-        "kms": kms,
+        "kms": kms, "kmip": kmip,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
         "tls": tls, "programs": programs, "contention": contention, "wallet_memory": wallet_memory,
     });

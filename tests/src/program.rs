@@ -38,6 +38,7 @@ pub fn program(name: &str) -> Program {
         "STRONGROOM_PERSONALITY",
         "CLOUDHSM_PIN",
         "CLOUDHSM_ROLE",
+        "STRONGROOM_KMIP_PIN",
         "STRONGROOM_KMS_PIN",
     ] {
         command.env_remove(variable);

@@ -150,7 +150,13 @@ impl Region {
         self.start_with(program("strongroom"))
     }
 
-    /// The same with another `strongroom`.
+    /// Gives it a KMIP gateway.
+    pub fn start_with_kmip(&mut self) {
+        self.strongroom("up").arg("--kmip").ok();
+        self.environment = self.read_environment();
+    }
+
+    /// As [`Region::start`], with another `strongroom`.
     ///
     /// # Panics
     /// If it fails.

@@ -14,16 +14,17 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use crate::error::{ApiError, ErrorCode};
 pub use threads::BlockingPool;
 
 /// The longest wait for a handshake, for a request's headers, and for its body.
-const READ_TIMEOUT: Duration = Duration::from_secs(20);
+pub const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The first line and the headers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// How long answers under way may take after the signal to stop.
@@ -47,11 +48,35 @@ pub struct HttpServer {
 
 impl HttpServer {
     /// Answers requests by `handle`, until `stop` is true or its sender is dropped.
-    pub async fn serve<H, F, B>(self, handle: H, mut stop: watch::Receiver<bool>)
+    pub async fn serve<H, F, B>(self, handle: H, stop: watch::Receiver<bool>)
     where
         H: Fn(Request<Incoming>, SocketAddr) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+    {
+        let (tls, its_stop) = (self.tls.clone(), stop.clone());
+        let serve = move |stream, from| {
+            let (handle, stop, tls) = (handle.clone(), its_stop.clone(), tls.clone());
+            async move {
+                let handle = move |request| handle(request, from);
+                match tls {
+                    None => connection(stream, handle, stop).await,
+                    Some(tls) => {
+                        if let Some(stream) = handshake(&tls, stream, from).await {
+                            connection(stream, handle, stop).await;
+                        }
+                    }
+                }
+            }
+        };
+        self.accept(serve, stop).await;
+    }
+
+    /// The same for another protocol: `serve` gets each connection, and does its TLS handshake.
+    pub async fn accept<S, F>(self, serve: S, mut stop: watch::Receiver<bool>)
+    where
+        S: Fn(TcpStream, SocketAddr) -> F + Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
     {
         let permits = Arc::new(Semaphore::new(self.connections_max as usize));
         loop {
@@ -70,17 +95,9 @@ impl HttpServer {
                 }
             };
             let _ = stream.set_nodelay(true);
-            let (handle, its_stop, tls) = (handle.clone(), stop.clone(), self.tls.clone());
+            let serve = serve.clone();
             let serve = move |stream| async move {
-                let handle = move |request| handle(request, from);
-                match tls {
-                    None => connection(stream, handle, its_stop).await,
-                    Some(tls) => match timeout(READ_TIMEOUT, tls.accept(stream)).await {
-                        Ok(Ok(stream)) => connection(stream, handle, its_stop).await,
-                        Ok(Err(e)) => tracing::debug!(%from, "a TLS handshake failed: {e}"),
-                        Err(_) => {}
-                    },
-                }
+                serve(stream, from).await;
                 drop(place);
             };
             match &self.threads {
@@ -90,6 +107,24 @@ impl HttpServer {
         }
         let _ = timeout(SHUTDOWN_TIMEOUT, permits.acquire_many(self.connections_max)).await;
     }
+}
+
+/// A TLS handshake within the time limit.
+pub async fn handshake(
+    tls: &TlsAcceptor,
+    stream: TcpStream,
+    from: SocketAddr,
+) -> Option<TlsStream<TcpStream>> {
+    let accepted = timeout(READ_TIMEOUT, tls.accept(stream)).await.ok()?;
+    accepted.inspect_err(|e| tracing::debug!(%from, "a TLS handshake failed: {e}")).ok()
+}
+
+/// Reads what a caller still sends. Closing with unread data resets the connection: a caller who sends too much would never see the refusal.
+pub async fn linger(stream: impl AsyncRead + Unpin) {
+    let mut stream = stream.take(LINGER_BYTES_MAX);
+    let mut unread = vec![0; HEAD_BYTES_MAX];
+    let _ =
+        timeout(LINGER, async { while matches!(stream.read(&mut unread).await, Ok(1..)) {} }).await;
 }
 
 /// Waits until it is time to stop.
@@ -129,11 +164,7 @@ async fn connection<F, B>(
     if let Err(e) = ended {
         return tracing::debug!("a connection failed: {e}");
     }
-    // Closing with unread data resets the connection: a caller who sends too much would never see the refusal.
-    let mut stream = stream.take(LINGER_BYTES_MAX);
-    let mut unread = vec![0; HEAD_BYTES_MAX];
-    let _ =
-        timeout(LINGER, async { while matches!(stream.read(&mut unread).await, Ok(1..)) {} }).await;
+    linger(stream).await;
 }
 
 /// A request's headers, as signatures cover them.

@@ -41,7 +41,7 @@ mod system;
 mod transport;
 pub mod trust;
 
-pub use client::{CallOptions, Client, ClientOptions, HsmIdentity, Session, StoredPin};
+pub use client::{CallOptions, Client, ClientOptions, HsmIdentity, Session, StoredPin, key_value};
 #[cfg(unix)]
 pub use client::{Pipeline, PipelineReply};
 pub use config::{Config, named_keys};

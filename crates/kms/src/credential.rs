@@ -98,14 +98,14 @@ impl AccessKey {
     }
 }
 
-impl Record<AccessKey> {
+impl AccessKey {
     /// Has an HSM decrypt the secret.
-    pub(crate) fn unseal(&self, attempt: &Attempt<'_>) -> Result<SecretAccessKey> {
-        let key = self
+    pub(crate) fn unseal(record: &Record<Self>, attempt: &Attempt<'_>) -> Result<SecretAccessKey> {
+        let key = record
             .key(1)
             .ok_or_else(|| internal("the access key is damaged: its encryption key is missing"))?;
-        let aad = self.name.clone().into();
-        let bytes = attempt.salted_decrypt(key.handle, aad, &self.value.sealed_secret)?;
+        let aad = record.name.clone().into();
+        let bytes = attempt.salted_decrypt(key.handle, aad, &record.value.sealed_secret)?;
         String::from_utf8(bytes)
             .map(SecretAccessKey::from)
             .map_err(|_| internal("the access key is damaged: its secret is not UTF-8"))
@@ -207,7 +207,7 @@ impl Authenticator {
     fn find(&self, attempt: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
         let record = self.record(attempt, id)?;
         if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
-            let _ = record.derived.set(record.unseal(attempt)?);
+            let _ = record.derived.set(AccessKey::unseal(&record, attempt)?);
         }
         Ok(record)
     }

@@ -117,15 +117,15 @@ impl RecordValue for Alias {
     type Derived = ();
 }
 
-impl Record<Alias> {
+impl Alias {
     /// `alias/NAME`.
-    pub(crate) fn alias_name(&self) -> &str {
-        split_region(&self.name).1
+    pub(crate) fn name(record: &Record<Self>) -> &str {
+        split_region(&record.name).1
     }
 
     /// The id of its key.
-    pub(crate) fn key_id(&self) -> &str {
-        split_region(&self.content.parent).1.trim_start_matches(KEYS)
+    pub(crate) fn key_id(record: &Record<Self>) -> &str {
+        split_region(&record.content.parent).1.trim_start_matches(KEYS)
     }
 }
 

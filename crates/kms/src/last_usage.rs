@@ -144,14 +144,14 @@ fn store_start(attempt: &Attempt<'_>) -> Result<()> {
     if attempt.get::<TrackingStart>(TRACKING)?.is_some() {
         return Ok(());
     }
-    let start = TrackingStart { time_ms: attempt.usage().started_ms };
+    let start = TrackingStart { time_ms: attempt.cluster.protocol.usage.started_ms };
     attempt.put(start.put(TRACKING, RecordContent::default()))
 }
 
 fn store_due(cluster: &Cluster, is_full_round: bool) -> Result<()> {
-    for batch in cluster.usage.due(is_full_round).chunks(KEYS_PER_WRITE) {
+    for batch in cluster.protocol.usage.due(is_full_round).chunks(KEYS_PER_WRITE) {
         cluster.run(RecordSource::Fresh, |attempt| store(attempt, batch))?;
-        cluster.usage.mark_written(batch);
+        cluster.protocol.usage.mark_written(batch);
     }
     Ok(())
 }

@@ -27,7 +27,6 @@ mod housekeeping;
 mod key;
 mod kubernetes;
 mod last_usage;
-mod metrics;
 mod operations;
 mod policy;
 mod request_context;
@@ -36,34 +35,21 @@ mod spec;
 mod stored_keys;
 mod xks;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use cluster::{KmsProtocol, Protocol as _};
+use strongroom_gateway::{lock, now_ms};
 
 pub use account::AccountOwner;
 pub use credential::{AccessKey, ListenerKind, UserRights};
 pub use emulator::Seed;
 pub use error::Error;
-pub use events::EventFiles;
-pub use housekeeping::{GatewayHealth, HealthListener};
 pub use server::{BoundGateway, Config};
 pub use stored_keys::PolicyFinding;
 pub use strongroom_aws::sigv4::SecretAccessKey;
 pub use strongroom_aws::tls::server_tls;
 pub use xks::XKS_PATH;
 
-/// This machine's time, in milliseconds since 1970.
-fn now_ms() -> u64 {
-    std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
-}
-
 fn random<const N: usize>() -> error::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    strongroom_crypto::random(&mut bytes).map_err(error::internal)?;
-    Ok(bytes)
-}
-
-/// Locks `mutex`, even if a thread panicked while it held it.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    strongroom_gateway::random().map_err(KmsProtocol::error)
 }
 
 const DAY_MS: u64 = 86_400_000;

@@ -120,7 +120,7 @@ impl<'a> RequestContext<'a> {
             (_, Some(alias)) => {
                 let found = self.attempt.get::<Alias>(&self.account.record_name(alias))?;
                 match found {
-                    Some(found) => KeyId::parse(found.key_id()),
+                    Some(found) => KeyId::parse(Alias::key_id(&found)),
                     None => Some(operations::aws_managed::create(self, alias)?),
                 }
             }
@@ -216,7 +216,7 @@ impl<'a> RequestContext<'a> {
             let prefix = &self.account.record_name(ALIASES);
             let listing = RecordFilter { prefix, parent: &key.record.name, after: "" };
             let records = self.attempt.list::<Alias>(listing, usize::MAX, |_| true)?;
-            aliases.extend(records.iter().map(|alias| alias.alias_name().to_owned()));
+            aliases.extend(records.iter().map(|alias| Alias::name(alias).to_owned()));
         }
         Ok(policy.decide(&AccessRequest {
             account: &self.account.id,

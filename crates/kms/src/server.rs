@@ -3,32 +3,32 @@
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::header::{CONNECTION, HeaderValue};
+use hyper::{Method, Request, Response};
 use strongroom_aws::document::Document;
 use strongroom_aws::http::{self, BlockingPool, HttpServer};
 use strongroom_aws::sigv4;
 use strongroom_aws::throttle::RateLimit;
+use strongroom_gateway::{EventFiles, HealthCheck, Monitor, response, text_response};
 use strongroom_wire::health::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::account::{Account, AccountOwner};
-use crate::cluster::{Cluster, RecordSource};
+use crate::cluster::{Cluster, KmsProtocol, RecordSource};
 use crate::credential::{Authenticator, ListenerKind};
 use crate::emulator::{STS, is_sts};
 use crate::error::{self, ApiError, Error};
-use crate::events::{EventFiles, RequestEvent};
+use crate::events::RequestEvent;
 use crate::frontend::KMS;
-use crate::housekeeping::{self, HealthListener};
-use crate::metrics::Metrics;
+use crate::housekeeping::{self};
 use crate::xks::{self, XKS};
-use crate::{kubernetes, last_usage, lock};
+use crate::{kubernetes, last_usage};
 
 /// A policy of 32 KiB, escaped for JSON, with tags and a description.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -60,10 +60,6 @@ pub struct Config {
     pub rate: u32,
     /// Whether the gateway belongs to a region that was made as an emulator. The account must agree.
     pub is_emulator: bool,
-    /// The problems that the process has found at its start.
-    pub problems: Vec<Problem>,
-    /// Learns of the gateway's health.
-    pub on_health: Option<HealthListener>,
 }
 
 /// A gateway that has its account and its sockets.
@@ -72,8 +68,6 @@ pub struct BoundGateway {
     /// Without a front, a port serves metrics.
     ports: Vec<(TcpListener, OptionalTls, Option<&'static HttpProtocol>)>,
     kubernetes: Option<(UnixListener, String)>,
-    problems: Vec<Problem>,
-    on_health: Option<HealthListener>,
 }
 
 impl BoundGateway {
@@ -94,9 +88,7 @@ impl BoundGateway {
                 .xks
                 .is_some()
                 .then(|| xks::XksProxy::new(authenticator(ListenerKind::Xks), &config.xks_prefix)),
-            events: config.events,
-            metrics: Mutex::default(),
-            outage: RwLock::default(),
+            monitor: Monitor::new::<KmsProtocol>(config.events),
             policy_problem: Mutex::default(),
         });
         let kms = config.kms.into_iter().map(|(address, tls)| (address, tls, Some(&KMS)));
@@ -112,15 +104,14 @@ impl BoundGateway {
         let kubernetes = config
             .kubernetes
             .map(|(path, key)| Ok::<_, Error>((kubernetes::bind(&gateway, &path, &key)?, key)));
-        let (problems, on_health) = (config.problems, config.on_health);
-        Ok(Self { kubernetes: kubernetes.transpose()?, gateway, ports, problems, on_health })
+        Ok(Self { kubernetes: kubernetes.transpose()?, gateway, ports })
     }
 
     /// Serves until `wait` returns, and then finishes the requests under way.
     ///
     /// # Errors
     /// If the system gives no threads.
-    pub fn serve(self, wait: impl FnOnce()) -> std::io::Result<()> {
+    pub fn serve(self, health: HealthCheck, wait: impl FnOnce()) -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .max_blocking_threads(OWN_THREADS_MAX + SHARED_THREADS_MIN)
@@ -154,11 +145,10 @@ impl BoundGateway {
         std::thread::Builder::new()
             .name("review".to_owned())
             .spawn(move || housekeeping::review_keys(&gateway))?;
-        let (gateway, problems, on_health) =
-            (Arc::downgrade(&self.gateway), self.problems, self.on_health);
+        let gateway = Arc::downgrade(&self.gateway);
         std::thread::Builder::new()
             .name("housekeeping".to_owned())
-            .spawn(move || housekeeping::run(&gateway, &problems, on_health.as_ref()))?;
+            .spawn(move || housekeeping::run(&gateway, health))?;
         let ((stop_storing, stop), (finish, finished)) = (mpsc::channel(), mpsc::channel());
         let gateway = Arc::clone(&self.gateway);
         std::thread::Builder::new().name("last-usage".to_owned()).spawn(move || {
@@ -193,10 +183,7 @@ pub(crate) struct Gateway {
     pub(crate) account: Account,
     pub(crate) kms: Authenticator,
     pub(crate) xks: Option<xks::XksProxy>,
-    events: Option<EventFiles>,
-    metrics: Mutex<Metrics>,
-    /// Why it could use no key at the last housekeeping.
-    pub(crate) outage: RwLock<Option<Problem>>,
+    pub(crate) monitor: Monitor,
     /// The result of the last review of the stored policies.
     pub(crate) policy_problem: Mutex<Option<Problem>>,
 }
@@ -212,22 +199,14 @@ impl Gateway {
     ) -> Response<Full<Bytes>> {
         let (head, body) = request.into_parts();
         let front = match (front, head.method == Method::GET, head.uri.path()) {
-            (_, true, "/ping") => {
-                return match &*self.outage.read().unwrap_or_else(PoisonError::into_inner) {
-                    None => text(200, "pong\n"),
-                    Some(problem) => text(503, format!("{}\n", problem.message)),
-                };
-            }
+            (_, true, "/ping") => return self.monitor.page(Some("/ping")),
             (Some(front), ..)
                 if self.account.is_emulator && front.name == KMS.name && is_sts(&head.headers) =>
             {
                 &STS
             }
             (Some(front), ..) => front,
-            (None, true, "/metrics") => return text(200, lock(&self.metrics).to_string()),
-            (None, ..) => {
-                return text(404, "not found: this port serves only /metrics and /ping\n");
-            }
+            (None, is_get, path) => return self.monitor.page(is_get.then_some(path)),
         };
         let mut event =
             RequestEvent { source: from.ip().to_string(), is_plain_http, ..RequestEvent::begin() };
@@ -252,7 +231,9 @@ impl Gateway {
             let result = (front.answer)(&self, &request, &mut event);
             self.respond(front, &event, result)
         });
-        answered.await.unwrap_or_else(|| text(500, "internal error: see the gateway's log\n"))
+        answered
+            .await
+            .unwrap_or_else(|| text_response(500, "internal error: see the gateway's log\n"))
     }
 
     fn respond(
@@ -288,31 +269,10 @@ impl Gateway {
         result: Result<&Document, (&'static str, &str)>,
     ) {
         if result.is_ok() {
-            self.cluster.usage.note(event);
+            self.cluster.protocol.usage.note(event);
         }
-        let written = self.events.as_ref().and_then(|files| {
-            Some(files.append(&event.line(&self.account, front, result)?, event.time_ms))
-        });
-        let mut metrics = lock(&self.metrics);
-        let outcome = result.err().map_or("ok", |(name, _)| name);
-        metrics.count([front, event.name, outcome], event.began.elapsed());
-        if let Some(Err(e)) = written {
-            metrics.events_lost += 1;
-            if metrics.events_lost.is_power_of_two() {
-                tracing::error!(lost = metrics.events_lost, "cannot write to the event log: {e}");
-            }
-        }
+        let labels = [front, event.name, result.err().map_or("ok", |(name, _)| name)];
+        self.monitor
+            .record(labels, event.began.elapsed(), || event.line(&self.account, front, result));
     }
-}
-
-fn text(status: u16, text: impl Into<Vec<u8>>) -> Response<Full<Bytes>> {
-    response(status, "text/plain; version=0.0.4; charset=utf-8", text.into())
-}
-
-fn response(status: u16, content_type: &'static str, body: Vec<u8>) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::from(body));
-    *response.status_mut() =
-        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
 }

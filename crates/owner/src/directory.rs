@@ -95,12 +95,15 @@ pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -
         .filter_map(|server| server.call(&ServerRequest::Describe).ok())
         .collect();
     description.fips = infos.iter().any(|info| info.fips);
-    let gateway =
-        infos.into_iter().filter_map(|info| info.gateway).max_by_key(|gateway| gateway.generation);
-    description.kms = gateway.map(|it| GatewayDescription {
-        generation: it.generation,
-        names: it.names.into_iter().skip(1).collect(),
-    });
+    let mut gateways: Vec<_> = infos.into_iter().flat_map(|info| info.gateways).collect();
+    // The newest of each kind counts.
+    gateways.sort_by_key(|gateway| gateway.generation);
+    for it in gateways {
+        *description.gateways(it.kind) = Some(GatewayDescription {
+            generation: it.generation,
+            names: it.names.into_iter().skip(1).collect(),
+        });
+    }
     write_certificates(region, false)?;
     if let Err(e) = servers::write_client_config(region, &description, progress) {
         // `recover` needs the directory exactly when there is no majority.

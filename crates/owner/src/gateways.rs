@@ -1,4 +1,4 @@
-//! The KMS gateways on servers: their crypto user, its password, and each one's TLS certificate.
+//! The gateways on servers: each kind's crypto user and its password, and the KMS gateways' TLS certificates.
 //!
 //! The kit derives the password from the generation of the cluster's key. So the loss of a server, which begins a new
 //! generation, also changes the password that it knew.
@@ -8,9 +8,9 @@ use strongroom_client::{Call as _, Client};
 use strongroom_files::pem;
 use strongroom_kms::AccountOwner;
 use strongroom_pki::{Certificate, calendar};
-use strongroom_provisioner::directory::{ClusterDescription, Login, Region};
+use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Login, Region};
 use strongroom_provisioner::driver::server_protocol::{
-    GATEWAY_USER, GatewayCredentials, GatewayInfo, ServerRequest,
+    GatewayCredentials, GatewayInfo, ServerRequest,
 };
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
@@ -36,13 +36,12 @@ pub struct KmsAccount {
     pub region: String,
 }
 
-/// Logs in as the gateways' crypto user, for the `strongroom kms` commands.
-pub fn log_in(region: &Region) -> Result<AccountOwner> {
-    let description = region.description()?;
-    let gateways = description.kms.filter(|gateways| gateways.generation > 0).ok_or_else(|| {
-        usage!(
-            "this cluster has no KMS gateways: repeat its `strongroom init` or `restore` with --kms"
-        )
+/// The `user:password` of one kind of gateways, for their owner's commands.
+pub fn current_pin(region: &Region, kind: GatewayKind) -> Result<Zeroizing<String>> {
+    let mut description = region.description()?;
+    let gateways = description.gateways(kind).take().filter(|gateways| gateways.generation > 0).ok_or_else(|| {
+        let option = kind.command();
+        usage!("this cluster has no {} gateways: repeat its `strongroom init` or `restore` with --{option}", option.to_uppercase())
     })?;
     let (_, status) = members::connect_to_leader(region, &description.hsms)?;
     if status.generation != gateways.generation {
@@ -51,10 +50,7 @@ pub fn log_in(region: &Region) -> Result<AccountOwner> {
             region.dir_option()
         ));
     }
-    Ok(AccountOwner::open(
-        client_config::read(region)?,
-        pin(required_kit(region)?, gateways.generation),
-    )?)
+    Ok(pin(required_kit(region)?, kind, gateways.generation))
 }
 
 /// Gives each server's gateway the present password and a certificate, if the cluster has gateways.
@@ -65,14 +61,26 @@ pub(crate) fn reconcile(
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let Some(mut gateways) = description.kms.clone() else { return Ok(()) };
+    reconcile_kind(region, description, GatewayKind::Kms, account, prompts, progress)?;
+    reconcile_kind(region, description, GatewayKind::Kmip, None, prompts, progress)
+}
+
+fn reconcile_kind(
+    region: &Region,
+    description: &mut ClusterDescription,
+    kind: GatewayKind,
+    account: Option<&KmsAccount>,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let Some(mut gateways) = description.gateways(kind).clone() else { return Ok(()) };
     let kit = required_kit(region)?;
     let generation = members::connect_to_leader(region, &description.hsms)?.1.generation;
     if gateways.generation != generation {
-        set_password(region, kit, gateways.generation, generation, prompts)?;
+        set_password(region, kit, kind, gateways.generation, generation, prompts)?;
     }
     if let Some(KmsAccount { id, region: name }) = account {
-        AccountOwner::open(client_config::read(region)?, pin(kit, generation))?
+        AccountOwner::open(client_config::read(region)?, pin(kit, kind, generation))?
             .init(id, name)
             .map_err(Error::other)?;
     }
@@ -82,19 +90,24 @@ pub(crate) fn reconcile(
         let own = [&server.location().name].into_iter();
         let names: Vec<_> = own.chain(&gateways.names).cloned().collect();
         let renew_by = calendar::now() + RENEW_BEFORE_DAYS * calendar::DAY_SECONDS;
-        if info.gateway.is_none_or(|it| {
-            it.generation != generation || it.names != names || it.expires < renew_by
-        }) {
-            configure(&server, kit, generation, names)?;
-            progress.step(format_args!("{} serves the KMS API", server.location()));
+        let is_current = |it: &GatewayInfo| {
+            it.kind == kind
+                && it.generation == generation
+                && it.names == names
+                && it.expires.is_none_or(|expires| expires >= renew_by)
+        };
+        if !info.gateways.iter().any(is_current) {
+            configure(&server, kit, kind, generation, names)?;
+            let service = if kind == GatewayKind::Kms { "the KMS API" } else { "KMIP" };
+            progress.step(format_args!("{} serves {service}", server.location()));
         }
     }
     if gateways.generation != generation {
         if gateways.generation > 0 {
-            end_old_logins(region, kit, generation)?;
+            end_old_logins(region, kit, kind, generation)?;
         }
         gateways.generation = generation;
-        description.kms = Some(gateways);
+        *description.gateways(kind) = Some(gateways);
         region.save_description(description)?;
     }
     Ok(())
@@ -103,21 +116,24 @@ pub(crate) fn reconcile(
 fn configure(
     server: &ServerClient<'_>,
     kit: &RecoveryKit,
+    kind: GatewayKind,
     generation: u64,
     names: Vec<String>,
 ) -> Result {
-    let identity =
-        kit.issue_gateway(names.iter().chain(&server.location().via).cloned().collect())?;
-    let der = pem::certificate(identity.certificate.as_bytes()).map_err(Error::other)?;
-    let expires = Certificate::from_der(&der).map_err(Error::other)?.expires();
-    let credentials = GatewayCredentials {
-        info: GatewayInfo { generation, names, expires },
-        sealed_pin: server
-            .connect()?
-            .seal_to_hsm(GATEWAY_PASSWORD_INFO, pin(kit, generation).as_bytes())?,
-        key: identity.key.serialize_pem(),
-        certificate: identity.certificate,
-    };
+    let (mut info, mut tls) = (
+        GatewayInfo { kind, generation, names, via: server.location().via.clone(), expires: None },
+        None,
+    );
+    if kind == GatewayKind::Kms {
+        let identity = kit.issue_gateway(info.names.iter().chain(&info.via).cloned().collect())?;
+        let der = pem::certificate(identity.certificate.as_bytes()).map_err(Error::other)?;
+        info.expires = Some(Certificate::from_der(&der).map_err(Error::other)?.expires());
+        tls = Some([identity.certificate, identity.key.serialize_pem()]);
+    }
+    let sealed_pin = server
+        .connect()?
+        .seal_to_hsm(GATEWAY_PASSWORD_INFO, pin(kit, kind, generation).as_bytes())?;
+    let credentials = GatewayCredentials { info, sealed_pin, tls };
     server.call(&ServerRequest::SetGateway(credentials)).map(drop)
 }
 
@@ -125,26 +141,27 @@ fn configure(
 fn set_password(
     region: &Region,
     kit: &RecoveryKit,
+    kind: GatewayKind,
     known: u64,
     wanted: u64,
     prompts: &dyn OwnerPrompts,
 ) -> Result {
     let client = Client::open(client_config::read(region)?, PROGRAM)?;
-    let password = kit.gateway_password(wanted);
-    let exists = users::has_user(&client, GATEWAY_USER)?;
+    let password = kit.gateway_password(kind, wanted);
+    let exists = users::has_user(&client, kind.user())?;
     // An interrupted command may have changed it already; a backup may be from just before a change.
     let candidates = if known == 0 { vec![wanted] } else { vec![known, wanted, known - 1] };
     for generation in candidates.into_iter().filter(|generation| exists && *generation > 0) {
-        let old = kit.gateway_password(generation);
-        match client.login(GATEWAY_USER, Role::CryptoUser, old.as_bytes()) {
+        let old = kit.gateway_password(kind, generation);
+        match client.login(kind.user(), Role::CryptoUser, old.as_bytes()) {
             Ok(()) => {}
             Err(e) if e.ckr() == CKR_PIN_INCORRECT => continue,
             // It is locked: only an admin can help.
             Err(_) => break,
         }
         // This is refused if `old` is only the previous password.
-        let is_set =
-            generation == wanted || client.session(0).rotate_password(rotation(&password)).is_ok();
+        let is_set = generation == wanted
+            || client.session(0).rotate_password(rotation(kind, &password)).is_ok();
         client.logout()?;
         if is_set {
             return Ok(());
@@ -156,36 +173,43 @@ fn set_password(
         prompts.secret(OwnerSecret::AdminPassword, false)?.as_bytes(),
     )?;
     if exists {
-        client.session(0).change_password(change(&password))?;
+        client.session(0).change_password(change(kind, &password))?;
     } else {
         users::create(
             &client,
-            &Login { user: GATEWAY_USER.to_owned(), password: password.to_string() },
+            &Login { user: kind.user().to_owned(), password: password.to_string() },
         )?;
     }
     Ok(client.logout()?)
 }
 
 /// Setting the same password again ends the overlap, and the logins of a lost server. The gateways log in again.
-fn end_old_logins(region: &Region, kit: &RecoveryKit, generation: u64) -> Result {
-    let (client, password) =
-        (Client::open(client_config::read(region)?, PROGRAM)?, kit.gateway_password(generation));
-    client.login(GATEWAY_USER, Role::CryptoUser, password.as_bytes())?;
-    Ok(client.session(0).change_password(change(&password))?)
+fn end_old_logins(
+    region: &Region,
+    kit: &RecoveryKit,
+    kind: GatewayKind,
+    generation: u64,
+) -> Result {
+    let (client, password) = (
+        Client::open(client_config::read(region)?, PROGRAM)?,
+        kit.gateway_password(kind, generation),
+    );
+    client.login(kind.user(), Role::CryptoUser, password.as_bytes())?;
+    Ok(client.session(0).change_password(change(kind, &password))?)
 }
 
-fn rotation(password: &str) -> RotatePassword {
+fn rotation(kind: GatewayKind, password: &str) -> RotatePassword {
     RotatePassword {
-        user: GATEWAY_USER.to_owned(),
+        user: kind.user().to_owned(),
         role: Role::CryptoUser.into(),
         password: password.into(),
         keep_previous_seconds: OVERLAP_SECONDS,
     }
 }
 
-fn change(password: &str) -> ChangePassword {
+fn change(kind: GatewayKind, password: &str) -> ChangePassword {
     ChangePassword {
-        user: GATEWAY_USER.to_owned(),
+        user: kind.user().to_owned(),
         role: Role::CryptoUser.into(),
         password: password.into(),
         old_password: None,
@@ -194,6 +218,6 @@ fn change(password: &str) -> ChangePassword {
     }
 }
 
-fn pin(kit: &RecoveryKit, generation: u64) -> Zeroizing<String> {
-    Zeroizing::new(format!("{GATEWAY_USER}:{}", *kit.gateway_password(generation)))
+fn pin(kit: &RecoveryKit, kind: GatewayKind, generation: u64) -> Zeroizing<String> {
+    Zeroizing::new(format!("{}:{}", kind.user(), *kit.gateway_password(kind, generation)))
 }

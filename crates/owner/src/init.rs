@@ -13,7 +13,7 @@ use strongroom_client::{Call as _, Client};
 use strongroom_crypto::{Curve, Hash};
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayDescription, Login, Region, ServerLocation,
+    ClusterDescription, GatewayDescription, GatewayKind, Login, Region, ServerLocation,
 };
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
@@ -41,8 +41,8 @@ pub struct NewClusterSettings {
     pub servers: Vec<ServerLocation>,
     /// The recovery kit's file.
     pub kit_file: PathBuf,
-    /// If each server gets a KMS gateway: more names for their certificates.
-    pub gateway_names: Option<Vec<String>>,
+    /// The gateways that each server gets, with more names for their certificates.
+    pub gateways: Vec<(GatewayKind, Vec<String>)>,
     /// Whether `client.json` pins the cluster's key.
     pub pin: bool,
 }
@@ -171,8 +171,8 @@ pub(crate) fn complete(
     if cluster.pin {
         servers::pin_cluster_key(region, description)?;
     }
-    if let Some(names) = &cluster.gateway_names {
-        let gateways = description.kms.get_or_insert_with(GatewayDescription::default);
+    for (kind, names) in &cluster.gateways {
+        let gateways = description.gateways(*kind).get_or_insert_with(GatewayDescription::default);
         gateways.names.clone_from(names);
     }
     let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);

@@ -13,10 +13,8 @@ use strongroom_files::{hex, pem};
 use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key, open_backup_key};
 use strongroom_pki::{Certificate, ClusterClaims, calendar};
 use strongroom_provisioner::admin::BackupTransfer;
-use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayDescription, HsmDescription, Region,
-};
-use strongroom_provisioner::driver::server_protocol::{GATEWAY_USER, ServerRequest};
+use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, HsmDescription, Region};
+use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, Driver as _, ServerClient};
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::operations::drill::backup_age;
@@ -82,11 +80,16 @@ pub fn run(
     // The others join only a cluster whose certificate is under the kit.
     servers::certify_newest_key(&region, &description, progress)?;
     members::reconcile(&region, &mut description, progress)?;
-    if let Some(gateways) =
-        description.kms.as_mut().filter(|gateways| gateways.generation == 0 && header.kit)
-    {
-        // The restore has begun one new generation.
-        gateways.generation = connect_to_leader(&region, &description.hsms)?.1.generation - 1;
+    for kind in GatewayKind::ALL {
+        if description
+            .gateways(kind)
+            .as_ref()
+            .is_some_and(|gateways| gateways.generation == 0 && header.kit)
+        {
+            // The restore has begun one new generation.
+            let generation = connect_to_leader(&region, &description.hsms)?.1.generation - 1;
+            description.gateways(kind).get_or_insert_default().generation = generation;
+        }
     }
     init::complete(&region, &mut description, cluster, None, prompts, progress)
 }
@@ -220,11 +223,13 @@ fn restore_on(
         "A server that once was a member can forge a backup. Is this the one that you expect?",
     )?;
 
-    let has_gateway_user =
-        contents.user_names.iter().any(|user| user.split(' ').next() == Some(GATEWAY_USER));
-    if has_gateway_user && !is_move {
-        description.kms.get_or_insert_with(GatewayDescription::default);
-        region.save_description(description)?;
+    for kind in GatewayKind::ALL {
+        if !is_move
+            && contents.user_names.iter().any(|user| user.split(' ').next() == Some(kind.user()))
+        {
+            description.gateways(kind).get_or_insert_default();
+            region.save_description(description)?;
+        }
     }
     let trust_anchor =
         if is_move { kit.customer_ca().certificate.der().to_vec() } else { Vec::new() };

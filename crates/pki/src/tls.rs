@@ -4,7 +4,10 @@
 use std::fmt;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature,
+    verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -23,6 +26,7 @@ pub struct TlsVerifier {
     schemes: Vec<SignatureScheme>,
     asked: bool,
     required: bool,
+    allows_tls12: bool,
 }
 
 impl TlsVerifier {
@@ -32,7 +36,14 @@ impl TlsVerifier {
     ) -> Self {
         let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
         let schemes = algorithms.supported_schemes();
-        Self { check: Box::new(check), algorithms, schemes, asked: true, required: true }
+        Self {
+            check: Box::new(check),
+            algorithms,
+            schemes,
+            asked: true,
+            required: true,
+            allows_tls12: false,
+        }
     }
 
     /// Judges the peer's own certificate alone, as a pin does: issuers and dates do not count.
@@ -47,6 +58,12 @@ impl TlsVerifier {
     #[must_use]
     pub fn offering(self, scheme: SignatureScheme) -> Self {
         Self { schemes: vec![scheme], ..self }
+    }
+
+    /// Takes TLS 1.2 too, with certificates of X.509 v3.
+    #[must_use]
+    pub fn allowing_tls12(self) -> Self {
+        Self { allows_tls12: true, ..self }
     }
 
     /// Whether a server asks for a client certificate, and whether it requires one. By default it does both.
@@ -67,11 +84,14 @@ macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
             &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            Err(PeerIncompatible::Tls12NotOffered.into())
+            if !self.allows_tls12 {
+                return Err(PeerIncompatible::Tls12NotOffered.into());
+            }
+            verify_tls12_signature(message, certificate, signed, &self.algorithms)
         }
 
         fn verify_tls13_signature(

@@ -25,9 +25,9 @@ pub enum Error {
     /// The control plane's process.
     #[error(transparent)]
     Control(#[from] strongroom_control::Error),
-    /// The cluster refuses the KMS gateway's PIN.
-    #[error("the KMS user's login: {0}")]
-    KmsPin(strongroom_client::Error),
+    /// The cluster refuses a gateway's PIN.
+    #[error("the gateway user's login: {0}")]
+    GatewayPin(strongroom_client::Error),
     /// A password or PIN from a file was refused, now or before.
     #[error(
         "{description} in {} was refused{cause}. It is not tried again until that file changes, because more tries would \
@@ -94,7 +94,7 @@ impl Error {
         match self {
             Self::Hsm(strongroom_hsm::Error::Zeroised { .. }) => strongroom_hsm::EXIT_ZEROISED,
             Self::Hsm(strongroom_hsm::Error::PinRefused(_))
-            | Self::KmsPin(_)
+            | Self::GatewayPin(_)
             | Self::SecretRefused { .. } => strongroom_hsm::EXIT_SECRET_REFUSED,
             _ => 1,
         }

@@ -1,6 +1,6 @@
 //! `strongroom down`: stops a region's control plane and the HSMs of all its clusters, and returns when they are gone.
 
-use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::directory::{GatewayKind, Region, clusters};
 use strongroom_provisioner::{Progress, Result, driver};
 
 use crate::{control, gateway};
@@ -14,8 +14,12 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
     if control::stop(region)? {
         progress.step("the region's API stopped");
     }
-    if gateway::stop(region)? {
-        progress.step("the KMS API stopped");
+    for kind in gateway::stop(region)? {
+        progress.step(if kind == GatewayKind::Kms {
+            "the KMS API stopped"
+        } else {
+            "the KMIP gateway stopped"
+        });
     }
     let mut failed = None;
     for (cluster, description) in clusters::all(region)? {

@@ -46,13 +46,17 @@ pub fn variables(
             Err(e) => return Err(e),
         }
     }
-    match gateway::variables(region) {
+    match gateway::kms::variables(region) {
         Ok(more) => {
             // An emulator takes over STS from the control plane.
             variables.retain(|(name, _)| more.iter().all(|(other, _)| other != name));
             variables.extend(more);
         }
         Err(e) => warn(format!("no variables for the KMS API: {e}")),
+    }
+    match gateway::kmip::variables(region) {
+        Ok(more) => variables.extend(more),
+        Err(e) => warn(format!("no variables for KMIP: {e}")),
     }
     Ok(variables)
 }

@@ -95,7 +95,7 @@ impl SeedFile {
 
     /// Adds what the region's KMS account lacks.
     pub(crate) fn apply(&self, region: &Region, progress: &Progress) -> Result {
-        let added = self.seed.apply(&gateway::log_in(region)?);
+        let added = self.seed.apply(&gateway::kms::log_in(region)?);
         let [keys, aliases] = added.map_err(Error::file(&self.path))?;
         let path = self.path.display();
         progress.step(format_args!("{path} read; new KMS keys: {keys}, new aliases: {aliases}"));
@@ -106,7 +106,7 @@ impl SeedFile {
 /// The lines that point a shell at the region's emulator; none if it has none that runs.
 pub(crate) fn next_steps(region: &Region, description: &ClusterDescription) -> Option<String> {
     let (address, _) =
-        gateway::status(region).filter(|(_, runs)| *runs && description.kms_emulator)?;
+        gateway::kms::status(region).filter(|(_, runs)| *runs && description.kms_emulator)?;
     let name = name(region, description);
     Some(format!(
         "\nThe KMS API is an emulator for tests: it takes any credentials, in any region.\n  \

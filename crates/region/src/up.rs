@@ -43,6 +43,8 @@ pub struct UpSettings {
     pub published: Option<PublishedServices>,
     /// Start the KMS gateway.
     pub kms: bool,
+    /// Give the region a KMIP gateway, with more names for its certificate.
+    pub kmip: Option<Vec<String>>,
     /// A file with keys and aliases for a KMS emulator.
     pub kms_seed: Option<PathBuf>,
     /// Give a new region's users the password that tests know.
@@ -89,9 +91,20 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
         failures.extend(control::start(region, &description, foreground, progress).err());
         if settings.kms {
             failures.extend(
-                gateway::start(region, &description, seed.as_ref(), foreground, progress).err(),
+                gateway::kms::start(region, &description, seed.as_ref(), foreground, progress)
+                    .err(),
             );
         }
+        failures.extend(
+            gateway::kmip::start(
+                region,
+                &description,
+                settings.kmip.as_deref(),
+                foreground,
+                progress,
+            )
+            .err(),
+        );
     }
     drop(in_progress);
     if settings.published.is_some() {
@@ -150,7 +163,7 @@ fn check(region: &Region, settings: &UpSettings) -> Result {
             "a region with an IPv6 --address has no KMS API: give --kms-emulator an IPv4 address"
         );
     }
-    if kms_seed.is_some() && !identity.kms_emulator && !gateway::is_emulator(region) {
+    if kms_seed.is_some() && !identity.kms_emulator && !gateway::kms::is_emulator(region) {
         bail!("--kms-seed is only for a KMS emulator: make a new region with --kms-emulator");
     }
     identity.check_syntax()

@@ -2,6 +2,7 @@
 
 use std::fs::{File, TryLockError};
 
+use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
@@ -28,8 +29,14 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
         if control::stop(region)? {
             failures.extend(control::start(region, description, false, progress).err());
         }
-        if gateway::stop(region)? {
-            failures.extend(gateway::start(region, description, None, false, progress).err());
+        for kind in gateway::stop(region)? {
+            let started = match kind {
+                GatewayKind::Kms => gateway::kms::start(region, description, None, false, progress),
+                GatewayKind::Kmip => {
+                    gateway::kmip::start(region, description, None, false, progress)
+                }
+            };
+            failures.extend(started.err());
         }
     }
     for (cluster, description) in &clusters {

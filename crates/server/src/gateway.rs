@@ -1,4 +1,4 @@
-//! The KMS gateway beside the HSM, if the owner has asked for one.
+//! The gateways beside the HSM, if the owner has asked for them. `DIR/kmip` is like `DIR/kms`, without a certificate.
 //!
 //! ```text
 //! DIR/kms/gateway.json     its PIN, sealed to the HSM: a copy of this disk is no better than the HSM's seal allows
@@ -17,11 +17,12 @@ use strongroom_client::config::{ConfigDocument, ServerAddress};
 use strongroom_hsm::{LogDestination, child_environment, start_detached};
 use strongroom_pki::{Certificate, ClusterClaims};
 use strongroom_provisioner::directory::{
-    KeyFiles, StoredSecret, create_private_dir, read_json, write_json,
+    GatewayKind, KeyFiles, StoredSecret, create_private_dir, read_json, write_json,
 };
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::driver::server_protocol::{
-    GATEWAY_USER, GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_GATEWAY_METRICS,
+    GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_GATEWAY_METRICS, PORT_KMIP,
+    PORT_KMIP_METRICS,
 };
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_seal::write_atomically;
@@ -43,89 +44,141 @@ struct GatewayRecord {
     sealed_pin: Vec<u8>,
 }
 
-/// What the gateway was last given, if there is one.
-pub(crate) fn info(server: &ServerSupervisor) -> Option<GatewayInfo> {
-    Some(read_json::<GatewayRecord>(&record_file(server)).ok()??.info)
+/// What its gateways were last given.
+pub(crate) fn infos(server: &ServerSupervisor) -> impl Iterator<Item = GatewayInfo> {
+    GatewayKind::ALL
+        .into_iter()
+        .filter_map(|kind| Some(read_json::<GatewayRecord>(&record_file(server, kind)).ok()??.info))
+}
+
+/// When the KMS gateway's certificate expires.
+pub(crate) fn certificate_expiry(server: &ServerSupervisor) -> Option<u64> {
+    infos(server).find_map(|info| info.expires)
 }
 
 /// Stores new credentials, and starts the gateway with them.
 pub(crate) fn configure(
     server: &ServerSupervisor,
     claimed: &ClaimedServer,
-    credentials: GatewayCredentials,
+    GatewayCredentials { info, sealed_pin, tls }: GatewayCredentials,
 ) -> Result {
-    let mut process = lock(&server.gateway_process);
-    create_private_dir(&dir(server))?;
-    let files = KeyFiles::new(&dir(server), "tls");
-    write_atomically(&files.key, credentials.key.as_bytes())?;
-    write_atomically(&files.certificate, credentials.certificate.as_bytes())?;
-    write_json(
-        &record_file(server),
-        &GatewayRecord { info: credentials.info, sealed_pin: credentials.sealed_pin },
-    )?;
+    let kind = info.kind;
+    let mut process = lock(&server.gateway_processes[kind as usize]);
+    create_private_dir(&dir(server, kind))?;
+    if let Some([certificate, key]) = tls {
+        let files = KeyFiles::new(&dir(server, kind), "tls");
+        write_atomically(&files.key, key.as_bytes())?;
+        write_atomically(&files.certificate, certificate.as_bytes())?;
+    }
+    write_json(&record_file(server, kind), &GatewayRecord { info, sealed_pin })?;
     process.stop();
-    server.record(ServerTask::Gateway, process.start(|| spawn(server, claimed)))
+    server.record(task(kind), process.start(|| spawn(server, claimed, kind)))
 }
 
-/// Starts the gateway if there is one, it does not run, and its HSM serves.
+/// Starts each gateway that there is and that does not run, if the HSM serves.
 pub(crate) fn ensure_running(server: &ServerSupervisor) {
-    let mut process = lock(&server.gateway_process);
-    let serves = server
-        .sample()
-        .is_some_and(|it| matches!(it.status.state(), HsmState::Serving | HsmState::CutOff));
-    if let Some(claimed) = server.claimed()
-        && serves
-        && process.is_due()
-        && !server.is_shutting_down()
-        && record_file(server).exists()
-    {
-        // It is logged, and shown by `status` and the metrics.
-        let _ = server.record(ServerTask::Gateway, process.start(|| spawn(server, &claimed)));
+    for kind in GatewayKind::ALL {
+        let mut process = lock(&server.gateway_processes[kind as usize]);
+        let serves = server
+            .sample()
+            .is_some_and(|it| matches!(it.status.state(), HsmState::Serving | HsmState::CutOff));
+        if let Some(claimed) = server.claimed()
+            && serves
+            && process.is_due()
+            && !server.is_shutting_down()
+            && record_file(server, kind).exists()
+        {
+            // It is logged, and shown by `status` and the metrics.
+            let _ = server.record(task(kind), process.start(|| spawn(server, &claimed, kind)));
+        }
     }
 }
 
-/// Stops the gateway, and deletes its credentials. Its events stay.
+/// Stops the gateways side by side, so that two take no longer than one.
+pub(crate) fn stop_all(server: &ServerSupervisor) {
+    std::thread::scope(|scope| {
+        for process in &server.gateway_processes {
+            scope.spawn(|| lock(process).stop());
+        }
+    });
+}
+
+/// Stops the gateways, and deletes their credentials. Their events stay.
 pub(crate) fn remove(server: &ServerSupervisor) {
-    let mut process = lock(&server.gateway_process);
-    process.stop();
-    for file in [record_file(server), KeyFiles::new(&dir(server), "tls").key] {
-        let _ = std::fs::remove_file(file);
+    for kind in GatewayKind::ALL {
+        let mut process = lock(&server.gateway_processes[kind as usize]);
+        process.stop();
+        for file in [record_file(server, kind), KeyFiles::new(&dir(server, kind), "tls").key] {
+            let _ = std::fs::remove_file(file);
+        }
     }
 }
 
-fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer) -> Result<Child> {
-    let (file, dir, settings) = (record_file(server), dir(server), &server.settings);
+fn task(kind: GatewayKind) -> ServerTask {
+    match kind {
+        GatewayKind::Kms => ServerTask::KmsGateway,
+        GatewayKind::Kmip => ServerTask::KmipGateway,
+    }
+}
+
+/// The options by which the gateways differ.
+fn listener_options(server: &ServerSupervisor, info: GatewayInfo) -> Vec<(&'static str, OsString)> {
+    let settings = &server.settings;
+    let metrics = |port| {
+        let mut metrics = settings.socket(port);
+        metrics.set_ip(settings.metrics.map_or(settings.listen, |given| given.ip()));
+        ("--metrics", metrics.to_string().into())
+    };
+    match info.kind {
+        GatewayKind::Kms => {
+            let tls = KeyFiles::new(&dir(server, info.kind), "tls");
+            vec![
+                ("--listen-tls", settings.socket(PORT_GATEWAY).to_string().into()),
+                metrics(PORT_GATEWAY_METRICS),
+                ("--certificate", tls.certificate.into()),
+                ("--private-key", tls.key.into()),
+            ]
+        }
+        GatewayKind::Kmip => {
+            let ports = [
+                ("--listen", settings.socket(PORT_KMIP).to_string().into()),
+                metrics(PORT_KMIP_METRICS),
+            ];
+            ports
+                .into_iter()
+                .chain(info.names.into_iter().chain(info.via).map(|name| ("--name", name.into())))
+                .collect()
+        }
+    }
+}
+
+fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) -> Result<Child> {
+    let (file, dir) = (record_file(server, kind), dir(server, kind));
     let record: GatewayRecord =
         read_json(&file)?.ok_or_else(|| Error::file(&file)("the file is missing"))?;
     let process_lock = dir.join("process");
     // A supervisor that was killed has left its gateway.
     if let Some(orphan) = Process::holding(&process_lock) {
-        orphan.stop("the KMS gateway").or_else(|_| orphan.kill())?;
+        orphan.stop(kind.title()).or_else(|_| orphan.kill())?;
     }
     let mut hsm = server.connect(claimed)?;
     let pin = hsm.open_gateway_password(record.sealed_pin)?;
-    let config = write_client_config(server, claimed, &hsm.status()?)?;
-    let tls = KeyFiles::new(&dir, "tls");
-    let mut metrics = settings.socket(PORT_GATEWAY_METRICS);
-    metrics.set_ip(settings.metrics.map_or(settings.listen, |given| given.ip()));
-    let options: [(&str, OsString); 7] = [
-        ("--listen-tls", settings.socket(PORT_GATEWAY).to_string().into()),
-        ("--metrics", metrics.to_string().into()),
-        ("--certificate", tls.certificate.into()),
-        ("--private-key", tls.key.into()),
+    let config = write_client_config(server, claimed, &hsm.status()?, dir.join("client.json"))?;
+    let mut options = listener_options(server, record.info);
+    options.extend([
         ("--events", dir.join("events").into()),
         ("--events-max-mib", EVENTS_MAX_MIB.into()),
         ("--process-lock", process_lock.into()),
-    ];
-    let arguments = ["kms".into()]
+    ]);
+    let arguments = [kind.command().into()]
         .into_iter()
         .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]));
     // The gateway can't be dumped, so only root reads its environment.
     let mut environment = child_environment(false);
     environment.push(("STRONGROOM_CONFIG".into(), config.into()));
-    environment.push(("STRONGROOM_KMS_PIN".into(), OsString::from_vec(pin.to_vec())));
+    environment.push((kind.pin_variable().into(), OsString::from_vec(pin.to_vec())));
     let start = || Ok(start_detached(arguments, None, LogDestination::Inherited, environment)?);
-    StoredSecret::password(&server.region, &file, GATEWAY_USER).try_once(start).map_err(|error| {
+    StoredSecret::password(&server.region, &file, kind.user()).try_once(start).map_err(|error| {
         match error {
             Error::SecretRefused { .. } => {
                 usage!("its password is outdated: run `strongroom renew` with the recovery kit")
@@ -140,12 +193,13 @@ fn write_client_config(
     server: &ServerSupervisor,
     claimed: &ClaimedServer,
     status: &StatusReply,
+    path: PathBuf,
 ) -> Result<PathBuf> {
     let port = server.settings.socket(PORT_CLIENTS).port();
     let names = status.members.iter().map(|member| member.name.clone());
     let hosts = [server.settings.local_address().to_string()].into_iter().chain(names);
     let certificate = Certificate::from_der(&status.cluster_certificate).map_err(Error::other)?;
-    let mut document = ConfigDocument::new(dir(server).join("client.json"));
+    let mut document = ConfigDocument::new(path);
     document.set_hsm_ca(&claimed.claim().customer_ca);
     document.set_servers(&hosts.map(|host| ServerAddress::new(host, port)).collect::<Vec<_>>());
     document.set_cluster_id(Some(&claimed.claim().cluster_id));
@@ -154,10 +208,10 @@ fn write_client_config(
     Ok(document.path().to_owned())
 }
 
-fn dir(server: &ServerSupervisor) -> PathBuf {
-    server.region.dir().join("kms")
+fn dir(server: &ServerSupervisor, kind: GatewayKind) -> PathBuf {
+    server.region.dir().join(kind.command())
 }
 
-fn record_file(server: &ServerSupervisor) -> PathBuf {
-    dir(server).join("gateway.json")
+fn record_file(server: &ServerSupervisor, kind: GatewayKind) -> PathBuf {
+    dir(server, kind).join("gateway.json")
 }

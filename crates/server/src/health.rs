@@ -15,19 +15,22 @@ const SAMPLE_LIFETIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ServerTask {
     Hsm,
-    Gateway,
+    KmsGateway,
+    KmipGateway,
     Backup,
     AuditArchive,
 }
 
 impl ServerTask {
-    pub(crate) const ALL: [Self; 4] = [Self::Hsm, Self::Gateway, Self::Backup, Self::AuditArchive];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Hsm, Self::KmsGateway, Self::KmipGateway, Self::Backup, Self::AuditArchive];
 
     /// The value of the metrics' label.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Hsm => "hsm",
-            Self::Gateway => "kms",
+            Self::KmsGateway => "kms",
+            Self::KmipGateway => "kmip",
             Self::Backup => "backup",
             Self::AuditArchive => "audit-archive",
         }
@@ -36,7 +39,8 @@ impl ServerTask {
     fn failure(self) -> &'static str {
         match self {
             Self::Hsm => "its HSM does not start",
-            Self::Gateway => "its KMS gateway does not start",
+            Self::KmsGateway => "its KMS gateway does not start",
+            Self::KmipGateway => "its KMIP gateway does not start",
             Self::Backup => "it cannot make backups",
             Self::AuditArchive => "it cannot archive its audit log",
         }

@@ -10,7 +10,7 @@
 //! DIR/claim.json              its owner, cluster and name
 //! DIR/provisioner.crt, .key   what its HSM obeys
 //! DIR/hsms/hsm-…/             the HSM's data
-//! DIR/kms/                    the KMS gateway's credentials and events
+//! DIR/kms/, DIR/kmip/         the gateways' credentials and events
 //! DIR/backups/                backups and audit logs, unless --backup-to names another place
 //! ```
 //!

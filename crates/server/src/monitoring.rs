@@ -133,7 +133,7 @@ fn metrics(server: &ServerSupervisor) -> String {
 fn of_hsm(server: &ServerSupervisor, claimed: &ClaimedServer) -> String {
     let (sample, hsm) = (server.sample(), server.hsm(claimed));
     let disk = server.driver(&hsm).report().ok();
-    let gateway = gateway::info(server).map(|gateway| ("kms", gateway.expires));
+    let gateway = gateway::certificate_expiry(server).map(|expires| ("kms", expires));
     let certificates: Vec<_> =
         [("customerCA", claimed.customer_ca.expires())].into_iter().chain(gateway).collect();
     let last_backup_seconds = lock(&server.health).last_backup;

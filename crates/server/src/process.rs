@@ -18,7 +18,7 @@ use strongroom_wire::PORT_SUPERVISOR;
 use crate::audit_archive::AuditSchedule;
 use crate::backups::{self, BackupSchedule};
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
-use crate::{ServerSettings, gateway, hsm_process, listener, lock, monitoring};
+use crate::{ServerSettings, gateway, hsm_process, listener, monitoring};
 
 /// How often a child that has ended is noticed.
 const PROCESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -60,7 +60,7 @@ pub fn run(settings: ServerSettings, wait_for_signal: impl FnOnce() + Send + 'st
     start_tasks(&server)?;
 
     let reason = reason.recv().unwrap_or(ShutdownReason::Signal);
-    lock(&server.gateway_process).stop();
+    gateway::stop_all(&server);
     hsm_process::stop(&server);
     if reason == ShutdownReason::Restart {
         let program = strongroom_hsm::installed_program()?;

@@ -98,8 +98,8 @@ fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> 
         );
     }
     let soon = calendar::now() + EXPIRY_WARNING_DAYS * calendar::DAY_SECONDS;
-    if let Some(gateway) = gateway::info(server).filter(|gateway| gateway.expires < soon) {
-        let time = calendar::extended_time(gateway.expires);
+    if let Some(expires) = gateway::certificate_expiry(server).filter(|expires| *expires < soon) {
+        let time = calendar::extended_time(expires);
         messages.push(format!(
             "its KMS gateway's certificate is valid until {time}: run `strongroom renew`"
         ));

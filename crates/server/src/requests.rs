@@ -79,7 +79,7 @@ pub(crate) fn handle(
         device_certificate: fs::read_to_string(server.region.device_certificate(&hsm)).ok(),
         zeroised: fs::read(server.region.zeroised_record(&hsm)).ok(),
         caller: Some(caller),
-        gateway: gateway::info(server),
+        gateways: gateway::infos(server).collect(),
     };
     Ok((ServerReply::Info(info), follow_up))
 }

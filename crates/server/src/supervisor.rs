@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_provisioner::admin::AdminClient;
+use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::directory::{HsmDescription, Region};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Result, usage};
@@ -36,7 +37,8 @@ pub(crate) struct ServerSupervisor {
     /// Held while a backup is made.
     pub backup_turn: Mutex<()>,
     pub hsm_process: Mutex<SupervisedChild>,
-    pub gateway_process: Mutex<SupervisedChild>,
+    /// In the order of [`GatewayKind::ALL`].
+    pub gateway_processes: [Mutex<SupervisedChild>; 2],
     pub ownership: Mutex<ClaimState>,
     /// The address that the HSM was last started with.
     pub advertised: Mutex<Option<IpAddr>>,
@@ -52,7 +54,8 @@ impl ServerSupervisor {
             backup_store: BackupStore::open(&settings.backup_destination())?,
             backup_turn: Mutex::default(),
             hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
-            gateway_process: Mutex::new(SupervisedChild::new("the KMS gateway")),
+            gateway_processes: GatewayKind::ALL
+                .map(|kind| Mutex::new(SupervisedChild::new(kind.title()))),
             ownership: Mutex::new(ClaimState::load(&settings)?),
             advertised: Mutex::default(),
             health: Mutex::default(),

@@ -10,6 +10,7 @@ mod engine;
 mod history;
 mod hsm;
 mod import;
+mod kmip;
 mod kms;
 mod peer;
 mod seal;
@@ -99,6 +100,7 @@ targets! {
     "client-answers", 2_000: answers::answers, answers::answers_seeds;
     "aws-sigv4", 10_000: aws::sigv4, aws::sigv4_seeds;
     "aws-cbor", 20_000: aws::cbor, aws::cbor_seeds;
+    "kmip-request", 20_000: kmip::request, kmip::seeds;
     "kms-policy", 3_000: kms::policy, kms::policy_seeds;
     "kms-kubernetes", 20_000: kms::kubernetes, kms::kubernetes_seeds;
     "kms-seed", 3_000: kms::seed_file, kms::seed_file_seeds;

@@ -1,4 +1,4 @@
-"""What servers do unasked: restarts, backups and the audit archive, in a directory and in a bucket. And their KMS gateways.
+"""What servers do unasked: restarts, backups and the audit archive, in a directory and in a bucket. And their gateways.
 
 Environment, beside that of harness.py: S3, the command that starts a server for S3's API.
 """
@@ -16,6 +16,8 @@ import botocore.config
 import PyKCS11
 from harness import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, attempt, cli, labels,
                      make_key, pkcs11_session, refused, status, strongroom, wait_for)
+from kmip.core import enums
+from kmip.pie.client import ProxyKmipClient
 
 S3_HOST = f"{os.environ['NETWORK']}.255"
 AWS = {"AWS_ACCESS_KEY_ID": "AKIABACKUPS000000000", "AWS_SECRET_ACCESS_KEY": "b" * 40, "AWS_REGION": "us-east-1",
@@ -42,9 +44,15 @@ def kms(server, directory="prod"):
                         config=botocore.config.Config(retries={"total_max_attempts": 1}, proxies={}))
 
 
+def kmip(server):
+    return ProxyKmipClient(str(server), 5696, "db/client.crt", "db/client.key", "db/ca.crt", config_file=os.devnull)
+
+
 def assert_decrypts(servers, directory="prod"):
     for server in servers:
         assert kms(server, directory).decrypt(CiphertextBlob=ciphertext)["Plaintext"] == b"secret"
+        with kmip(server) as client:
+            assert client.get(kmip_key).value == kmip_value
 
 
 s3 = start_s3()
@@ -52,11 +60,16 @@ small_log = {"STRONGROOM_AUDIT_BYTES_MAX": str(AUDIT_BYTES_MAX)}
 shared = ["--backup-to", "s3://site/hsm", "--backup-keep", "2"]
 first, second = (Server(*shared, env={**AWS, **small_log}) for _ in range(2))
 third = Server("--backup-to", "disk", "--backup-keep", "2", "--backup-every", "2s", "--audit-every", "2s", env=small_log)
-output = strongroom("init", first, second, third, "--dir", "prod", *INIT, "--kms")
+output = strongroom("init", first, second, third, "--dir", "prod", *INIT, "--kms", "--kmip")
 cluster = status("prod")["cluster-id"]
 assert output.count("stored the backup") == 2 and len(objects(f"hsm/{cluster}/")) == 1, "one for each destination"
 
-# KMS, on every server.
+# KMS and KMIP, on every server.
+strongroom("kmip", "client", "add", "db", "--may-fetch", "--out", "db", "--dir", "prod", *KIT)
+with kmip(first) as opened:
+    kmip_key = opened.create(enums.CryptographicAlgorithm.AES, 256)
+    kmip_value = opened.get(kmip_key).value
+assert json.loads(strongroom("env", "--json", "--dir", "prod"))["STRONGROOM_KMIP"] == f"{first}:5696"
 access = json.loads(strongroom("kms", "access-key", "create", "--user", "admin", "--rights", "full", "--dir", "prod", *KIT))
 key_id = kms(first).create_key()["KeyMetadata"]["KeyId"]
 ciphertext = kms(second).encrypt(KeyId=key_id, Plaintext=b"secret")["CiphertextBlob"]
@@ -127,7 +140,7 @@ strongroom("replace", lost, third, "--dir", "prod", *OWNER, "--yes")
 assert json.loads((third.dir / "kms/gateway.json").read_text())["info"]["generation"] == 2
 assert_decrypts([first, second, third])
 
-# The site is lost. One object of the bucket and the kit bring back keys, users and KMS keys.
+# The site is lost. One object of the bucket and the kit bring back keys, users, KMS keys and KMIP objects.
 cli("prod", ADMIN_PIN, "cluster", "security-group", "set", "--networks", "127.0.0.0/8")
 strongroom("backup", "create", "--dir", "prod")
 assert "s3://site/hsm/" in strongroom("backup", "list", "--dir", "prod")

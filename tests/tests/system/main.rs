@@ -50,6 +50,7 @@ mod jce;
 mod jce_tools;
 mod jce_vectors;
 mod key_storage;
+mod kmip;
 mod kms;
 mod local;
 mod manual;

@@ -9,9 +9,9 @@ use strongroom_tests::{
 
 use crate::released::released_program;
 
-/// Python with PyKCS11 and boto3.
+/// Python with PyKCS11, boto3 and PyKMIP.
 pub(crate) fn python() -> PathBuf {
-    python_with(&kept("servers-1"), &["PyKCS11==1.5.20", "boto3==1.43.11"])
+    python_with(&kept("servers-2"), &["PyKCS11==1.5.20", "boto3==1.43.11", "pykmip==0.11.0"])
 }
 
 fn run(name: &str) {
@@ -53,7 +53,7 @@ fn init_add_replace_and_restore_finish_after_being_killed() {
 }
 
 #[test]
-fn servers_restart_back_up_archive_and_serve_kms() {
+fn servers_restart_back_up_archive_and_serve_kms_and_kmip() {
     run_with("duties", |script| script.env("S3", moto_server()));
 }
 

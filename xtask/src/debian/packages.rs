@@ -79,6 +79,9 @@ pub(super) const LONG_FORMS: &[Package] = &[
     ("g++", "the same"),
     ("php-cli", "a program on the API"),
     ("php-async-aws-core", "its SDK"),
+    ("radosgw", "a KMIP client"),
+    ("ceph-mon", "its cluster"),
+    ("ceph-osd", "the same"),
     ("wine", "programs for Windows"),
     ("wine64", "the same"),
     // Not qemu-user-static, which registers itself with the machine's kernel.

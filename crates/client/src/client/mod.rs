@@ -36,7 +36,7 @@ use strongroom_wire::message::{
 
 #[cfg(unix)]
 pub use self::pipeline::{Pipeline, PipelineReply};
-pub use self::{login::StoredPin, session::Session};
+pub use self::{key_value::key_value, login::StoredPin, session::Session};
 use crate::{
     Config, Error,
     config::personality_name,

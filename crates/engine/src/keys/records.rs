@@ -1,14 +1,20 @@
 //! A crypto user's records: reading and writing them, the conditions of other requests, and schedules.
 
-use cryptoki_sys::{CKO_SECRET_KEY, CKR_ACTION_PROHIBITED};
+use std::sync::Arc;
+
+use cryptoki_sys::{CKK_AES, CKO_SECRET_KEY, CKR_ACTION_PROHIBITED, CKR_TEMPLATE_INCONSISTENT};
+use strongroom_crypto::Key;
+use strongroom_vault::attributes::Attribute;
 use strongroom_vault::clock::ClusterTime;
+use strongroom_vault::guard::{AttackGuard, is_enforced};
+use strongroom_vault::level::TAKES_CALLER_IV;
 use strongroom_vault::limits::{OBJECTS_PER_ENTRY_MAX, TRANSACTION_RECORDS_MAX};
 use strongroom_vault::user_records::{
     CKR_RECORD_CHANGED, HeldKey, NewKey, RecordTransaction, RecordWrite, UserRecord,
     UserRecordContent,
 };
 use strongroom_vault::{
-    Action, AttributeFlags, Command, Handle, LEVEL, LogIndex, NewObject, State,
+    Action, AttributeFlags, Command, Handle, LEVEL, LogIndex, NewObject, ObjectMetadata, State,
 };
 use strongroom_wire::limits::{FIND_HANDLES_MAX, FOUND_BYTES_ENOUGH};
 use strongroom_wire::message::{
@@ -21,6 +27,7 @@ use crate::engine::Engine;
 use crate::error::{Error, bail};
 use crate::keys::create;
 use crate::keys::objects::VisibleObject;
+use crate::masking::content::{CALLER_IV, ObjectContent};
 
 const _: () = assert!(CKR_RECORD_CHANGED == CKR_STRONGROOM_RECORD_CHANGED);
 
@@ -139,9 +146,42 @@ impl Connection {
         );
         self.check_new_kind(&meta, session.content.key.as_ref())?;
         let (id, domain) = (create::object_id()?, self.read_state(State::masking_domain));
-        let blob = self.engine.masking.mask(&domain, id, &session.content)?;
+        let content = if key.takes_caller_iv {
+            self.with_caller_iv(&meta, &session.content)?
+        } else {
+            Arc::clone(&session.content)
+        };
+        let blob = self.engine.masking.mask(&domain, id, &content)?;
         let object = NewObject { id, owner: session.object.owner, meta, blob };
         Ok(NewKey { number: key.number, ends_ms: key.ends_ms, object })
+    }
+
+    /// The same key, sealed as one that takes a caller's GCM IV.
+    fn with_caller_iv(
+        &mut self,
+        meta: &ObjectMetadata,
+        content: &ObjectContent,
+    ) -> Result<Arc<ObjectContent>, Error> {
+        self.require_level(TAKES_CALLER_IV)?;
+        // Encrypting under a wrapped key's IV would give its key stream.
+        let wraps = [AttributeFlags::WRAP, AttributeFlags::UNWRAP]
+            .iter()
+            .any(|flag| meta.flags.contains(*flag));
+        if meta.key_type != Some(CKK_AES) || (wraps && is_enforced(AttackGuard::Oracles)) {
+            bail!(
+                CKR_TEMPLATE_INCONSISTENT,
+                "only an AES key that neither wraps nor unwraps can take a caller's IV"
+            );
+        }
+        let key = content.key()?;
+        let attributes = content
+            .attributes
+            .iter()
+            .cloned()
+            .chain([Attribute::boolean(CALLER_IV, true)])
+            .collect();
+        let key = Some(Key::from_stored(key.kind(), key.to_stored().as_bytes())?);
+        Ok(Arc::new(ObjectContent { origin: content.origin, key, attributes }))
     }
 }
 
@@ -177,7 +217,14 @@ fn to_message(record: &UserRecord) -> message::UserRecord {
     let content =
         Some(RecordContent { parent, value, ends_ms, rotate_at_ms, rotate_every_ms, disabled });
     let key = |HeldKey { number, handle, added_ms, ends_ms, ends_running_ms: _, scheduled }| {
-        message::HeldKey { number, handle: handle.0, ends_ms, added_ms, scheduled }
+        message::HeldKey {
+            number,
+            handle: handle.0,
+            ends_ms,
+            added_ms,
+            scheduled,
+            takes_caller_iv: false,
+        }
     };
     message::UserRecord {
         name,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use cryptoki_sys::*;
 use strongroom_crypto::{Key, KeyKind, Mechanism, MechanismKind, Params, mechanism};
 use strongroom_vault::quorum::Service;
-use strongroom_vault::{Action, AttributeFlags, Handle, ObjectMetadata, attributes};
+use strongroom_vault::{Action, AttributeFlags, Handle, ObjectMetadata, Personality, attributes};
 use strongroom_wire::limits;
 use strongroom_wire::message::{
     self, Data, Decrypt, Encrypt, EncryptedReply, MacPart, Outcome, Random, Sign, Verify,
@@ -22,7 +22,7 @@ use crate::error::{Error, bail};
 use crate::keys::objects::see_for_use;
 use crate::keys::rules::{EffectivePolicy, policies_of};
 use crate::masking::cache::CachedAuthorization;
-use crate::masking::content::ObjectContent;
+use crate::masking::content::{CALLER_IV, ObjectContent};
 use crate::mechanisms::parameters;
 
 /// A function of a mechanism: as CKF_, and as the key's permission.
@@ -185,7 +185,10 @@ impl Connection {
         let (mechanism, content) =
             self.key_for(ENCRYPT, request.handle, request.mechanism.as_ref())?;
         let params = parameters::read(mechanism, parameter(request.mechanism.as_ref()))?;
-        let fresh = parameters::fresh_gcm_iv(self.personality(), mechanism, &params)?;
+        // KMIP's keys follow a token's rule.
+        let takes_caller_iv = content.given(CALLER_IV).is_some() && !self.engine.identity.fips_mode;
+        let rule = if takes_caller_iv { Personality::Token } else { self.personality() };
+        let fresh = parameters::fresh_gcm_iv(rule, mechanism, &params)?;
         check_length(&request.data, CKR_DATA_LEN_RANGE)?;
         let params = parameters::with_iv(params, fresh.as_ref());
         let data = strongroom_crypto::encrypt(

@@ -19,7 +19,7 @@ const NEEDED: [&str; 9] = [
 ];
 const NEEDED_PREFIXES: [&str; 8] =
     ["LC_", "LD_", "MALLOC_", "OPENSSL_", "RUST_", "SSL_CERT_", "STRONGROOM_", "XDG_"];
-const PINS: [&str; 2] = ["CLOUDHSM_PIN", "STRONGROOM_KMS_PIN"];
+const PINS: [&str; 3] = ["CLOUDHSM_PIN", "STRONGROOM_KMIP_PIN", "STRONGROOM_KMS_PIN"];
 const AWS_SECRETS: [&str; 4] = [
     "AWS_CONTAINER_AUTHORIZATION_TOKEN",
     "AWS_SECRET_ACCESS_KEY",

@@ -52,8 +52,8 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         DocumentBuilder::default().text("AliasName", name).text("AliasArn", ctx.account.arn(name))
     };
     let show = |alias: &Record<Alias>| {
-        entry(alias.alias_name())
-            .text("TargetKeyId", alias.key_id())
+        entry(Alias::name(alias))
+            .text("TargetKeyId", Alias::key_id(&alias))
             .with("CreationDate", Document::Time(alias.value.created_ms))
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };
@@ -80,7 +80,7 @@ fn existing(ctx: &RequestContext<'_>) -> Result<(Arc<Record<Alias>>, Key)> {
     let name = name(ctx)?;
     let alias = ctx.attempt.get::<Alias>(&ctx.account.record_name(name))?;
     let alias = alias.ok_or_else(|| ctx.no_alias(name))?;
-    let key = ctx.find(alias.key_id())?;
+    let key = ctx.find(Alias::key_id(&alias))?;
     ctx.authorise(&key, None)?;
     Ok((alias, key))
 }

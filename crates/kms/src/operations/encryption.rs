@@ -10,6 +10,7 @@ use strongroom_wire::message::{
 
 use super::keys::spec_name;
 use crate::ciphertext::{CiphertextHeader, EncryptionContext, context};
+use crate::cluster::{KmsProtocol, Protocol as _};
 use crate::cluster::{Plaintext, TemplateBuilder};
 use crate::error::{
     ApiError, ErrorCode, INCORRECT_KEY, INVALID_CIPHERTEXT, INVALID_KEY_USAGE, Result, bail,
@@ -108,8 +109,10 @@ pub(super) fn random(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let bytes = ctx.input.count("NumberOfBytes", RANDOM_BYTES_MAX)?;
     let bytes = bytes.ok_or_else(|| missing("NumberOfBytes"))?;
     ctx.authorise_in_account()?;
-    Ok(DocumentBuilder::default()
-        .blob("Plaintext", &ctx.attempt.hsm().random(Random { bytes: bytes as u32 })?))
+    Ok(DocumentBuilder::default().blob(
+        "Plaintext",
+        &ctx.attempt.hsm().random(Random { bytes: bytes as u32 }).map_err(KmsProtocol::error)?,
+    ))
 }
 
 pub(super) fn shared_secret(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {

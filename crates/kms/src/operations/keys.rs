@@ -159,7 +159,7 @@ pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 }
 
 pub(super) fn last_usage(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
-    let (key, tracker) = (ctx.managed()?, ctx.attempt.usage());
+    let (key, tracker) = (ctx.managed()?, &ctx.attempt.cluster.protocol.usage);
     let mut usage = DocumentBuilder::default();
     if let Some(last) = tracker.last(ctx.attempt, &key)? {
         usage = usage

@@ -6,6 +6,7 @@ use strongroom_crypto::mechanism::CKM_CLOUDHSM_EXT_MU_ML_DSA;
 use strongroom_pki::{ecdsa_from_der, ecdsa_to_der};
 use strongroom_wire::message::{Mechanism, Verify};
 
+use crate::cluster::{KmsProtocol, Protocol as _};
 use crate::error::{ApiError, ErrorCode, INVALID_MAC, INVALID_SIGNATURE, Result, bail, internal};
 use crate::key::{Key, PUBLIC};
 use crate::request_context::RequestContext;
@@ -96,7 +97,7 @@ impl SigningRequest {
         }
         let handle = key.handle(if key.usage == KeyUsage::Mac { 1 } else { PUBLIC })?;
         let request = Verify { handle, mechanism: Some(mechanism), data, prehashed, signature };
-        let verified = ctx.attempt.hsm().verify(request).map_err(ApiError::from);
+        let verified = ctx.attempt.hsm().verify(request).map_err(KmsProtocol::error);
         verified
             .map_err(|error| if error.code == INVALID_SIGNATURE { invalid() } else { error })?;
         Ok(output.with(&format!("{member}Valid"), Document::Bool(true)))

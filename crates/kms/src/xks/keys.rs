@@ -12,6 +12,7 @@ use strongroom_wire::message::Known;
 use strongroom_wire::vendor::CKA_STRONGROOM_VERSION;
 
 use crate::cluster::{Attempt, TemplateBuilder};
+use crate::cluster::{KmsProtocol, Protocol as _};
 use crate::error::{ApiError, DEPENDENCY_TIMEOUT, INTERNAL, Result, bail};
 
 /// The versions that `cloudhsm-cli key rotate` has made of one key.
@@ -68,7 +69,7 @@ fn find(attempt: &Attempt<'_>, label: &str) -> Result<KeyVersions> {
     let search = Search::new(wanted.template().unwrap_or_default());
     let mut handles = BTreeMap::new();
     for page in attempt.hsm().search(search.with_attributes(vec![CKA_STRONGROOM_VERSION])) {
-        let found = page?;
+        let found = page.map_err(KmsProtocol::error)?;
         for (object, &handle) in found.objects.iter().zip(&found.handles) {
             let number = match object.at(0) {
                 Known::Value(&[a, b, c, d, ..]) => u32::from_le_bytes([a, b, c, d]),

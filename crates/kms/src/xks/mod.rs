@@ -81,7 +81,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         about.must_text("kmsRequestId").and(about.must_text("kmsOperation"))?;
         let Some((label, action)) = on_key else {
             // The test key is the access key's own.
-            return access.unseal(attempt).map(|_| health(gateway));
+            return AccessKey::unseal(&access, attempt).map(|_| health(gateway));
         };
         let principal =
             about.sized("awsPrincipalArn", 1..=2048)?.ok_or_else(|| missing("awsPrincipalArn"))?;

@@ -11,6 +11,8 @@ use super::ServerLocation;
 use crate::seal::SealSetting;
 use crate::{Error, Result};
 
+use super::GatewayKind;
+
 /// `region.json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 pub struct ClusterDescription {
@@ -36,6 +38,9 @@ pub struct ClusterDescription {
     /// For a cluster of servers with KMS gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kms: Option<GatewayDescription>,
+    /// The same for KMIP gateways.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kmip: Option<GatewayDescription>,
     /// The name that `up` has given the region, if not the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region_name: Option<String>,
@@ -50,7 +55,7 @@ pub struct ClusterDescription {
     pub published_console: Option<String>,
 }
 
-/// The KMS gateways of a cluster of servers.
+/// The KMS or KMIP gateways of a cluster of servers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 pub struct GatewayDescription {
     /// The generation of the password that all of them have been given; 0 before the first.
@@ -114,6 +119,14 @@ pub struct PendingRemoval {
 }
 
 impl ClusterDescription {
+    /// Its servers' gateways of one kind.
+    pub fn gateways(&mut self, kind: GatewayKind) -> &mut Option<GatewayDescription> {
+        match kind {
+            GatewayKind::Kms => &mut self.kms,
+            GatewayKind::Kmip => &mut self.kmip,
+        }
+    }
+
     /// A cluster without HSMs.
     pub fn new(cluster_id: &str, fips: bool) -> Self {
         Self { cluster_id: cluster_id.to_owned(), fips, ..Self::default() }

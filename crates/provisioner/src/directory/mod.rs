@@ -13,6 +13,7 @@
 //! DIR/fleet/                the key by which the region's HSMs restore one another's backups
 //! DIR/control/              the control plane's: its region file, state, log, hosts, and clusters it has made
 //! DIR/kms/                  the KMS gateway's password, certificate, log and events
+//! DIR/kmip/                 the KMIP gateway's password, log and events
 //! DIR/recovery.statement    what the recovery keys sign, where a majority is lost
 //! DIR/last-drill.json       the outcome of the last `backup drill`, for the console
 //! DIR/shared-audit/         exported audit logs that the console's viewers may download
@@ -34,6 +35,7 @@ pub mod addresses;
 pub mod clusters;
 mod description;
 mod files;
+mod gateway_kind;
 pub mod markers;
 pub mod relocation;
 mod server;
@@ -52,6 +54,7 @@ pub use self::description::{
 pub use self::files::{
     KeyFiles, create_private_dir, read_file, read_json, shell_quote, write_json,
 };
+pub use self::gateway_kind::GatewayKind;
 pub use self::server::ServerLocation;
 pub use self::stored_secret::{StoredSecret, log_in_admin};
 use crate::kit::RecoveryKit;

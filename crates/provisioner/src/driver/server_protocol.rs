@@ -14,16 +14,19 @@ use strongroom_files::hex;
 use strongroom_pki::Certificate;
 use zeroize::Zeroizing;
 
+use crate::directory::GatewayKind;
 use crate::{Result, bail};
 
 /// The port of a server's KMS gateway, as that of `up` has it for TLS.
 pub const PORT_GATEWAY: u16 = 8552;
 /// The port of that gateway's metrics.
 pub const PORT_GATEWAY_METRICS: u16 = 8553;
+/// KMIP's registered port.
+pub const PORT_KMIP: u16 = 5696;
+/// The port of a KMIP gateway's metrics.
+pub const PORT_KMIP_METRICS: u16 = 8555;
 /// The port of a server's `/live`, `/ready` and `/metrics`.
 pub const PORT_MONITORING: u16 = 9226;
-/// The crypto user of the KMS gateways. Not `kmsuser`: scripts that follow AWS's guide create that one themselves.
-pub const GATEWAY_USER: &str = "kms_gateway";
 
 /// The longest line lists ten thousand backups.
 const LINE_BYTES_MAX: usize = 1024 * 1024;
@@ -74,7 +77,7 @@ pub enum ServerRequest {
     ListBackups,
     /// After the reply, send this backup's bytes.
     FetchBackup(String),
-    /// Run a KMS gateway with these credentials.
+    /// Run a gateway with these credentials.
     SetGateway(GatewayCredentials),
 }
 
@@ -121,32 +124,34 @@ pub struct ServerInfo {
     pub zeroised: Option<Vec<u8>>,
     /// The caller's address, as the server sees it.
     pub caller: Option<IpAddr>,
-    /// Its KMS gateway, if it has one.
-    pub gateway: Option<GatewayInfo>,
+    /// Its gateways.
+    pub gateways: Vec<GatewayInfo>,
 }
 
-/// What a server's KMS gateway was given.
+/// What a server's gateway was given.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayInfo {
+    /// Which gateway.
+    pub kind: GatewayKind,
     /// The generation of its password.
     pub generation: u64,
     /// The names in its TLS certificate, its server's first.
     pub names: Vec<String>,
-    /// When that certificate expires, in seconds since 1970.
-    pub expires: u64,
+    /// One more: the address by which the owner reaches the server, if not by its name.
+    pub via: Option<String>,
+    /// When that certificate expires, in seconds since 1970. A KMIP gateway renews its own.
+    pub expires: Option<u64>,
 }
 
-/// What a server needs to run a KMS gateway.
+/// What a server needs to run a gateway.
 #[derive(Serialize, Deserialize)]
 pub struct GatewayCredentials {
     /// Their description.
     pub info: GatewayInfo,
     /// `user:password`, sealed to the server's HSM.
     pub sealed_pin: Vec<u8>,
-    /// The TLS certificate, PEM.
-    pub certificate: String,
-    /// Its key, PEM.
-    pub key: String,
+    /// A KMS gateway's TLS certificate and its key, PEM.
+    pub tls: Option<[String; 2]>,
 }
 
 /// One backup at a server's destination.

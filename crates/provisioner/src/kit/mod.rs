@@ -20,6 +20,7 @@ use strongroom_seal::{PassphraseSeal, Seal as _, write_atomically};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use self::certificates::CertificateAuthority;
+use crate::directory::GatewayKind;
 use crate::{Error, Result};
 
 const PEM_LABEL: &str = "STRONGROOM RECOVERY KIT";
@@ -38,7 +39,7 @@ pub struct RecoveryKit {
     /// Signs the KMS gateways' TLS certificates. AWS's SDKs trust it for any host, so it must not be customerCA.
     kms_ca: CertificateAuthority,
     backup_key: SealingKeyPair,
-    /// The KMS gateways' passwords are derived from it.
+    /// The gateways' passwords are derived from it.
     gateway_secret: SecretBytes,
 }
 
@@ -166,9 +167,14 @@ impl RecoveryKit {
         &self.backup_key
     }
 
-    /// The KMS gateways' password while the cluster's key has this generation. A lost server knows only older ones.
-    pub fn gateway_password(&self, generation: u64) -> Zeroizing<String> {
-        let info = [b"strongroom gateway password ", &generation.to_be_bytes()[..]].concat();
+    /// The password of one kind of gateways while the cluster's key has this generation. A lost server knows only older ones.
+    pub fn gateway_password(&self, kind: GatewayKind, generation: u64) -> Zeroizing<String> {
+        let info = [
+            b"strongroom gateway password ",
+            &generation.to_be_bytes()[..],
+            kind.command().as_bytes(),
+        ]
+        .concat();
         let derived = symmetric::derive(self.gateway_secret.as_bytes(), &info);
         Zeroizing::new(hex(&derived.as_bytes()[..GATEWAY_PASSWORD_BYTES]))
     }
@@ -208,8 +214,18 @@ mod tests {
         let opened = RecoveryKit::open(&path, passphrase("right")).unwrap();
         assert_eq!(opened.backup_key().public_key(), kit.backup_key().public_key());
         assert_eq!(opened.customer_ca().pem(), kit.customer_ca().pem());
-        assert_eq!(opened.gateway_password(2), kit.gateway_password(2));
-        assert_ne!(opened.gateway_password(3), kit.gateway_password(2));
+        assert_eq!(
+            opened.gateway_password(GatewayKind::Kms, 2),
+            kit.gateway_password(GatewayKind::Kms, 2)
+        );
+        assert_ne!(
+            opened.gateway_password(GatewayKind::Kms, 3),
+            kit.gateway_password(GatewayKind::Kms, 2)
+        );
+        assert_ne!(
+            kit.gateway_password(GatewayKind::Kmip, 2),
+            kit.gateway_password(GatewayKind::Kms, 2)
+        );
         let refusal = RecoveryKit::open(&path, passphrase("wrong")).unwrap_err();
         assert!(refusal.to_string().contains("passphrase of the recovery kit is wrong"));
     }

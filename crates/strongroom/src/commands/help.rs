@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Recover from a failure", &["recover", "accept-loss", "salvage", "unlock", "confirm-clock"]),
     ("Move from other products", &["import", "softhsm2-util"]),
     ("Audit", &["audit", "report", "attest"]),
-    ("Run one service", &["hsm", "control", "host", "kms"]),
+    ("Run one service", &["hsm", "control", "host", "kms", "kmip"]),
     ("Other", &["completions", "version"]),
 ];
 

@@ -28,6 +28,7 @@ pub(crate) fn start(command: &Command) -> Result {
         // openraft logs every lost message as an error. The cluster crate reports the ones that matter.
         Command::Hsm(_) | Command::Control(_) | Command::Server(_) => "info,openraft=off",
         Command::Kms(options) if options.command.is_none() => "info",
+        Command::Kmip(options) if options.command.is_none() => "info",
         Command::Host(HostCommand::Run(_)) => "info",
         // The backup key's directory always has a file seal: the advice to choose another does not apply.
         Command::Host(HostCommand::Add { .. }) => "warn,strongroom_seal=error",

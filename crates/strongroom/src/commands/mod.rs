@@ -10,10 +10,12 @@ mod console;
 pub(crate) mod container;
 mod control;
 mod doctor;
+mod gateway;
 mod help;
 mod host;
 mod hsm;
 mod import;
+mod kmip;
 mod kms;
 pub(crate) mod log;
 mod prompts;
@@ -172,6 +174,8 @@ pub(crate) enum Command {
     Control(control::ControlOptions),
     /// Run or manage a gateway for AWS's KMS API, XKS or Kubernetes
     Kms(Box<kms::KmsOptions>),
+    /// Run a gateway for KMIP, or manage its clients
+    Kmip(Box<kmip::KmipOptions>),
     /// Run or manage hosts: machines that run HSMs for a control plane
     #[command(subcommand)]
     Host(host::HostCommand),
@@ -253,6 +257,7 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Hsm(options) => hsm::run(&options),
         Command::Control(options) => control::run(&options),
         Command::Kms(options) => kms::run(&options),
+        Command::Kmip(options) => kmip::run(&options),
         Command::Host(command) => host::run(command),
         Command::SealHelper { uri, cluster_id } => {
             strongroom_provisioner::seal::helper::run(&uri, &cluster_id)

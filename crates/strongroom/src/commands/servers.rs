@@ -7,7 +7,7 @@ use strongroom_owner::gateways::KmsAccount;
 use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
 use strongroom_owner::members;
 use strongroom_owner::restore::{self, RestoreSettings};
-use strongroom_provisioner::directory::{Region, ServerLocation, shell_quote, volume};
+use strongroom_provisioner::directory::{GatewayKind, Region, ServerLocation, shell_quote, volume};
 use strongroom_provisioner::{Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
@@ -36,6 +36,12 @@ pub(crate) struct NewClusterOptions {
     /// One more name for the gateways' certificates, such as a load balancer's. You can repeat it
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     kms_name: Vec<String>,
+    /// Give every server a KMIP gateway, on port 5696
+    #[arg(long)]
+    kmip: bool,
+    /// One more name for their certificates. You can repeat it
+    #[arg(long, value_name = "NAME", value_parser = host_name)]
+    kmip_name: Vec<String>,
     /// Pin the cluster's key in client.json. That is stricter, but each client needs a new file when a server is lost
     #[arg(long)]
     pin: bool,
@@ -128,7 +134,14 @@ impl NewClusterOptions {
         let settings = NewClusterSettings {
             servers: self.servers.clone(),
             kit_file: self.kit.file(&region),
-            gateway_names: (self.kms || !self.kms_name.is_empty()).then(|| self.kms_name.clone()),
+            gateways: [
+                (GatewayKind::Kms, self.kms, &self.kms_name),
+                (GatewayKind::Kmip, self.kmip, &self.kmip_name),
+            ]
+            .into_iter()
+            .filter(|(_, is_wanted, names)| *is_wanted || !names.is_empty())
+            .map(|(kind, _, names)| (kind, names.clone()))
+            .collect(),
             pin: self.pin,
         };
         (region, settings)
@@ -249,9 +262,12 @@ fn print_next_steps(region: &Region, cluster: &NewClusterSettings, progress: &Pr
             "  strongroom kms access-key create --user admin --rights full{option}"
         ));
     }
+    if region.description()?.kmip.is_some() {
+        progress.line(format_args!("  strongroom kmip client add NAME --out DIR{option}"));
+    }
     Ok(())
 }
 
-fn host_name(text: &str) -> Result<String, String> {
+pub(super) fn host_name(text: &str) -> Result<String, String> {
     text.parse::<ServerLocation>().map(|location| location.name)
 }

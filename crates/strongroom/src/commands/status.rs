@@ -11,7 +11,7 @@ use strongroom_region::{control, gateway};
 use super::{print, progress};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a directory without a cluster of `up`, the API runs. With
-/// `ready`, the clusters that the API made don't count, `up` must have finished, and a KMS emulator must run.
+/// `ready`, the clusters that the API made don't count, `up` must have finished, and a KMS emulator and a KMIP gateway must run.
 pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> Result<ExitCode> {
     let api_runs = control::is_running(&clusters::region_of(region));
     let mut is_well = api_runs;
@@ -41,13 +41,18 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
         }
     }
     let endpoint = RegionApi::of(region)?.map(|api| api.endpoint());
-    let kms = gateway::status(region);
+    let kms = gateway::kms::status(region);
+    let kmip = gateway::kmip::status(region);
+    is_well &= !ready || kmip.is_none_or(|(_, runs)| runs);
     // An emulator's gateway stays down if its seed fails.
-    is_well &= !(ready && gateway::is_emulator(region)) || kms.is_some_and(|(_, runs)| runs);
+    is_well &= !(ready && gateway::kms::is_emulator(region)) || kms.is_some_and(|(_, runs)| runs);
     if as_json {
         whole["api"] = json!({ "endpoint": endpoint, "running": api_runs });
         if let Some((address, runs)) = kms {
             whole["kms"] = json!({ "endpoint": format!("http://{address}"), "running": runs });
+        }
+        if let Some((address, runs)) = kmip {
+            whole["kmip"] = json!({ "endpoint": address, "running": runs });
         }
         whole["clusters"] = Value::Array(made);
         print(format_args!("{whole:#}"));
@@ -62,6 +67,9 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
         print(format_args!("API on {endpoint}: {}", state(api_runs)));
         if let Some((address, runs)) = kms {
             print(format_args!("KMS API on http://{address}: {}", state(runs)));
+        }
+        if let Some((address, runs)) = kmip {
+            print(format_args!("KMIP on {address}: {}", state(runs)));
         }
     }
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -44,6 +44,12 @@ pub(crate) struct UpOptions {
     /// Don't set up or start the KMS gateway
     #[arg(long, env = "STRONGROOM_NO_KMS", value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_kms: bool,
+    /// Give the region a KMIP gateway, on port 5696. It keeps it from then on
+    #[arg(long, env = "STRONGROOM_WITH_KMIP", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) kmip: bool,
+    /// One more name for that gateway's certificate. You can repeat it
+    #[arg(long, value_name = "NAME", value_parser = super::servers::host_name)]
+    pub(crate) kmip_name: Vec<String>,
     /// The first HSM's address; the others get neighbouring ones. Moves a region that is down [default: its last
     /// address, else 127.0.1.10]
     #[arg(long, value_name = "IP")]
@@ -91,6 +97,7 @@ impl UpOptions {
             published: None,
             kms: !self.no_kms,
             kms_seed,
+            kmip: (self.kmip || !self.kmip_name.is_empty()).then_some(self.kmip_name),
             test_credentials,
             libraries: LIBRARIES,
         }

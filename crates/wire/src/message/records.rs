@@ -108,6 +108,9 @@ pub struct HeldKey {
     /// Whether the record's schedule added it. The cluster sets this.
     #[prost(bool, tag = "5")]
     pub scheduled: bool,
+    /// When it is added: an AES key that neither wraps nor unwraps encrypts under a caller's GCM IV, except in FIPS mode.
+    #[prost(bool, tag = "6")]
+    pub takes_caller_iv: bool,
 }
 
 /// Changes records and their keys in one log entry, if the request's conditions hold then.

@@ -162,3 +162,55 @@ fn short_gcm_tags_would_be_guessed() {
     let forged = xor(&xor(&right, b"pay eve 1"), b"pay eve 9");
     assert!((0..=255).any(|tag| takes(&forged, tag)));
 }
+
+/// A known key that a record holds, as KMIP's keys are.
+fn held_with_caller_iv(client: &mut Client, uses: &[(u64, &[u8])]) -> Result<u64, u64> {
+    let (class, kind) = (number(CKO_SECRET_KEY), number(CKK_AES));
+    let given = [
+        (CKA_CLASS, &class[..]),
+        (CKA_KEY_TYPE, &kind),
+        (CKA_VALUE, &super::KNOWN),
+        (CKA_LABEL, b"held"),
+    ];
+    let handle = client.object(create(&[&given, uses].concat()));
+    let add =
+        vec![message::HeldKey { number: 1, handle, takes_caller_iv: true, ..Default::default() }];
+    let puts = vec![message::PutRecord { name: "key".to_owned(), add, ..Default::default() }];
+    client
+        .call(message::Operation::WriteRecords(message::WriteRecords { puts, deletes: Vec::new() }))
+        .map_err(|refused| refused.status)?;
+    Ok(client.find(template(&[(CKA_LABEL, b"held"), (CKA_TOKEN, TRUE)]), 1)[0])
+}
+
+#[test]
+fn a_key_that_takes_a_callers_iv_does_not_wrap() {
+    let gcm = |iv: &[u8]| {
+        with(
+            CKM_AES_GCM,
+            message::Parameter::Gcm(message::GcmParameter {
+                iv: iv.to_vec(),
+                aad: Vec::new(),
+                tag_bits: 128,
+            }),
+        )
+    };
+    is_refused_only_by(AttackGuard::Oracles, CKR_TEMPLATE_INCONSISTENT, || {
+        let hsm = Hsm::raised();
+        let mut alice = hsm.alice();
+        let key = held_with_caller_iv(&mut alice, &[(CKA_ENCRYPT, TRUE), (CKA_WRAP, TRUE)])?;
+        let target = aes_of(&mut alice, &CANARY, &[]);
+        let Ok(Some(message::Outcome::Encrypted(wrapped))) =
+            alice.call(wrap(key, gcm(&[]), target))
+        else {
+            panic!("not wrapped")
+        };
+        Ok(alice.bytes(encrypt(key, gcm(&wrapped.iv), &wrapped.data[..32]))[..32].to_vec())
+    });
+    let hsm = Hsm::raised();
+    let key = held_with_caller_iv(&mut hsm.alice(), &[(CKA_ENCRYPT, TRUE)]).unwrap();
+    hsm.restart().alice().bytes(encrypt(key, gcm(&[1; 12]), b"text"));
+    assert_eq!(
+        hsm.in_fips_mode().alice().refused(encrypt(key, gcm(&[1; 12]), b"text")),
+        CKR_MECHANISM_PARAM_INVALID
+    );
+}

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use strongroom_region::control;
 
 use crate::commands::arguments::KitOptions;
+use crate::commands::gateway::ProcessOptions;
 
 const AFTER_HELP: &str = "Without a command it runs a gateway. It finds the HSMs as other clients do (STRONGROOM_CONFIG), \
 and logs in with STRONGROOM_KMS_PIN=user:password, or with the systemd credential strongroom-kms-pin.";
@@ -54,23 +55,11 @@ pub(crate) struct GatewayOptions {
     /// The key that encrypts for Kubernetes: an alias, id or ARN
     #[arg(long, value_name = "KEY", default_value = "alias/kubernetes")]
     pub(crate) kubernetes_key: String,
-    /// Write an event for each call to files in this directory
-    #[arg(long, value_name = "DIR")]
-    pub(crate) events: Option<PathBuf>,
-    /// Delete the oldest event files beyond this size [default: keep all]
-    #[arg(long, value_name = "MIB", requires = "events")]
-    pub(crate) events_max_mib: Option<u32>,
-    /// Serve /metrics for Prometheus
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) metrics: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(crate) process: ProcessOptions,
     /// Requests a second for each access key
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: u32,
-    #[arg(long, hide = true)]
-    pub(crate) detached: bool,
-    /// The file by which a server's supervisor knows this process
-    #[arg(long, value_name = "FILE", hide = true)]
-    pub(crate) process_lock: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]

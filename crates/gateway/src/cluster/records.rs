@@ -9,15 +9,14 @@ use strongroom_wire::message::{
     WriteRecords,
 };
 
-use super::{Attempt, RecordSource};
-use crate::error::{Result, internal};
+use super::{Attempt, ClusterError, Protocol, RecordSource};
 
 /// The first byte of a value. A gateway refuses values of a later format, whose new fields it would ignore.
 const FORMAT: u8 = 1;
 const PAGE_RECORDS: u32 = 256;
 
-/// The value of one kind of record (docs/spec/kms.md).
-pub(crate) trait RecordValue: prost::Message + Default + Clone + 'static {
+/// The value of one kind of record (docs/spec/kms.md, docs/spec/kmip.md).
+pub trait RecordValue: prost::Message + Default + Clone + 'static {
     /// A value that is computed only once for each version.
     type Derived: Send + Sync;
 
@@ -38,78 +37,90 @@ pub(crate) trait RecordValue: prost::Message + Default + Clone + 'static {
 }
 
 /// One version of a record.
-pub(crate) struct Record<T: RecordValue> {
-    pub(crate) name: String,
-    pub(crate) version: u64,
-    pub(crate) value: T,
+pub struct Record<T: RecordValue> {
+    /// Its name.
+    pub name: String,
+    /// The log index of its last change; 0 if it is not yet written.
+    pub version: u64,
+    /// Its value.
+    pub value: T,
     /// Parent and schedule.
-    pub(crate) content: RecordContent,
-    pub(crate) keys: Vec<HeldKey>,
-    pub(crate) derived: OnceLock<T::Derived>,
+    pub content: RecordContent,
+    /// The keys that it holds.
+    pub keys: Vec<HeldKey>,
+    /// See [`RecordValue::Derived`].
+    pub derived: OnceLock<T::Derived>,
 }
 
 impl<T: RecordValue> Record<T> {
-    fn decode(UserRecord { name, version, content, keys }: UserRecord) -> Result<Self> {
+    fn decode(
+        UserRecord { name, version, content, keys }: UserRecord,
+    ) -> Result<Self, ClusterError> {
         let mut content = content.unwrap_or_default();
         let bytes = std::mem::take(&mut content.value);
         let value = bytes.strip_prefix(&[FORMAT]).and_then(|bytes| T::decode(bytes).ok());
-        let value = value
-            .ok_or_else(|| internal(format!("A newer gateway wrote {name}: upgrade this one.")))?;
+        let value = value.ok_or_else(|| {
+            ClusterError::Unexpected(format!("A newer gateway wrote {name}: upgrade this one."))
+        })?;
         Ok(Self { name, version, value, content, keys, derived: OnceLock::new() })
     }
 
     /// A record that is not yet written.
-    pub(crate) fn unstored(name: String, value: T) -> Self {
+    pub fn unstored(name: String, value: T) -> Self {
         let content = RecordContent::default();
         Self { name, version: 0, value, content, keys: Vec::new(), derived: OnceLock::new() }
     }
 
     /// The last part of the name.
-    pub(crate) fn id(&self) -> &str {
+    pub fn id(&self) -> &str {
         self.name.rsplit('/').next().unwrap_or_default()
     }
 
-    pub(crate) fn key(&self, number: u32) -> Option<&HeldKey> {
+    /// The key that it holds under this number.
+    pub fn key(&self, number: u32) -> Option<&HeldKey> {
         self.keys.iter().rfind(|key| key.number == number)
     }
 
     /// The write of this record with a change.
-    pub(crate) fn changed(&self, change: impl FnOnce(&mut T, &mut RecordContent)) -> PutRecord {
+    pub fn changed(&self, change: impl FnOnce(&mut T, &mut RecordContent)) -> PutRecord {
         let (mut value, mut content) = (self.value.clone(), self.content.clone());
         change(&mut value, &mut content);
         value.put(&self.name, content)
     }
 
     /// The content of a record that ends with this one.
-    pub(crate) fn child(&self) -> RecordContent {
+    pub fn child(&self) -> RecordContent {
         RecordContent { parent: self.name.clone(), ..RecordContent::default() }
     }
 }
 
 /// Which records to list. An empty part restricts nothing.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct RecordFilter<'a> {
-    pub(crate) prefix: &'a str,
-    pub(crate) parent: &'a str,
-    pub(crate) after: &'a str,
+pub struct RecordFilter<'a> {
+    /// Names that begin with this.
+    pub prefix: &'a str,
+    /// Children of this record.
+    pub parent: &'a str,
+    /// Names after this one.
+    pub after: &'a str,
 }
 
 impl<'a> RecordFilter<'a> {
     /// All records whose names begin with `prefix`.
-    pub(crate) fn prefix(prefix: &'a str) -> Self {
+    pub fn prefix(prefix: &'a str) -> Self {
         Self { prefix, ..Self::default() }
     }
 }
 
-impl Attempt<'_> {
+impl<P: Protocol> Attempt<'_, P> {
     /// Reads a record. From now on the attempt depends on its version, or on its absence.
-    pub(crate) fn get<T: RecordValue>(&self, name: &str) -> Result<Option<Arc<Record<T>>>> {
+    pub fn get<T: RecordValue>(&self, name: &str) -> Result<Option<Arc<Record<T>>>, P::Error> {
         let cache = &self.cluster.cache;
         let mut found = cache.get(name).filter(|_| self.use_cache());
         if found.is_none() {
             let first = self.read(RecordFilter::prefix(name), 1)?.records.pop();
             match first.filter(|record| record.name == name) {
-                Some(record) => found = Some(cache.put(Record::decode(record)?)),
+                Some(record) => found = Some(cache.put(Record::decode(record).map_err(P::error)?)),
                 None => cache.remove(name),
             }
         }
@@ -118,16 +129,16 @@ impl Attempt<'_> {
     }
 
     /// A record that may be old, without asking an HSM. The attempt does not depend on it.
-    pub(crate) fn cached<T: RecordValue>(&self, name: &str) -> Option<Arc<Record<T>>> {
+    pub fn cached<T: RecordValue>(&self, name: &str) -> Option<Arc<Record<T>>> {
         self.cluster.cache.get(name)
     }
 
     /// Whether a record with this prefix fits. If one does, the attempt depends on it.
-    pub(crate) fn any<T: RecordValue>(
+    pub fn any<T: RecordValue>(
         &self,
         prefix: &str,
         fits: impl Fn(&T) -> bool,
-    ) -> Result<bool> {
+    ) -> Result<bool, P::Error> {
         let cache = &self.cluster.cache;
         let mut known = cache.with_prefix::<T>(prefix);
         if !self.use_cache() {
@@ -140,23 +151,23 @@ impl Attempt<'_> {
     }
 
     /// All records with this prefix.
-    pub(crate) fn all<T: RecordValue>(&self, prefix: &str) -> Result<Vec<Record<T>>> {
+    pub fn all<T: RecordValue>(&self, prefix: &str) -> Result<Vec<Record<T>>, P::Error> {
         self.list(RecordFilter::prefix(prefix), usize::MAX, |_| true)
     }
 
     /// The first `max` records that fit, in the order of their names. The attempt does not depend on them.
-    pub(crate) fn list<T: RecordValue>(
+    pub fn list<T: RecordValue>(
         &self,
         listing: RecordFilter<'_>,
         max: usize,
         fits: impl Fn(&Record<T>) -> bool,
-    ) -> Result<Vec<Record<T>>> {
+    ) -> Result<Vec<Record<T>>, P::Error> {
         let (mut found, mut after) = (Vec::new(), listing.after.to_owned());
         loop {
             let page = self.read(RecordFilter { after: &after, ..listing }, PAGE_RECORDS)?;
             for record in page.records {
                 after.clone_from(&record.name);
-                found.extend(Some(Record::decode(record)?).filter(&fits));
+                found.extend(Some(Record::decode(record).map_err(P::error)?).filter(&fits));
             }
             if !page.more || found.len() >= max {
                 found.truncate(max);
@@ -166,21 +177,23 @@ impl Attempt<'_> {
     }
 
     /// Writes records and deletes others, in one log entry.
-    pub(crate) fn write(&self, puts: Vec<PutRecord>, deletes: Vec<String>) -> Result<()> {
+    pub fn write(&self, puts: Vec<PutRecord>, deletes: Vec<String>) -> Result<(), P::Error> {
         let names: Vec<String> =
             puts.iter().map(|put| &put.name).chain(&deletes).cloned().collect();
-        self.hsm().write_records(WriteRecords { puts, deletes })?;
+        self.hsm().write_records(WriteRecords { puts, deletes }).map_err(P::error)?;
         // The attempt's own change is no reason to run it again.
         self.read.borrow_mut().clear();
         names.iter().for_each(|name| self.cluster.cache.remove(name));
         Ok(())
     }
 
-    pub(crate) fn put(&self, put: PutRecord) -> Result<()> {
+    /// Writes one record.
+    pub fn put(&self, put: PutRecord) -> Result<(), P::Error> {
         self.write(vec![put], Vec::new())
     }
 
-    pub(crate) fn delete(&self, name: &str) -> Result<()> {
+    /// Deletes one record, with its keys and children.
+    pub fn delete(&self, name: &str) -> Result<(), P::Error> {
         self.write(Vec::new(), vec![name.to_owned()])
     }
 
@@ -188,11 +201,11 @@ impl Attempt<'_> {
         &self,
         RecordFilter { prefix, parent, after }: RecordFilter<'_>,
         max: u32,
-    ) -> Result<RecordsReply> {
+    ) -> Result<RecordsReply, P::Error> {
         let [prefix, parent, after] = [prefix, parent, after].map(str::to_owned);
         let request =
             ReadRecords { prefix, after, parent, max, fresh: self.source == RecordSource::Fresh };
-        let reply = self.hsm().read_records(request)?;
+        let reply = self.hsm().read_records(request).map_err(P::error)?;
         self.hsm_time_ms.set(reply.time_ms);
         self.cluster.level.store(reply.level, Ordering::Relaxed);
         // Unless it was asked for fresh records, the HSM may be behind.

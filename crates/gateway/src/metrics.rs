@@ -9,6 +9,8 @@ const BOUNDS_SECONDS: [f64; 7] = [0.0005, 0.001, 0.005, 0.025, 0.25, 1.0, f64::I
 
 #[derive(Default)]
 pub(crate) struct Metrics {
+    /// `kms` or `kmip`.
+    protocol: String,
     /// By front, operation and result.
     requests: BTreeMap<[&'static str; 3], Histogram>,
     pub(crate) events_lost: u64,
@@ -21,6 +23,10 @@ struct Histogram {
 }
 
 impl Metrics {
+    pub(crate) fn new(protocol: &str) -> Self {
+        Self { protocol: protocol.to_lowercase(), ..Self::default() }
+    }
+
     pub(crate) fn count(&mut self, labels: [&'static str; 3], took: Duration) {
         let histogram = self.requests.entry(labels).or_default();
         histogram.seconds += took.as_secs_f64();
@@ -32,7 +38,7 @@ impl Metrics {
 
 impl Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = "strongroom_kms_request_seconds";
+        let name = format!("strongroom_{}_request_seconds", self.protocol);
         writeln!(f, "# HELP {name} Time to answer a request.\n# TYPE {name} histogram")?;
         for ([front, operation, result], Histogram { within, seconds }) in &self.requests {
             let labels = format!(r#"front="{front}",operation="{operation}",result="{result}""#);
@@ -43,7 +49,7 @@ impl Display for Metrics {
             let [.., all] = within;
             writeln!(f, "{name}_sum{{{labels}}} {seconds}\n{name}_count{{{labels}}} {all}")?;
         }
-        let name = "strongroom_kms_events_lost_total";
+        let name = format!("strongroom_{}_events_lost_total", self.protocol);
         writeln!(f, "# HELP {name} Events that could not be written.\n# TYPE {name} counter")?;
         writeln!(f, "{name} {}", self.events_lost)
     }

@@ -1,6 +1,6 @@
 //! The way to the HSMs, and why a cache of records can't give a wrong answer.
 //!
-//! A request runs as a function of a [`Attempt`], which notes the version of each record that it hands out. Every call to
+//! A request runs as a function of an [`Attempt`], which notes the version of each record that it hands out. Every call to
 //! an HSM names those versions, and the HSM refuses if one has changed. The function then runs again on fresh records.
 //! It also runs again if it ends on cached records that no HSM has confirmed, as a refusal does.
 
@@ -19,19 +19,46 @@ use strongroom_wire::message::{Operation, Outcome, Personality, RecordVersion, R
 use strongroom_wire::vendor::CKR_STRONGROOM_RECORD_CHANGED;
 use zeroize::Zeroizing;
 
-use crate::error::{self, ApiError, ErrorCode, Result, refuse};
-use crate::last_usage::UsageTracker;
 use cache::RecordCache;
-pub(crate) use keys::{Plaintext, TemplateBuilder, held};
-pub(crate) use records::{Record, RecordFilter, RecordValue};
+pub use keys::{Plaintext, TemplateBuilder, held};
+pub use records::{Record, RecordFilter, RecordValue};
 
-const PROGRAM: &str = concat!("strongroom kms ", env!("CARGO_PKG_VERSION"));
 /// How often a request may lose against other writers.
 const ATTEMPTS_MAX: u64 = 64;
 
+/// The part that differs between gateways.
+pub trait Protocol: Default {
+    /// The protocol's name, as in messages.
+    const NAME: &str;
+    /// A failed request.
+    type Error;
+
+    /// The protocol's error for a failure here.
+    fn error(cause: ClusterError) -> Self::Error;
+    /// An error's message.
+    fn message(error: &Self::Error) -> &str;
+}
+
+/// Why a request has no answer from the cluster.
+pub enum ClusterError {
+    /// An HSM has refused it, or none has answered.
+    Hsm(strongroom_client::Error),
+    /// It has lost against other writers too often.
+    Contention,
+    /// A record or a key is not what this version expects.
+    Unexpected(String),
+}
+
+impl From<UnexpectedReply> for ClusterError {
+    fn from(reply: UnexpectedReply) -> Self {
+        Self::Unexpected(reply.to_string())
+    }
+}
+
 /// One crypto user's login to a cluster.
-pub(crate) struct Cluster {
-    pub(crate) client: Client,
+pub struct Cluster<P> {
+    /// Its connections.
+    pub client: Client,
     /// The crypto user's name.
     user: String,
     /// For a new login.
@@ -39,8 +66,8 @@ pub(crate) struct Cluster {
     /// The log's level at the last read.
     level: AtomicU32,
     cache: RecordCache,
-    /// Uses of keys that may not be in the records yet.
-    pub(crate) usage: UsageTracker,
+    /// What the protocol keeps in memory.
+    pub protocol: P,
     sessions: AtomicU64,
     /// How many attempts have session keys now.
     open_sessions: AtomicU64,
@@ -50,19 +77,22 @@ pub(crate) struct Cluster {
 
 /// Where a request's first attempt gets its records.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RecordSource {
+pub enum RecordSource {
     /// From the cache if possible. For requests that end in the use of a key.
     Cached,
     /// From an HSM that has all that the cluster has committed.
     Fresh,
 }
 
-impl Cluster {
-    pub(crate) fn open(
+impl<P: Protocol> Cluster<P> {
+    /// Logs in with `user:password`.
+    pub fn open(
         config: strongroom_client::Config,
         pin: Zeroizing<String>,
-    ) -> std::result::Result<Self, strongroom_client::Error> {
-        let client = Client::open(config, PROGRAM)?;
+    ) -> Result<Self, strongroom_client::Error> {
+        let program =
+            format!("strongroom {} {}", P::NAME.to_lowercase(), env!("CARGO_PKG_VERSION"));
+        let client = Client::open(config, &program)?;
         client.login_with_pin(pin.as_bytes())?;
         let user = match (client.info().personality, user_and_password(pin.as_bytes())) {
             (Personality::CloudHsm, Some((user, _))) => user,
@@ -74,7 +104,7 @@ impl Cluster {
             pin: StoredPin::new(pin.as_bytes()),
             level: AtomicU32::new(0),
             cache: RecordCache::default(),
-            usage: UsageTracker::new(),
+            protocol: P::default(),
             sessions: AtomicU64::new(1),
             open_sessions: AtomicU64::new(0),
             used: AtomicBool::new(false),
@@ -82,11 +112,11 @@ impl Cluster {
     }
 
     /// Runs `request` until its result rests on current records. A write must be its last call to an HSM.
-    pub(crate) fn run<T>(
+    pub fn run<T>(
         &self,
         mut source: RecordSource,
-        mut request: impl FnMut(&Attempt<'_>) -> Result<T>,
-    ) -> Result<T> {
+        mut request: impl FnMut(&Attempt<'_, P>) -> Result<T, P::Error>,
+    ) -> Result<T, P::Error> {
         for retries in 0..ATTEMPTS_MAX {
             let validity = Cell::new(AttemptValidity::Final);
             let attempt = Attempt {
@@ -103,14 +133,14 @@ impl Cluster {
             }
             source = RecordSource::Fresh;
             // Writers that meet again and again spread out.
-            let [jitter] = crate::random()?;
+            let [jitter] = crate::random().map_err(P::error)?;
             std::thread::sleep(Duration::from_micros(retries * 8 * u64::from(jitter)));
         }
-        refuse(ErrorCode::Throttling, "Too many concurrent changes to this resource. Try again.")
+        Err(P::error(ClusterError::Contention))
     }
 
     /// rustls decrypts in place, so a connection holds its last answer. Closing it has the allocator wipe that.
-    pub(crate) fn wipe_connections(&self) {
+    pub fn wipe_connections(&self) {
         // An HSM drops the session keys of a client without connections.
         if self.open_sessions.load(Ordering::Relaxed) == 0
             && self.used.swap(false, Ordering::Relaxed)
@@ -120,13 +150,13 @@ impl Cluster {
     }
 
     /// The log's level at the last read; 0 from an HSM before version 0.3.0.
-    pub(crate) fn level(&self) -> u32 {
+    pub fn level(&self) -> u32 {
         self.level.load(Ordering::Relaxed)
     }
 
     /// Logs in again if the login has ended, as it does when a cluster is recovered. Returns the code with which the
     /// cluster has refused the PIN, now or before.
-    pub(crate) fn keep_login(&self) -> Option<u64> {
+    pub fn keep_login(&self) -> Option<u64> {
         if self.pin.rejection().is_none() {
             // After any other error, the next round tries again.
             let _ = self.client.ensure_login(|| self.pin.login(&self.client));
@@ -139,22 +169,23 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl<P> Drop for Cluster<P> {
     fn drop(&mut self) {
         self.client.log_out_at_once();
     }
 }
 
 /// One attempt at a request.
-pub(crate) struct Attempt<'a> {
-    cluster: &'a Cluster,
+pub struct Attempt<'a, P> {
+    /// Where it runs.
+    pub cluster: &'a Cluster<P>,
     source: RecordSource,
     read: RefCell<Vec<RecordVersion>>,
     validity: Cell<AttemptValidity>,
     /// The session of the keys that this attempt has made; 0 if none.
     session: Cell<u64>,
     /// The clock of the HSM that has answered its last read; 0 if unknown.
-    pub(crate) hsm_time_ms: Cell<u64>,
+    pub hsm_time_ms: Cell<u64>,
 }
 
 /// Whether an attempt's result may be given to the caller.
@@ -167,22 +198,19 @@ enum AttemptValidity {
     Stale,
 }
 
-impl Attempt<'_> {
-    pub(crate) fn hsm(&self) -> Hsm<'_> {
+impl<P: Protocol> Attempt<'_, P> {
+    /// For any request to an HSM.
+    pub fn hsm(&self) -> Hsm<'_, P> {
         Hsm(self)
     }
 
-    pub(crate) fn usage(&self) -> &UsageTracker {
-        &self.cluster.usage
-    }
-
     /// Says that the refusal that follows does not depend on records.
-    pub(crate) fn settle(&self) {
+    pub fn settle(&self) {
         self.set(AttemptValidity::Final);
     }
 
     /// Notes that the attempt has used something that may be old. Returns false if it must not do that.
-    pub(crate) fn use_cache(&self) -> bool {
+    pub fn use_cache(&self) -> bool {
         if self.source == RecordSource::Cached {
             self.set(AttemptValidity::Unconfirmed);
         }
@@ -205,7 +233,7 @@ impl Attempt<'_> {
     }
 }
 
-impl Drop for Attempt<'_> {
+impl<P> Drop for Attempt<'_, P> {
     fn drop(&mut self) {
         if self.session.get() != 0 {
             // If this fails, the client closes the session when it reaches the HSM again.
@@ -216,13 +244,20 @@ impl Drop for Attempt<'_> {
 }
 
 /// Sends an attempt's requests, on the condition that no record read so far has changed.
-#[derive(Clone, Copy)]
-pub(crate) struct Hsm<'a>(&'a Attempt<'a>);
+pub struct Hsm<'a, P>(&'a Attempt<'a, P>);
 
-impl Call for Hsm<'_> {
-    type Error = HsmError;
+impl<P> Clone for Hsm<'_, P> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
 
-    fn call(self, operation: Operation) -> std::result::Result<Option<Outcome>, HsmError> {
+impl<P> Copy for Hsm<'_, P> {}
+
+impl<P: Protocol> Call for Hsm<'_, P> {
+    type Error = ClusterError;
+
+    fn call(self, operation: Operation) -> Result<Option<Outcome>, ClusterError> {
         let Self(attempt @ Attempt { cluster, read, session, .. }) = self;
         let options = CallOptions { conditions: read.borrow().clone(), ..CallOptions::default() };
         let is_use = !matches!(
@@ -240,21 +275,6 @@ impl Call for Hsm<'_> {
             _ => false,
         });
         attempt.set(if is_stale { AttemptValidity::Stale } else { AttemptValidity::Final });
-        result.map_err(|e| HsmError(error::of_hsm(&e)))
-    }
-}
-
-/// A failed request, as KMS reports it.
-pub(crate) struct HsmError(ApiError);
-
-impl From<UnexpectedReply> for HsmError {
-    fn from(reply: UnexpectedReply) -> Self {
-        Self(error::internal(reply))
-    }
-}
-
-impl From<HsmError> for ApiError {
-    fn from(error: HsmError) -> Self {
-        error.0
+        result.map_err(ClusterError::Hsm)
     }
 }

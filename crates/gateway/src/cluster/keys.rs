@@ -1,7 +1,7 @@
 //! Making and using keys in the HSM. A new key is a session key until a record takes it.
 
 use cryptoki_sys::*;
-use strongroom_client::{Call as _, NewKey};
+use strongroom_client::{Call as _, NewKey, key_value};
 use strongroom_wire::message::{
     Attribute, Decrypt, EncapsulateKey, EncapsulatedReply, Encrypt, GenerateKeyPair, HeldKey,
     Mechanism, Operation, SaltedDecrypt, SaltedEncrypt, SaltedReply, Sign, Template,
@@ -9,16 +9,15 @@ use strongroom_wire::message::{
 use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
 use strongroom_wire::wipe::Wiped;
 
-use super::Attempt;
-use crate::error::{self, Result};
+use super::{Attempt, ClusterError, Protocol};
 
 /// A template, attribute by attribute.
 #[derive(Default)]
-pub(crate) struct TemplateBuilder(Vec<Attribute>);
+pub struct TemplateBuilder(Vec<Attribute>);
 
 impl TemplateBuilder {
     /// A session key that allows `uses` and nothing else, and that never leaves the HSM.
-    pub(crate) fn key(class: u64, key_type: u64, label: &str, uses: &[u64]) -> Self {
+    pub fn key(class: u64, key_type: u64, label: &str, uses: &[u64]) -> Self {
         let mut all = Self::default().number(CKA_CLASS, class).number(CKA_KEY_TYPE, key_type);
         all = all.bytes(CKA_LABEL, label).flag(CKA_TOKEN, false).flag(CKA_PRIVATE, true);
         let mut possible = Vec::new();
@@ -36,7 +35,7 @@ impl TemplateBuilder {
     }
 
     /// A shared secret, as a session key whose value the gateway can read.
-    pub(crate) fn readable_secret(bytes: u64) -> Self {
+    pub fn readable_secret(bytes: u64) -> Self {
         Self::default()
             .number(CKA_CLASS, CKO_SECRET_KEY)
             .number(CKA_KEY_TYPE, CKK_GENERIC_SECRET)
@@ -45,26 +44,32 @@ impl TemplateBuilder {
             .flag(CKA_EXTRACTABLE, true)
     }
 
-    pub(crate) fn bytes(mut self, kind: u64, value: impl Into<Vec<u8>>) -> Self {
+    /// Adds or replaces an attribute.
+    pub fn bytes(mut self, kind: u64, value: impl Into<Vec<u8>>) -> Self {
+        self.0.retain(|earlier| earlier.kind != kind);
         self.0.push(Attribute { kind, value: value.into() });
         self
     }
 
-    pub(crate) fn number(self, kind: u64, value: u64) -> Self {
+    /// Adds a CK_ULONG.
+    pub fn number(self, kind: u64, value: u64) -> Self {
         self.bytes(kind, value.to_le_bytes())
     }
 
-    pub(crate) fn flag(self, kind: u64, value: bool) -> Self {
+    /// Adds a CK_BBOOL.
+    pub fn flag(self, kind: u64, value: bool) -> Self {
         self.bytes(kind, [u8::from(value)])
     }
 
-    pub(crate) fn template(self) -> Option<Template> {
+    /// The result, as requests take it.
+    pub fn template(self) -> Option<Template> {
         Some(Template { attributes: self.0 })
     }
 }
 
 /// The plaintext for [`Attempt::salted_encrypt`].
-pub(crate) enum Plaintext<'a> {
+pub enum Plaintext<'a> {
+    /// The caller's.
     Given(&'a [u8]),
     /// This many bytes, made in the HSM.
     Random(usize),
@@ -73,89 +78,108 @@ pub(crate) enum Plaintext<'a> {
 }
 
 /// A session key for a record to hold under this number.
-pub(crate) fn held(number: u32, handle: u64) -> HeldKey {
+pub fn held(number: u32, handle: u64) -> HeldKey {
     HeldKey { number, handle, ..HeldKey::default() }
 }
 
-impl Attempt<'_> {
+impl<P: Protocol> Attempt<'_, P> {
     /// Runs an operation that makes session keys. Returns the key, and the public key if it is a pair.
-    pub(crate) fn make(&self, operation: Operation) -> Result<(u64, Option<u64>)> {
+    pub fn make(&self, operation: Operation) -> Result<(u64, Option<u64>), P::Error> {
         self.open_session();
-        Ok(match self.hsm().call_as(operation)? {
+        Ok(match self.hsm().call_as(operation).map_err(P::error)? {
             NewKey::Single(handle) => (handle, None),
             NewKey::Pair(pair) => (pair.private_handle, Some(pair.public_handle)),
         })
     }
 
     /// Makes a shared secret for a public key, as a session key.
-    pub(crate) fn encapsulate(
+    pub fn encapsulate(
         &self,
         handle: u64,
         mechanism: Mechanism,
         secret: TemplateBuilder,
-    ) -> Result<EncapsulatedReply> {
+    ) -> Result<EncapsulatedReply, P::Error> {
         self.open_session();
         let (mechanism, template) = (Some(mechanism), secret.template());
-        Ok(self.hsm().encapsulate_key(EncapsulateKey { handle, mechanism, template })?)
+        self.hsm().encapsulate_key(EncapsulateKey { handle, mechanism, template }).map_err(P::error)
     }
 
-    pub(crate) fn attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>> {
+    /// The value of one attribute.
+    pub fn attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>, P::Error> {
+        self.read_attribute(handle, kind).map_err(P::error)
+    }
+
+    fn read_attribute(&self, handle: u64, kind: u64) -> Result<Vec<u8>, ClusterError> {
         let attribute = self.hsm().get_attributes(handle, vec![kind])?.pop();
         let value = attribute.filter(|it| it.status == CKR_OK).map(|it| it.value.clone());
-        value.ok_or_else(|| error::internal(format!("key {handle:#x} lacks attribute {kind:#x}")))
+        value.ok_or_else(|| {
+            ClusterError::Unexpected(format!("key {handle:#x} lacks attribute {kind:#x}"))
+        })
     }
 
     /// Whether a key is the crypto user's own. Any other user can share one with it, unasked.
-    pub(crate) fn owns(&self, handle: u64) -> Result<bool> {
-        match self.attribute(handle, CKA_STRONGROOM_OWNER) {
-            Err(gone) if gone.code == error::KEY_UNAVAILABLE => Ok(false),
-            owner => Ok(owner?.eq_ignore_ascii_case(self.cluster.user.as_bytes())),
+    pub fn owns(&self, handle: u64) -> Result<bool, P::Error> {
+        match self.read_attribute(handle, CKA_STRONGROOM_OWNER) {
+            Err(ClusterError::Hsm(gone))
+                if matches!(gone.ckr(), CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID) =>
+            {
+                Ok(false)
+            }
+            owner => {
+                Ok(owner.map_err(P::error)?.eq_ignore_ascii_case(self.cluster.user.as_bytes()))
+            }
         }
     }
 
-    /// The value of an extractable session key.
-    pub(crate) fn value(&self, handle: u64) -> Result<Wiped> {
-        self.cluster.client.key_value(self.open_session(), handle).map_err(|e| error::of_hsm(&e))
+    /// The value of an extractable key. The audit log records it as an export.
+    pub fn value(&self, handle: u64) -> Result<Wiped, P::Error> {
+        self.open_session();
+        key_value(self.hsm(), handle).map_err(P::error)
     }
 
-    pub(crate) fn sign(
+    /// C_Sign.
+    pub fn sign(
         &self,
         handle: u64,
         mechanism: Mechanism,
         data: Vec<u8>,
         prehashed: bool,
-    ) -> Result<Vec<u8>> {
-        Ok(self.hsm().sign(Sign { handle, mechanism: Some(mechanism), data, prehashed })?)
+    ) -> Result<Vec<u8>, P::Error> {
+        self.hsm()
+            .sign(Sign { handle, mechanism: Some(mechanism), data, prehashed })
+            .map_err(P::error)
     }
 
-    pub(crate) fn encrypt(
+    /// C_Encrypt.
+    pub fn encrypt(
         &self,
         handle: u64,
         mechanism: Mechanism,
         data: &[u8],
-    ) -> Result<Vec<u8>> {
+    ) -> Result<Vec<u8>, P::Error> {
         let request = Encrypt { handle, mechanism: Some(mechanism), data: data.to_vec() };
-        Ok(self.hsm().encrypt(request)?.data)
+        Ok(self.hsm().encrypt(request).map_err(P::error)?.data)
     }
 
-    pub(crate) fn decrypt(
+    /// C_Decrypt.
+    pub fn decrypt(
         &self,
         handle: u64,
         mechanism: Mechanism,
         data: &[u8],
-    ) -> Result<Vec<u8>> {
+    ) -> Result<Vec<u8>, P::Error> {
         let request = Decrypt { handle, mechanism: Some(mechanism), data: data.to_vec() };
-        Ok(self.hsm().call_as(Operation::Decrypt(request))?)
+        self.hsm().call_as(Operation::Decrypt(request)).map_err(P::error)
     }
 
     /// With `reveal`, the answer has the plaintext too.
-    pub(crate) fn salted_encrypt(
+    pub fn salted_encrypt(
         &self,
         handle: u64,
         aad: Vec<u8>,
         plaintext: Plaintext<'_>,
         reveal: bool,
-    ) -> Result<SaltedReply> {
+    ) -> Result<SaltedReply, P::Error> {
         let mut request =
             SaltedEncrypt { handle, aad, data: Vec::new(), random_bytes: 0, pair: None, reveal };
         match plaintext {
@@ -163,16 +187,17 @@ impl Attempt<'_> {
             Plaintext::Random(bytes) => request.random_bytes = bytes as u32,
             Plaintext::PrivateKey(pair) => request.pair = Some(pair),
         }
-        Ok(self.hsm().salted_encrypt(request)?)
+        self.hsm().salted_encrypt(request).map_err(P::error)
     }
 
-    pub(crate) fn salted_decrypt(
+    /// Reverses [`Attempt::salted_encrypt`].
+    pub fn salted_decrypt(
         &self,
         handle: u64,
         aad: Vec<u8>,
         ciphertext: &[u8],
-    ) -> Result<Vec<u8>> {
+    ) -> Result<Vec<u8>, P::Error> {
         let request = SaltedDecrypt { handle, aad, ciphertext: ciphertext.to_vec() };
-        Ok(self.hsm().call_as(Operation::SaltedDecrypt(request))?)
+        self.hsm().call_as(Operation::SaltedDecrypt(request)).map_err(P::error)
     }
 }

@@ -1,0 +1,100 @@
+//! The KMIP gateway of `up`, on the control plane's address.
+
+use std::net::SocketAddr;
+
+use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Region, write_json};
+use strongroom_provisioner::driver::server_protocol::{PORT_KMIP, PORT_KMIP_METRICS};
+use strongroom_provisioner::{Error, Progress, Result, usage};
+
+use super::LocalGateway;
+use crate::control;
+
+/// Starts the gateway unless it runs, if the region has one or `names` asks for one. They are more names for its certificate, and
+/// replace earlier ones unless there are none.
+pub(crate) fn start(
+    region: &Region,
+    description: &ClusterDescription,
+    names: Option<&[String]>,
+    foreground: bool,
+    progress: &Progress,
+) -> Result {
+    let gateway = gateway(region);
+    if names.is_none() && !gateway.state_file().exists() {
+        return Ok(());
+    }
+    let [listen, metrics] = ports(description).ok_or_else(|| {
+        usage!(
+            "a region with an IPv6 --address has no KMIP gateway: run `strongroom kmip` yourself"
+        )
+    })?;
+    let start = || {
+        let mut state = gateway.ensure_user()?;
+        if let Some(names) = names.filter(|names| !names.is_empty() && *names != state.names) {
+            state.names = names.to_vec();
+            gateway.stop()?;
+        }
+        if gateway.is_running() {
+            return Ok(());
+        }
+        state.address = Some(listen.ip());
+        write_json(&gateway.state_file(), &state)?;
+        let bound = |address| control::bound_address(description, address).to_string();
+        let names = [listen.ip().to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]
+            .into_iter()
+            .chain(state.names);
+        let options = [("--listen", bound(listen)), ("--metrics", bound(metrics))]
+            .into_iter()
+            .chain(names.map(|name| ("--name", name)));
+        gateway.spawn(options.flat_map(|(name, value)| [name.into(), value.into()]), foreground)
+    };
+    start().map_err(Error::starting("the KMIP gateway"))?;
+    progress.step(format_args!(
+        "KMIP listens on {listen}; add a client with `strongroom kmip client add NAME --out DIR{}`",
+        region.dir_option()
+    ));
+    Ok(())
+}
+
+/// The address of the region's gateway, if it has one, and whether it runs.
+pub fn status(region: &Region) -> Option<(SocketAddr, bool)> {
+    let [listen, _] =
+        ports(&region.find().ok()??).filter(|_| gateway(region).state_file().exists())?;
+    Some((listen, gateway(region).is_running()))
+}
+
+/// The gateway's part of `strongroom env`.
+pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
+    const ADDRESS: &str = "STRONGROOM_KMIP";
+    if let Some(cluster) = region.find()?.filter(|cluster| cluster.kmip.is_some()) {
+        return Ok(cluster
+            .hsms
+            .iter()
+            .find_map(|hsm| hsm.location())
+            .map(|server| (ADDRESS, server.authority(PORT_KMIP)))
+            .into_iter()
+            .collect());
+    }
+    let (Some(state), Some((listen, _))) = (gateway(region).state()?, status(region)) else {
+        return Ok(Vec::new());
+    };
+    Ok(vec![
+        (ADDRESS, listen.to_string()),
+        (GatewayKind::Kmip.pin_variable(), state.pin().to_string()),
+    ])
+}
+
+/// KMIP and metrics. They move with the control plane's port.
+fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 2]> {
+    let control = description.control?;
+    let moved = |port: u16| {
+        Some(SocketAddr::new(
+            control.ip(),
+            port.checked_add(control.port().checked_sub(control::PORT)?)?,
+        ))
+    };
+    Some([moved(PORT_KMIP)?, moved(PORT_KMIP_METRICS)?])
+}
+
+fn gateway(region: &Region) -> LocalGateway<'_> {
+    LocalGateway { region, kind: GatewayKind::Kmip }
+}

@@ -1,0 +1,199 @@
+//! The gateways that `up` starts beside its HSMs. Each has a directory, `DIR/kms` or `DIR/kmip`:
+//!
+//! ```text
+//! gateway.json     its crypto user's password, and how far its set-up has come
+//! events/          the newest events
+//! health.json      its problems, for `status`
+//! kms.log          its log, or kmip.log
+//! ```
+
+pub mod kmip;
+pub mod kms;
+
+use std::ffi::OsString;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use strongroom_hsm::{LogDestination, child_environment, start_detached};
+use strongroom_provisioner::directory::{
+    GatewayKind, Login, Region, StoredSecret, create_private_dir, read_json, write_json,
+};
+use strongroom_provisioner::driver::Process;
+use strongroom_provisioner::reconcile::users;
+use strongroom_provisioner::{Error, Result, usage};
+use strongroom_wire::health::{Problem, Severity};
+use zeroize::Zeroizing;
+
+/// Events share their disk with the HSMs.
+const EVENTS_MAX_MIB: &str = "256";
+
+/// `gateway.json`.
+#[derive(Serialize, Deserialize)]
+struct GatewayState {
+    login: Login,
+    /// The address in the certificate. It is set last, once the user and the account exist.
+    address: Option<IpAddr>,
+    /// More names for a KMIP gateway's certificate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    names: Vec<String>,
+}
+
+impl GatewayState {
+    fn pin(&self) -> Zeroizing<String> {
+        Zeroizing::new(format!("{}:{}", self.login.user, self.login.password))
+    }
+}
+
+/// One of a region's gateways, whether it exists or not.
+#[derive(Clone, Copy)]
+pub struct LocalGateway<'a> {
+    /// Its region.
+    pub region: &'a Region,
+    /// Which one.
+    pub kind: GatewayKind,
+}
+
+impl<'a> LocalGateway<'a> {
+    fn all(region: &'a Region) -> impl Iterator<Item = Self> {
+        GatewayKind::ALL.into_iter().map(move |kind| Self { region, kind })
+    }
+
+    /// Gives `open` the `user:password`, unless the cluster has refused that before.
+    pub fn log_in<T>(self, open: impl FnOnce(Zeroizing<String>) -> Result<T>) -> Result<T> {
+        let missing = || {
+            let (name, option) = (
+                self.kind.command().to_uppercase(),
+                if self.kind == GatewayKind::Kmip { " --kmip" } else { "" },
+            );
+            usage!(
+                "this region has no {name} user: `strongroom up{option}{}` creates one",
+                self.region.dir_option()
+            )
+        };
+        let state = self.state()?.ok_or_else(missing)?;
+        self.password().try_once(|| open(state.pin()))
+    }
+
+    /// As the gateway: reports its problems, whenever they change.
+    pub fn report(self, problems: &[Problem]) {
+        let problems: Vec<_> = problems.iter().map(|it| (it.severity, &it.message)).collect();
+        if let Err(e) = write_json(&self.dir().join("health.json"), &problems) {
+            tracing::warn!("cannot save this gateway's health for `strongroom status`: {e}");
+        }
+    }
+
+    /// As the gateway: remembers that the cluster has refused its password.
+    pub fn record_refused_password(self) {
+        // The error only repeats what the gateway has logged.
+        let _ = self.password().try_once(|| Err::<(), _>(Error::PinIncorrect));
+    }
+
+    /// The file that the running gateway locks.
+    pub fn process_lock(self) -> PathBuf {
+        self.dir().join("process")
+    }
+
+    /// Stops it, and returns whether it ran.
+    pub(crate) fn stop(self) -> Result<bool> {
+        Process::holding(&self.process_lock())
+            .map_or(Ok(false), |process| process.stop(self.kind.title()).map(|()| true))
+    }
+
+    fn is_running(self) -> bool {
+        Process::holding(&self.process_lock()).is_some()
+    }
+
+    /// Starts it with these arguments, and those that both kinds have.
+    fn spawn(self, arguments: impl IntoIterator<Item = OsString>, foreground: bool) -> Result {
+        let command = self.kind.command();
+        let common = [
+            command.into(),
+            "--dir".into(),
+            self.region.dir().into(),
+            "--events".into(),
+            self.dir().join("events").into(),
+            "--events-max-mib".into(),
+            EVENTS_MAX_MIB.into(),
+        ];
+        let log = self.dir().join(format!("{command}.log"));
+        let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
+        start_detached(common.into_iter().chain(arguments), None, log, child_environment(false))?;
+        Ok(())
+    }
+
+    /// The problems that the running gateway has reported, or else why it can't start.
+    fn problems(self) -> Vec<Problem> {
+        if !self.is_running() {
+            let problem = |e| {
+                Problem::new(Severity::Warning, format!("{} can't start: {e}", self.kind.title()))
+            };
+            return self.password().check().err().map(problem).into_iter().collect();
+        }
+        let reported =
+            read_json::<Vec<(i32, String)>>(&self.dir().join("health.json")).ok().flatten();
+        reported
+            .unwrap_or_default()
+            .into_iter()
+            .map(|(severity, message)| Problem { severity, message })
+            .collect()
+    }
+
+    /// Its state, after making its user if its set-up is not finished. The password is on disk before an HSM hears of it.
+    fn ensure_user(self) -> Result<GatewayState> {
+        let user = self.kind.user();
+        let state = match self.state()? {
+            Some(state) => state,
+            None if users::user_exists(self.region, user)? => {
+                return Err(Error::file(&self.state_file())(format!(
+                    "the file with the password of {user} is missing: restore it from a copy"
+                )));
+            }
+            None => {
+                let state = GatewayState {
+                    login: Login { user: user.to_owned(), password: users::new_password()? },
+                    address: None,
+                    names: Vec::new(),
+                };
+                create_private_dir(&self.dir())?;
+                write_json(&self.state_file(), &state)?;
+                state
+            }
+        };
+        if state.address.is_none() {
+            users::add_crypto_user(self.region, &state.login)?;
+        }
+        Ok(state)
+    }
+
+    fn state(self) -> Result<Option<GatewayState>> {
+        read_json(&self.state_file())
+    }
+
+    fn password(self) -> StoredSecret {
+        StoredSecret::password(self.region, &self.state_file(), self.kind.user())
+    }
+
+    fn state_file(self) -> PathBuf {
+        self.dir().join("gateway.json")
+    }
+
+    fn dir(self) -> PathBuf {
+        self.region.dir().join(self.kind.command())
+    }
+}
+
+/// Stops the region's gateways, and returns those that ran.
+pub(crate) fn stop(region: &Region) -> Result<Vec<GatewayKind>> {
+    LocalGateway::all(region)
+        .filter_map(|gateway| gateway.stop().map(|ran| ran.then_some(gateway.kind)).transpose())
+        .collect()
+}
+
+/// The gateways' problems. Being an emulator is one.
+pub fn problems(region: &Region) -> Vec<Problem> {
+    let warning =
+        "the KMS API is an emulator for tests: anyone who can reach it can use and delete its keys";
+    let emulator = kms::is_emulator(region).then(|| Problem::new(Severity::Notice, warning));
+    emulator.into_iter().chain(LocalGateway::all(region).flat_map(LocalGateway::problems)).collect()
+}

@@ -1,0 +1,151 @@
+//! What `strongroom kms` and `strongroom kmip` share: the login, and a process that a supervisor may have started.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use strongroom_client::Config;
+use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
+use strongroom_files::text;
+use strongroom_gateway::{EventFiles, GatewayHealth, HealthCheck, HealthListener};
+use strongroom_hsm::ParentLink;
+use strongroom_provisioner::directory::{GatewayKind, Region, read_file};
+use strongroom_provisioner::reconcile::client_config;
+use strongroom_provisioner::{Error, Result, usage};
+use strongroom_region::gateway::LocalGateway;
+use strongroom_region::signals::catch_stop_signals;
+use zeroize::Zeroizing;
+
+use super::arguments::KitOptions;
+use super::prompts::ClaimOptions;
+
+#[derive(Args)]
+pub(crate) struct ProcessOptions {
+    /// Write an event for each call to files in this directory
+    #[arg(long, value_name = "DIR")]
+    events: Option<PathBuf>,
+    /// Delete the oldest event files beyond this size [default: keep all]
+    #[arg(long, value_name = "MIB", requires = "events")]
+    events_max_mib: Option<u32>,
+    /// Serve /metrics for Prometheus
+    #[arg(long, value_name = "IP:PORT")]
+    pub(crate) metrics: Option<SocketAddr>,
+    #[arg(long, hide = true)]
+    detached: bool,
+    /// The file by which a server's supervisor knows this process
+    #[arg(long, value_name = "FILE", hide = true)]
+    process_lock: Option<PathBuf>,
+}
+
+impl ProcessOptions {
+    pub(super) fn event_files(&self, kind: GatewayKind) -> Result<Option<EventFiles>> {
+        let bytes_max = self.events_max_mib.map(|mib| u64::from(mib) << 20);
+        self.events
+            .as_ref()
+            .map(|folder| {
+                EventFiles::open(folder.clone(), kind.command(), bytes_max)
+                    .map_err(Error::file(folder))
+            })
+            .transpose()
+    }
+}
+
+/// This process as a gateway, or as one of its owner's commands.
+pub(super) struct GatewayProcess {
+    kind: GatewayKind,
+    /// Without one, the HSMs and the PIN come from the environment.
+    pub(super) region: Option<Region>,
+    is_memory_locked: bool,
+}
+
+impl GatewayProcess {
+    pub(super) fn new(kind: GatewayKind, region: Option<Region>, kit: &KitOptions) -> Result<Self> {
+        let is_memory_locked = strongroom_crypto::memory::protect_plaintext()
+            .map_err(Error::io("cannot protect this process's memory"))?;
+        let region = region
+            .map(|region| kit.open(region, true, &kit.prompts(&ClaimOptions::default())))
+            .transpose()?;
+        Ok(Self { kind, region, is_memory_locked })
+    }
+
+    /// Gives `open` the HSMs and the `user:password`.
+    pub(super) fn log_in<T>(
+        &self,
+        open: fn(Config, Zeroizing<String>) -> std::result::Result<T, strongroom_client::Error>,
+    ) -> Result<T> {
+        let Some(region) = &self.region else {
+            let pin = given_pin(self.kind)?.ok_or_else(|| {
+                usage!(
+                    "set {}=user:password for the crypto user who owns the {} keys. For a region of `up`, `eval \"$(strongroom env)\"` does that",
+                    self.kind.pin_variable(), self.kind.command().to_uppercase()
+                )
+            })?;
+            return open(Config::load()?, pin).map_err(|e| {
+                if e.ckr() == CKR_PIN_INCORRECT { Error::GatewayPin(e) } else { e.into() }
+            });
+        };
+        let open = |pin| Ok(open(client_config::read(region)?, pin)?);
+        if region.has_servers() {
+            open(strongroom_owner::gateways::current_pin(region, self.kind)?)
+        } else {
+            LocalGateway { region, kind: self.kind }.log_in(open)
+        }
+    }
+
+    /// Runs a gateway until it is told to stop. `bind` returns it with the addresses that it serves.
+    pub(super) fn serve<G>(
+        &self,
+        options: &ProcessOptions,
+        bind: impl FnOnce() -> Result<(G, String)>,
+        serve: impl FnOnce(G, HealthCheck, Box<dyn FnOnce()>) -> std::io::Result<()>,
+    ) -> Result {
+        let (kind, parent) = (self.kind, options.detached.then(ParentLink::leave_session));
+        let own_region = self.region.clone().filter(|_| options.detached);
+        let start = || {
+            let wait_for_stop = catch_stop_signals()?;
+            let (gateway, addresses) = bind()?;
+            let own_lock =
+                own_region.as_ref().map(|region| LocalGateway { region, kind }.process_lock());
+            for file in own_lock.iter().chain(&options.process_lock) {
+                strongroom_hsm::hold_process_lock(file)?;
+            }
+            tracing::info!("serving on {addresses}");
+            Ok::<_, Error>((gateway, wait_for_stop))
+        };
+        let started = start();
+        if let Some(parent) = parent {
+            parent.announce(started.as_ref().map(drop).map_err(|e| e as &dyn std::fmt::Display));
+        }
+        let (gateway, wait_for_stop) = started?;
+        let problems = strongroom_hsm::unlocked_memory(kind.title(), self.is_memory_locked)
+            .into_iter()
+            .collect();
+        let health =
+            HealthCheck::new(problems, own_region.map(|region| health_listener(region, kind)));
+        serve(gateway, health, Box::new(wait_for_stop)).map_err(Error::io("cannot serve"))?;
+        tracing::info!("stopped");
+        Ok(())
+    }
+}
+
+/// Tells `strongroom status` of a gateway of `up`.
+fn health_listener(region: Region, kind: GatewayKind) -> HealthListener {
+    Box::new(move |health: &GatewayHealth| {
+        let gateway = LocalGateway { region: &region, kind };
+        if health.is_password_refused {
+            gateway.record_refused_password();
+        }
+        gateway.report(&health.problems);
+    })
+}
+
+/// The PIN in a systemd credential, or else in the environment.
+pub(super) fn given_pin(kind: GatewayKind) -> Result<Option<Zeroizing<String>>> {
+    let credential = std::env::var_os("CREDENTIALS_DIRECTORY")
+        .map(|folder| Path::new(&folder).join(format!("strongroom-{}-pin", kind.command())));
+    if let Some(file) = credential.filter(|file| file.exists()) {
+        let text = read_file(&file, text::decode)?;
+        return Ok(Some(Zeroizing::new(text.trim_end_matches('\n').to_owned())));
+    }
+    Ok(std::env::var(kind.pin_variable()).ok().map(Zeroizing::new))
+}

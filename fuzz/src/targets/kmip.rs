@@ -1,0 +1,3 @@
+//! KMIP's messages.
+
+pub(super) use strongroom_kmip::fuzzing::{request, seeds};

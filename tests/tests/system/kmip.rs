@@ -1,0 +1,167 @@
+//! The KMIP gateway with real clients, and with imitations of those that can't run here. The scripts are in `clients/kmip`.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use strongroom_tests::{
+    ByHand, Program, Region, Scratch, conda, free_port, full, kept, program, python_with, release,
+    unused_address,
+};
+
+use crate::released::released_program;
+
+const PYKMIP: &str = "pykmip==0.11.0";
+
+fn clients() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/kmip")
+}
+
+fn python() -> PathBuf {
+    python_with(&kept("pykmip-0.11.0"), &[PYKMIP])
+}
+
+fn with_gateway(mut region: Region) -> Region {
+    region.start_with_kmip();
+    region
+}
+
+fn script_with(python: &Path, region: &Region, name: &str) -> Program {
+    let path = format!("{}:{}", release().display(), std::env::var("PATH").unwrap());
+    region
+        .program(python.to_str().unwrap())
+        .env("PATH", path)
+        .dir(region.scratch.path())
+        .arg("-B")
+        .arg(clients().join(name))
+}
+
+fn script(region: &Region, name: &str) -> Program {
+    script_with(&python(), region, name)
+}
+
+fn free_address() -> String {
+    format!("{}:5696", unused_address())
+}
+
+#[test]
+fn pykmip_works_in_every_version_on_three_hsms() {
+    script(&with_gateway(Region::cluster("kmip-pykmip", 3)), "with_pykmip.py").ok();
+}
+
+#[test]
+fn the_sequences_of_eleven_other_clients_work() {
+    script(&with_gateway(Region::up("kmip-sequences")), "sequences.py").ok();
+}
+
+#[test]
+fn groups_rights_states_and_limits_hold() {
+    script(&with_gateway(Region::up("kmip-guards")), "guards.py").arg(free_address()).ok();
+}
+
+#[test]
+fn fips_mode_takes_no_iv_from_a_client() {
+    script(&with_gateway(Region::in_fips_mode("kmip-fips")), "fips.py").ok();
+}
+
+#[test]
+fn oasis_mandatory_cases_pass() {
+    let region = with_gateway(Region::up("kmip-oasis"));
+    let module = program("go")
+        .args(["mod", "download", "-json", "github.com/ovh/kmip-go@v0.3.3"])
+        .dir(region.scratch.path())
+        .ok();
+    let module: Value = serde_json::from_slice(&module).unwrap();
+    let cases = Path::new(module["Dir"].as_str().unwrap()).join("kmiptest/testdata/v1.4");
+    let output = script(&region, "oasis.py").arg(cases).text();
+    assert!(output.contains("53 of 54 cases pass"), "{output}");
+}
+
+#[test]
+fn no_acknowledged_key_is_lost_when_gateways_and_hsms_are_killed() {
+    let region = with_gateway(Region::cluster("kmip-kills", 3));
+    let rounds = if full() { "20" } else { "2" };
+    print!(
+        "{}",
+        script(&region, "kills.py").args([&free_address(), &free_address(), rounds]).text()
+    );
+}
+
+fn takes_tls_1_2(address: &str) -> bool {
+    let output =
+        program("openssl").args(["s_client", "-tls1_2", "-connect", address]).input("").output();
+    let (shown, errors) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(shown.contains("CONNECTED"), "{address}: {errors}");
+    shown.contains("BEGIN CERTIFICATE")
+}
+
+#[test]
+fn no_other_port_has_gained_tls_1_2() {
+    let accepted = |region: &Region| {
+        let hsm = [2223, 2224, 2225].map(|port| format!("{}:{port}", region.address));
+        hsm.iter()
+            .map(String::as_str)
+            .chain([region.variable("STRONGROOM_KMS_TLS")])
+            .map(takes_tls_1_2)
+            .collect::<Vec<_>>()
+    };
+    let today = with_gateway(Region::with_kms("kmip-tls", 1));
+    assert!(takes_tls_1_2(today.variable("STRONGROOM_KMIP")));
+    assert_eq!(accepted(&today), [false, false, false, true]);
+
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.2.0", &scratch) else { return };
+    let mut released = Region::made_by(&old, "kmip-tls-released", 1);
+    released.has_kms = true;
+    released.start_with(program(&old));
+    released.environment = released.read_environment();
+    assert_eq!(accepted(&released), accepted(&today));
+    let refused = released.strongroom("up").arg("--kmip").fails();
+    assert!(refused.contains("upgrade --raise"), "{refused}");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn mongodb_encrypts_fields_in_both_modes() {
+    let region = with_gateway(Region::up("kmip-mongodb"));
+    let python = python_with(&kept("kmip-mongodb"), &[PYKMIP, "pymongo[encryption]==4.20.0"]);
+    let (mongod, port) =
+        (conda("mongodb", &["mongodb"]).join("bin/mongod"), free_port().to_string());
+    let data = region.scratch.file("mongodb");
+    std::fs::create_dir(&data).unwrap();
+    let server = program(mongod.to_str().unwrap())
+        .args(["--bind_ip", "127.0.0.1", "--nounixsocket", "--port", &port, "--dbpath"])
+        .arg(&data);
+    let _server =
+        ByHand(server.arg("--logpath").arg(data.join("log")).into_command().spawn().unwrap());
+    script_with(&python, &region, "mongodb.py").arg(port).ok();
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn openbaos_seal_wraps_with_aes_and_rsa() {
+    let region = with_gateway(Region::up("kmip-openbao"));
+    let seal = region.scratch.file("seal");
+    program("go")
+        .args(["build", "-buildvcs=false", "-o"])
+        .arg(&seal)
+        .dir(&clients().join("openbao"))
+        .ok();
+    script(&region, "with_openbao.py").arg(seal).ok();
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn barbicans_store_keeps_keys_pairs_and_passphrases() {
+    let python = python_with(&kept("kmip-barbican"), &[PYKMIP, "barbican==23.0.0"]);
+    script_with(&python, &with_gateway(Region::up("kmip-barbican")), "with_barbican.py").ok();
+}
+
+#[test]
+#[ignore = "a long form that needs root to install Ceph: cargo xtask test --full --system"]
+fn cephs_gateway_encrypts_an_object() {
+    let python = python_with(&kept("kmip-ceph"), &[PYKMIP, "boto3==1.43.11"]);
+    script_with(&python, &with_gateway(Region::up("kmip-ceph")), "ceph.py")
+        .arg(unused_address())
+        .ok();
+}
