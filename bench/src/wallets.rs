@@ -9,9 +9,10 @@ use crate::module::LoggedIn;
 use crate::objects::{memory, mib};
 use crate::report::{budget, me};
 
-/// Enough to fill every cache and buffer first.
-const WARM_UP_KEYS: usize = 20_000;
+/// Their audit records fill the store's page cache of 16 MiB.
+const WARM_UP_KEYS: usize = 250_000;
 const KEYS: usize = 100_000;
+const THREADS: usize = 8;
 
 pub(crate) fn derive_and_sign(
     module: &Module,
@@ -49,9 +50,19 @@ pub(crate) fn memory_child(arguments: &[String]) -> Result<(), String> {
     let variable = |name| std::env::var(name).map_err(|e| format!("{name}: {e}"));
     let token =
         LoggedIn::open(variable("STRONGROOM_PKCS11")?.as_ref(), &variable("CLOUDHSM_PIN")?)?;
-    let mut step = token.step(Work::DeriveAndSign, token.key(Work::DeriveAndSign)?)?;
-    let mut memory_after = |keys| -> Result<[f64; 2], String> {
-        (0..keys).try_for_each(|_| step())?;
+    let master = token.key(Work::DeriveAndSign)?;
+    let derive = |keys| {
+        let mut step = token.step(Work::DeriveAndSign, master)?;
+        (0..keys).try_for_each(|_| step())
+    };
+    let memory_after = |keys: usize| -> Result<[f64; 2], String> {
+        std::thread::scope(|scope| {
+            let threads: Vec<_> =
+                (0..THREADS).map(|_| scope.spawn(|| derive(keys / THREADS))).collect();
+            threads
+                .into_iter()
+                .try_for_each(|thread| thread.join().map_err(|_| "a thread panicked")?)
+        })?;
         Ok([mib(memory(hsm)?.now), mib(memory(std::process::id())?.now)])
     };
     let (before, after) = (memory_after(WARM_UP_KEYS)?, memory_after(KEYS)?);

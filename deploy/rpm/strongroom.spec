@@ -38,7 +38,7 @@ getent passwd strongroom >/dev/null ||
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     # After an upgrade, restart with the new program. Not a server: `strongroom upgrade` restarts those one by one.
-    for unit in strongroom-control strongroom-host strongroom-kms strongroom; do
+    for unit in strongroom-control strongroom-host strongroom-kmip strongroom-kms strongroom; do
         systemctl try-restart $unit.service
     done
 fi
@@ -48,7 +48,7 @@ fi
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     # The control plane and the agent leave their HSMs running when they stop, so end those too.
     systemctl kill strongroom-control.service strongroom-host.service 2>/dev/null || true
-    for unit in strongroom-control strongroom-host strongroom-kms strongroom-server strongroom; do
+    for unit in strongroom-control strongroom-host strongroom-kmip strongroom-kms strongroom-server strongroom; do
         systemctl --quiet disable --now $unit.service
     done
 fi

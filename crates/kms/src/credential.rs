@@ -207,7 +207,7 @@ impl Authenticator {
     fn find(&self, attempt: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
         let record = self.record(attempt, id)?;
         if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
-            let _ = record.derived.set(AccessKey::unseal(&record, attempt)?);
+            let _ = record.derived.set(AccessKey::unseal(record, attempt)?);
         }
         Ok(record)
     }

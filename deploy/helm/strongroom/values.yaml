@@ -54,15 +54,21 @@ kms:
   serviceType: ClusterIP
   serviceAnnotations: {}
 
+# The same for KMIP, with --kmip.
+kmip:
+  enabled: false
+  serviceType: ClusterIP
+  serviceAnnotations: {}
+
 # Each list of callers has the form of a NetworkPolicy's `from`. An empty one admits nobody.
 networkPolicy:
   enabled: true
-  # Ports 2223 and 8552.
+  # Ports 2223, 8552 and 5696.
   clients:
     - namespaceSelector:
         matchLabels:
           strongroom-client: "true"
-  # Ports 9226 and 8553.
+  # Ports 9226, 8553 and 8555.
   monitoring:
     - namespaceSelector: {}
   # Ports 2223 and 2226. `kubectl port-forward` needs no rule.

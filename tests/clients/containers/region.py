@@ -65,7 +65,7 @@ def hsm_count(container):
 data = root_volume("data")
 region = start(env=TEST_CREDENTIALS)
 assert "trusting all processes of that group" in region.log() and hsm_count(region) == 1
-assert {f"{port}/tcp" for port in [2223, *range(8550, 8555)]} <= set(image.config["ExposedPorts"])
+assert {f"{port}/tcp" for port in [2223, 5696, *range(8550, 8556)]} <= set(image.config["ExposedPorts"])
 assert_published(region)
 make_key(configure(region), "kept")
 assert (data / "lib/libstrongroom_pkcs11.so").is_file(), "released lines copy it"
@@ -87,10 +87,12 @@ assert_published(region)
 assert_stops(region)
 
 # Kubernetes has opened every file to the group. Three HSMs share the container's address.
-region = start("--hsms", "3", env={"STRONGROOM_CONSOLE_URL": "http://hsm.example:18554"})
+region = start("--hsms", "3", "--kmip", env={"STRONGROOM_CONSOLE_URL": "http://hsm.example:18554"})
 assert_closed_to_group(data)
 assert hsm_count(region) == 3
 assert_published(region, console="hsm.example:18554")
+assert http_status(f"http://{region.address}:8555/ping") == 200
+assert "BEGIN CERTIFICATE" in ssl.get_server_certificate((region.address, 5696))
 config = configure(region)
 inside(region, "zeroise", json.loads(inside(region, "status", "--json"))["hsms"][2]["hsm-id"])
 make_key(config, "without-one")

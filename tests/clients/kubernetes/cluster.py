@@ -106,7 +106,7 @@ def install():
                            "--set spread.zones=required --timeout 2m")
     assert kubelet.ready() == SERVERS
     old = addresses()
-    run(*UPGRADE, "--wait", "--timeout=2m", "--set", "kms.enabled=true,backup.s3.region=us-east-1")
+    run(*UPGRADE, "--wait", "--timeout=2m", "--set", "kms.enabled=true,kmip.enabled=true,backup.s3.region=us-east-1")
     assert kubelet.ready() == SERVERS and not addresses() & old, "unclaimed servers don't block a roll-out"
     boto3.client("s3", "us-east-1", endpoint_url=f"http://{GATEWAY}:5000", **KEYS).create_bucket(Bucket="bucket")
 
@@ -136,14 +136,26 @@ def initialise():
         assert caller.connect_ex((kubelet.pods["strongroom-1"].address, 2226)), "the network policy closes the owner's port"
 
 
-def kms_service_answers():
-    """Without kube-proxy, the Service's name leads to one of its endpoints."""
+def resolve_service(kind):
+    """Without kube-proxy, the Service's name leads to one of its endpoints. Returns its port."""
     def endpoints():
-        [found] = api("/apis/discovery.k8s.io/v1/namespaces/hsm/endpointslices?labelSelector=app.kubernetes.io/component=kms")["items"]
+        [found] = api(f"/apis/discovery.k8s.io/v1/namespaces/hsm/endpointslices?labelSelector=app.kubernetes.io/component={kind}")["items"]
         ready = {it["addresses"][0] for it in found["endpoints"] if it["conditions"]["ready"]}
         return ready == addresses() and (ready.pop(), found["ports"][0]["port"])
     address, port = wait_for("all servers are endpoints", endpoints)
-    set_names({"strongroom-kms.hsm.svc": address})
+    set_names({f"strongroom-{kind}.hsm.svc": address})
+    return port
+
+
+def kmip_service_answers():
+    port = resolve_service("kmip")
+    laptop.type_in(f"strongroom kmip client add db --out db --dir strongroom {KIT}")
+    run("openssl", "s_client", "-connect", f"strongroom-kmip.hsm.svc:{port}", "-verify_hostname", "strongroom-kmip.hsm.svc",
+        "-verify_return_error", "-CAfile", "db/ca.crt", "-cert", "db/client.crt", "-key", "db/client.key")
+
+
+def kms_service_answers():
+    port = resolve_service("kms")
     access = json.loads(laptop.type_in(f"strongroom kms access-key create --user app --rights full --dir strongroom {KIT}"))
     kms = boto3.client("kms", "sr-central-1", endpoint_url=f"https://strongroom-kms.hsm.svc:{port}", verify="strongroom/kms-ca.crt",
                        aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"])
@@ -256,7 +268,8 @@ application = Image("application", program="/bin/true")
 application.config["Env"] = ["PATH=/usr/bin"]
 kubelet = Kubelet({"strongroom": (Image("image", program=os.environ["STRONGROOM"]), {}),
                    "application": (application, {"/usr": "/usr", "/lib": "/lib"})})
-for step in [install, initialise, application_signs, kms_service_answers, upgrade_keeps_the_majority, lone_server_is_not_ready_but_signs,
+for step in [install, initialise, application_signs, kms_service_answers, kmip_service_answers,
+             upgrade_keeps_the_majority, lone_server_is_not_ready_but_signs,
              all_pods_are_replaced, application_signs, lost_volume_is_replaced, server_is_added_and_leaves,
              lost_release_is_restored, application_signs]:
     print(f"== {step.__name__}", flush=True)

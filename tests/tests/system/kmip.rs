@@ -86,6 +86,12 @@ fn no_acknowledged_key_is_lost_when_gateways_and_hsms_are_killed() {
     );
 }
 
+#[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn the_commands_of_its_page_work() {
+    crate::manual::pages_with(&python(), &Scratch::new("pages")).arg("kmip").ok();
+}
+
 fn takes_tls_1_2(address: &str) -> bool {
     let output =
         program("openssl").args(["s_client", "-tls1_2", "-connect", address]).input("").output();

@@ -15,7 +15,7 @@ pub(crate) fn pages(scratch: &Scratch) -> Program {
 }
 
 /// The same with another Python, which the pages' commands get too.
-fn pages_with(python: &Path, scratch: &Scratch) -> Program {
+pub(crate) fn pages_with(python: &Path, scratch: &Scratch) -> Program {
     let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/manual/pages.py");
     program(python.to_str().expect("a path")).arg(runner).arg(scratch.path())
 }
@@ -89,6 +89,7 @@ fn the_commands_of_all_other_pages_work() {
             "production",
             "kubernetes",
             "wallets",
+            "kmip",
         ])
         .args(ON_THE_API)
         .args(ON_CLUSTERS)

@@ -325,6 +325,7 @@ fn the_services_are_fenced_in() {
         "strongroom.service",
         "strongroom-control.service",
         "strongroom-host.service",
+        "strongroom-kmip.service",
         "strongroom-kms.service",
         "strongroom-server.service",
     ] {

@@ -48,6 +48,7 @@ const TAKEN: &[(&str, &str)] = &[
     ("deploy/systemd/strongroom.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-control.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-host.service", "lib/systemd/system"),
+    ("deploy/systemd/strongroom-kmip.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-kms.service", "lib/systemd/system"),
     ("deploy/systemd/strongroom-server.service", "lib/systemd/system"),
     ("deploy/p11-kit/strongroom-softhsm2.module", "share/strongroom"),

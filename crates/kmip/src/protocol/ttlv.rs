@@ -128,7 +128,7 @@ mod tests {
                 "420020030000000801b69b4ba5749200",
             ),
             (
-                TAG.big_integer(&from_hex("03fd35eb6bc2df4618080000").unwrap()),
+                TAG.big_integer(&from_hex::<Vec<u8>>("03fd35eb6bc2df4618080000").unwrap()),
                 "42002004000000100000000003fd35eb6bc2df4618080000",
             ),
             (TAG.with(Value::Boolean(true)), "42002006000000080000000000000001"),
@@ -141,7 +141,7 @@ mod tests {
                 "42002001000000204200040500000004000000fe000000004200050200000004000000ff00000000",
             ),
         ] {
-            let bytes = from_hex(digits).unwrap();
+            let bytes = from_hex::<Vec<u8>>(digits).unwrap();
             assert_eq!((encode(&item), encoded_length(&item)), (bytes.clone(), bytes.len()));
             assert!(decode(&bytes).unwrap() == [item]);
         }
@@ -158,7 +158,7 @@ mod tests {
             "4200200b000000080000000000000000",
             "42002001ffffffff",
         ] {
-            assert!(decode(&from_hex(digits).unwrap()).is_err(), "{digits}");
+            assert!(decode(&from_hex::<Vec<u8>>(digits).unwrap()).is_err(), "{digits}");
         }
         let nested = |levels| (0..levels).fold(TAG.integer(1), |inner, _| TAG.structure([inner]));
         assert!(decode(&encode(&nested(DEPTH_MAX - 1))).is_ok());

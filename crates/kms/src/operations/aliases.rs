@@ -53,7 +53,7 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     };
     let show = |alias: &Record<Alias>| {
         entry(Alias::name(alias))
-            .text("TargetKeyId", Alias::key_id(&alias))
+            .text("TargetKeyId", Alias::key_id(alias))
             .with("CreationDate", Document::Time(alias.value.created_ms))
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };

@@ -92,6 +92,8 @@ spec:
         - {name: metrics, containerPort: 9226}
         - {name: kms, containerPort: 8552}
         - {name: kms-metrics, containerPort: 8553}
+        - {name: kmip, containerPort: 5696}
+        - {name: kmip-metrics, containerPort: 8555}
       # /live does not depend on the other servers: without a majority, this one still uses keys.
       livenessProbe:
         httpGet: {path: /live, port: metrics}

@@ -15,11 +15,11 @@ spec:
       ports: [{port: 2223}, {port: 2225}]
     {{- with $policy.clients }}
     - from: {{ toJson . }}
-      ports: [{port: 2223}, {port: 8552}]
+      ports: [{port: 2223}, {port: 8552}, {port: 5696}]
     {{- end }}
     {{- with $policy.monitoring }}
     - from: {{ toJson . }}
-      ports: [{port: 9226}, {port: 8553}]
+      ports: [{port: 9226}, {port: 8553}, {port: 8555}]
     {{- end }}
     {{- with $policy.owners }}
     - from: {{ toJson . }}

@@ -15,3 +15,6 @@ spec:
     {{- if .Values.kms.enabled }}
     - {name: kms-metrics, port: 8553, targetPort: kms-metrics}
     {{- end }}
+    {{- if .Values.kmip.enabled }}
+    - {name: kmip-metrics, port: 8555, targetPort: kmip-metrics}
+    {{- end }}

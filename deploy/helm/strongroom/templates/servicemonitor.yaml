@@ -16,9 +16,11 @@ spec:
       interval: {{ .Values.serviceMonitor.interval }}
       # The alert rules expect this job.
       relabelings: [{action: replace, targetLabel: job, replacement: strongroom}]
-    {{- if .Values.kms.enabled }}
-    - port: kms-metrics
-      interval: {{ .Values.serviceMonitor.interval }}
-      relabelings: [{action: replace, targetLabel: job, replacement: strongroom-kms}]
+    {{- range $kind := list "kms" "kmip" }}
+    {{- if (get $.Values $kind).enabled }}
+    - port: {{ $kind }}-metrics
+      interval: {{ $.Values.serviceMonitor.interval }}
+      relabelings: [{action: replace, targetLabel: job, replacement: strongroom-{{ $kind }}}]
+    {{- end }}
     {{- end }}
 {{- end }}

@@ -2,7 +2,7 @@
 //! Oracle Attacks on Cryptographic Hardware", CRYPTO 2012), by a nonce that comes twice, by a tag that can be guessed
 //! (Ferguson, "Authentication weaknesses in GCM", 2005).
 
-use strongroom_wire::message::GcmParameter;
+use strongroom_wire::message::{self, GcmParameter};
 
 use super::extraction::xor;
 use super::*;
@@ -187,7 +187,7 @@ fn a_key_that_takes_a_callers_iv_does_not_wrap() {
     let gcm = |iv: &[u8]| {
         with(
             CKM_AES_GCM,
-            message::Parameter::Gcm(message::GcmParameter {
+            message::Parameter::Gcm(GcmParameter {
                 iv: iv.to_vec(),
                 aad: Vec::new(),
                 tag_bits: 128,
