@@ -4,7 +4,7 @@ check() { python3 "$ROOT/tests/clients/wallets/check.py" "$@"; }
 run | check
 
 # The same from a seed that the libraries know too.
-for label in seed {bitcoin,ethereum,solana}{,-public}; do key delete --filter attr.label=$label; done
+for label in seed {bitcoin,ethereum,solana}{,-public}; do key delete --filter attr.label="$label"; done
 check --create-seed
 eval "$(block sh 'derive bitcoin' | grep '^derive ')"
 run | check --known-seed
@@ -18,10 +18,10 @@ fails 'inherits CKA_EXTRACTABLE' key derive bip32 --filter attr.label=seed --pat
     --private-attributes extractable=true
 @ --path 0/5
 run | jq -r .data.public_key.attributes.xpub | check --known-xpub m/84h/0h/0h/0/5
-restore $(strongroom backup create)
+restore "$(strongroom backup create)"
 await_clone
 export STRONGROOM_CONFIG=~/clone.json
-configure-cli --cluster-id $CLONE --hsm-ca-cert customerCA.crt
+configure-cli --cluster-id "$CLONE" --hsm-ca-cert customerCA.crt
 key list > /dev/null || key list
 python3 wallet.py | check --known-seed
 @ key import xpub
