@@ -189,11 +189,22 @@ pub fn leader(world: &World) -> Option<MachineId> {
 /// # Panics
 /// If that does not happen.
 pub async fn settle(world: &World) {
+    try_settle(world).await.unwrap_or_else(|problem| panic!("{problem}"));
+}
+
+/// The same as a check.
+///
+/// # Errors
+/// The state of each HSM, if they don't settle.
+pub async fn try_settle(world: &World) -> Result<(), String> {
     let began = tokio::time::Instant::now();
     while !is_settled(world) {
-        assert!(began.elapsed() < SETTLED, "the cluster does not settle: {}", describe(world));
+        if began.elapsed() >= SETTLED {
+            return Err(format!("the cluster does not settle: {}", describe(world)));
+        }
         sleep(Duration::from_millis(50)).await;
     }
+    Ok(())
 }
 
 /// Whether all HSMs that run have one leader and the same log applied, and the right members vote.

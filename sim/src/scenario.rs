@@ -515,7 +515,9 @@ async fn kill_leaders(world: &Arc<World>, times: u32) -> Vec<u64> {
 /// The checks after all faults have healed: every HSM has the same state, in memory and on disk, and clients find
 /// exactly the keys that they made and did not destroy.
 async fn final_checks(world: &Arc<World>, pool: &KeyPool) {
-    cluster::settle(world).await;
+    if let Err(problem) = cluster::try_settle(world).await {
+        return world.history.problem(problem);
+    }
     let given_up = world.history.totals().given_up;
     for user in pool.users() {
         let pool = pool.of(&user);

@@ -81,15 +81,15 @@ refused("unexpected argument", "init", first, "--dir", "other", *INIT, "--kms", 
 # Children are restarted. A supervisor that was killed takes over from those that it has left.
 for child in first.children():
     os.kill(child, signal.SIGKILL)
-wait_for("restarts", lambda: first.metric("strongroom_server_hsm_restarts_total") == 1 and len(first.children()) == 2)
+wait_for("restarts", lambda: first.metric("strongroom_server_hsm_restarts_total") == 1 and len(first.children()) == 3)
 orphans = second.children()
 second.process.kill()
 second.process.wait()
 second.start()
-wait_for("the orphans are replaced", lambda: len(second.children()) == 2 and not any(
+wait_for("the orphans are replaced", lambda: len(second.children()) == 3 and not any(
     Path(f"/proc/{it}/cmdline").exists() and Path(f"/proc/{it}/cmdline").read_bytes() for it in orphans))
 for server in [first, second]:
-    wait_for("the gateway listens", lambda it=server: socket.socket().connect_ex((it.address, 8552)) == 0)
+    wait_for("the gateways listen", lambda it=server: all(socket.socket().connect_ex((it.address, port)) == 0 for port in [8552, 5696]))
 assert_decrypts([first, second])
 
 # Backups come on schedule, and only the newest stay. A destination that fails is reported until it works again.
