@@ -71,7 +71,7 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::RefundedMiss, "logins", 5),
     (Mutant::LateCharge, "logins", 60),
     (Mutant::NoSecondAuthorise, "logins", 60),
-    (Mutant::StaleTicket, "calm", 5),
+    (Mutant::StaleTicket, "logins", 5),
     (Mutant::DoubleProposal, "calm", 2),
     (Mutant::ForgetfulPeers, "disks", 10),
     (Mutant::WildClock, "disks", 60),

@@ -145,7 +145,7 @@ fn what_is_broken_on_purpose_is_noticed() {
         (Mutant::SkippedFsync, "crashes"),
         (Mutant::ForgottenReplies, "crashes"),
         (Mutant::UnchargedGuess, "logins"),
-        (Mutant::StaleTicket, "calm"),
+        (Mutant::StaleTicket, "logins"),
         (Mutant::DoubleProposal, "calm"),
         (Mutant::NoRotation, "theft"),
         (Mutant::NoFence, "recovery"),
