@@ -243,6 +243,7 @@ impl ClientState {
             Some(Operation::DestroyObject(destroy))
                 if self.objects.defer_destruction(destroy.handle, &connection.target.objects) =>
             {
+                connection.skip(request);
                 return Ok(Reply::default());
             }
             // It may forbid the destruction, or make a token object.

@@ -315,6 +315,11 @@ impl Connection {
         Ok(reply)
     }
 
+    /// Notes a request that needed no round trip, so that the next one does not take it for another thread's.
+    pub(crate) fn skip(&mut self, request: &Request) {
+        self.last_sequence = request.sequence;
+    }
+
     pub(crate) fn socket(&self) -> &Socket {
         self.stream.socket()
     }
