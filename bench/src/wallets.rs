@@ -1,5 +1,8 @@
 //! Wallets' keys that are derived for one signature, and the memory that they leave behind.
 
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_tests::{Called, HARDENED, Module, Region, attribute};
@@ -51,21 +54,26 @@ pub(crate) fn memory_child(arguments: &[String]) -> Result<(), String> {
     let token =
         LoggedIn::open(variable("STRONGROOM_PKCS11")?.as_ref(), &variable("CLOUDHSM_PIN")?)?;
     let master = token.key(Work::DeriveAndSign)?;
-    let derive = |keys| {
+    let resident =
+        || Ok::<_, String>([mib(memory(hsm)?.now), mib(memory(std::process::id())?.now)]);
+    // The same threads go on after the warm-up: new ones would open new connections.
+    let (done, before) = (AtomicUsize::new(0), OnceLock::new());
+    let derive = || {
         let mut step = token.step(Work::DeriveAndSign, master)?;
-        (0..keys).try_for_each(|_| step())
+        loop {
+            match done.fetch_add(1, Ordering::Relaxed) {
+                WARM_UP_KEYS => _ = before.set(resident()?),
+                count if count >= WARM_UP_KEYS + KEYS => return Ok::<_, String>(()),
+                _ => {}
+            }
+            step()?;
+        }
     };
-    let memory_after = |keys: usize| -> Result<[f64; 2], String> {
-        std::thread::scope(|scope| {
-            let threads: Vec<_> =
-                (0..THREADS).map(|_| scope.spawn(|| derive(keys / THREADS))).collect();
-            threads
-                .into_iter()
-                .try_for_each(|thread| thread.join().map_err(|_| "a thread panicked")?)
-        })?;
-        Ok([mib(memory(hsm)?.now), mib(memory(std::process::id())?.now)])
-    };
-    let (before, after) = (memory_after(WARM_UP_KEYS)?, memory_after(KEYS)?);
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(derive)).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| "a thread panicked")?)
+    })?;
+    let (before, after) = (before.get().ok_or("the warm-up did not end")?, resident()?);
     println!("{}", json!({ "hsm": [before[0], after[0]], "client": [before[1], after[1]] }));
     Ok(())
 }
