@@ -16,8 +16,11 @@ def test_ten_writers_on_two_gateways_lose_no_update():
         writers = [kms, client(second.url)] * 5
 
         def create(writer, key):
-            with contextlib.suppress(writer.exceptions.AlreadyExistsException):
+            # Not `writer.exceptions`: botocore builds those classes at first use, and racing threads each get their own.
+            try:
                 return writer.create_alias(AliasName="alias/contested", TargetKeyId=key) and key
+            except ClientError as error:
+                assert error.response["Error"]["Code"] == "AlreadyExistsException", error
 
         def write(writer, key):
             for turn in range(5):

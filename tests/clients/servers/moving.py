@@ -6,7 +6,6 @@ Environment, beside that of harness.py: RELEASED, the directory with each releas
 import json
 import os
 import subprocess
-import tarfile
 from pathlib import Path
 
 import boto3
@@ -21,8 +20,8 @@ def shell(command):
 
 def unpack(version):
     """The region's directory, its newest backup, and its users."""
-    with tarfile.open(Path(os.environ["RELEASED"], version, "stored.tar.xz")) as stored:
-        stored.extractall(version, filter="tar")
+    Path(version).mkdir(exist_ok=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", Path(os.environ["RELEASED"], version, "stored.tar.xz"), "-C", version], check=True)
     region = Path(version, "region")
     backups = [file for file in (region / "control/backups").glob("backup-*") if not file.suffix]
     return region, max(backups, key=lambda file: file.stat().st_size), json.loads((region / "dev-credentials").read_text())

@@ -64,6 +64,7 @@ fn fips_mode_takes_no_iv_from_a_client() {
 }
 
 #[test]
+#[ignore = "needs Go installed: cargo xtask test --system"]
 fn oasis_mandatory_cases_pass() {
     let region = with_gateway(Region::up("kmip-oasis"));
     let module = program("go")
