@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::cache::package_manager_cache;
 use crate::{Program, Scratch, alone_in, kept, program, release};
 
 /// The folder `clients/java`.
@@ -23,7 +24,7 @@ pub fn jars(name: &str, pom: &Path) -> PathBuf {
         program("mvn")
             .args(["-B", "-q", "dependency:copy-dependencies", "-DincludeScope=test", "-f"])
             .arg(pom)
-            .arg(format!("-Dmaven.repo.local={}", kept("caches/maven").display()))
+            .arg(format!("-Dmaven.repo.local={}", package_manager_cache("maven").display()))
             .arg(format!("-DoutputDirectory={}", folder.display()))
             .ok();
         std::fs::write(&ready, wanted).expect("a mark");

@@ -7,6 +7,7 @@
 mod acknowledged;
 mod any_token;
 mod c_program;
+mod cache;
 mod calls;
 mod clock;
 mod cluster;
@@ -30,6 +31,7 @@ mod wallets;
 pub use acknowledged::AcknowledgedKeys;
 pub use any_token::Token;
 pub use c_program::{clock_library, compile, compile_for_windows, compile_module, compile_with};
+pub use cache::{CacheLock, alone_in, kept};
 pub use calls::{code, with_parameter};
 pub use clock::AdjustableClock;
 pub use debian::{debian_file, pkcs11_engine};
@@ -45,8 +47,7 @@ pub use region::{Region, unused_address, unused_networks};
 pub use scratch::Scratch;
 pub use site::Site;
 pub use suites::{
-    GoSuite, PythonSuite, alone_in, conda, kept, moto_server, newer_python_with, node_with,
-    python_with, skipped,
+    GoSuite, PythonSuite, conda, moto_server, newer_python_with, node_with, python_with, skipped,
 };
 pub use tls::{TlsServer, free_port};
 pub use token::{LocalToken, SO_PIN, USER_PIN};

@@ -5,6 +5,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use crate::cache::package_manager_cache;
+
 /// Halves the processor time of a JVM that runs for seconds: it compiles quickly rather than well.
 const SHORT_LIVED_JVM: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
@@ -46,9 +48,8 @@ pub fn program(name: &str) -> Program {
     command.env("XDG_CONFIG_HOME", "/nonexistent").env("LC_ALL", "C");
     command.env("XDG_STATE_HOME", release().with_file_name("test-state"));
     // Package managers keep their caches in `target`, not in the person's home.
-    let caches = release().with_file_name("suites").join("caches");
     for variable in ["MAMBA_ROOT_PREFIX", "PIP_CACHE_DIR", "npm_config_cache"] {
-        command.env(variable, caches.join(variable.to_lowercase()));
+        command.env(variable, package_manager_cache(&variable.to_lowercase()));
     }
     // Its set-up costs four password hashes, so only the tests that need the gateway remove this.
     command.env("STRONGROOM_NO_KMS", "1");

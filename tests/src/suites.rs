@@ -1,32 +1,9 @@
 //! Suites and programs that others wrote, as the package registries give them: fetched and built once,
 //! kept under `target/suites`.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use crate::{Program, program, release};
-
-/// The cache of registry packages between runs.
-///
-/// # Panics
-/// If the folder can't be made.
-#[must_use]
-pub fn kept(name: &str) -> PathBuf {
-    let path = release().parent().expect("target").join("suites").join(name);
-    std::fs::create_dir_all(&path).expect("a folder");
-    path
-}
-
-/// Locks a cache folder against other test processes until the file is dropped.
-///
-/// # Panics
-/// If the folder can't be written.
-#[must_use]
-pub fn alone_in(folder: &Path) -> File {
-    let lock = File::create(folder.join("lock")).expect("a lock");
-    lock.lock().expect("locking");
-    lock
-}
+use crate::{Program, alone_in, kept, program};
 
 /// The names in a list of `tests/suites`; a line that begins with `#` is a reason.
 ///
@@ -46,7 +23,8 @@ pub fn skipped(list: &str) -> Vec<String> {
 /// If the download from PyPI fails.
 #[must_use]
 pub fn python_with(folder: &Path, packages: &[&str]) -> PathBuf {
-    environment_with(folder, packages, || program("python3"))
+    let base = std::env::var("STRONGROOM_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    environment_with(folder, packages, || program(&base))
 }
 
 /// The same with Python 3.12 or newer: the system's, or else conda-forge's.
@@ -70,8 +48,9 @@ fn environment_with(folder: &Path, packages: &[&str], base: impl FnOnce() -> Pro
     let _alone = alone_in(folder);
     let python = folder.join("venv/bin/python");
     let ready = folder.join("venv/ready");
-    if !ready.exists() {
-        base().args(["-m", "venv"]).arg(folder.join("venv")).ok();
+    // The link leads nowhere if another user has made it with a Python of their own.
+    if !ready.exists() || !python.exists() {
+        base().args(["-m", "venv", "--clear"]).arg(folder.join("venv")).ok();
     }
     // A test may need more packages than the first user of the folder did.
     let mut there = std::fs::read_to_string(&ready).unwrap_or_default();

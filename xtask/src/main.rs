@@ -31,9 +31,9 @@ cargo xtask COMMAND
   build --fips       the same on the validated module of AWS-LC, in target/fips/release; needs Go and CMake
   test [--system] [--full] [F]
                      build, verify and run all tests that need no root; fetches their tools into target/.
-                     --system, as root on a throw-away machine, installs Debian packages and adds the other
-                     tests; --full adds the long forms; F builds and runs only tests whose name contains it,
-                     or a crate's (`test engine`), without verify
+                     --system, as root on a throw-away machine, installs Debian packages, adds the other
+                     tests, and runs the first kind as an ordinary user; --full adds the long forms; F builds
+                     and runs only tests whose name contains it, or a crate's (`test engine`), without verify
   dist [--image] [--lambda] [--windows]
                      build, then pack: a Debian package and a tar archive, in target/dist; --image adds a
                      container image, --lambda a layer for AWS Lambda, --windows the key storage provider

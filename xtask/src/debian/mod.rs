@@ -14,6 +14,9 @@ use self::packages::{CLIENTS, INSTEAD, LONG_FORMS, Package, SYSTEM, TOOLCHAINS};
 pub(crate) use self::unpack::{Environment, unpack};
 use crate::run::{Result, answers};
 
+/// Where Debian's own programs are. Go, micromamba and other Pythons are installed elsewhere.
+pub(crate) const DEBIAN_PATH: &str = "/usr/bin:/bin";
+
 /// Unpacks the client tools of the tests that need no root, and returns the variables that make them found.
 pub(crate) fn unpack_for_tests() -> Result<Environment> {
     require(TOOLCHAINS)?;
@@ -22,11 +25,15 @@ pub(crate) fn unpack_for_tests() -> Result<Environment> {
 
 /// Installs all that the tests need; with `full`, the long forms too.
 pub(crate) fn install_for_tests(full: bool) -> Result {
-    let mut packages = [TOOLCHAINS, CLIENTS, SHELLCHECK, SYSTEM].concat();
+    let mut packages = [CLIENTS, SHELLCHECK, SYSTEM].concat();
     if full {
         packages.extend([LONG_FORMS, FOR_ALL_PLATFORMS, FOR_WINDOWS].concat());
     }
-    install::install(&missing(&packages))
+    // The ordinary user can't use a toolchain that only root's PATH has.
+    let mut wanted = TOOLCHAINS.to_vec();
+    wanted.retain(|(name, _)| !is_installed(name, Some(DEBIAN_PATH)));
+    wanted.extend(missing(&packages));
+    install::install(&wanted)
 }
 
 /// Fails unless these packages are installed, and names the missing ones.
@@ -43,7 +50,7 @@ pub(crate) fn require(packages: &[Package]) -> Result {
 }
 
 fn missing(packages: &[Package]) -> Vec<Package> {
-    packages.iter().copied().filter(|(name, _)| !is_installed(name)).collect()
+    packages.iter().copied().filter(|(name, _)| !is_installed(name, None)).collect()
 }
 
 fn names(packages: &[Package]) -> Vec<&'static str> {
@@ -55,9 +62,13 @@ fn described(packages: &[Package]) -> String {
     lines.join("\n")
 }
 
-fn is_installed(package: &str) -> bool {
+/// A program that replaces the package counts too. It is searched in `path`, or else in this process's PATH.
+fn is_installed(package: &str, path: Option<&str>) -> bool {
     let instead = INSTEAD.iter().find(|(name, _)| *name == package);
-    if instead.is_some_and(|(_, command)| answers(command[0], &command[1..])) {
+    let variable = path.map(|path| format!("PATH={path}"));
+    let works =
+        |command: &[&str]| answers("env", &[variable.as_deref().as_slice(), command].concat());
+    if instead.is_some_and(|(_, command)| works(command)) {
         return true;
     }
     Command::new("dpkg-query")

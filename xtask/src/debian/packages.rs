@@ -66,6 +66,7 @@ pub(super) const SYSTEM: &[Package] = &[
     ("swtpm", "a TPM for the passphrase that systemd-creds keeps"),
     ("tpm2-tools", "brings the libraries by which systemd-creds reaches it"),
     ("python3-cryptography", "an audit log verified apart from Strongroom"),
+    ("golang-go", "suites that others wrote in Go, or keep in a Go module"),
     ("chromium-headless-shell", "the console in a browser"),
 ];
 
@@ -73,7 +74,6 @@ pub(super) const SYSTEM: &[Package] = &[
 pub(super) const LONG_FORMS: &[Package] = &[
     ("netavark", "a network of Podman's for Compose"),
     ("aardvark-dns", "the names on it"),
-    ("golang-go", "suites that others wrote in Go"),
     ("debootstrap", "a clean Debian to install the package in"),
     ("cmake", "the build of the FIPS module"),
     ("g++", "the same"),

@@ -1,7 +1,9 @@
 //! `cargo xtask test`: prepares the tools, builds, verifies, runs the tests and reports.
 //!
-//! Without `--system` it changes nothing outside `target`, and needs no root.
+//! Without `--system` it changes nothing outside `target`, and needs no root. With it, an ordinary user still runs the
+//! tests that need no root.
 
+mod ordinary_user;
 mod process;
 mod programs;
 mod runner;
@@ -10,11 +12,12 @@ mod wanted;
 
 use std::panic::resume_unwind;
 
+use self::ordinary_user::OrdinaryUser;
 use self::runner::TestRunner;
 use self::times::Times;
 use self::wanted::Wanted;
 use crate::run::{Result, background_cargo, cargo, root};
-use crate::{build, debian, dependencies, dist, verify};
+use crate::{build, debian, dependencies, dist, tidy, verify};
 
 /// The options that add tests. A test that needs some has them in its `#[ignore]` reason.
 #[derive(Clone, Copy, Default)]
@@ -81,8 +84,13 @@ pub(crate) fn test(arguments: &[String]) -> Result {
     }
     let programs = programs::build(&wanted)?;
     times.end_of("building the tests");
+    // The long forms need Go, micromamba and cargo's own directories, so they stay with root.
+    let user = (scope.system && !scope.full)
+        .then(|| OrdinaryUser::prepare(&root(), &tidy::tracked()?))
+        .transpose()?;
+    let runner =
+        TestRunner::new(scope, environment, root().join("target/test-logs")).with_user(user);
     // Clippy and rustdoc get the time in which tests wait.
-    let runner = TestRunner::new(scope, environment, root().join("target/test-logs"));
     let lints_now = verifies && !scope.full;
     let (linted, summary) = in_parallel(
         || if lints_now { verify::check_with_compiler(background_cargo) } else { Ok(()) },
@@ -109,10 +117,10 @@ fn get_tools(scope: Scope, wanted: &Wanted) -> Result<debian::Environment> {
     if scope.system {
         debian::install_for_tests(scope.full)?;
         dependencies::install_checker()?;
-    } else if wanted.product {
-        return debian::unpack_for_tests();
+        // Root shares its virtual environments with the ordinary user, who may be unable to reach root's Python.
+        return Ok(vec![("STRONGROOM_PYTHON", "/usr/bin/python3".into())]);
     }
-    Ok(Vec::new())
+    if wanted.product { debian::unpack_for_tests() } else { Ok(Vec::new()) }
 }
 
 /// Runs two functions at once, and returns both results.

@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use super::Scope;
+use super::ordinary_user::OrdinaryUser;
 use super::process::{self, TestResult};
 use super::programs::Program;
 use crate::debian::Environment;
@@ -54,6 +55,8 @@ pub(super) struct TestRunner {
     environment: Environment,
     logs: PathBuf,
     timeout_s: u32,
+    /// Who runs the tests that need no root, if not this process's user.
+    ordinary_user: Option<OrdinaryUser>,
 }
 
 /// The tests of one process.
@@ -61,6 +64,8 @@ struct Group<'a> {
     program: &'a Program,
     name: String,
     tests: Vec<String>,
+    /// Whether they are marked for `--system`.
+    needs_root: bool,
 }
 
 /// The results of all tests.
@@ -75,7 +80,12 @@ pub(super) struct Summary {
 impl TestRunner {
     pub(super) fn new(scope: Scope, environment: Environment, logs: PathBuf) -> Self {
         let timeout_s = if scope.full { FULL_TIMEOUT_S } else { TIMEOUT_S };
-        Self { scope, environment, logs, timeout_s }
+        Self { scope, environment, logs, timeout_s, ordinary_user: None }
+    }
+
+    /// Has this user run the tests that are not marked for `--system`.
+    pub(super) fn with_user(self, ordinary_user: Option<OrdinaryUser>) -> Self {
+        Self { ordinary_user, ..self }
     }
 
     /// Runs the tests for which `is_wanted(package, test)` holds.
@@ -92,14 +102,19 @@ impl TestRunner {
             let package = program.folder.file_name().unwrap_or_default().to_string_lossy();
             let mut tests = list(program, &[])?;
             tests.retain(|test| is_wanted(&package, test));
+            let mut root_tests = Vec::new();
             for (test, reason) in ignored(program)? {
-                if let Some(at) = tests.iter().position(|wanted| *wanted == test)
-                    && !self.scope.covers(&reason)
-                {
+                let Some(at) = tests.iter().position(|wanted| *wanted == test) else { continue };
+                if !self.scope.covers(&reason) {
                     summary.add(program, &tests.remove(at), TestResult::Skipped(reason));
+                } else if reason.contains("--system") {
+                    root_tests.push(tests.remove(at));
                 }
             }
-            groups.extend(Group::split(program, tests));
+            let mut own = Group::split(program, tests, false);
+            own.extend(Group::split(program, root_tests, true));
+            own.sort_by(|a, b| a.name.cmp(&b.name));
+            groups.extend(own);
         }
         groups.sort_by_key(|group| !LONG.iter().any(|long| group.name.starts_with(long)));
 
@@ -158,7 +173,11 @@ impl TestRunner {
     fn execute(&self, group: &Group, log: &Path) -> std::io::Result<ExitStatus> {
         fs::create_dir_all(log.parent().unwrap_or(log))?;
         let output = File::create(log)?;
-        Command::new("timeout")
+        let mut timeout = match self.ordinary_user.as_ref().filter(|_| !group.needs_root) {
+            Some(user) => user.command("timeout", &group.program.folder),
+            None => Command::new("timeout"),
+        };
+        timeout
             .args(["--foreground", "--kill-after=10", &self.timeout_s.to_string()])
             .arg(&group.program.path)
             .args(["--test-threads", "1", "--show-output", "--include-ignored", "--exact"])
@@ -178,19 +197,21 @@ impl TestRunner {
 
 impl<'a> Group<'a> {
     /// Divides a program's tests among processes.
-    fn split(program: &'a Program, tests: Vec<String>) -> Vec<Self> {
+    fn split(program: &'a Program, tests: Vec<String>, needs_root: bool) -> Vec<Self> {
         let name = program.name();
+        // A group's name is also its log's.
+        let suffix = if needs_root { "::as_root" } else { "" };
         let mut groups = BTreeMap::<String, Vec<String>>::new();
         for test in tests {
             let module = test.split("::").next().unwrap_or_default();
             let group = match (APART.contains(&name.as_str()), SHARED.contains(&module)) {
-                (false, _) => name.clone(),
-                (true, true) => format!("{name}::{module}"),
+                (false, _) => format!("{name}{suffix}"),
+                (true, true) => format!("{name}::{module}{suffix}"),
                 (true, false) => format!("{name}::{test}"),
             };
             groups.entry(group).or_default().push(test);
         }
-        groups.into_iter().map(|(name, tests)| Self { program, name, tests }).collect()
+        groups.into_iter().map(|(name, tests)| Self { program, name, tests, needs_root }).collect()
     }
 }
 

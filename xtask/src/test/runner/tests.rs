@@ -1,5 +1,7 @@
 //! The runner on a real test program, `xtask/fixtures/misbehaving.rs`.
 
+use std::os::unix::fs::PermissionsExt as _;
+
 use super::*;
 use crate::run::{root, run};
 
@@ -96,6 +98,35 @@ fn skips_are_counted_with_their_reasons() {
     let summary = fixture.run(SYSTEM_ONLY, &tests);
     assert_eq!(summary.to_string(), "2 passed, 1 failed, 1 skipped");
     assert_failed(&summary, "skips_itself", "skipped under --system");
+}
+
+#[test]
+#[ignore = "needs root to act as another user: cargo xtask test --system"]
+fn only_marked_tests_run_as_root_even_in_a_closed_directory() {
+    let fixture = Fixture::new("users");
+    let (closed, folder) = (&fixture.0.folder, fixture.0.folder.join("clone"));
+    let (release, releases) = (folder.join("target/release"), closed.join("shared/released"));
+    for directory in [&release, &releases] {
+        fs::create_dir_all(directory).unwrap();
+    }
+    let program = Program { path: release.join("fixture-0"), folder };
+    fs::copy(&fixture.0.path, &program.path).unwrap();
+    fs::write(program.folder.join("source"), "").unwrap();
+    fs::write(releases.join("program"), "").unwrap();
+    let private = [closed, &program.folder, &program.folder.join("source"), &program.path];
+    for path in private {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o700)).unwrap();
+    }
+
+    let user = OrdinaryUser::prepare(&program.folder, &["source".into()]).unwrap();
+    let runner = fixture.runner(SYSTEM_ONLY).with_user(Some(user));
+    let is_wanted = |_: &str, test: &str| ["is_an_ordinary_user", "is_root"].contains(&test);
+    let summary = runner.run(std::slice::from_ref(&program), is_wanted).unwrap();
+    assert_eq!(summary.to_string(), "2 passed, 0 failed, 0 skipped");
+    assert!(program.folder.join("target/suites/download").exists());
+    for path in &private[..3] {
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    }
 }
 
 #[test]
