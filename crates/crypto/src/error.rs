@@ -54,6 +54,9 @@ pub enum Error {
     /// A self-test failed ([`crate::broken`]), so all operations are refused.
     #[error("the {0} failed")]
     SelfTest(&'static str),
+    /// The process's limit of locked memory has no room for a long-lived key.
+    #[error("cannot lock memory for a key: {}", crate::memory::LOCK_LIMIT_CURE)]
+    LockedMemory,
     /// The backend failed for a reason other than key or data: out of memory, or a bug.
     #[error("the cryptographic backend failed: {0}")]
     Backend(&'static str),
@@ -81,6 +84,7 @@ impl Error {
             Self::MechanismInvalid => ck::CKR_MECHANISM_INVALID,
             Self::Bip32(error) => error.ckr(),
             Self::SelfTest(_) => ck::CKR_DEVICE_ERROR,
+            Self::LockedMemory => ck::CKR_DEVICE_MEMORY,
             Self::Backend(_) => ck::CKR_FUNCTION_FAILED,
         }
     }

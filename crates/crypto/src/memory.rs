@@ -3,10 +3,19 @@
 //! For the few long-lived secrets (a cluster's master keys) there is [`LockedBytes`]; for the whole
 //! process [`harden_process`] and [`lock_all`], which are called once, before secrets are opened.
 
+mod pool;
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::io;
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The part of a finite limit of locked memory that is left for a growing stack, and for [`LockedBytes`].
+const SPARE_BYTES: u64 = 2 << 20;
+
+/// What to do if memory can't be locked.
+pub(crate) const LOCK_LIMIT_CURE: &str =
+    "raise the limit with `ulimit -l`, or LimitMEMLOCK= for a service";
 
 /// Keeps this process's memory out of core dumps, and other processes of the same user from
 /// reading or tracing it: the core limit is set to 0 and the process is marked non-dumpable.
@@ -22,11 +31,14 @@ pub fn harden_process() -> io::Result<()> {
 /// made infinite, future ones, each page as it is touched. The caller should only warn about an error; [`LockedBytes`]
 /// locks its own pages in any case.
 pub fn lock_all() -> io::Result<()> {
-    // With a finite limit, locking future pages would make later allocations fail, so that isn't
-    // asked for.
-    let future = if raise_lock_limit()?.is_none() { libc::MCL_FUTURE } else { 0 };
-    // SAFETY: takes integers only.
-    check(unsafe { libc::mlockall(libc::MCL_CURRENT | future | libc::MCL_ONFAULT) })
+    match raise_lock_limit()? {
+        None => lock_mappings(libc::MCL_FUTURE),
+        // With a finite limit, locking future pages would make later allocations fail. So would using it all up.
+        Some(limit) if limit >= 2 * SPARE_BYTES => {
+            with_soft_lock_limit(limit - SPARE_BYTES, limit, || lock_mappings(0))?
+        }
+        Some(_) => lock_mappings(0),
+    }
 }
 
 /// For a process that handles plaintext outside an HSM: never dumps its memory, has [`WipingAllocator`] wipe all that it
@@ -34,14 +46,31 @@ pub fn lock_all() -> io::Result<()> {
 pub fn protect_plaintext() -> io::Result<bool> {
     harden_process()?;
     wipe_freed_blocks();
-    if raise_lock_limit()?.is_some() {
+    let lock = || lock_mappings(libc::MCL_FUTURE).is_ok();
+    match raise_lock_limit()? {
+        None => Ok(lock()),
         // Under a finite limit, later allocations would fail. With 0, only a process that no limit binds can lock.
-        let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-        // SAFETY: the limit is a valid structure, read by the call.
-        check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &none) })?;
+        Some(limit) => with_soft_lock_limit(0, limit, lock),
     }
+}
+
+/// Locks the current mappings, each page as it is touched. `future` is `MCL_FUTURE` or 0.
+fn lock_mappings(future: libc::c_int) -> io::Result<()> {
     // SAFETY: takes integers only.
-    Ok(unsafe { libc::mlockall(libc::MCL_CURRENT | libc::MCL_FUTURE | libc::MCL_ONFAULT) } == 0)
+    check(unsafe { libc::mlockall(libc::MCL_CURRENT | future | libc::MCL_ONFAULT) })
+}
+
+/// Runs `work` under a lower soft limit of locked memory, then restores `limit`, which [`LockedBytes`] needs.
+fn with_soft_lock_limit<T>(soft: u64, limit: u64, work: impl FnOnce() -> T) -> io::Result<T> {
+    set_lock_limit(soft, limit)?;
+    let result = work();
+    set_lock_limit(limit, limit).map(|()| result)
+}
+
+fn set_lock_limit(soft: u64, hard: u64) -> io::Result<()> {
+    let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };
+    // SAFETY: the limit is a valid structure, read by the call.
+    check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limit) })
 }
 
 /// Runs `work` on the main thread with its heap and stack locked, and returns whether they stayed so throughout.
@@ -60,8 +89,6 @@ pub fn with_locked_heap<T>(work: impl FnOnce() -> T) -> (T, bool) {
 
 /// Grows the heap to nearly the limit, and locks it and the stack.
 fn lock_heap(limit_bytes: u64) -> Option<()> {
-    /// Left for the stack, and for [`LockedBytes`].
-    const SPARE_BYTES: u64 = 2 << 20;
     const HEAP_BYTES_MAX: u64 = 1 << 30;
     let bytes = limit_bytes.checked_sub(SPARE_BYTES)?.min(HEAP_BYTES_MAX) as usize;
     // SAFETY: the settings are integers, and the block is freed unused.
@@ -138,30 +165,26 @@ unsafe impl GlobalAlloc for WipingAllocator {
 
 /// Raises the limit of locked memory as far as this process may. Returns it, unless it is now unlimited.
 fn raise_lock_limit() -> io::Result<Option<u64>> {
-    let unlimited = libc::rlimit { rlim_cur: libc::RLIM_INFINITY, rlim_max: libc::RLIM_INFINITY };
-    // SAFETY: the limit is a valid structure, read by the call.
-    if unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &unlimited) } == 0 {
+    if set_lock_limit(libc::RLIM_INFINITY, libc::RLIM_INFINITY).is_ok() {
         return Ok(None);
     }
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the limit is a valid structure, written by the call.
     check(unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &mut limit) })?;
-    limit.rlim_cur = limit.rlim_max;
-    // SAFETY: the limit is a valid structure, read by the call.
-    check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limit) })?;
-    Ok(Some(limit.rlim_cur).filter(|bytes| *bytes != libc::RLIM_INFINITY))
+    set_lock_limit(limit.rlim_max, limit.rlim_max)?;
+    Ok(Some(limit.rlim_max).filter(|bytes| *bytes != libc::RLIM_INFINITY))
 }
 
-/// Secret bytes in pages of their own, which aren't swapped, dumped or inherited by a forked child, and which, if the
+/// Secret bytes in pages for secrets, which aren't swapped, dumped or inherited by a forked child, and which, if the
 /// kernel has memfd_secret, aren't even in the kernel's own map of memory. Wiped when dropped.
 ///
-/// Each takes a page or more of the limit of locked memory: for master keys, not for users' keys.
+/// They count towards the limit of locked memory, which may be 64 KiB: for master keys, not for users' keys.
 pub struct LockedBytes {
-    mapping: MemoryMapping,
+    start: NonNull<u8>,
     length: usize,
 }
 
-// SAFETY: it owns its mapping, which has no ties to a thread.
+// SAFETY: it owns its bytes, which have no ties to a thread.
 unsafe impl Send for LockedBytes {}
 // SAFETY: through a shared reference it can only be read.
 unsafe impl Sync for LockedBytes {}
@@ -170,12 +193,13 @@ impl LockedBytes {
     /// `length` zero bytes, to be filled through [`LockedBytes::as_mut_bytes`]. An error says that
     /// no memory could be mapped or locked.
     pub fn zeroed(length: usize) -> io::Result<Self> {
-        // SAFETY: takes an integer only.
-        let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) })
-            .map_err(|_| io::Error::last_os_error())?;
-        let mapped = length.max(1).checked_next_multiple_of(page).ok_or_else(out_of_memory)?;
-        let mapping = map_secret(mapped).or_else(|_| map_locked(mapped))?;
-        Ok(Self { mapping, length })
+        let start = pool::allocate(length).map_err(|e| {
+            io::Error::new(
+                io::ErrorKind::OutOfMemory,
+                format!("cannot lock memory for a key: {e}; {LOCK_LIMIT_CURE}"),
+            )
+        })?;
+        Ok(Self { start, length })
     }
 
     /// A copy of `bytes`; wiping the original stays with the caller.
@@ -187,15 +211,15 @@ impl LockedBytes {
 
     /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
-        // SAFETY: `length` bytes from `start` are mapped, readable, initialised (a new mapping is
+        // SAFETY: `length` bytes from `start` are mapped, readable, initialised (a new allocation is
         // zero), and live as long as `self`.
-        unsafe { std::slice::from_raw_parts(self.mapping.start.as_ptr(), self.length) }
+        unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.length) }
     }
 
     /// The bytes, to be written.
     pub fn as_mut_bytes(&mut self) -> &mut [u8] {
         // SAFETY: as above, writable, and exclusively borrowed through `self`.
-        unsafe { std::slice::from_raw_parts_mut(self.mapping.start.as_ptr(), self.length) }
+        unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.length) }
     }
 
     /// Length in bytes.
@@ -212,6 +236,8 @@ impl LockedBytes {
 impl Drop for LockedBytes {
     fn drop(&mut self) {
         crate::backend::cleanse(self.as_mut_bytes());
+        // SAFETY: the allocation is the pool's, is zeroed now, and ends with `self`.
+        unsafe { pool::release(self.start, self.length) };
     }
 }
 
@@ -319,8 +345,25 @@ mod tests {
     fn both_ways_of_mapping_give_zeroed_writable_pages() {
         for map in [map_secret, map_locked] {
             let Ok(mapping) = map(8192) else { continue }; // an old kernel has only one of them
-            let locked = LockedBytes { mapping, length: 8192 };
+            // SAFETY: the mapping is readable, and has this length.
+            let bytes = unsafe { std::slice::from_raw_parts(mapping.start.as_ptr(), 8192) };
+            assert!(bytes.iter().all(|byte| *byte == 0));
+        }
+    }
+
+    #[test]
+    fn secrets_that_share_pages_do_not_overlap_and_leave_nothing_behind() {
+        let filled = |length: usize| {
+            let mut locked = LockedBytes::zeroed(length).expect("locked memory");
             assert!(locked.as_bytes().iter().all(|byte| *byte == 0));
+            locked.as_mut_bytes().fill(length as u8);
+            locked
+        };
+        let mut secrets: Vec<_> = (0..150).map(filled).collect();
+        secrets.retain(|secret| secret.len() % 3 == 0);
+        secrets.extend((0..150).rev().map(filled));
+        for secret in &secrets {
+            assert!(secret.as_bytes().iter().all(|byte| usize::from(*byte) == secret.len()));
         }
     }
 

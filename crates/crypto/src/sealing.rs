@@ -59,8 +59,7 @@ impl SealingKeyPair {
         if seed.len() != SECRET_KEY_BYTES {
             return Err(Error::KeySize);
         }
-        let locked =
-            |bytes| LockedBytes::copied(bytes).map_err(|_| Error::Backend("locked memory"));
+        let locked = |bytes| LockedBytes::copied(bytes).map_err(|_| Error::LockedMemory);
         let expanded = digest::shake256(seed, SEED_BYTES + SECRET_BYTES);
         let (ml_kem_seed, x25519) = split::<SEED_BYTES, SECRET_BYTES>(expanded.as_bytes())
             .map_err(Error::backend("expanding a sealing key"))?;

@@ -82,8 +82,8 @@ pub enum Error {
     #[error("crypto: {0}")]
     Crypto(#[from] strongroom_crypto::Error),
     /// The operating system's fault, or that of the limits set for this process.
-    #[error("cannot allocate locked memory: {0}")]
-    Memory(#[source] std::io::Error),
+    #[error(transparent)]
+    Memory(std::io::Error),
     /// A bug of ours.
     #[error("internal error: {0}")]
     Bug(&'static str),

@@ -289,8 +289,14 @@ impl RootSecrets {
             hsm_id: message.hsm_id.clone(),
             device_key: locked(&message.device_key)?,
             audit_key: locked(&message.audit_key)?,
-            sealing_key: SealingKeyPair::from_secret_bytes(&message.sealing_key)
-                .map_err(|_| Error::tampered(FILE, "secrets", "the sealing key is malformed"))?,
+            sealing_key: SealingKeyPair::from_secret_bytes(&message.sealing_key).map_err(|e| {
+                match e {
+                    strongroom_crypto::Error::KeySize => {
+                        Error::tampered(FILE, "secrets", "the sealing key is malformed")
+                    }
+                    e => e.into(),
+                }
+            })?,
             audit: ring(FILE, &message.audit)?,
             state: ring(FILE, &message.state)?,
             cluster: RwLock::new(cluster.map(Arc::new)),

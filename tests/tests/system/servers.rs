@@ -64,6 +64,11 @@ fn servers_move_are_pinned_zeroised_and_given_up() {
 }
 
 #[test]
+fn servers_and_the_owners_commands_work_with_little_locked_memory() {
+    run("locked_memory");
+}
+
+#[test]
 fn released_clusters_move_onto_servers() {
     run("moving");
 }

@@ -76,7 +76,7 @@ pub(super) fn open(
                 keys.region_key.as_ref().and_then(|key| open_with_key(key, recipient, &header.hash))
             }
             DOMAIN => {
-                let key = keys.shares().key(&recipient.key_id);
+                let key = keys.shares().key(&recipient.key_id)?;
                 key.and_then(|key| open_with_key(&key, recipient, &header.hash))
             }
             _ => None,

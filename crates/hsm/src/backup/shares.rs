@@ -71,16 +71,22 @@ impl ReceivedShares {
     }
 
     /// The domain's key, if there are enough shares of it and they are right.
-    pub(super) fn key(&self, domain: &[u8]) -> Option<SealingKeyPair> {
+    ///
+    /// # Errors
+    /// If there is no memory to lock.
+    pub(super) fn key(&self, domain: &[u8]) -> Result<Option<SealingKeyPair>, BackupError> {
         let (given, needed) = self.standing();
         if needed < 2 || given < needed || self.given[0].domain != domain {
-            return None;
+            return Ok(None);
         }
         let parts: Vec<_> = self.given.iter().map(copied).collect();
-        let seed = shares::combine(&parts).ok()?;
-        let key = SealingKeyPair::from_secret_bytes(seed.as_bytes()).ok()?;
+        let Ok(seed) = shares::combine(&parts) else { return Ok(None) };
+        let key = match SealingKeyPair::from_secret_bytes(seed.as_bytes()) {
+            Err(strongroom_crypto::Error::KeySize) => return Ok(None),
+            key => key?,
+        };
         // Whether the shares belong together shows only here.
-        (Hash::Sha256.digest(key.public_key())[..16] == *domain).then_some(key)
+        Ok((Hash::Sha256.digest(key.public_key())[..16] == *domain).then_some(key))
     }
 
     /// Forgets all shares after use.
@@ -120,11 +126,11 @@ mod tests {
         shares.take(&first).unwrap();
         shares.take(&first).unwrap();
         assert_eq!(shares.standing(), (1, 2));
-        assert!(shares.key(&id).is_none());
+        assert!(shares.key(&id).unwrap().is_none());
         let second = sealed(&mut shares, &parts[2]);
         shares.take(&second).unwrap();
-        assert!(shares.key(&id).is_some());
-        assert!(shares.key(&[0; 16]).is_none());
+        assert!(shares.key(&id).unwrap().is_some());
+        assert!(shares.key(&[0; 16]).unwrap().is_none());
         let (_, others) = domain(2);
         let other = sealed(&mut shares, &others[1]);
         shares.take(&other).unwrap();
@@ -144,10 +150,10 @@ mod tests {
             let sealed = sealed(&mut shares, share);
             shares.take(&sealed).unwrap();
         }
-        assert!(shares.key(&id).is_none());
+        assert!(shares.key(&id).unwrap().is_none());
         let right = sealed(&mut shares, &parts[1]);
         shares.take(&right).unwrap();
-        assert!(shares.key(&id).is_some());
+        assert!(shares.key(&id).unwrap().is_some());
         assert!(shares.take(b"garbage").is_err());
         shares.forget();
         assert!(shares.take(&right).is_err(), "it was for a key that is gone");

@@ -108,33 +108,54 @@ impl RecoveryKit {
             strongroom_seal::Error::WrongPassphrase => {
                 Error::file(path)("the passphrase of the recovery kit is wrong")
             }
-            e => Error::file(path)(format!("the recovery kit is damaged ({e}): use another copy")),
+            e @ strongroom_seal::Error::Damaged(_) => {
+                Error::file(path)(format!("the recovery kit is {e}; use another copy"))
+            }
+            e => Error::file(path)(format!("cannot open the recovery kit: {e}")),
         })?;
-        // A parser's message could quote a key.
-        Self::parse(plaintext.as_bytes()).ok_or_else(|| {
-            Error::file(path)("a newer version wrote this recovery kit: upgrade this program")
-        })
+        Self::parse(plaintext.as_bytes(), path)
     }
 
-    fn parse(plaintext: &[u8]) -> Option<Self> {
-        let contents: KitContents = serde_json::from_slice(plaintext).ok()?;
-        let authority = |certificate: &str, key: &str| {
-            let certificate = pem::certificate(certificate.as_bytes()).ok()?;
-            let certificate = Certificate::from_der(&certificate).ok()?;
-            Some(CertificateAuthority { certificate, key: KeyPair::from_pem(key).ok()? })
+    fn parse(plaintext: &[u8], path: &Path) -> Result<Self> {
+        #[derive(Deserialize)]
+        struct Version {
+            format: u32,
+        }
+        // A parser's message could quote a key.
+        let malformed = |part: &str| {
+            Error::file(path)(format!("cannot parse the recovery kit's {part}: use another copy"))
         };
-        let secret = |digits: &str| from_hex::<Vec<u8>>(digits).map(SecretBytes::new);
-        let kit = Self {
+        let version: Version =
+            serde_json::from_slice(plaintext).map_err(|_| malformed("format number"))?;
+        if version.format != FORMAT {
+            return Err(Error::file(path)(
+                "a newer version wrote this recovery kit: upgrade this program",
+            ));
+        }
+        let contents: KitContents =
+            serde_json::from_slice(plaintext).map_err(|_| malformed("contents"))?;
+        let authority = |name: &str, certificate: &str, key: &str| {
+            let der = pem::certificate(certificate.as_bytes()).map_err(|_| malformed(name))?;
+            Ok::<_, Error>(CertificateAuthority {
+                certificate: Certificate::from_der(&der).map_err(|_| malformed(name))?,
+                key: KeyPair::from_pem(key).map_err(|_| malformed(name))?,
+            })
+        };
+        let secret = |name: &str, digits: &str| {
+            from_hex::<Vec<u8>>(digits).map(SecretBytes::new).ok_or_else(|| malformed(name))
+        };
+        let backup_key = secret("backup key", &contents.backup_key)?;
+        Ok(Self {
             cluster_id: contents.cluster_id.clone(),
             servers: contents.servers.clone(),
             former_owner: contents.former_owner,
-            customer_ca: authority(&contents.ca_certificate, &contents.ca_key)?,
-            kms_ca: authority(&contents.kms_ca_certificate, &contents.kms_ca_key)?,
-            backup_key: SealingKeyPair::from_secret_bytes(secret(&contents.backup_key)?.as_bytes())
-                .ok()?,
-            gateway_secret: secret(&contents.gateway_secret)?,
-        };
-        (contents.format == FORMAT).then_some(kit)
+            customer_ca: authority("customerCA", &contents.ca_certificate, &contents.ca_key)?,
+            kms_ca: authority("KMS CA", &contents.kms_ca_certificate, &contents.kms_ca_key)?,
+            backup_key: SealingKeyPair::from_secret_bytes(backup_key.as_bytes()).map_err(|e| {
+                Error::file(path)(format!("cannot load the recovery kit's backup key: {e}"))
+            })?,
+            gateway_secret: secret("gateway secret", &contents.gateway_secret)?,
+        })
     }
 
     /// `cluster-…`.
@@ -181,7 +202,7 @@ impl RecoveryKit {
 }
 
 /// For a process that holds a kit or a token: it is never dumped, wipes what it frees, and is locked in memory if its
-/// limit allows. `protect_plaintext` would lower that limit, which the HSMs that this process starts inherit.
+/// limit allows.
 pub fn protect_memory() -> Result {
     memory::harden_process().map_err(Error::io("cannot harden the process"))?;
     memory::wipe_freed_blocks();
@@ -200,6 +221,15 @@ impl fmt::Debug for RecoveryKit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_another_format_is_blamed_on_a_newer_version() {
+        let error = |json: &str| {
+            RecoveryKit::parse(json.as_bytes(), Path::new("kit")).unwrap_err().to_string()
+        };
+        assert!(error(r#"{"format":2}"#).contains("a newer version"));
+        assert!(error(r#"{"format":1}"#).contains("cannot parse the recovery kit's contents"));
+    }
 
     #[test]
     fn kit_opens_only_with_its_passphrase_also_after_windows_saved_it() {

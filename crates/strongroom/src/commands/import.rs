@@ -91,7 +91,7 @@ pub(crate) fn run(options: &ImportOptions) -> Result {
     let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).map_err(|_| {
         usage!("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN")
     })?;
-    // Afterwards all keys are wrapped, and the secrets that last the whole run have locked pages of their own.
+    // Afterwards all keys are wrapped, and the secrets that last the whole run are in locked pages.
     let (inventory, was_locked) = memory::with_locked_heap(|| options.source.read());
     if !was_locked {
         eprintln!(
