@@ -79,7 +79,7 @@ impl VerifiedServer {
                 "another machine than a moment ago answers as {location}: give each server a name of its own"
             );
         }
-        connection.call(&ServerRequest::Claim(ServerClaim {
+        let info = connection.call_for_info(&ServerRequest::Claim(ServerClaim {
             cluster_id: cluster.cluster_id.clone(),
             hsm_id: hsm_id.to_owned(),
             name: location.name.clone(),
@@ -89,6 +89,12 @@ impl VerifiedServer {
             backup_key: kit.backup_key().public_key().to_vec(),
         }))?;
         progress.step(format_args!("{location} claimed for {hsm_id}"));
+        for problem in info.unwritable {
+            progress.step(format_args!(
+                "! the server {location}: {}",
+                strongroom_files::escape::line(&problem)
+            ));
+        }
         Ok(())
     }
 }

@@ -177,7 +177,12 @@ pub(crate) fn complete(
     }
     let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);
     gateways::reconcile(region, description, account.filter(|_| is_first), prompts, progress)?;
-    for made in backups::create(region, |failure| progress.step(format_args!("! {failure}")))? {
+    let stored = backups::create(region, |failure| progress.step(format_args!("! {failure}")));
+    let stored = stored.map_err(|error| {
+        let next = "The cluster runs, but has no backup. Fix the cause, then repeat this command.";
+        Error::Multiple(vec![error.to_string(), next.to_owned()])
+    })?;
+    for made in stored {
         progress.step(format_args!(
             "{} stored the backup {}",
             made.servers.join(", "),

@@ -9,34 +9,32 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use strongroom_aws::s3::Bucket;
 use strongroom_pki::calendar;
 use strongroom_provisioner::driver::server_protocol::StoredBackup;
 use strongroom_provisioner::{Error, Result};
+
+use crate::destination::Destination;
 
 const EXTENSION: &str = ".backup";
 
 /// A destination for backups.
 pub(crate) struct BackupStore {
-    destination: String,
-    bucket: Option<Bucket>,
+    destination: Destination,
 }
 
 impl BackupStore {
     /// Touches nothing yet.
-    pub(crate) fn open(destination: &str) -> Result<Self> {
-        let bucket = destination.contains("://").then(|| Bucket::at(destination));
-        let bucket = bucket.transpose().map_err(Error::io(destination))?;
-        Ok(Self { destination: destination.trim_end_matches('/').to_owned(), bucket })
+    pub(crate) fn new(location: &str) -> Self {
+        Self { destination: Destination::new(location) }
     }
 
     /// A cluster's backups, oldest first. Other files are left out, and so never deleted.
     pub(crate) fn list(&self, cluster_id: &str) -> Result<Vec<StoredBackup>> {
-        let found = match &self.bucket {
+        let found = match self.destination.bucket()? {
             Some(bucket) => bucket.list(cluster_id),
-            None => list_directory(&Path::new(&self.destination).join(cluster_id)),
+            None => list_directory(Path::new(&self.location(cluster_id, ""))),
         };
-        let found = found.map_err(Error::io(&self.destination))?.into_iter();
+        let found = found.map_err(Error::io(self.destination.location()))?.into_iter();
         let backups = found.filter(|(name, _)| time_of(name).is_some());
         let mut backups: Vec<_> =
             backups.map(|(name, bytes)| self.describe(cluster_id, name, bytes)).collect();
@@ -51,17 +49,17 @@ impl BackupStore {
     /// Stores a file durably. It appears whole or not at all.
     pub(crate) fn put(&self, cluster_id: &str, name: &str, file: &Path) -> Result {
         let location = self.location(cluster_id, name);
-        let stored = match &self.bucket {
+        let stored = match self.destination.bucket()? {
             Some(bucket) => bucket.put(&format!("{cluster_id}/{name}"), file),
             None => copy_durably(file, Path::new(&location)),
         };
-        stored.map_err(Error::io(location))
+        stored.map_err(|error| self.destination.write_error(Path::new(cluster_id), &error))
     }
 
     /// Copies a backup into a local file.
     pub(crate) fn get(&self, cluster_id: &str, name: &str, to: &Path) -> Result {
         let location = self.location(cluster_id, name);
-        let fetched = match &self.bucket {
+        let fetched = match self.destination.bucket()? {
             Some(bucket) => bucket.get(&format!("{cluster_id}/{name}"), to),
             None => fs::copy(&location, to).map(drop),
         };
@@ -71,7 +69,7 @@ impl BackupStore {
     /// Deletes a backup, unless another server was faster.
     pub(crate) fn remove(&self, cluster_id: &str, name: &str) -> Result {
         let location = self.location(cluster_id, name);
-        let removed = match &self.bucket {
+        let removed = match self.destination.bucket()? {
             Some(bucket) => bucket.remove(&format!("{cluster_id}/{name}")),
             None => fs::remove_file(&location),
         };
@@ -81,7 +79,7 @@ impl BackupStore {
     }
 
     fn location(&self, cluster_id: &str, name: &str) -> String {
-        format!("{}/{cluster_id}/{name}", self.destination)
+        format!("{}/{cluster_id}/{name}", self.destination.location())
     }
 }
 
@@ -127,7 +125,7 @@ mod tests {
     #[test]
     fn list_has_only_backups_in_the_order_of_their_times() {
         let dir = tempfile::tempdir().unwrap();
-        let store = BackupStore::open(dir.path().to_str().unwrap()).unwrap();
+        let store = BackupStore::new(dir.path().to_str().unwrap());
         let file = dir.path().join("file");
         fs::write(&file, "sealed").unwrap();
         let names =

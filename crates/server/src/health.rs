@@ -71,6 +71,8 @@ pub(crate) struct ServerHealth {
     pub sample: Option<Arc<HsmSample>>,
     /// The message of each task whose last run failed.
     pub failures: BTreeMap<ServerTask, String>,
+    /// The message of each task whose destination can't be written.
+    pub unwritable: BTreeMap<ServerTask, String>,
     /// The time of the newest backup at the destination, in seconds since 1970.
     pub last_backup: Option<u64>,
     pub hsm_restarts: u64,
@@ -83,14 +85,33 @@ impl ServerHealth {
         self.sample.clone().filter(|sample| sample.taken.elapsed() < SAMPLE_LIFETIME)
     }
 
-    /// Records a task's result. A failure is logged once, however often it repeats.
+    /// Why a task fails. The check of its destination comes first, because it knows the cure.
+    pub(crate) fn failure(&self, task: ServerTask) -> Option<&String> {
+        self.unwritable.get(&task).or_else(|| self.failures.get(&task))
+    }
+
+    /// Records a task's result.
     pub(crate) fn record<T>(&mut self, task: ServerTask, result: &Result<T>) {
+        Self::update(&mut self.failures, task, result);
+    }
+
+    /// Records whether a task's destination can be written.
+    pub(crate) fn record_check(&mut self, task: ServerTask, result: &Result) {
+        Self::update(&mut self.unwritable, task, result);
+    }
+
+    /// A failure is logged once, however often it repeats.
+    fn update<T>(
+        failures: &mut BTreeMap<ServerTask, String>,
+        task: ServerTask,
+        result: &Result<T>,
+    ) {
         let Err(error) = result else {
-            self.failures.remove(&task);
+            failures.remove(&task);
             return;
         };
         let message = format!("{}: {error}", task.failure());
-        if self.failures.insert(task, message.clone()).as_ref() != Some(&message) {
+        if failures.insert(task, message.clone()).as_ref() != Some(&message) {
             tracing::error!("{message}; the server keeps trying");
         }
     }

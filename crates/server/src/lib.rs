@@ -21,9 +21,9 @@
 //! | `process` | Start, periodic tasks, stop and restart. Start here. |
 //! | `listener`, `requests`, `relay` | Port 2226: who calls, what each role may ask, and port 2224 behind it. |
 //! | `monitoring` | `/live`, `/ready` and `/metrics`. |
-//! | `backups`, `audit_archive`, `gateway`, `hsm_process`, `addresses` | One task each. |
+//! | `backups`, `audit_archive`, `destination_check`, `gateway`, `hsm_process`, `addresses` | One task each. |
 //! | `supervisor` | The state that they share. |
-//! | `claim`, `health`, `child`, `backup_store`, `settings` | Its parts. |
+//! | `claim`, `health`, `child`, `backup_store`, `destination`, `settings` | Its parts. |
 
 #![forbid(unsafe_code)]
 
@@ -33,6 +33,8 @@ mod backup_store;
 mod backups;
 mod child;
 mod claim;
+mod destination;
+mod destination_check;
 mod gateway;
 mod health;
 mod hsm_process;

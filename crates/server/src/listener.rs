@@ -129,7 +129,10 @@ fn serve_claim(
         Ok(())
     };
     let reply = match take_claim(read_line(&mut stream)?) {
-        Ok(()) => ServerReply::Info(ServerInfo::default()),
+        Ok(()) => ServerReply::Info(ServerInfo {
+            unwritable: server.unwritable(),
+            ..ServerInfo::default()
+        }),
         Err(e) => ServerReply::Refused(e.to_string()),
     };
     stream.sock.restart_timer();

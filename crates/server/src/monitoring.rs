@@ -110,7 +110,7 @@ fn metrics(server: &ServerSupervisor) -> String {
         }
     };
     let failing = ServerTask::ALL.map(|task| {
-        (format!("{{task=\"{}\"}}", task.label()), health.failures.contains_key(&task).into())
+        (format!("{{task=\"{}\"}}", task.label()), health.failure(task).is_some().into())
     });
     let (claimed, restarts) =
         ([(String::new(), claimed.is_some().into())], [(String::new(), health.hsm_restarts)]);

@@ -17,6 +17,7 @@ use strongroom_wire::PORT_SUPERVISOR;
 
 use crate::audit_archive::AuditSchedule;
 use crate::backups::{self, BackupSchedule};
+use crate::destination_check::DestinationCheck;
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
 use crate::{ServerSettings, gateway, hsm_process, listener, monitoring};
 
@@ -91,6 +92,9 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
     })?;
     if server.settings.peers.is_some() {
         repeat(server, "peers", RESOLVE_INTERVAL, monitoring::check_peers)?;
+    }
+    for mut check in DestinationCheck::both(&server.settings) {
+        repeat(server, "destination", SAMPLE_INTERVAL, move |server| check.run_if_due(server))?;
     }
     let (mut backups, mut audit) = (BackupSchedule::default(), AuditSchedule::new());
     repeat(server, "backups", SAMPLE_INTERVAL, move |server| backups.run_if_due(server))?;

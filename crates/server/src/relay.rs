@@ -11,6 +11,7 @@ use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 
 use crate::claim::ClaimedServer;
+use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
 use crate::{gateway, lock};
 
@@ -90,7 +91,8 @@ pub(crate) fn refusal(role: CallerRole, required: Option<CallerRole>) -> String 
 
 /// The server's own problems, which `status`, `doctor` and the console show with its HSM's.
 fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> {
-    let mut messages: Vec<_> = lock(&server.health).failures.values().cloned().collect();
+    let failure = |task| lock(&server.health).failure(task).cloned();
+    let mut messages: Vec<_> = ServerTask::ALL.into_iter().filter_map(failure).collect();
     if server.settings.backup_to.is_none() {
         messages.push(
             "its backups are on its own disk, and are lost with it: start it with --backup-to"

@@ -80,6 +80,7 @@ pub(crate) fn handle(
         zeroised: fs::read(server.region.zeroised_record(&hsm)).ok(),
         caller: Some(caller),
         gateways: gateway::infos(server).collect(),
+        unwritable: server.unwritable(),
     };
     Ok((ServerReply::Info(info), follow_up))
 }

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use strongroom_provisioner::seal::SealSetting;
 
+/// The audit archive's directory in the backups' destination, unless `--audit-to` names another.
+pub(crate) const AUDIT_BELOW_BACKUPS: &str = "audit";
+
 /// What a server is started with.
 pub struct ServerSettings {
     /// Its directory.
@@ -55,7 +58,7 @@ impl ServerSettings {
 
     pub(crate) fn audit_destination(&self) -> String {
         let beside_backups =
-            || format!("{}/audit", self.backup_destination().trim_end_matches('/'));
+            || format!("{}/{AUDIT_BELOW_BACKUPS}", self.backup_destination().trim_end_matches('/'));
         self.audit_to.clone().unwrap_or_else(beside_backups)
     }
 }

@@ -51,7 +51,7 @@ impl ServerSupervisor {
     pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
         Ok(Self {
             region: Region::at(&settings.dir),
-            backup_store: BackupStore::open(&settings.backup_destination())?,
+            backup_store: BackupStore::new(&settings.backup_destination()),
             backup_turn: Mutex::default(),
             hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
             gateway_processes: GatewayKind::ALL
@@ -112,6 +112,11 @@ impl ServerSupervisor {
     /// The HSM's last answer, unless that is old.
     pub(crate) fn sample(&self) -> Option<Arc<HsmSample>> {
         lock(&self.health).fresh_sample()
+    }
+
+    /// A message for each destination that it can't write to.
+    pub(crate) fn unwritable(&self) -> Vec<String> {
+        lock(&self.health).unwritable.values().cloned().collect()
     }
 
     pub(crate) fn record<T>(&self, task: ServerTask, result: Result<T>) -> Result<T> {

@@ -1,14 +1,9 @@
-"""What servers do unasked: restarts, backups and the audit archive, in a directory and in a bucket. And their gateways.
+"""What servers do unasked: restarts, backups and the audit archive, in a directory and in a bucket. And their gateways."""
 
-Environment, beside that of harness.py: S3, the command that starts a server for S3's API.
-"""
-
-import atexit
 import json
 import os
 import signal
 import socket
-import subprocess
 from pathlib import Path
 
 import boto3
@@ -18,20 +13,9 @@ from harness import (ADMIN_PIN, INIT, KIT, MODULE, OWNER, USER_PIN, Server, asse
                      make_key, pkcs11_session, refused, status, strongroom, wait_for)
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
+from s3 import AWS, start_s3
 
-S3_HOST = f"{os.environ['NETWORK']}.255"
-AWS = {"AWS_ACCESS_KEY_ID": "AKIABACKUPS000000000", "AWS_SECRET_ACCESS_KEY": "b" * 40, "AWS_REGION": "us-east-1",
-       "AWS_ENDPOINT_URL_S3": f"http://{S3_HOST}:9000"}
 AUDIT_BYTES_MAX = 60_000
-
-
-def start_s3():
-    server = subprocess.Popen([os.environ["S3"], "-H", S3_HOST, "-p", "9000"], stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-    atexit.register(server.kill)
-    wait_for("S3 listens", lambda: socket.socket().connect_ex((S3_HOST, 9000)) == 0)
-    client = boto3.client("s3", "us-east-1", endpoint_url=AWS["AWS_ENDPOINT_URL_S3"], aws_access_key_id="a", aws_secret_access_key="b")
-    client.create_bucket(Bucket="site")
-    return client
 
 
 def objects(prefix):

@@ -69,6 +69,17 @@ fn servers_and_the_owners_commands_work_with_little_locked_memory() {
 }
 
 #[test]
+fn unwritable_destinations_are_reported_and_stop_nothing() {
+    run_with("destinations", |script| script.env("S3", moto_server()));
+}
+
+#[test]
+#[ignore = "needs root to mount: cargo xtask test --system"]
+fn read_only_destination_is_reported_with_the_drop_in() {
+    run("read_only");
+}
+
+#[test]
 fn released_clusters_move_onto_servers() {
     run("moving");
 }

@@ -148,16 +148,33 @@ impl Bucket {
         if file.metadata()?.len() <= PART_BYTES {
             return self.write(name, &next_part(&mut file)?, &[]);
         }
-        let created = self.client.send(&S3Request::post(&key, &[("uploads", "")], b""))?;
-        let upload = xml::element(&created.text(), "UploadId").ok_or_else(|| {
-            io::Error::other("cannot start a multipart upload: S3 returned no UploadId")
-        })?;
+        let upload = self.start_upload(&key)?;
         let sent = self.put_parts(&key, &upload, &mut file);
         if sent.is_err() {
-            // An unfinished upload costs its owner money.
-            let _ = self.client.send(&S3Request::delete(&key, &[("uploadId", &upload)]));
+            self.abort_upload(&key, &upload);
         }
         sent
+    }
+
+    /// Checks that an object of this name could be uploaded. It starts an upload and aborts it, because a bucket with
+    /// versioning or Object Lock would keep a test object.
+    pub fn check_writable(&self, name: &str) -> io::Result<()> {
+        let key = self.key(name);
+        self.abort_upload(&key, &self.start_upload(&key)?);
+        Ok(())
+    }
+
+    /// Returns the upload's id.
+    fn start_upload(&self, key: &str) -> io::Result<String> {
+        let created = self.client.send(&S3Request::post(key, &[("uploads", "")], b""))?;
+        xml::element(&created.text(), "UploadId").ok_or_else(|| {
+            io::Error::other("cannot start a multipart upload: S3 returned no UploadId")
+        })
+    }
+
+    /// An unfinished upload costs its owner money.
+    fn abort_upload(&self, key: &str, upload: &str) {
+        let _ = self.client.send(&S3Request::delete(key, &[("uploadId", upload)]));
     }
 
     fn put_parts(&self, key: &str, upload: &str, file: &mut File) -> io::Result<()> {

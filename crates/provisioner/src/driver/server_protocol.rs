@@ -126,6 +126,9 @@ pub struct ServerInfo {
     pub caller: Option<IpAddr>,
     /// Its gateways.
     pub gateways: Vec<GatewayInfo>,
+    /// Why it can't store backups or audit logs, with the cure. Version 0.3.0 does not say.
+    #[serde(default)]
+    pub unwritable: Vec<String>,
 }
 
 /// What a server's gateway was given.

@@ -1,0 +1,138 @@
+//! A directory or bucket for backups or audit logs: whether this server can write there, and the cure if not.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use strongroom_aws::s3::Bucket;
+use strongroom_provisioner::directory::shell_quote;
+use strongroom_provisioner::{Error, Result, usage};
+
+const TEST_FILE: &str = ".write-test";
+
+/// The value of `--backup-to` or `--audit-to`.
+pub(crate) struct Destination {
+    location: String,
+    /// Opened at first use, so that a wrong URL or variable does not keep the HSM from starting.
+    bucket: OnceLock<Bucket>,
+}
+
+impl Destination {
+    pub(crate) fn new(location: &str) -> Self {
+        Self { location: location.to_owned(), bucket: OnceLock::new() }
+    }
+
+    /// Without a slash at its end.
+    pub(crate) fn location(&self) -> &str {
+        self.location.trim_end_matches('/')
+    }
+
+    pub(crate) fn is_bucket(&self) -> bool {
+        self.location.contains("://")
+    }
+
+    /// `None` for a directory.
+    pub(crate) fn bucket(&self) -> Result<Option<&Bucket>> {
+        if self.is_bucket() && self.bucket.get().is_none() {
+            // Another thread may have been faster.
+            let _ = self.bucket.set(Bucket::at(&self.location).map_err(Error::io(&self.location))?);
+        }
+        Ok(self.bucket.get())
+    }
+
+    /// Tries to write to a subdirectory, which need not exist. Nothing stays behind.
+    pub(crate) fn check(&self, subdirectory: &Path) -> Result {
+        let name = subdirectory.join(TEST_FILE);
+        let checked = match self.bucket()? {
+            Some(bucket) => bucket.check_writable(&name.to_string_lossy()),
+            None => {
+                // Other servers may be checking the same directory.
+                let name = name.with_added_extension(strongroom_hsm::new_hsm_id()?);
+                check_file(&Path::new(&self.location).join(name))
+            }
+        };
+        checked.map_err(|error| self.write_error(subdirectory, &error))
+    }
+
+    /// The error of a write to a subdirectory, with its cure.
+    pub(crate) fn write_error(&self, subdirectory: &Path, error: &io::Error) -> Error {
+        let cure = if self.is_bucket() {
+            "Check the endpoint, that the bucket exists, and that the server's credentials allow s3:PutObject there".to_owned()
+        } else {
+            self.cure(subdirectory, error.kind())
+        };
+        usage!("cannot write to {}: {error}. {cure}", self.location)
+    }
+
+    fn cure(&self, subdirectory: &Path, kind: ErrorKind) -> String {
+        let root =
+            std::path::absolute(&self.location).unwrap_or_else(|_| PathBuf::from(&self.location));
+        let inner = root.join(subdirectory);
+        let dir = if subdirectory.file_name().is_some() && inner.exists() { &inner } else { &root };
+        let user = rustix::process::geteuid().as_raw();
+        let install = format!("`install -d -o {user} {}`", shell_quote(&dir.to_string_lossy()));
+        match kind {
+            ErrorKind::ReadOnlyFilesystem => format!(
+                "Under systemd, run {install} and `systemctl edit strongroom-server`, add `ReadWritePaths={}` below \
+                 `[Service]`, and restart the service. Elsewhere, mount the directory writable",
+                root.display()
+            ),
+            // The unit's ProtectHome hides these.
+            ErrorKind::PermissionDenied
+                if root.starts_with("/home") || root.starts_with("/root") =>
+            {
+                format!(
+                    "Under systemd, choose a directory outside /home and /root. Elsewhere, let the server's user write \
+                 there: {install}"
+                )
+            }
+            ErrorKind::PermissionDenied => format!("Let the server's user write there: {install}"),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "Free some space there".to_owned(),
+            ErrorKind::NotADirectory | ErrorKind::AlreadyExists => {
+                "Move away the file that is in the directory's place".to_owned()
+            }
+            _ => "Repair that storage, or restart the server with another destination".to_owned(),
+        }
+    }
+}
+
+/// Writes and deletes a file. If its directory is missing, it uses the one in which that would be created.
+fn check_file(path: &Path) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default();
+    let mut result = Ok(());
+    for dir in path.ancestors().skip(1) {
+        let path = dir.join(name);
+        result = File::create_new(&path).and_then(|mut file| {
+            let written = file.write_all(b"test").and_then(|()| file.sync_all());
+            // Storage may forbid deletion on purpose.
+            let _ = fs::remove_file(&path);
+            written
+        });
+        if !result.as_ref().is_err_and(|e| e.kind() == ErrorKind::NotFound) {
+            break;
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn check_leaves_nothing_behind_and_finds_a_file_in_the_way() {
+        let dir = tempfile::tempdir().unwrap();
+        let destination = Destination::new(dir.path().join("backups").to_str().unwrap());
+        destination.check(Path::new("cluster-a")).unwrap();
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+        fs::write(dir.path().join("backups"), "").unwrap();
+        assert!(
+            destination
+                .check(Path::new("cluster-a"))
+                .unwrap_err()
+                .to_string()
+                .contains("Move away the file")
+        );
+    }
+}
