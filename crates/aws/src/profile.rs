@@ -90,6 +90,13 @@ impl AwsProfile {
         Ok(None)
     }
 
+    /// Why the credentials file exists but is passed over.
+    pub(crate) fn unreadable_file(&self) -> Option<String> {
+        let file = self.credentials_file.as_ref().filter(|file| file.is_file())?;
+        let error = strongroom_files::read(file, strongroom_files::text::decode).err()?;
+        Some(format!("cannot read {}: {error}", file.display()))
+    }
+
     fn name(&self) -> &str {
         self.chosen_name.as_deref().unwrap_or("default")
     }

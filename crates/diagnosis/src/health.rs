@@ -9,9 +9,10 @@ use strongroom_provisioner::admin::{
 };
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{HsmDescription, Region, clusters};
+use strongroom_provisioner::driver::crashes::logged_errors;
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::reconcile::client_config;
-use strongroom_region::gateway;
+use strongroom_region::{control, gateway};
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::{Problem, Severity};
 use strongroom_wire::message::ClusterPhase;
@@ -30,9 +31,15 @@ pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
     warnings.chain(state).map(warning).chain(status.problems.iter().cloned()).collect()
 }
 
+/// The problems of an HSM that does not respond.
+pub(crate) fn of_silent_hsm(region: &Region, hsm: &HsmDescription) -> Vec<Problem> {
+    Vec::from_iter(logged_errors(region, hsm).map(|errors| Problem::new(Severity::Warning, errors)))
+}
+
 /// The problems of the KMS gateway and the control plane that belong to a cluster's directory.
 pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
     let mut problems = gateway::problems(region);
+    problems.extend(control::crash(&clusters::region_of(region)));
     problems.extend(strongroom_control::held_backups(&clusters::region_of(region).control()));
     let operator = expiry::read_chain(&region.caller(CallerRole::Operator).certificate);
     let expiring =

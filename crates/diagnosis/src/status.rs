@@ -82,7 +82,10 @@ impl HsmStatus {
         status: Result<StatusReply>,
         client: ClientView,
     ) -> Self {
-        let problems = status.iter().flat_map(|status| health::of_hsm(region, status)).collect();
+        let problems = match &status {
+            Ok(status) => health::of_hsm(region, status),
+            Err(_) => health::of_silent_hsm(region, &hsm),
+        };
         Self { hsm, status, client, problems }
     }
 }

@@ -64,6 +64,8 @@ pub use os::detach::{
     EXIT_SECRET_REFUSED, LogDestination, ParentLink, installed_program, start_detached,
 };
 pub use os::environment::{ChildEnvironment, child_environment};
+pub use os::log_tail::{final_errors, log_tail};
+pub use os::panics::{PANIC_PREFIX, catch_panic, log_location, record_panics};
 pub use process::local::start_local;
 pub use process::run;
 pub use process::salvage::examine_store;

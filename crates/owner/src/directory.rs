@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::thread;
 
+use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayDescription, Region, ServerLocation, create_private_dir,
 };
@@ -15,7 +16,7 @@ use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::servers::{self, required_kit};
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::write_atomically;
-use strongroom_wire::admin::{HsmState, MemberStatus};
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use zeroize::Zeroizing;
 
 use crate::{OwnerPrompts, OwnerSecret, claim};
@@ -62,7 +63,9 @@ pub fn refresh(region: &Region) -> Result {
     let joined =
         found.hsms.iter().filter_map(|hsm| hsm.server.as_ref()).filter(|server| server.has_joined);
     let locations: Vec<_> = joined.map(|server| server.location.clone()).collect();
-    let Some(members) = majority_members(region, &locations) else { return Ok(()) };
+    let Some(members) = majority_members(&member_statuses(region, &locations)) else {
+        return Ok(());
+    };
     let mut description = found.clone();
     adopt_members(&mut description, &members, &locations);
     if description == found {
@@ -77,12 +80,14 @@ pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -
     let from_kit = || kit.first_servers().iter().filter_map(|server| server.parse().ok()).collect();
     let locations: Vec<ServerLocation> = if named.is_empty() { from_kit() } else { named.to_vec() };
     create_private_dir(region.dir())?;
-    let Some(members) = majority_members(region, &locations) else {
+    let statuses = member_statuses(region, &locations);
+    let Some(members) = majority_members(&statuses) else {
         let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
         bail!(
             "cannot rebuild {dir}: no majority of {names} responds as members of {cluster}. If its servers have other \
              names now, run `strongroom init SERVER… --kit KIT{option}` with those. If they are lost, use `strongroom \
-             restore`. A new cluster needs a new kit",
+             restore`. A new cluster needs a new kit{failures}",
+            failures = driver::failure_lines(&statuses),
             dir = region.dir().display(),
             names = names.join(", "),
             cluster = kit.cluster_id(),
@@ -121,34 +126,44 @@ pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -
     Ok(())
 }
 
-/// The member list that most of these servers report. A removed server keeps its certificate and can say anything, but
-/// counts only once, under however many names it answers.
-fn majority_members(region: &Region, locations: &[ServerLocation]) -> Option<Vec<MemberStatus>> {
+/// The status of each server's HSM, if that is a member.
+fn member_statuses(region: &Region, locations: &[ServerLocation]) -> Vec<Result<StatusReply>> {
     let ask = |location: &ServerLocation| {
         let ServerConnection { identity: ServerIdentity::Claimed(hsm_id), address, .. } =
-            ServerConnection::open(region, location).ok()?
+            ServerConnection::open(region, location)?
         else {
-            return None;
+            bail!("the server {location} is empty");
         };
-        let status = driver::status(region, &claim::describe(hsm_id, location, address)).ok()?;
-        (!matches!(status.state(), HsmState::Waiting | HsmState::Retired)).then_some(status)
+        let status = driver::status(region, &claim::describe(hsm_id, location, address))?;
+        if matches!(status.state(), HsmState::Waiting | HsmState::Retired) {
+            bail!("the HSM of {location} is {}", state_text(status.state()));
+        }
+        Ok(status)
     };
-    let statuses: Vec<_> = thread::scope(|scope| {
+    thread::scope(|scope| {
         let threads: Vec<_> =
             locations.iter().map(|location| scope.spawn(move || ask(location))).collect();
-        threads.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect()
-    });
-    let mut votes = BTreeMap::<Vec<(String, String)>, BTreeSet<String>>::new();
-    for status in statuses {
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+/// The member list that most of the asked servers report. A removed server keeps its certificate and can say anything,
+/// but counts only once, under however many names it answers.
+fn majority_members(statuses: &[Result<StatusReply>]) -> Option<Vec<MemberStatus>> {
+    let mut votes = BTreeMap::<Vec<(String, String)>, BTreeSet<&str>>::new();
+    for status in statuses.iter().flatten() {
         let list = status
             .members
             .iter()
             .map(|member| (member.hsm_id.clone(), member.name.clone()))
             .collect();
         let voters = votes.entry(list).or_default();
-        voters.insert(status.hsm_id);
-        if voters.len() * 2 > locations.len() {
-            return Some(status.members);
+        voters.insert(&status.hsm_id);
+        if voters.len() * 2 > statuses.len() {
+            return Some(status.members.clone());
         }
     }
     None

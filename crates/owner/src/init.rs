@@ -15,6 +15,7 @@ use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayDescription, GatewayKind, Login, Region, ServerLocation,
 };
+use strongroom_provisioner::driver::crashes::with_crashes;
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
 use strongroom_provisioner::reconcile::{client_config, servers};
@@ -81,9 +82,11 @@ pub fn run(
             Some(_) => resume(region, cluster, prompts, progress)?,
         };
     members::reconcile(&region, &mut description, progress)?;
-    create_users(&region, &description, prompts, progress)?;
-    complete(&region, &mut description, cluster, Some(&settings.account), prompts, progress)?;
-    sign_and_verify(&region, prompts)?;
+    let account = Some(&settings.account);
+    create_users(&region, &description, prompts, progress)
+        .and_then(|()| complete(&region, &mut description, cluster, account, prompts, progress))
+        .and_then(|()| sign_and_verify(&region, prompts))
+        .map_err(|error| with_crashes(&region, &description.hsms, error))?;
     progress.step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
     Ok(())
 }

@@ -189,7 +189,7 @@ pub(crate) fn reconcile(
             (None, _) => {}
         }
     }
-    reconciler.reconcile(description)
+    reconciler.reconcile(description).map_err(|error| reconciler.with_crashes(description, error))
 }
 
 fn finish(

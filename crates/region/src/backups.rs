@@ -93,12 +93,19 @@ fn newest(dir: &Path, cluster_id: &str) -> Result<PathBuf> {
         .flatten()
         .map(|entry| entry.path())
         .filter(|path| path.is_file() && path.extension().is_none());
-    let described = files.filter_map(|path| Some((describe_backup(&path).ok()?, path)));
+    let mut unreadable = String::new();
+    let described = files.filter_map(|path| match describe_backup(&path) {
+        Ok(description) => Some((description, path)),
+        Err(e) => {
+            unreadable += &format!("\n{}: {e}", path.display());
+            None
+        }
+    });
     let own = described.filter(|(description, _)| description.cluster_id == cluster_id);
     let newest = own.max_by_key(|(description, _)| description.made_ms);
     newest.map(|(_, path)| path).ok_or_else(|| {
         let dir = dir.display();
-        usage!("there is no backup of {cluster_id} in {dir}")
+        usage!("there is no backup of {cluster_id} in {dir}{unreadable}")
     })
 }
 

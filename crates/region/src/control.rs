@@ -22,6 +22,7 @@ use strongroom_provisioner::directory::{ClusterDescription, Region, clusters, cr
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
+use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
 use crate::api::RegionApi;
@@ -126,7 +127,7 @@ pub fn start(
         if let Some(url) = &description.published_console {
             arguments.extend(["--console-url".into(), url.into()]);
         }
-        let log = region.control().join("control.log");
+        let log = log_file(region);
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         let mut environment = description.seal.environment();
         environment.extend(strongroom_control::outbound_variables(&region.region_file()));
@@ -153,6 +154,16 @@ pub fn start(
             Err(Error::starting("the region's API")(e))
         }
     }
+}
+
+/// The fatal errors of a control plane of `up` that does not run.
+pub fn crash(region: &Region) -> Option<Problem> {
+    let errors = strongroom_hsm::final_errors(&log_file(region)).filter(|_| !is_running(region))?;
+    Some(Problem::new(Severity::Warning, format!("the region's API has failed: {errors}")))
+}
+
+fn log_file(region: &Region) -> PathBuf {
+    region.control().join("control.log")
 }
 
 /// Stops the control plane, if it runs. Returns whether it ran.

@@ -78,7 +78,7 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
             first_use::start(region, &libraries::module(region, settings.libraries)?)
         });
         if restarts == RESTARTS_MAX || !reconciler.has_exited_hsm(&description) {
-            break done;
+            break done.map_err(|error| reconciler.with_crashes(&description, error));
         }
         restarts += 1;
         progress.step("an HSM exited during start-up; trying again");

@@ -1,5 +1,6 @@
 //! A child process that is started again when it ends, after a pause that grows while it keeps failing.
 
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,19 +22,38 @@ pub(crate) struct SupervisedChild {
     last_start: Option<Instant>,
     /// The least time from the last start to the next.
     pause: Duration,
+    /// The description of a crash that nobody has asked for yet.
+    crash: Option<String>,
 }
 
 impl SupervisedChild {
     pub(crate) fn new(program: &'static str) -> Self {
-        Self { program, child: None, last_start: None, pause: Duration::ZERO }
+        Self { program, child: None, last_start: None, pause: Duration::ZERO, crash: None }
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
         if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
             tracing::warn!("{} has ended ({status})", self.program);
             self.child = None;
+            // After these signals, its log has nothing to show.
+            if !status.success()
+                && status.signal().is_none_or(|signal| {
+                    signal != Signal::KILL.as_raw() && signal != Signal::TERM.as_raw()
+                })
+            {
+                self.crash = Some(format!(
+                    "{} ended ({status}); {}",
+                    self.program,
+                    strongroom_hsm::log_location()
+                ));
+            }
         }
         self.child.is_some()
+    }
+
+    /// How it has ended by itself since the last call.
+    pub(crate) fn take_crash(&mut self) -> Option<String> {
+        self.crash.take()
     }
 
     /// Whether it does not run, and its pause is over.

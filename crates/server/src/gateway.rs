@@ -91,6 +91,7 @@ pub(crate) fn ensure_running(server: &ServerSupervisor) {
             // It is logged, and shown by `status` and the metrics.
             let _ = server.record(task(kind), process.start(|| spawn(server, &claimed, kind)));
         }
+        lock(&server.health).record_crash(task(kind), process.take_crash());
     }
 }
 
@@ -183,6 +184,8 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) 
             Error::SecretRefused { .. } => {
                 usage!("its password is outdated: run `strongroom renew` with the recovery kit")
             }
+            // Its own text is about an HSM.
+            Error::Hsm(strongroom_hsm::Error::Start(problem)) => Error::Usage(problem),
             error => error,
         }
     })

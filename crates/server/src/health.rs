@@ -11,6 +11,9 @@ use strongroom_wire::message::ClusterPhase;
 /// An HSM that has not answered for this long counts as down, even if it has a process.
 const SAMPLE_LIFETIME: Duration = Duration::from_secs(5);
 
+/// A child that was started again after a crash is a problem for this long.
+const CRASH_LIFETIME: Duration = Duration::from_secs(3600);
+
 /// Something that a server does again and again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ServerTask {
@@ -73,6 +76,8 @@ pub(crate) struct ServerHealth {
     pub failures: BTreeMap<ServerTask, String>,
     /// The message of each task whose destination can't be written.
     pub unwritable: BTreeMap<ServerTask, String>,
+    /// The last crash of each task's child process.
+    crashes: BTreeMap<ServerTask, (Instant, String)>,
     /// The time of the newest backup at the destination, in seconds since 1970.
     pub last_backup: Option<u64>,
     pub hsm_restarts: u64,
@@ -88,6 +93,16 @@ impl ServerHealth {
     /// Why a task fails. The check of its destination comes first, because it knows the cure.
     pub(crate) fn failure(&self, task: ServerTask) -> Option<&String> {
         self.unwritable.get(&task).or_else(|| self.failures.get(&task))
+    }
+
+    pub(crate) fn record_crash(&mut self, task: ServerTask, crash: Option<String>) {
+        self.crashes.extend(crash.map(|crash| (task, (Instant::now(), crash))));
+    }
+
+    /// Why a task fails, or else how its child process has crashed of late.
+    pub(crate) fn problem(&self, task: ServerTask) -> Option<String> {
+        let crash = self.crashes.get(&task).filter(|(time, _)| time.elapsed() < CRASH_LIFETIME);
+        self.failure(task).or(crash.map(|(_, message)| message)).cloned()
     }
 
     /// Records a task's result.

@@ -23,6 +23,7 @@ pub(crate) fn ensure_running(server: &ServerSupervisor, now: bool) -> Result {
     let mut process = lock(&server.hsm_process);
     let claimed = server.claimed().filter(|claimed| claimed.record.start != HsmStart::NotYet);
     let is_due = if now { !process.is_running() } else { process.is_due() };
+    lock(&server.health).record_crash(ServerTask::Hsm, process.take_crash());
     let Some(claimed) = claimed.filter(|_| is_due && !server.is_shutting_down()) else {
         return Ok(());
     };

@@ -91,7 +91,7 @@ pub(crate) fn refusal(role: CallerRole, required: Option<CallerRole>) -> String 
 
 /// The server's own problems, which `status`, `doctor` and the console show with its HSM's.
 fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> {
-    let failure = |task| lock(&server.health).failure(task).cloned();
+    let failure = |task| lock(&server.health).problem(task);
     let mut messages: Vec<_> = ServerTask::ALL.into_iter().filter_map(failure).collect();
     if server.settings.backup_to.is_none() {
         messages.push(

@@ -104,8 +104,12 @@ impl ServerSupervisor {
     /// Connects to its HSM's port 2224. If the HSM does not start, the error says why.
     pub(crate) fn connect(&self, claimed: &ClaimedServer) -> Result<AdminClient> {
         AdminClient::connect(&self.region, &self.hsm(claimed), CONNECT_TIMEOUT).map_err(|error| {
-            let failure = lock(&self.health).failures.get(&ServerTask::Hsm).cloned();
-            failure.map_or(error, |failure| usage!("{failure}"))
+            let health = lock(&self.health);
+            match (health.failure(ServerTask::Hsm), health.problem(ServerTask::Hsm)) {
+                (Some(failure), _) => usage!("{failure}"),
+                (None, Some(crash)) => usage!("{error}; {crash}"),
+                (None, None) => error,
+            }
         })
     }
 

@@ -80,6 +80,11 @@ fn read_only_destination_is_reported_with_the_drop_in() {
 }
 
 #[test]
+fn commands_name_a_childs_panic_and_its_log() {
+    run("panics");
+}
+
+#[test]
 fn released_clusters_move_onto_servers() {
     run("moving");
 }

@@ -136,11 +136,15 @@ impl CredentialProvider {
         if let Some(found) = self.profile.as_ref().map_or(Ok(None), AwsProfile::credentials)? {
             return Ok(Arc::new(found));
         }
-        let (role, http) =
-            self.role.as_ref().ok_or_else(|| io::Error::other("no AWS access key found"))?;
+        let unreadable = self.profile.as_ref().and_then(AwsProfile::unreadable_file);
+        let Some((role, http)) = &self.role else {
+            let missing = || io::Error::new(io::ErrorKind::NotFound, "no AWS access key found");
+            return Err(unreadable.map_or_else(missing, io::Error::other));
+        };
         let (credentials, expiry) = role.fetch(http).map_err(|e| {
+            let unreadable = unreadable.map(|problem| format!("{problem}; ")).unwrap_or_default();
             io::Error::other(format!(
-                "no credentials for the bucket: {e}; set an access key in the region file, the environment or \
+                "no credentials for the bucket: {unreadable}{e}; set an access key in the region file, the environment or \
                  ~/.aws/credentials, or give the machine an IAM role"
             ))
         })?;

@@ -69,10 +69,11 @@ pub(super) fn find_cluster(
     })?;
     let provider = CredentialProvider::new(None, FallbackSource::SharedFile, &env_var);
     // The message is that of CloudHSM's tools.
-    let credentials = provider.credentials().map_err(|_| {
-        Error::usage(
-            "No credentials in the property bag: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-        )
+    let credentials = provider.credentials().map_err(|e| {
+        let cause = if e.kind() == std::io::ErrorKind::NotFound { String::new() } else { format!(" ({e})") };
+        Error::usage(format!(
+            "No credentials in the property bag: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY{cause}"
+        ))
     })?;
     let region = region.map_or_else(|| profile::region(&env_var), str::to_owned);
     let filter = json!({ "Filters": { "clusterIds": [cluster_id] } });

@@ -198,15 +198,18 @@ impl LocalHsm {
         }
         let mut child =
             command.spawn().map_err(|e| Error::Start(format!("{}: {e}", binary.display())))?;
-        let status = wait(&mut child)?;
-        if status.is_none_or(|status| status.success()) {
+        let Some(status) = wait(&mut child)?.filter(|status| !status.success()) else {
             return Ok(None);
-        }
+        };
         let mut output = vec![0; REASON_BYTES_MAX];
         let length = child.stderr.take().map_or(Ok(0), |mut stderr| stderr.read(&mut output));
         let output =
             String::from_utf8_lossy(&output[..length.unwrap_or(0)]).trim().replace('\n', " ");
-        Ok(Some(if output.is_empty() { "`strongroom hsm --local` failed".into() } else { output }))
+        Ok(Some(if output.is_empty() {
+            format!("`strongroom hsm --local` ended ({status})")
+        } else {
+            output
+        }))
     }
 }
 

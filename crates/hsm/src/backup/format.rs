@@ -195,7 +195,10 @@ impl BackupHeader {
     /// If the file is not a backup, or is from a newer version.
     pub(super) fn read(file: &mut impl Read) -> Result<Self, BackupError> {
         let mut magic = [0; MAGIC.len()];
-        file.read_exact(&mut magic).map_err(|_| BackupError::NoBackup)?;
+        file.read_exact(&mut magic).map_err(|e| match e.kind() {
+            io::ErrorKind::UnexpectedEof => BackupError::NoBackup,
+            _ => e.into(),
+        })?;
         if magic[..8] != MAGIC[..8] {
             return Err(BackupError::NoBackup);
         }

@@ -4,7 +4,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use prost::Message;
@@ -15,6 +14,7 @@ use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::spin::SpinBudget;
 
 use crate::net::link::Link;
+use crate::os::panics::{catch_panic, log_location};
 
 /// The message in the reply to a frame that is not a request.
 pub(crate) const MALFORMED_REQUEST: &str =
@@ -40,6 +40,16 @@ pub(crate) trait RequestHandler {
 
     /// Answers a malformed payload.
     fn malformed(&self) -> Self::Reply;
+
+    /// The number that a request's reply repeats, if the protocol has one.
+    fn sequence(_request: &Self::Request) -> u64 {
+        0
+    }
+
+    /// The last reply of a connection whose request has caused a panic. `None` closes it without one.
+    fn panicked(&self, _sequence: u64, _message: String) -> Option<Self::Reply> {
+        None
+    }
 
     /// Whether the connection ends after the answer.
     fn is_over(&self) -> bool {
@@ -98,8 +108,19 @@ fn run<S: RequestHandler>(
                 if pace != Pace::Batched {
                     outgoing.flush(|frames| link.send(frames))?;
                 }
-                let reply = catch_unwind(AssertUnwindSafe(|| service.handle(request)));
-                (reply.map_err(|_| CloseReason::Bug)?, pace)
+                let sequence = S::sequence(&request);
+                match catch_panic(|| service.handle(request)) {
+                    Ok(reply) => (reply, pace),
+                    Err(panic) => {
+                        if let Some(reply) =
+                            service.panicked(sequence, format!("{panic}; {}", log_location()))
+                        {
+                            outgoing.push(&reply, FRAME_BYTES_MAX)?;
+                            outgoing.flush(|frames| link.send(frames))?;
+                        }
+                        return Err(CloseReason::Bug);
+                    }
+                }
             }
             Err(FrameError::Malformed(_)) => (service.malformed(), Pace::Plain),
             Err(e) => return Err(e.into()),

@@ -13,6 +13,7 @@ use std::process::{Child, Command, Stdio};
 
 use strongroom_crypto::descriptors;
 
+use super::{log_tail, panics};
 use crate::{ChildEnvironment, Error};
 
 /// The option that the new process is started with.
@@ -36,6 +37,29 @@ pub enum LogDestination<'a> {
     Discarded,
 }
 
+impl LogDestination<'_> {
+    /// "its log is …", for a message about the process.
+    #[must_use]
+    pub fn location(self) -> String {
+        match self {
+            Self::File(path) => format!("its log is {}", path.display()),
+            Self::Inherited => panics::log_location().to_owned(),
+            Self::Discarded => "it keeps no log".to_owned(),
+        }
+    }
+
+    fn length(self) -> u64 {
+        let Self::File(path) = self else { return 0 };
+        path.metadata().map_or(0, |file| file.len())
+    }
+
+    /// The last line after an offset.
+    fn last_line(self, offset: u64) -> Option<String> {
+        let Self::File(path) = self else { return None };
+        log_tail::tail_from(path, offset).ok()?.lines().next_back().map(str::to_owned)
+    }
+}
+
 /// The path of this program. After an upgrade has replaced the file, it leads to the new version.
 ///
 /// # Errors
@@ -53,7 +77,7 @@ pub fn installed_program() -> Result<PathBuf, Error> {
 /// process shares until it is ready, for a passphrase. It gets only the variables of `environment`.
 ///
 /// # Errors
-/// [`Error::Start`] with the new process's message.
+/// [`Error::Start`] with the new process's message or panic, and its log's location.
 pub fn start_detached(
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     inherited: Option<u32>,
@@ -63,7 +87,8 @@ pub fn start_detached(
     let program = installed_program()?;
     // The HSM must not hold the host program's descriptors open. If that can't be prevented, it still works.
     let _ = descriptors::keep_from_children(inherited);
-    let log: Stdio = match log {
+    let logged_before = log.length();
+    let stderr: Stdio = match log {
         LogDestination::File(path) => OpenOptions::new()
             .create(true)
             .append(true)
@@ -82,7 +107,7 @@ pub fn start_detached(
         .envs(environment)
         .stdin(if inherited == Some(0) { Stdio::inherit() } else { Stdio::null() })
         .stdout(Stdio::piped())
-        .stderr(log)
+        .stderr(stderr)
         .spawn()
         .map_err(Error::io(program.display().to_string()))?;
     let mut line = String::new();
@@ -95,19 +120,25 @@ pub fn start_detached(
         READY => Ok(child),
         output => {
             let status = child.wait().map_err(Error::io("cannot wait for the HSM process"))?;
+            let with_log = |why: &str| format!("{why}; {}", log.location());
             if let Some(why) = output.strip_prefix(LOST) {
-                return Err(Error::Lost(why.to_owned()));
+                return Err(Error::Lost(with_log(why)));
             }
-            let why = output.strip_prefix(FAILED).map_or_else(|| status.to_string(), str::to_owned);
+            let crash = || {
+                let last =
+                    log.last_line(logged_before).map(|line| format!(" after logging `{line}`"));
+                format!("its process ended ({status}){}", last.unwrap_or_default())
+            };
+            let why = output.strip_prefix(FAILED).map_or_else(crash, str::to_owned);
             if status.code() == Some(EXIT_SECRET_REFUSED.into()) {
                 return Err(Error::PinRefused(why));
             }
-            Err(Error::Start(why))
+            Err(Error::Start(with_log(&why)))
         }
     }
 }
 
-/// This process's link to its starter.
+/// This process's link to its starter. If a panic drops it, the starter learns of that panic.
 #[derive(Debug)]
 pub struct ParentLink {
     /// Takes the place of the standard streams. Opened early: a confined process cannot.
@@ -118,6 +149,7 @@ impl ParentLink {
     /// Leaves the starter's session, so that neither its terminal nor its end reaches this process.
     #[must_use]
     pub fn leave_session() -> Self {
+        panics::record_panics();
         // It fails only if this process leads a group already, which is as good.
         let _ = rustix::process::setsid();
         Self { null: OpenOptions::new().read(true).write(true).open("/dev/null").ok() }
@@ -137,7 +169,7 @@ impl ParentLink {
         self.write_line(&format!("{LOST}{error}"));
     }
 
-    fn write_line(self, line: &str) {
+    fn write_line(&self, line: &str) {
         let line = line.replace('\n', " ");
         // The starter may be gone: that is no reason to stop.
         let mut output = std::io::stdout().lock();
@@ -149,5 +181,13 @@ impl ParentLink {
         }
         // Every path that is used from here on is absolute.
         let _ = std::env::set_current_dir("/");
+    }
+}
+
+impl Drop for ParentLink {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.write_line(&format!("{FAILED}{}", panics::of_this_thread()));
+        }
     }
 }

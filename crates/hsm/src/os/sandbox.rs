@@ -33,11 +33,7 @@ pub(crate) fn harden() -> Result<(), Error> {
         let _ =
             setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum });
     }
-    // A panic's message may hold request data; its place in the code is enough.
-    std::panic::set_hook(Box::new(|panic| match panic.location() {
-        Some(at) => tracing::error!("internal error: panic at {at}; please report this bug"),
-        None => tracing::error!("internal error: panic; please report this bug"),
-    }));
+    super::panics::record_panics();
     Ok(())
 }
 

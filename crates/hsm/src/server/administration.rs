@@ -22,7 +22,7 @@ use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
 use crate::server::status::status;
-use crate::server::{reports, supervision, unlock};
+use crate::server::{health, reports, supervision, unlock};
 use crate::service::propose;
 
 /// One connection's service.
@@ -168,7 +168,13 @@ impl RequestHandler for AdminService {
             tracing::warn!("administration: {error}");
             AdminReply { error: error.to_string(), ..AdminReply::default() }
         });
-        AdminReply { status: Some(status(&self.hsm, digest)), ..reply }
+        let mut status = status(&self.hsm, digest);
+        status.problems.extend(health::last_panic(&status.hsm_id));
+        AdminReply { status: Some(status), ..reply }
+    }
+
+    fn panicked(&self, _sequence: u64, error: String) -> Option<AdminReply> {
+        Some(AdminReply { error, ..AdminReply::default() })
     }
 
     fn malformed(&self) -> AdminReply {

@@ -1,8 +1,9 @@
 //! Port 2223 and the local socket: passes clients' requests to the engine.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use strongroom_engine::{Channel, Engine};
 use strongroom_wire::limits::{
     FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, IDLE_BEFORE_LOGIN_MS_MAX,
 };
@@ -21,11 +22,13 @@ pub(crate) static CORES: LazyLock<u32> = LazyLock::new(|| {
 pub(crate) struct ClientService {
     connection: strongroom_engine::Connection,
     metered: CounterGuard,
+    is_local: bool,
 }
 
 impl ClientService {
-    pub(crate) fn new(connection: strongroom_engine::Connection) -> Self {
-        Self { connection, metered: CounterGuard::new() }
+    pub(crate) fn new(engine: &Arc<Engine>, channel: Channel) -> Self {
+        let is_local = channel.local;
+        Self { connection: engine.connect(channel), metered: CounterGuard::new(), is_local }
     }
 }
 
@@ -60,6 +63,15 @@ impl RequestHandler for ClientService {
         request.pace()
     }
 
+    fn sequence(request: &Request) -> u64 {
+        request.sequence
+    }
+
+    /// A cluster's client may be a stranger, and tries another HSM if the connection just closes.
+    fn panicked(&self, sequence: u64, message: String) -> Option<Reply> {
+        self.is_local.then(|| panic_reply(sequence, message))
+    }
+
     fn is_over(&self) -> bool {
         self.connection.is_turned_away()
     }
@@ -67,6 +79,11 @@ impl RequestHandler for ClientService {
     fn malformed(&self) -> Reply {
         malformed_request()
     }
+}
+
+/// A local HSM's reply to a request that has caused a panic.
+pub(crate) fn panic_reply(sequence: u64, message: String) -> Reply {
+    Reply { sequence, status: cryptoki_sys::CKR_DEVICE_ERROR, message, ..Reply::default() }
 }
 
 /// The reply to a frame that is not a request.

@@ -6,6 +6,7 @@ use strongroom_vault::{Role, State};
 use strongroom_wire::health::{Problem, Severity};
 
 use crate::hsm::{ClientComponents, Hsm};
+use crate::os::panics;
 
 /// From this share of its limit on, the audit log is a warning.
 const AUDIT_WARNING_PERCENT: u64 = 70;
@@ -28,6 +29,12 @@ pub fn unlocked_memory(process: &str, is_locked: bool) -> Option<Problem> {
     let cure = "start it with `ulimit -l unlimited` or LimitMEMLOCK=infinity";
     let message = format!("{process}: its memory is not locked, {risk}: {cure}");
     (!is_locked).then(|| Problem::new(severity, message))
+}
+
+/// A problem until the next restart if a thread of this HSM has panicked. Its caller saw only a closed connection.
+pub(crate) fn last_panic(hsm_id: &str) -> Option<Problem> {
+    let message = format!("{hsm_id}: {}; {}", panics::last()?, panics::log_location());
+    Some(Problem::new(Severity::Warning, message))
 }
 
 /// The problems of an HSM that holds keys. `audit_bytes` is the size of its audit log.

@@ -290,14 +290,14 @@ impl ConnectionContext {
                 let binding = link.channel_binding().map_err(io::Error::other)?;
                 let anchor = link.anchor(&anchors)?;
                 let channel = Channel { binding, local: false, peer: peer.to_owned(), anchor };
-                let mut service = ClientService::new(engine.connect(channel));
+                let mut service = ClientService::new(&engine, channel);
                 Ok(serve(&mut link, &mut service, received, deadline))
             }
             Self::Local(hsm) => {
                 let member = hsm.member();
                 let service = member.as_ref().and_then(|member| member.service.as_ref());
                 let engine = &service.ok_or_else(not_served)?.engine;
-                let mut service = ClientService::new(engine.connect(local_channel(peer)?));
+                let mut service = ClientService::new(engine, local_channel(peer)?);
                 Ok(serve(&mut UnixLink::new(socket), &mut service, received, deadline))
             }
             Self::TokenDirectory(tokens) => {

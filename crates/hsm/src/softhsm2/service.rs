@@ -10,7 +10,7 @@ use strongroom_wire::message::{Operation, Pace, Reply, Request};
 
 use super::tokens::{OpenToken, TokenRegistry};
 use crate::net::request_loop::RequestHandler;
-use crate::server::clients::{ClientService, malformed_request};
+use crate::server::clients::{ClientService, malformed_request, panic_reply};
 
 /// The handler of one connection.
 pub(crate) struct TokenService {
@@ -37,7 +37,7 @@ impl TokenService {
                     Some(Operation::Hello(hello)) => self.tokens.get(&hello.token)?,
                     _ => self.tokens.get("")?,
                 };
-                let service = ClientService::new(token.engine.connect(self.channel.clone()));
+                let service = ClientService::new(&token.engine, self.channel.clone());
                 unselected.insert((token, service))
             }
         };
@@ -76,6 +76,14 @@ impl RequestHandler for TokenService {
 
     fn pace(request: &Request) -> Pace {
         request.pace()
+    }
+
+    fn sequence(request: &Request) -> u64 {
+        request.sequence
+    }
+
+    fn panicked(&self, sequence: u64, message: String) -> Option<Reply> {
+        Some(panic_reply(sequence, message))
     }
 
     fn malformed(&self) -> Reply {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use strongroom_control::ClusterQuota;
+use strongroom_hsm::PANIC_PREFIX;
 use strongroom_wire::admin::{
     AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
     Initialize, Join, Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel,
@@ -231,7 +232,12 @@ impl AdminClient {
     pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply> {
         let reply =
             self.exchange(&AdminRequest { api_level: API_LEVEL_MAX, operation: Some(operation) })?;
-        if reply.error.is_empty() { Ok(reply) } else { Err(Error::Refused(reply.error)) }
+        match reply.error.as_str() {
+            "" => Ok(reply),
+            // No refusal: the request may have taken effect, and the connection is closed.
+            panic if panic.starts_with(PANIC_PREFIX) => Err(unreachable(&self.hsm, &panic)),
+            _ => Err(Error::Refused(reply.error)),
+        }
     }
 
     /// Sends any request, and returns the reply even if it is a refusal.

@@ -5,6 +5,7 @@
 
 mod agent_client;
 pub mod agent_protocol;
+pub mod crashes;
 pub mod deadline_stream;
 pub mod host_backup_key;
 mod hosts;
@@ -89,6 +90,11 @@ pub fn status(region: &Region, hsm: &HsmDescription) -> Result<StatusReply> {
 /// Each HSM's status, in order.
 pub fn statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<StatusReply>> {
     in_parallel(hsms, |hsm| status(region, hsm))
+}
+
+/// The errors among these results, each on a new line, to follow a message that counts the answers.
+pub fn failure_lines<T>(results: &[Result<T>]) -> String {
+    results.iter().filter_map(|result| Some(format!("\n{}", result.as_ref().err()?))).collect()
 }
 
 /// Stops HSMs cleanly. Returns for each whether it was running.

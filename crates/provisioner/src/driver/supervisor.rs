@@ -1,15 +1,14 @@
 //! The driver of an HSM that is a process on this machine.
 
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io;
 use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
 use strongroom_console::HostReport;
 use strongroom_hsm::{
-    DiskReserve, LogDestination, mode_name, passphrase_credential, start_detached,
+    DiskReserve, LogDestination, log_tail, mode_name, passphrase_credential, start_detached,
 };
 use strongroom_seal::write_atomically;
 
@@ -27,8 +26,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a silent HSM that may be starting or exiting, and for a stopping HSM to finish.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Even with every byte escaped, this fits into an agent's answer.
-const LOG_TAIL_BYTES: u64 = 8 * 1024;
 
 /// Runs one HSM as a process on this machine.
 pub struct Supervisor<'a> {
@@ -122,7 +119,7 @@ impl Driver for Supervisor<'_> {
             disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
             log_file: shell_quote(&log.display().to_string()),
             log_tail: if log.exists() {
-                tail(&log).map_err(Error::file(&log))?
+                log_tail(&log).map_err(Error::file(&log))?
             } else {
                 String::new()
             },
@@ -199,12 +196,17 @@ impl Supervisor<'_> {
             let process = self.process();
             match (self.connect(), process) {
                 (Ok(_), _) => return Ok(true),
-                (Err(Error::NotRunning(_) | Error::Unreachable { .. }), Some(process)) => {
+                (Err(e @ (Error::NotRunning(_) | Error::Unreachable { .. })), Some(process)) => {
                     // Wait only briefly: it may be about to listen.
                     if !process.wait_for_exit(POLL_INTERVAL)? && Instant::now() > deadline {
                         let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
+                        let cause = if matches!(e, Error::NotRunning(_)) {
+                            String::new()
+                        } else {
+                            format!(" ({e})")
+                        };
                         let problem = format!(
-                            "the process of {id} does not respond; `strongroom down{option}` stops it"
+                            "the process of {id} does not respond{cause}; `strongroom down{option}` stops it"
                         );
                         return Err(Error::Program { program: "the HSM", problem });
                     }
@@ -320,13 +322,4 @@ fn arguments(
         arguments.push(description.cluster_id.clone().into());
     }
     arguments
-}
-
-/// The last whole lines of a file.
-fn tail(path: &Path) -> io::Result<String> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    let start =
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
-    file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip(usize::from(start > 0)).collect())
 }

@@ -47,8 +47,8 @@ pub fn connect_to_leader(
         let timeout = if ended * 2 > hsms.len() { ELECTION_TIMEOUT } else { LEADER_TIMEOUT };
         let found: Vec<_> = hsms
             .iter()
-            .zip(statuses)
-            .filter_map(|(hsm, status)| Some((hsm, status.ok()?)))
+            .zip(&statuses)
+            .filter_map(|(hsm, status)| Some((hsm, status.as_ref().ok()?)))
             .filter(|(hsm, status)| !hsm.witness && is_member(status))
             .collect();
         let leads = |status: &StatusReply| status.leader == status.hsm_id;
@@ -70,8 +70,9 @@ pub fn connect_to_leader(
             };
             return Err(Error::NoLeader(format!(
                 "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. {cure}. If \
-                 they are lost for ever, `strongroom recover{option}` continues without them",
+                 they are lost for ever, `strongroom recover{option}` continues without them{}",
                 hsms.len(),
+                driver::failure_lines(&statuses),
             )));
         }
         thread::sleep(POLL_INTERVAL);

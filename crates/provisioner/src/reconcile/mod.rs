@@ -11,12 +11,13 @@ pub mod users;
 use std::collections::BTreeMap;
 use std::process::Child;
 
+use strongroom_hsm::LogDestination;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
 use crate::admin::impairment;
 use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
-use crate::driver::{StartOutcome, supervisor};
+use crate::driver::{StartOutcome, crashes, supervisor};
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// Reconciles one cluster, and keeps the processes that it starts.
@@ -87,6 +88,30 @@ impl<'a> Reconciler<'a> {
     /// Whether an HSM that ran at the last [`Reconciler::start`] has ended since.
     pub fn has_exited_hsm(&self, description: &ClusterDescription) -> bool {
         self.started(description).iter().any(|hsm| driver::of(self.region, hsm).has_exited())
+    }
+
+    /// Puts the panics and crashes of HSMs before an error that they may have caused.
+    pub fn with_crashes(&mut self, description: &ClusterDescription, error: Error) -> Error {
+        let mut messages = Vec::new();
+        for (hsm, child) in &mut self.children {
+            if let Ok(Some(status)) = child.try_wait()
+                && !status.success()
+            {
+                let file = self.region.hsm_log(hsm);
+                let log = if self.foreground {
+                    LogDestination::Inherited
+                } else {
+                    LogDestination::File(&file)
+                };
+                messages.push(format!("{} ended ({status}); {}", hsm.hsm_id, log.location()));
+            }
+        }
+        let error = crashes::with_crashes(self.region, &self.started(description), error);
+        if messages.is_empty() {
+            return error;
+        }
+        messages.push(error.to_string());
+        Error::Multiple(messages)
     }
 
     /// Whether this HSM takes no part, and why.
@@ -209,8 +234,16 @@ fn initialise(region: &Region, description: &ClusterDescription, progress: &Prog
         // Else a server could have any key signed, by claiming to have no owner.
         return Ok(());
     }
+    let mut founder_error = None;
     for (hsm, status) in description.hsms.iter().zip(driver::statuses(region, &description.hsms)) {
-        let Ok(status) = status else { continue };
+        let status = match status {
+            Ok(status) => status,
+            Err(e) => {
+                founder_error =
+                    founder_error.or((!hsm.joins && hsm.leaving.is_none()).then_some(e));
+                continue;
+            }
+        };
         // A witness knows of no owner, nor does an HSM that has nothing of the state yet.
         let founded =
             !hsm.witness && matches!(status.state(), HsmState::Serving | HsmState::CutOff);
@@ -235,5 +268,6 @@ fn initialise(region: &Region, description: &ClusterDescription, progress: &Prog
         progress.step("cluster initialised: it belongs to customerCA");
         return Ok(());
     }
-    Ok(())
+    // Without it there is no cluster, and the next steps would only miss its certificates.
+    founder_error.map_or(Ok(()), Err)
 }

@@ -17,7 +17,7 @@ use cryptoki::slot::TokenInfo;
 use cryptoki::types::AuthPin;
 use strongroom_client::{Client, Config};
 use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism, memory};
-use strongroom_hsm::SealToken;
+use strongroom_hsm::{SealToken, catch_panic, record_panics};
 use strongroom_seal::{TokenSeal, WrappedKey};
 
 use super::KeyUri;
@@ -35,10 +35,11 @@ type UnsealResult = Result<(SecretBytes, WrappedKey), String>;
 pub fn run(uri: &KeyUri, cluster_id: &str) -> Result {
     let serve = || -> io::Result<()> {
         memory::harden_process()?;
+        record_panics();
         let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let mut request = Vec::new();
         (&socket).take(size_of::<WrappedKey>() as u64).read_to_end(&mut request)?;
-        match unseal(uri, cluster_id, request.try_into().ok()) {
+        match catch_panic(|| unseal(uri, cluster_id, request.try_into().ok())).flatten() {
             Ok((key, wrapped)) => [&[0], key.as_bytes(), &wrapped]
                 .iter()
                 .try_for_each(|part| socket.write_all(part))?,
@@ -74,9 +75,10 @@ fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> Unseal
 fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
     let slots = module.get_slots_with_token().map_err(failed("cannot list the tokens"))?;
     // Another reader may hold a card that the module does not know.
-    let tokens: Vec<_> = slots
-        .into_iter()
-        .filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)))
+    let infos: Vec<_> = slots.into_iter().map(|slot| (slot, module.get_token_info(slot))).collect();
+    let tokens: Vec<_> = infos
+        .iter()
+        .filter_map(|(slot, info)| Some((*slot, info.as_ref().ok()?)))
         .filter(|(_, token)| token.token_initialized())
         .collect();
     let is_named = |token: &TokenInfo| {
@@ -93,7 +95,13 @@ fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, St
         tokens.iter().filter(|(_, token)| is_named(token)).collect::<Vec<_>>()[..]
     else {
         let labels: Vec<_> = tokens.iter().map(|(_, token)| token.label()).collect();
-        return Err(format!("the URI must match exactly one token, and the module has {labels:?}"));
+        let failures = infos.iter().filter_map(|(slot, info)| {
+            Some(format!("; cannot read the token in slot {slot}: {}", info.as_ref().err()?))
+        });
+        return Err(format!(
+            "the URI must match exactly one token, and the module has {labels:?}{}",
+            String::from_iter(failures)
+        ));
     };
     if token.manufacturer_id() == "Strongroom" && is_configured(cluster_id) {
         return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());

@@ -100,6 +100,10 @@ impl<'a> LocalGateway<'a> {
             .map_or(Ok(false), |process| process.stop(self.kind.title()).map(|()| true))
     }
 
+    fn log_file(self) -> PathBuf {
+        self.dir().join(format!("{}.log", self.kind.command()))
+    }
+
     fn is_running(self) -> bool {
         Process::holding(&self.process_lock()).is_some()
     }
@@ -116,7 +120,7 @@ impl<'a> LocalGateway<'a> {
             "--events-max-mib".into(),
             EVENTS_MAX_MIB.into(),
         ];
-        let log = self.dir().join(format!("{command}.log"));
+        let log = self.log_file();
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
         start_detached(common.into_iter().chain(arguments), None, log, child_environment(false))?;
         Ok(())
@@ -128,7 +132,14 @@ impl<'a> LocalGateway<'a> {
             let problem = |e| {
                 Problem::new(Severity::Warning, format!("{} can't start: {e}", self.kind.title()))
             };
-            return self.password().check().err().map(problem).into_iter().collect();
+            let crash = || {
+                let errors = strongroom_hsm::final_errors(&self.log_file())?;
+                Some(Problem::new(
+                    Severity::Warning,
+                    format!("{} has failed: {errors}", self.kind.title()),
+                ))
+            };
+            return Vec::from_iter(self.password().check().err().map(problem).or_else(crash));
         }
         let reported =
             read_json::<Vec<(i32, String)>>(&self.dir().join("health.json")).ok().flatten();

@@ -49,9 +49,6 @@ impl SealToken {
                 io::ErrorKind::WouldBlock => {
                     "the seal's token did not respond within two minutes".into()
                 }
-                io::ErrorKind::UnexpectedEof => {
-                    "the PKCS#11 module of the seal's token crashed".into()
-                }
                 _ => format!("the seal's token: {error}"),
             })
         })
@@ -73,12 +70,18 @@ impl SealToken {
             .envs(self.environment.iter().cloned())
             .stdin(OwnedFd::from(theirs))
             .stdout(Stdio::null())
-            .spawn()?;
+            .spawn()
+            .map_err(|e| io::Error::other(format!("cannot start `strongroom seal-helper`: {e}")))?;
         let seal = read_answer(ours);
         // It answers after it has closed the token, so this cuts nothing short.
         let _ = helper.kill();
-        helper.wait()?;
-        seal
+        let status = helper.wait()?;
+        seal.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => io::Error::other(
+                format!("the process that runs its PKCS#11 module crashed ({status})"),
+            ),
+            _ => error,
+        })
     }
 }
 
