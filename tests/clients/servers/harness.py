@@ -43,14 +43,14 @@ def wait_for(what, condition, seconds=90):
     return found
 
 
-def attempt(*arguments, env=None):
-    command = [STRONGROOM, *map(str, arguments)]
+def attempt(*arguments, env=None, program=STRONGROOM):
+    command = [program, *map(str, arguments)]
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, start_new_session=True,
                           env={**os.environ, **(env or {})})
 
 
-def strongroom(*arguments, env=None):
-    ran = attempt(*arguments, env=env)
+def strongroom(*arguments, env=None, program=STRONGROOM):
+    ran = attempt(*arguments, env=env, program=program)
     assert ran.returncode == 0, (arguments, ran.stdout, ran.stderr)
     return ran.stdout
 
@@ -103,12 +103,12 @@ def pkcs11_session(module, pin):
 class Server:
     """`strongroom server` on an address of its own. `str` gives the name that commands take."""
 
-    def __init__(self, *options, token="token", address=None, port=2226, env=None):
+    def __init__(self, *options, token="token", address=None, port=2226, env=None, program=STRONGROOM):
         self.address, self.port = address or self.free_address(), port
         self.dir = Path(f"server-{secrets.token_hex(4)}")
         self.log = Path(f"{self.dir}.log")
         self.options = [*options, *(["--token-file", token] if token else [])]
-        self.env = env or {}
+        self.env, self.program = env or {}, program
         self.process = None
         STARTED.append(self)
         self.start()
@@ -121,7 +121,7 @@ class Server:
         return f"{os.environ['NETWORK']}.{next(HOSTS) % 254 + 1}"
 
     def start(self):
-        command = [STRONGROOM, "server", "--dir", self.dir, "--listen", str(self), *self.options]
+        command = [self.program, "server", "--dir", self.dir, "--listen", str(self), *self.options]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={**os.environ, **self.env})
         wait_for("the server listens", lambda: self.get("/live")[0] == 200 or self.process.poll() is not None)

@@ -25,6 +25,19 @@ fn data_stored_by_0_2_0_opens_whole() {
 }
 
 #[test]
+fn data_stored_by_0_3_0_opens_whole() {
+    stored_data_opens("0.3.0");
+}
+
+#[test]
+fn servers_stored_by_0_3_0_open_whole() {
+    let _alone = alone_in(&kept("released-addresses"));
+    let arguments = ["check".into(), release(), folder().join("0.3.0")];
+    let output = run_script("stored_servers.py", arguments);
+    assert!(output.contains("as stored"), "{output}");
+}
+
+#[test]
 fn no_name_of_0_1_0_is_gone() {
     names_are_kept("0.1.0");
 }
@@ -32,6 +45,11 @@ fn no_name_of_0_1_0_is_gone() {
 #[test]
 fn no_name_of_0_2_0_is_gone() {
     names_are_kept("0.2.0");
+}
+
+#[test]
+fn no_name_of_0_3_0_is_gone() {
+    names_are_kept("0.3.0");
 }
 
 #[test]
@@ -84,6 +102,25 @@ fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
         started.contains("Verified OK") && started.contains("the KMS API listens"),
         "{started}"
     );
+}
+
+#[test]
+fn hsms_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    let mut region = Region::made_by(&old, "released", 3);
+    region.has_kms = true;
+    upgrade_and_roll_back(&region, &old, "0.3.0", |output| {
+        assert!(output.contains("Verified OK"), "{output}");
+    });
+    upgrade_for_good(&region, "0.3.0");
+}
+
+#[test]
+fn servers_of_0_3_0_and_of_today_are_one_cluster_both_ways() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    crate::servers::run_with("mixed_versions", |script| script.env("RELEASED_PROGRAM", old));
 }
 
 #[test]
@@ -184,12 +221,12 @@ fn kms_request(region: &Region, endpoint: &str, operation: &str, request: &Value
 fn stored_data_opens(version: &str) {
     // The regions of all releases have the same fixed addresses.
     let _alone = alone_in(&kept("released-addresses"));
-    let output = check("check.py", &folder().join(version));
+    let output = run_script("check.py", [release(), folder().join(version)]);
     assert!(output.contains("as stored"), "{output}");
 }
 
 fn names_are_kept(version: &str) {
-    let output = check("surface.py", &folder().join(version).join("surface.txt"));
+    let output = run_script("surface.py", [release(), folder().join(version).join("surface.txt")]);
     assert!(output.starts_with("0 of "), "{output}");
 }
 
@@ -228,7 +265,7 @@ fn assert_versions(region: &Region, expected: &[&str; 3]) {
     assert_eq!(shown, expected);
     let doctor = region.program("strongroom").arg("doctor").output();
     let doctor = String::from_utf8_lossy(&doctor.stdout);
-    for version in ["0.1.0", "0.2.0", TODAY] {
+    for version in ["0.1.0", "0.2.0", "0.3.0", TODAY] {
         let is_named = doctor.contains(&format!("HSM {version},"));
         assert_eq!(is_named, expected.contains(&version), "{version}: {doctor}");
     }
@@ -245,14 +282,15 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released")
 }
 
-/// Runs a script of `tests/released` on today's build, and returns its output.
-fn check(script: &str, released: &Path) -> String {
-    let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
+/// Runs a script of `tests/released`, and returns its output.
+fn run_script(script: &str, arguments: impl IntoIterator<Item = PathBuf>) -> String {
+    let python = crate::servers::python();
     let scratch = Scratch::new("released");
     let output = program(python.to_str().expect("a path"))
         .env("TMPDIR", scratch.path())
         .arg("-B")
-        .args([folder().join(script), release(), released.to_owned()])
+        .arg(folder().join(script))
+        .args(arguments)
         .output();
     // The local HSMs that the module started would otherwise idle for a minute.
     while let Some(process) = hsm_process(scratch.path()) {

@@ -102,7 +102,8 @@ fn a_client_follows_the_successor_key_and_refuses_the_old_one() {
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn released_clients_accept_the_claims_in_a_cluster_certificate() {
-    let versions = ["0.1.0", "0.2.0"].map(|version| (version, Scratch::new("released-programs")));
+    let versions =
+        ["0.1.0", "0.2.0", "0.3.0"].map(|version| (version, Scratch::new("released-programs")));
     let programs = versions.iter().map(|(version, scratch)| released_program(version, scratch));
     let Some(programs) = programs.collect::<Option<Vec<_>>>() else { return };
     run_with("successor", |script| script.env("RELEASED_PROGRAMS", programs.join(" ")));
