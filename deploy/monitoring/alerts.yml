@@ -101,6 +101,15 @@ groups:
           summary: 'The disk of {{ $labels.hsm_id }} is more than 90 % full.'
           cure: 'Free space or enlarge the disk. On a full disk the HSM takes no part in changes.'
 
+      - alert: StrongroomDiskSlow
+        expr: strongroom_hsm_disk_write_seconds >= 0.05
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A write to the disk of {{ $labels.hsm_id }} takes 50 ms or more.'
+          cure: 'Move the data directory to a faster disk, or stop other programs that load this one. Logins and changes wait for it.'
+
       - alert: StrongroomAuditLogAlmostFull
         expr: strongroom_hsm_audit_log_bytes / strongroom_hsm_audit_log_bytes_max > 0.7
         for: 5m

@@ -34,6 +34,7 @@ pub fn machine(world: &World, machine: MachineId, witness: bool) -> Arc<Hsm> {
     let secrets = RootSecrets::generate_alone(format!("hsm-{machine}"));
     let secrets = secrets.expect("the backend makes keys");
     let drive = PhysicalDisk::new(world.rng(0x100 + u64::from(machine)));
+    world.speed.set_up_disk(world, machine, &drive);
     let hsm = Hsm::new(machine, witness, drive, secrets);
     world.add(Arc::clone(&hsm));
     hsm
@@ -57,6 +58,7 @@ pub async fn create(world: &Arc<World>, hsms: u8, witness: bool, users: &[&str])
     let node = first.running().expect("it was started").node;
     let member = first.member();
     lockstep::run("genesis", move || {
+        assert!(node.ready(SETTLED), "a sole voter elects itself");
         must(
             &node,
             Command::CreateCluster {

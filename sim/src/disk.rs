@@ -159,6 +159,8 @@ pub struct PhysicalDisk(Arc<Mutex<DiskState>>);
 struct DiskState {
     rng: SeededRng,
     health: DiskHealth,
+    /// The least and the most milliseconds that a transaction takes while the disk is healthy.
+    transaction_ms: (u64, u64),
     /// The image that its processes see.
     seen: DiskImage,
     /// The image that a crash leaves, if the disk lies.
@@ -181,6 +183,7 @@ impl PhysicalDisk {
         Self(Arc::new(Mutex::new(DiskState {
             rng,
             health: DiskHealth::Good,
+            transaction_ms: (0, 2),
             seen: DiskImage::default(),
             synced: None,
             transactions: 0,
@@ -193,6 +196,11 @@ impl PhysicalDisk {
 
     fn lock(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes it a disk whose transactions take between these many milliseconds.
+    pub fn set_transaction_ms(&self, least: u64, most: u64) {
+        self.lock().transaction_ms = (least, most);
     }
 
     /// Repairs the disk, unless it is a mutant.
@@ -295,7 +303,8 @@ impl PhysicalDisk {
     pub fn begin(&self, batch: &WriteBatch) -> Duration {
         let mut inner = self.lock();
         inner.under_way = Some(batch.clone());
-        let base = inner.rng.between(0, 2);
+        let (least, most) = inner.transaction_ms;
+        let base = inner.rng.between(least, most);
         let more = match inner.health {
             DiskHealth::Slow(most) => inner.rng.between(most / 2, most),
             _ => 0,

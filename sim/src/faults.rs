@@ -12,7 +12,7 @@ use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
 use crate::random::SeededRng;
 use crate::world::World;
-use crate::{clocks, cluster, disasters, disk_copies, distance};
+use crate::{clocks, cluster, disasters, disk_copies, distance, slow_machines};
 
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,10 @@ pub enum Fault {
     LoseMajority,
     /// One of two near HSMs is lost, and the other goes on with the far one.
     LoseNearMember,
+    /// Nothing fails for a while, so the leader must stay. Then it is killed.
+    LoseSlowLeader,
+    /// The leader's disk stops responding for a while.
+    StalledDisk,
     /// All HSMs get newer software.
     Upgrade,
 }
@@ -210,6 +214,8 @@ impl FaultInjector {
                 }
             }
             Fault::LoseNearMember => distance::lose_near_member(&self.world, &mut self.rng).await,
+            Fault::LoseSlowLeader => slow_machines::lose_leader(&self.world).await,
+            Fault::StalledDisk => slow_machines::stall_leaders_disk(&self.world).await,
             Fault::Upgrade => {
                 disasters::upgrade(&self.world, &mut self.rng).await;
                 self.restart_all().await;

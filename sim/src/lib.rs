@@ -4,7 +4,8 @@
 //! vault, cluster, engine and the client's choice of HSMs. Time, network and disks are virtual. It must never use real
 //! time, real randomness or the order of a hash map for anything that a trace shows.
 //!
-//! - [`scenario`]: the runs; [`faults`], [`disasters`] and [`distance`]: the failures; [`workload`]: the clients' work.
+//! - [`scenario`]: the runs; [`faults`], [`disasters`], [`distance`] and [`slow_machines`]: the failures;
+//!   [`workload`]: the clients' work.
 //! - [`world`], [`hsm`], [`client`], [`cluster`]: the participants.
 //! - [`lockstep`], [`network`], [`disk`], [`random`], [`trace`]: the virtual parts.
 //! - [`history`], [`check`]: the checks.
@@ -30,6 +31,7 @@ pub mod mutant;
 pub mod network;
 pub mod random;
 pub mod scenario;
+pub mod slow_machines;
 pub mod throughput;
 pub mod trace;
 pub mod workload;

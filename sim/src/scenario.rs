@@ -14,6 +14,7 @@ use crate::history::Totals;
 use crate::logins::{LoginHistory, PasswordChanger};
 use crate::mutant::Mutant;
 use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions, SiteLayout};
+use crate::slow_machines::MachineSpeed;
 use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
 use crate::world::World;
 use crate::{cluster, lockstep};
@@ -35,6 +36,7 @@ pub struct Scenario {
     notes: bool,
     conditions: NetworkConditions,
     sites: SiteLayout,
+    speed: MachineSpeed,
     faults: &'static [Fault],
     /// Programs that make and use keys.
     key_users: u8,
@@ -56,6 +58,7 @@ const CALM: Scenario = Scenario {
     notes: true,
     conditions: NetworkConditions::FAIR,
     sites: SiteLayout::One,
+    speed: MachineSpeed::Fast,
     faults: &[],
     key_users: 3,
     guessers: 2,
@@ -71,6 +74,16 @@ const FAR: Scenario = Scenario {
     faults: &[Fault::LoseNearMember],
     guessers: 0,
     troubled_ms: 10_000,
+    ..CALM
+};
+
+const SLOW_DISKS: Scenario = Scenario {
+    name: "slow-disks",
+    about: "syncs take up to 500 ms from the first start on: the leader stays until it is killed",
+    speed: MachineSpeed::SlowDisks,
+    faults: &[Fault::LoseSlowLeader],
+    guessers: 0,
+    troubled_ms: 60_000,
     ..CALM
 };
 
@@ -274,6 +287,36 @@ pub const SCENARIOS: &[Scenario] = &[
         troubled_ms: 25_000,
         ..CALM
     },
+    SLOW_DISKS,
+    Scenario {
+        name: "slow-faults",
+        about: "such disks, while HSMs crash, part, join and leave",
+        faults: &[
+            Fault::Crash,
+            Fault::CrashLeader,
+            Fault::PowerCut,
+            Fault::PauseLeader,
+            Fault::Part,
+            Fault::OneWay,
+            Fault::Join,
+            Fault::Remove,
+        ],
+        guessers: 2,
+        ..SLOW_DISKS
+    },
+    Scenario {
+        name: "starved",
+        about: "the HSMs get a tenth of a core from the first start on: the leader stays until it is killed",
+        speed: MachineSpeed::Starved,
+        ..SLOW_DISKS
+    },
+    Scenario {
+        name: "stalled-disk",
+        about: "the leader's fast disk hesitates, and it stays; then the disk hangs, and it is replaced",
+        faults: &[Fault::StalledDisk],
+        guessers: 0,
+        ..CALM
+    },
     Scenario {
         name: "leader-loss",
         about: "the leader is killed 1,000 times in a row",
@@ -328,7 +371,7 @@ impl Scenario {
             Ok(runtime) => runtime,
             Err(error) => panic!("the simulation has a runtime: {error}"),
         };
-        let world = runtime.block_on(async { World::new(seed, NetworkConditions::FAIR, echo) });
+        let world = runtime.block_on(async { World::new(seed, self.speed, echo) });
         let running = Arc::clone(&world);
         let run = AssertUnwindSafe(|| runtime.block_on(self.play(running, mutant)));
         let stalls_ms = match catch_unwind(run) {
@@ -357,6 +400,7 @@ impl Scenario {
     async fn play(self, world: Arc<World>, mutant: Option<Mutant>) -> Vec<u64> {
         let users = ["alice", "bob", UNSETTLED];
         world.keep_notes(self.notes);
+        self.speed.start(&world);
         cluster::create(&world, self.hsms, self.witness, &users).await;
         world.trace.note("the cluster works");
         if let Some(mutant) = mutant {

@@ -339,6 +339,7 @@ impl KeyUser {
             (false, true) => 0,
             (false, false) => BEHIND_MS_MAX,
         };
+        let behind_ms = behind_ms + if behind_ms > 0 { self.world.speed.extra_lag_ms() } else { 0 };
         let asked = called.last_sent();
         let oldest = asked.saturating_sub(moments(behind_ms));
         let wrote = match operation {
@@ -530,7 +531,7 @@ impl PasswordGuesser {
     fn log_out(&self, client: &mut Client) {
         let called = client.call(&|| Operation::Logout(message::Logout {}));
         if called.status() == Some(CKR_OK) && !called.cut_off && client.rng.chance(300) {
-            pass(Duration::from_millis(BEHIND_MS_MAX));
+            pass(Duration::from_millis(BEHIND_MS_MAX + self.world.speed.extra_lag_ms()));
             client.hang_up();
             let called = client.call(&|| Operation::Logout(message::Logout {}));
             if called.status() == Some(CKR_OK) && !called.cut_off {

@@ -15,6 +15,7 @@ use crate::lockstep;
 use crate::mutant::Mutant;
 use crate::network::{DeliveryError, MachineId, Network, NetworkConditions};
 use crate::random::SeededRng;
+use crate::slow_machines::MachineSpeed;
 use crate::trace::Trace;
 
 /// All parts of one run.
@@ -25,6 +26,8 @@ pub struct World {
     pub history: History,
     /// The network.
     pub network: Network,
+    /// How slow the machines are, from their first start on.
+    pub speed: MachineSpeed,
     root_rng: SeededRng,
     mutant: Mutex<Option<Mutant>>,
     hsms: Mutex<BTreeMap<MachineId, Arc<Hsm>>>,
@@ -62,11 +65,12 @@ pub struct ClientConnection {
 impl World {
     /// An empty world.
     #[must_use]
-    pub fn new(seed: u64, conditions: NetworkConditions, echo: bool) -> Arc<Self> {
+    pub fn new(seed: u64, speed: MachineSpeed, echo: bool) -> Arc<Self> {
         let (trace, root_rng) = (Trace::new(echo), SeededRng::new(seed));
         Arc::new(Self {
             history: History::new(trace.clone()),
-            network: Network::new(trace.clone(), root_rng.fork(1), conditions),
+            network: Network::new(trace.clone(), root_rng.fork(1), NetworkConditions::FAIR),
+            speed,
             trace,
             root_rng,
             mutant: Mutex::default(),

@@ -131,6 +131,18 @@ fn a_far_member_stays_current_and_goes_on_with_one_near_one() {
 }
 
 #[test]
+fn slow_machines_elect_and_keep_a_leader() {
+    for name in ["slow-disks", "slow-faults", "starved"] {
+        holds(name, 1..6);
+    }
+}
+
+#[test]
+fn leader_is_replaced_only_if_its_disk_hangs() {
+    holds("stalled-disk", 1..4);
+}
+
+#[test]
 fn a_hundred_leaders_in_a_row_are_replaced_within_a_second_each() {
     let scenario = scenario::named("leader-loss").unwrap().with_leaders_killed(100);
     let report = scenario.run(1, None, false);

@@ -60,6 +60,7 @@ pub(crate) fn to_append(
         committed: request.leader_commit.as_ref().map(to_wire_log_id),
         kept: kept.as_ref().map(to_wire_log_id),
         silence_ms,
+        is_keepalive: false,
     }
 }
 
@@ -149,6 +150,7 @@ mod tests {
             committed: None,
             kept: None,
             silence_ms: 7,
+            is_keepalive: false,
         }
     }
 

@@ -183,7 +183,10 @@ async fn measure(shared: &NodeShared, node: u64, peer: &Peer) -> Option<Duration
         let probe = shared.request(node, PeerOperation::PreVote(PreVote::default()));
         let sent = Instant::now();
         match shared.transport.call(NodeId(node), peer, probe, PROBE_TIMEOUT).await {
-            Ok(_) => quickest = Some(quickest.unwrap_or(Duration::MAX).min(sent.elapsed())),
+            Ok(reply) => {
+                shared.delays.reported(node, reply.delays);
+                quickest = Some(quickest.unwrap_or(Duration::MAX).min(sent.elapsed()));
+            }
             Err(TransportError::TimedOut) => {}
             Err(_) => break,
         }

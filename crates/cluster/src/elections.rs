@@ -4,7 +4,8 @@
 //! Here each attempt draws a fresh one, and asks for pre-votes before it uses up a term. A node that hears a leader
 //! refuses, so a returning node disturbs nobody.
 //!
-//! A voter that is far from a majority stands later than the others, so that a near one leads if it can.
+//! A voter that is far from a majority stands later than the others, so that a near one leads if it can. All stand
+//! later while a member is starved of processor time, and give an election the time that its writes take.
 //!
 //! A node neither stands nor grants before [`crate::startup_check`] has cleared it, or while its disk is full.
 
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::Error;
 use crate::convert::{from_wire_log_id, to_wire_log_id};
+use crate::keepalive::KeepaliveSender;
 use crate::log::RaftLog;
 use crate::network::send_distant_heartbeats;
 use crate::options::ExitReason;
@@ -40,9 +42,11 @@ pub(crate) struct ElectionDriver {
     /// The time-out runs from here or from a leader's last message.
     quiet_since: Instant,
     timeout: Duration,
-    /// The term and candidate of this node's vote, and when it first saw that vote.
-    candidacy: (LeaderId<u64>, Instant),
+    /// The term and candidate of this node's vote, and when it first saw that vote; `None` for the vote on its disk.
+    candidacy: (LeaderId<u64>, Option<Instant>),
+    has_stood: bool,
     next_heartbeat: Instant,
+    keepalives: KeepaliveSender,
     startup_check: StartupCheck,
 }
 
@@ -52,21 +56,25 @@ impl ElectionDriver {
         let timeout = shared.jitter.between(shared.timing.election_min, shared.timing.election_max);
         Self {
             startup_check: StartupCheck::new(shared.clone(), log.clone()),
+            candidacy: (log.vote().leader_id, None),
             shared,
             raft,
             log,
             started: now,
             quiet_since: now,
             timeout,
-            candidacy: (LeaderId::default(), now),
+            has_stood: false,
             next_heartbeat: now,
+            keepalives: KeepaliveSender::default(),
         }
     }
 
     /// Runs until the node ends.
     pub(crate) async fn run(mut self) {
         loop {
-            tokio::time::sleep(TICK).await;
+            let due = Instant::now() + TICK;
+            tokio::time::sleep_until(due).await;
+            self.shared.delays.timer_fired(due.elapsed());
             if let Some(&why) = self.shared.ended.get() {
                 self.shared.cut_off_ms.store(ms(self.started.elapsed()).max(1), Ordering::Release);
                 if why == ExitReason::Copy {
@@ -82,15 +90,25 @@ impl ElectionDriver {
                 }
                 return;
             }
-            self.look_around(&metrics);
-            if self.candidacy.0 != metrics.vote.leader_id {
-                self.candidacy = (metrics.vote.leader_id, Instant::now());
+            // Raft publishes no metrics while it writes, so only the log knows of a vote that was just won or given.
+            let vote = self.log.vote();
+            if self.candidacy.0 != vote.leader_id {
+                self.candidacy = (vote.leader_id, Some(Instant::now()));
             }
+            let leads = if vote == metrics.vote {
+                metrics.state == ServerState::Leader
+            } else {
+                vote.committed && vote.leader_id.node_id == self.shared.node
+            };
+            let in_slow_election = self.votes_under_way(self.shared.delays.worst().steps(3));
+            self.shared.in_slow_election.store(in_slow_election, Ordering::Release);
+            self.look_around(&metrics, leads, in_slow_election);
             if self.shared.storage.is_full() {
                 self.quiet_since = Instant::now();
                 continue;
             }
-            if metrics.state == ServerState::Leader {
+            if leads {
+                self.keepalives.send_due(&self.shared, &metrics, &vote);
                 self.heartbeat(&metrics).await;
                 continue;
             }
@@ -107,8 +125,11 @@ impl ElectionDriver {
     }
 
     /// Updates whether the majority is in touch.
-    fn look_around(&self, metrics: &Metrics) {
-        let silence = if metrics.state == ServerState::Leader {
+    fn look_around(&self, metrics: &Metrics, leads: bool, in_slow_election: bool) {
+        let silence = if in_slow_election {
+            // A majority has granted the pre-vote, and clients find no leader elsewhere.
+            Some(Duration::ZERO)
+        } else if leads {
             self.quorum_silence(metrics)
         } else {
             self.shared.contacts.majority_silence()
@@ -148,8 +169,20 @@ impl ElectionDriver {
         }
     }
 
+    /// Whether this node has voted within `duration`, and knows of no winner yet.
+    fn votes_under_way(&self, duration: Duration) -> bool {
+        !self.log.vote().committed
+            && self.candidacy.1.is_some_and(|since| since.elapsed() < duration)
+    }
+
     fn is_time(&self, metrics: &Metrics) -> bool {
-        let only_voter = voters(metrics).len() == 1;
+        if self.shared.delays.is_writing() {
+            // Raft would queue each attempt, and use up a term for it later.
+            return false;
+        }
+        if voters(metrics).len() == 1 && !self.has_stood {
+            return true;
+        }
         let since_start_or_attempt = self.quiet_since.elapsed();
         let silence = self
             .shared
@@ -160,11 +193,11 @@ impl ElectionDriver {
         let witness = is_witness(metrics, self.shared.node);
         let after_hsms = if witness { self.shared.timing.election_max } else { Duration::ZERO };
         let after_nearer = self.shared.distances.of_majority(metrics);
-        // Votes take a round trip, and the winner's first heartbeat half of another.
-        let votes_under_way = !metrics.vote.committed
-            && self.candidacy.1.elapsed() < 2 * self.shared.distances.farthest();
-        (silence >= self.timeout + after_hsms + after_nearer && !votes_under_way)
-            || (only_voter && metrics.state != ServerState::Candidate)
+        // Votes take a round trip, and the winner's first heartbeat half of another. The candidate and then the voters
+        // write them.
+        let election = 2 * self.shared.distances.farthest() + self.shared.delays.worst().steps(3);
+        silence >= self.timeout + after_hsms + after_nearer + pause_allowance(&self.shared)
+            && !self.votes_under_way(election)
     }
 
     async fn stand(&mut self, metrics: &Metrics) {
@@ -172,6 +205,7 @@ impl ElectionDriver {
         let asked = Instant::now();
         if self.would_win(metrics).await && !self.is_overtaken(metrics, asked) {
             self.timeout = self.shared.jitter.between(timing.election_min, timing.election_max);
+            self.has_stood = true;
             let _ = self.raft.trigger().elect().await;
         } else {
             // A pre-vote uses up no term, so the next one may come sooner.
@@ -182,7 +216,7 @@ impl ElectionDriver {
 
     /// Whether this node has voted or heard a leader since it `asked` for pre-votes.
     fn is_overtaken(&self, before: &Metrics, asked: Instant) -> bool {
-        self.raft.metrics().borrow().vote != before.vote
+        self.log.vote() != before.vote
             || self.shared.contacts.leader_silence().is_some_and(|heard| heard < asked.elapsed())
     }
 
@@ -211,6 +245,12 @@ impl ElectionDriver {
 /// No contact since the start counts as cut off from the start.
 const LONG: Duration = Duration::from_millis(CUT_OFF_MS);
 
+/// How much longer a leader may be silent on starved machines. A heartbeat needs a processor at the leader and at the
+/// follower, and other threads may get it first.
+pub(crate) fn pause_allowance(shared: &NodeShared) -> Duration {
+    4 * shared.delays.worst().pause
+}
+
 /// Whether this node would vote for one that asks.
 pub(crate) fn would_grant(
     shared: &NodeShared,
@@ -224,9 +264,11 @@ pub(crate) fn would_grant(
         && shared.cut_off_ms.load(Ordering::Acquire) == 0
         && !shared.yielding.load(Ordering::Acquire);
     // The candidate heard the leader's last word up to a heartbeat earlier than this node.
-    let silence_max = timing.election_min.saturating_sub(timing.heartbeat);
+    let silence_max =
+        timing.election_min.saturating_sub(timing.heartbeat) + pause_allowance(shared);
     let hears = shared.contacts.leader_silence().is_some_and(|silence| silence < silence_max);
-    if leads || hears || !shared.cleared.load(Ordering::Acquire) {
+    let is_electing = shared.in_slow_election.load(Ordering::Acquire);
+    if leads || hears || is_electing || !shared.cleared.load(Ordering::Acquire) {
         return false;
     }
     let theirs = question.last.as_ref().map(from_wire_log_id);

@@ -27,7 +27,7 @@ use crate::raft::{Metrics, Raft, TypeConfig};
 use crate::shared::NodeShared;
 use crate::snapshot::{SnapshotData, SnapshotReceiver};
 use crate::storage::DiskJob;
-use crate::{DeviceKeyHash, Error, Peer, elections, proposer};
+use crate::{DeviceKeyHash, Error, Peer, elections, keepalive, proposer};
 
 /// Answers peers.
 pub(crate) struct PeerHandler {
@@ -52,6 +52,7 @@ impl PeerHandler {
         let result = match self.admit(device, &request) {
             Ok(()) => {
                 let from = request.from;
+                self.shared.delays.reported(from, request.delays);
                 let result = match request.operation {
                     Some(operation) => self.answer(device, from, operation).await,
                     None => Ok(refused("the request has no operation that this version supports")),
@@ -63,8 +64,8 @@ impl PeerHandler {
             }
             Err(result) => *result,
         };
-        let clock_ms = (self.shared.clock)();
-        PeerReply { fence: self.shared.fence.get(), clock_ms, result: Some(result) }
+        let (clock_ms, delays) = ((self.shared.clock)(), self.shared.delays.report());
+        PeerReply { fence: self.shared.fence.get(), clock_ms, delays, result: Some(result) }
     }
 
     fn metrics(&self) -> Metrics {
@@ -129,6 +130,11 @@ impl PeerHandler {
             {
                 Ok(refused("this node has not finished its startup check; retry shortly"))
             }
+            PeerOperation::Append(append)
+                if append.is_keepalive && self.shared.delays.is_stalled() =>
+            {
+                Ok(refused("this node's disk does not respond"))
+            }
             PeerOperation::Append(append) => self.append(from, append).await,
             PeerOperation::Vote(vote) => self.vote(from, &vote).await,
             PeerOperation::PreVote(question) => Ok(self.pre_vote(from, &question)),
@@ -151,6 +157,7 @@ impl PeerHandler {
 
     async fn append(&self, from: u64, append: AppendEntries) -> Result<PeerResult, Error> {
         let (kept, silence) = (append.kept, Duration::from_millis(append.silence_ms));
+        let is_keepalive = append.is_keepalive;
         let request = from_append(append)?;
         if request.vote.leader_id.node_id != from || !request.vote.committed {
             return Err(Error::Peer(
@@ -164,6 +171,9 @@ impl PeerHandler {
             self.shared.contacts.heard_leader(silence);
             let committed = request.leader_commit.map_or(0, |id| id.index);
             self.shared.leader_committed.fetch_max(committed, Ordering::AcqRel);
+        }
+        if is_keepalive {
+            return Ok(PeerResult::Append(keepalive::reply(&vote, self.log.vote())));
         }
         // A leader's own disk counts like an acknowledgement.
         if let Some(kept) = kept {

@@ -14,7 +14,8 @@
 //! openraft implements Raft. We add the rest: `log`, `storage`, `state_machine` and `snapshot` are its disk; `network`,
 //! `handler` and `convert` its network; `elections` its clock; `startup_check` checks a disk before it votes; `proposals`
 //! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes;
-//! `distance` measures round trips, and `runtime` leaves the time-outs to us.
+//! `distance` measures round trips and `delays` slow machines; `keepalive` covers a write; `runtime` leaves the time-outs
+//! to us.
 
 #![forbid(unsafe_code)]
 
@@ -22,6 +23,7 @@ mod audit_records;
 mod backup;
 mod contacts;
 mod convert;
+mod delays;
 pub mod disk;
 mod distance;
 mod elections;
@@ -29,6 +31,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handler;
+mod keepalive;
 mod log;
 mod log_expiry;
 mod network;

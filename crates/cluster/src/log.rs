@@ -10,8 +10,10 @@ use openraft::{AnyError, EntryPayload, LogState, RaftLogReader, StorageIOError};
 use strongroom_crypto::Hash;
 use strongroom_wire::limits::BATCH_BYTES_ENOUGH;
 use strongroom_wire::peer::EntryDigest;
+use tokio::sync::oneshot;
 
 use crate::convert::to_wire_log_id;
+use crate::delays::DelayTracker;
 use crate::disk::{Disk, DiskReader};
 use crate::raft::{Entry, LogId, StorageError, TypeConfig, Vote};
 use crate::shared::RecoveryFence;
@@ -33,6 +35,7 @@ struct LogShared {
     storage: Arc<Storage>,
     reader: Arc<dyn DiskReader>,
     fence: Arc<RecoveryFence>,
+    delays: Arc<DelayTracker>,
     state: Mutex<LogCache>,
 }
 
@@ -53,6 +56,7 @@ impl RaftLog {
     pub(crate) fn open(
         disk: &dyn Disk,
         fence: Arc<RecoveryFence>,
+        delays: Arc<DelayTracker>,
     ) -> Result<impl FnOnce(Arc<Storage>) -> Self + use<>, Error> {
         let reader = disk.reader();
         let vote = match disk.vote() {
@@ -75,8 +79,13 @@ impl RaftLog {
             cache_bytes: 0,
         };
         Ok(move |storage| Self {
-            inner: Arc::new(LogShared { storage, reader, fence, state: Mutex::new(state) }),
+            inner: Arc::new(LogShared { storage, reader, fence, delays, state: Mutex::new(state) }),
         })
+    }
+
+    /// The newest vote, which may not be on disk yet. Raft's metrics have the one that is.
+    pub(crate) fn vote(&self) -> Vote {
+        lock(&self.inner.state).vote.unwrap_or_default()
     }
 
     /// The last entry.
@@ -142,6 +151,14 @@ impl RaftLog {
         kept.split_off(&next);
         state.cache_bytes = kept.values().map(size).sum();
         state.cache = kept;
+    }
+
+    /// Waits until a job is on disk.
+    async fn write(
+        &self,
+        job: impl FnOnce(oneshot::Sender<()>) -> DiskJob,
+    ) -> Result<(), AnyError> {
+        self.inner.delays.time_write(self.inner.storage.request(job)).await.map_err(|_| gone())
     }
 
     // openraft's traits require this error type.
@@ -244,8 +261,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         lock(&self.inner.state).vote = Some(*vote);
         let encoded = payload::encode_vote(vote, self.inner.fence.get());
-        let flushed = self.inner.storage.request(|done| DiskJob::Vote(encoded, done));
-        flushed.await.map_err(|_| StorageIOError::write_vote(gone()).into())
+        let written = self.write(|done| DiskJob::Vote(encoded, done)).await;
+        Ok(written.map_err(StorageIOError::write_vote)?)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
@@ -285,7 +302,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             state.shrink(on_disk);
         }
-        self.inner.storage.add(DiskJob::Append(rows, callback));
+        self.write(|done| DiskJob::Append(rows, done)).await.map_err(StorageIOError::write_logs)?;
+        callback.log_io_completed(Ok(()));
         Ok(())
     }
 
@@ -296,8 +314,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 state.cache_bytes -= size(&entry);
             }
         }
-        let flushed = self.inner.storage.request(|done| DiskJob::Truncate(from.index, done));
-        flushed.await.map_err(|_| StorageIOError::write_logs(gone()))?;
+        let written = self.write(|done| DiskJob::Truncate(from.index, done)).await;
+        written.map_err(StorageIOError::write_logs)?;
         let before = match from.index.checked_sub(1) {
             Some(index) => self.read((index, from.index), usize::MAX)?.pop().map(|e| e.log_id),
             None => None,

@@ -24,10 +24,12 @@ type RpcError = RPCError<u64, Peer, RaftError<u64>>;
 /// A peer that is unreachable is tried again after this long. We wait ourselves: openraft's back-off picks at random
 /// between its timer and new entries, which would make the simulation unrepeatable.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// The time-out of an append, allowing for a slow disk. A much longer one would delay heartbeats to a returning peer.
+/// The time-out of an append to a fast disk. A much longer one would delay entries to a returning peer.
 const APPEND_TIMEOUT: Duration = Duration::from_millis(250);
 /// Extra time for each MiB of entries, allowing for a slow network.
 const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
+/// The time-out of a vote. A late one does no harm, and the voter may not know yet that its disk is slow.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl RaftNetworkFactory<TypeConfig> for Arc<NodeShared> {
     type Network = PeerLink;
@@ -213,7 +215,7 @@ impl RaftNetwork<TypeConfig> for PeerLink {
         _option: RPCOption,
     ) -> Result<VoteResponse<u64>, RpcError> {
         let vote = PeerOperation::Vote(convert::to_request_vote(&request));
-        let result = self.shared.call(self.to, &self.peer, vote, self.shared.timing.answer).await;
+        let result = self.shared.call(self.to, &self.peer, vote, VOTE_TIMEOUT).await;
         let PeerResult::Vote(reply) = result.map_err(|error| rpc(&error))? else {
             return Err(unexpected_reply());
         };

@@ -20,9 +20,10 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::contacts::PeerContacts;
+use crate::delays::DelayTracker;
 use crate::disk::Disk;
 use crate::distance::{self, PeerDistances};
-use crate::elections::ElectionDriver;
+use crate::elections::{ElectionDriver, pause_allowance};
 use crate::handler::PeerHandler;
 use crate::log::RaftLog;
 use crate::log_expiry;
@@ -43,7 +44,7 @@ use crate::{
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 const STOP_POLL: Duration = Duration::from_millis(5);
 /// A caller that waits for the majority looks this often whether it is still in touch.
-const WAIT_SLICE_MS: u64 = 50;
+const WAIT_SLICE: Duration = Duration::from_millis(50);
 
 /// Totals since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,7 +93,8 @@ impl Node {
         let older_than = startup_check::older_than(&mut *disk, node, options.remembered)?;
         let has_unlogged_loss = options.remembered.is_some_and(|noted| noted.loss_accepted).into();
         let fence = Arc::new(RecoveryFence::default());
-        let log = RaftLog::open(&*disk, fence.clone())?;
+        let delays = Arc::new(DelayTracker::default());
+        let log = RaftLog::open(&*disk, fence.clone(), delays.clone())?;
         let applied = disk.applied();
         let members = applied.members.as_deref().map(payload::decode_stored);
         let members = members.transpose()?.unwrap_or_default();
@@ -122,6 +124,7 @@ impl Node {
             proposals,
             contacts: PeerContacts::default(),
             distances: PeerDistances::default(),
+            delays,
             fence,
             jitter: Jitter::new(options.seed, node)?,
             transport,
@@ -138,6 +141,7 @@ impl Node {
             ended: OnceLock::new(),
             strangers: false.into(),
             yielding: false.into(),
+            in_slow_election: false.into(),
             cut_off_ms: 1.into(),
             silence_ms: 0.into(),
             entries: 0.into(),
@@ -259,12 +263,12 @@ impl Node {
         self.shared.introduce(members.collect());
     }
 
-    /// Waits until a leader is known and everything acknowledged before is applied here, at most for `timeout`.
-    /// Returns whether that happened.
+    /// Waits until a leader is known and everything acknowledged before is applied here, at most for `timeout` on fast
+    /// machines. Returns whether that happened.
     #[must_use]
     pub fn ready(&self, timeout: Duration) -> bool {
         let answer = self.reads.add();
-        matches!(answer.wait(timeout), Some(Ok(_)))
+        matches!(self.wait_for(&answer, timeout, || true), Some(Ok(_)))
     }
 
     /// This node's view of the cluster.
@@ -369,6 +373,18 @@ impl Node {
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.shared.storage.is_full()
+    }
+
+    /// The median time of the last transactions, or that of one that hangs; `None` until there were a few.
+    #[must_use]
+    pub fn disk_write_time(&self) -> Option<Duration> {
+        self.shared.storage.write_time()
+    }
+
+    /// How long a write to the log may take on the slowest member; zero if all are fast.
+    #[must_use]
+    pub fn slowest_write(&self) -> Duration {
+        self.shared.delays.worst().write
     }
 
     /// Tells the node that its disk is full, before a write fails. It finds out by itself when there is room.
@@ -511,16 +527,27 @@ impl Node {
 
     /// Waits for the majority's answer to a client, but not once the others may have elected another leader.
     fn wait_in_touch<T>(&self, answer: &PendingResult<T>, timeout_ms: u64) -> Option<T> {
+        self.wait_for(answer, Duration::from_millis(timeout_ms), || !self.is_in_doubt())
+    }
+
+    /// Waits for the majority's answer while `may_wait`. The time-out grows if a member turns out slow meanwhile.
+    fn wait_for<T>(
+        &self,
+        answer: &PendingResult<T>,
+        timeout: Duration,
+        may_wait: impl Fn() -> bool,
+    ) -> Option<T> {
         // A read may wait for the round before its own.
-        let timeout =
-            Duration::from_millis(timeout_ms) + 2 * self.shared.distances.majority_allowance();
-        let slices = (0..timeout.as_millis() / u128::from(WAIT_SLICE_MS))
-            .take_while(|_| !self.is_in_doubt());
-        slices.filter_map(|_| answer.wait(Duration::from_millis(WAIT_SLICE_MS))).next()
+        let is_within =
+            |waited| waited < timeout || waited < timeout + 2 * self.shared.majority_allowance();
+        let slices = (0..).take_while(|slice| is_within(WAIT_SLICE * *slice) && may_wait());
+        slices.filter_map(|_| answer.wait(WAIT_SLICE)).next()
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.shared.silence_ms.load(Ordering::Acquire) >= IN_DOUBT_MS
+        let silence = Duration::from_millis(self.shared.silence_ms.load(Ordering::Acquire));
+        let beyond = silence.checked_sub(Duration::from_millis(IN_DOUBT_MS));
+        beyond.is_some_and(|beyond| beyond >= pause_allowance(&self.shared))
     }
 
     /// Whether this node is the only member and leads, so it knows every acknowledged change.
@@ -600,9 +627,8 @@ impl Replicator for Node {
         let answer = if of_client {
             self.wait_in_touch(&answer, PROPOSAL_MS_MAX)
         } else {
-            answer.wait(
-                Duration::from_millis(PROPOSAL_MS_MAX) + self.shared.distances.majority_allowance(),
-            )
+            let is_running = || self.shared.storage.is_open().is_ok();
+            self.wait_for(&answer, Duration::from_millis(PROPOSAL_MS_MAX), is_running)
         };
         answer.unwrap_or_else(|| {
             self.shared.proposals.forget(counter);

@@ -15,7 +15,7 @@ use crate::shared::NodeShared;
 
 /// A round that failed is tried again after this long.
 const RETRY: Duration = Duration::from_millis(20);
-/// The time-out of a round among near members.
+/// The time-out of a round among near and fast members.
 const ROUND: Duration = Duration::from_millis(400);
 
 pub(crate) type ReadIndexResult = Result<LogIndex, ReplicationError>;
@@ -67,10 +67,10 @@ impl PendingReads {
     }
 }
 
-/// Gives a round more time for distant members, unless another leader has come meanwhile.
+/// Gives a round more time for distant and slow members, unless another leader has come meanwhile.
 async fn confirm_in_time(shared: &NodeShared, raft: &Raft) -> Option<LogIndex> {
     let vote = || raft.server_metrics().borrow().vote;
-    let (began_under, extra) = (vote(), shared.distances.majority_allowance());
+    let (began_under, extra) = (vote(), shared.majority_allowance());
     let mut round = std::pin::pin!(confirm(shared, raft, ROUND + extra));
     for _ in 0..=extra.as_millis().div_ceil(ROUND.as_millis()) {
         match tokio::time::timeout(ROUND, &mut round).await {

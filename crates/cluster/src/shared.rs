@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use prost::Message;
 use strongroom_store::{BootInfo, RootSecrets};
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::contacts::PeerContacts;
+use crate::delays::DelayTracker;
 use crate::disk::DiskReader;
 use crate::distance::PeerDistances;
 use crate::options::{Clock, ExitReason, NodeObserver, RaftTiming};
@@ -67,6 +69,7 @@ pub(crate) struct NodeShared {
     pub(crate) proposals: Arc<ProposalQueue>,
     pub(crate) contacts: PeerContacts,
     pub(crate) distances: PeerDistances,
+    pub(crate) delays: Arc<DelayTracker>,
     pub(crate) fence: Arc<RecoveryFence>,
     pub(crate) jitter: Jitter,
     pub(crate) transport: Arc<dyn Transport>,
@@ -92,6 +95,8 @@ pub(crate) struct NodeShared {
     pub(crate) strangers: AtomicBool,
     /// A leader that hands over proposes nothing.
     pub(crate) yielding: AtomicBool,
+    /// It takes part in an election that is waiting for slow machines.
+    pub(crate) in_slow_election: AtomicBool,
     /// Milliseconds since the last contact with the majority, 0 while there is some: kept by
     /// [`crate::elections`].
     pub(crate) cut_off_ms: AtomicU64,
@@ -102,19 +107,19 @@ pub(crate) struct NodeShared {
 }
 
 impl NodeShared {
-    /// Asks another member. `timeout` holds for a near one.
+    /// Asks another member. `timeout` holds for a near and fast one.
     pub(crate) async fn call(
         &self,
         to: u64,
         peer: &Peer,
         operation: PeerOperation,
-        timeout: std::time::Duration,
+        timeout: Duration,
     ) -> Result<PeerResult, TransportError> {
         if let Some(reason) = self.abstains() {
             return Err(TransportError::Unreachable(reason.to_owned()));
         }
         let request = self.request(to, operation);
-        let timeout = timeout + self.distances.allowance(to, request.encoded_len());
+        let timeout = timeout + self.request_allowance(to, request.encoded_len());
         let sent = tokio::time::Instant::now();
         let call = self.transport.call(strongroom_vault::NodeId(to), peer, request, timeout);
         let reply =
@@ -144,7 +149,19 @@ impl NodeShared {
     }
 
     pub(crate) fn request(&self, to: u64, operation: PeerOperation) -> PeerRequest {
-        PeerRequest { fence: self.fence.get(), from: self.node, to, operation: Some(operation) }
+        let (fence, delays) = (self.fence.get(), self.delays.report());
+        PeerRequest { fence, from: self.node, to, delays, operation: Some(operation) }
+    }
+
+    /// The time to add to the time-out of a request of this size. It may wait for a write before its own.
+    pub(crate) fn request_allowance(&self, to: u64, bytes: usize) -> Duration {
+        self.distances.allowance(to, bytes) + self.delays.of_request(to).steps(2)
+    }
+
+    /// The time to add to the time-out of a change or a read. The leader and then a majority write the batch before it,
+    /// and then its own. This node may be two more writes behind them.
+    pub(crate) fn majority_allowance(&self) -> Duration {
+        self.distances.majority_allowance() + self.delays.worst().steps(6)
     }
 
     /// Takes a list of members from outside the log, which may know none of them.
@@ -162,6 +179,7 @@ impl NodeShared {
     }
 
     fn take(&self, from: u64, reply: PeerReply) -> Result<PeerResult, TransportError> {
+        self.delays.reported(from, reply.delays);
         match reply.result {
             Some(PeerResult::Fenced(fenced)) => {
                 if self.storage.durable().last.is_none() {

@@ -363,10 +363,14 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
         .ok_or_else(|| Error::not_now("no other HSM is ready to become the leader"))?;
     let peer = metrics.membership_config.membership().get_node(&successor).cloned();
     let peer = peer.ok_or_else(|| Error::not_now("the chosen new leader is no longer a member"))?;
-    // An append may be under way to a distant successor, and another has to follow it.
-    let allowance = shared.distances.allowance(successor, 0);
+    // An append may be under way to a distant or slow successor, and another has to follow it.
+    let allowance = shared.request_allowance(successor, 0);
     tokio::time::sleep(shared.timing.answer + shared.timing.heartbeat + allowance).await;
     let metrics = raft.metrics().borrow().clone();
+    if metrics.state != ServerState::Leader {
+        // The voters did not wait that long.
+        return Ok(());
+    }
     let last =
         metrics.replication.as_ref().and_then(|all| all.get(&shared.node)).copied().flatten();
     let stand = TimeoutNow {
@@ -383,7 +387,7 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
     let leads = || raft.server_metrics().borrow().current_leader == Some(shared.node);
     let asked = Instant::now();
     while leads() {
-        if asked.elapsed() > TRANSFER_TIMEOUT + allowance {
+        if asked.elapsed() > TRANSFER_TIMEOUT + allowance + shared.delays.worst().steps(2) {
             return Err(Error::not_now("timed out waiting for another HSM to become the leader"));
         }
         tokio::time::sleep(TRANSFER_LOOK).await;

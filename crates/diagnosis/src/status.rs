@@ -255,6 +255,7 @@ impl<'a> ClusterStatus<'a> {
                 "transactions": status.transactions,
                 "changing": status.changing,
                 "disk-full": status.disk_full,
+                "disk-write-microseconds": status.disk_write_microseconds,
                 "older-by": status.older_by,
                 "ahead-by": status.ahead_by,
                 "twin": (!status.twin.is_empty()).then_some(&status.twin),

@@ -35,7 +35,7 @@ pub enum Lane {
     Raft = 0,
     /// Entries of the log.
     Append = 1,
-    /// Proposals and reads of other members' clients.
+    /// Proposals and reads of other members' clients, and the leader's keepalives.
     Forward = 2,
     /// Snapshots.
     Snapshot = 3,

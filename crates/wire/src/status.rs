@@ -132,6 +132,10 @@ pub struct StatusReply {
     /// Its disk is full: it neither votes nor takes changes.
     #[prost(bool, tag = "38")]
     pub disk_full: bool,
+    /// The median time of its last writes, in microseconds, or that of a write that hangs. Missing after a start, and
+    /// before version 0.4.0.
+    #[prost(uint64, optional, tag = "170")]
+    pub disk_write_microseconds: Option<u64>,
     /// The address of another running HSM with the same identity; empty if there is none.
     #[prost(string, tag = "39")]
     pub twin: String,

@@ -3,8 +3,8 @@
 use prost::Message as _;
 use strongroom_cluster::fuzzing;
 use strongroom_wire::peer::{
-    PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, SnapshotChunk, StartupProbe,
-    StartupProbeReply, VoteReply,
+    NodeDelays, PeerOperation, PeerReply, PeerRequest, PeerResult, PreVote, SnapshotChunk,
+    StartupProbe, StartupProbeReply, VoteReply,
 };
 
 use super::wire::stable;
@@ -32,6 +32,7 @@ pub(super) fn payload(data: &[u8]) -> bool {
 
 pub(super) fn request_seeds() -> Vec<Vec<u8>> {
     let chunk = SnapshotChunk { id: "T1-N1-5".to_owned(), number: 3, sealed: vec![1; 9] };
+    let delays = Some(NodeDelays { write_ms: 500, pause_ms: 90 });
     [
         PeerOperation::Append(fuzzing::appends()),
         PeerOperation::PreVote(PreVote { term: 3, last: None }),
@@ -39,7 +40,7 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
         PeerOperation::SnapshotChunk(chunk),
     ]
     .into_iter()
-    .map(|operation| PeerRequest { fence: 1, from: 2, to: 3, operation: Some(operation) })
+    .map(|operation| PeerRequest { fence: 1, from: 2, to: 3, delays, operation: Some(operation) })
     .map(|request| request.encode_to_vec())
     .collect()
 }
@@ -47,7 +48,9 @@ pub(super) fn request_seeds() -> Vec<Vec<u8>> {
 pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
     [PeerResult::Vote(VoteReply::default()), PeerResult::Seen(StartupProbeReply::default())]
         .into_iter()
-        .map(|result| PeerReply { fence: 1, clock_ms: 2, result: Some(result) }.encode_to_vec())
+        .map(|result| {
+            PeerReply { fence: 1, clock_ms: 2, delays: None, result: Some(result) }.encode_to_vec()
+        })
         .collect()
 }
 

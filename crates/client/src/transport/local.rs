@@ -44,8 +44,8 @@ use crate::{
 
 /// Bytes of a socket's path (unix(7): sun_path has 108, with the terminator).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
-/// How long a start may take.
-const START_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a start may take. The first one has some thirty syncs, which may take half a second each.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size limit of the starter's error message.
 const REASON_BYTES_MAX: usize = 1024;
 /// The only environment variables that the HSM gets. Others may hold a PIN.

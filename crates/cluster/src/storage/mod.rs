@@ -6,6 +6,7 @@
 mod queue;
 mod transaction;
 mod worker;
+mod write_times;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -203,6 +204,11 @@ impl Storage {
     /// Transactions since the start.
     pub(crate) fn transactions(&self) -> u64 {
         self.owner.transactions.load(Ordering::Relaxed)
+    }
+
+    /// How long a transaction takes lately.
+    pub(crate) fn write_time(&self) -> Option<Duration> {
+        lock(&self.owner.write_times).typical(std::time::Instant::now())
     }
 
     /// Refuses new work, writes the pending work, and closes the disk.

@@ -2,21 +2,19 @@
 
 use std::mem::take;
 
-use openraft::storage::LogFlushed;
 use strongroom_store::audit::ChangeRecord;
 use strongroom_store::{AppliedEntry, LogPosition, LogRow};
 use tokio::sync::oneshot;
 
 use super::{AuditWork, IncomingSnapshot, InstalledSnapshot};
 use crate::disk::{SnapshotSource, WriteBatch};
-use crate::raft::TypeConfig;
 
 /// A piece of disk work.
 pub(crate) enum DiskJob {
     /// Truncates the log. Answers when that is on disk.
     Truncate(u64, oneshot::Sender<()>),
-    /// Appends to the log; openraft is told when it is on disk.
-    Append(Vec<LogRow>, LogFlushed<TypeConfig>),
+    /// Appends to the log. Answers when that is on disk.
+    Append(Vec<LogRow>, oneshot::Sender<()>),
     /// Saves the vote. Answers when it is on disk.
     Vote(Vec<u8>, oneshot::Sender<()>),
     /// Saves the commit position, soon.
@@ -67,7 +65,6 @@ pub(super) struct Transaction {
     pub(super) essential: bool,
     /// Work that needs the disk for itself.
     pub(super) alone: Option<DiskJob>,
-    flushed: Vec<LogFlushed<TypeConfig>>,
     /// These wait for the log, the vote or the allowance.
     done: Vec<oneshot::Sender<()>>,
     /// These wait for all of it.
@@ -88,9 +85,9 @@ impl Transaction {
                 self.batch.truncate_from = Some(from);
                 self.done.push(done);
             }
-            DiskJob::Append(rows, flushed) => {
+            DiskJob::Append(rows, done) => {
                 self.batch.append.extend(rows);
-                self.flushed.push(flushed);
+                self.done.push(done);
             }
             DiskJob::Vote(vote, done) => {
                 self.batch.vote = Some(vote);
@@ -141,7 +138,7 @@ impl Transaction {
     pub(super) fn split_off_essential(&mut self) -> Option<Self> {
         (self.batch.checkpoint_ms, self.batch.prune, self.essential) = (None, None, false);
         self.audited.clear();
-        if self.flushed.is_empty() && self.done.is_empty() {
+        if self.done.is_empty() {
             return None;
         }
         let batch = WriteBatch {
@@ -151,15 +148,12 @@ impl Transaction {
             allowance: self.batch.allowance.take(),
             ..WriteBatch::default()
         };
-        let (flushed, done) = (take(&mut self.flushed), take(&mut self.done));
-        Some(Self { batch, flushed, done, written: true, essential: true, ..Self::default() })
+        let done = take(&mut self.done);
+        Some(Self { batch, done, written: true, essential: true, ..Self::default() })
     }
 
     /// Tells the callers that it is on disk.
     pub(super) fn answer(self) {
-        for flushed in self.flushed {
-            flushed.log_io_completed(Ok(()));
-        }
         for done in [self.done, self.all_done, self.audited].into_iter().flatten() {
             // A caller that is gone needs no answer.
             let _ = done.send(());

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::queue::{NextAction, WriteQueue};
 use super::transaction::{DiskJob, Transaction};
+use super::write_times::WriteTimes;
 use super::{DurablePositions, IncomingSnapshot};
 use crate::disk::Disk;
 use crate::options::DiskLatency;
@@ -34,6 +35,7 @@ pub(super) struct DiskWorker {
     pub(super) durable: Mutex<DurablePositions>,
     /// The last entry that was appended since the start, once it is on disk.
     pub(super) kept: Mutex<Option<LogId>>,
+    pub(super) write_times: Mutex<WriteTimes>,
     overlay: Arc<WriteOverlay>,
     fatal: Arc<dyn Fn(&Error) + Send + Sync>,
 }
@@ -55,6 +57,7 @@ impl DiskWorker {
             uses_kept: 0.into(),
             durable: Mutex::new(DurablePositions::of(disk)),
             kept: Mutex::default(),
+            write_times: Mutex::default(),
             overlay,
             fatal,
         }
@@ -170,7 +173,10 @@ impl DiskWorker {
             }
         }
         if transaction.written {
-            disk.commit(batch)?;
+            lock(&self.write_times).begin(std::time::Instant::now());
+            let committed = disk.commit(batch);
+            lock(&self.write_times).end(std::time::Instant::now());
+            committed?;
             self.transactions.fetch_add(1, Ordering::Relaxed);
             let uses: u64 = batch.uses.iter().map(|block| uses::count(block)).sum();
             self.uses_kept.fetch_add(uses, Ordering::AcqRel);

@@ -7,7 +7,7 @@ use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::health::{Problem, UNSIGNED_KEY_WARNING};
 use strongroom_wire::message::ClusterPhase;
 
-use self::MetricSource::{Labelled, Load, Sample, Status};
+use self::MetricSource::{Labelled, Load, Microseconds, Sample, Status};
 
 /// Everything that is known about one HSM. A metric whose source is missing is left out.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +56,8 @@ pub(super) struct Series<'a> {
 /// Where a family's values come from.
 enum MetricSource {
     Status(fn(&StatusReply) -> u64),
+    /// Exported in seconds.
+    Microseconds(fn(&StatusReply) -> Option<u64>),
     Load(fn(&LoadReply) -> f64),
     Sample(fn(&HsmMetricsInput<'_>) -> Option<u64>),
     /// One series for each value of the named label.
@@ -72,6 +74,7 @@ impl MetricFamily {
     pub(super) fn series<'a>(&self, sample: &HsmMetricsInput<'a>) -> Vec<Series<'a>> {
         let value = match self.source {
             Status(value) => sample.status.map(|status| value(status) as f64),
+            Microseconds(value) => sample.status.and_then(value).map(|value| value as f64 / 1e6),
             Load(value) => sample.load.map(value),
             Sample(value) => value(sample).map(|value| value as f64),
             Labelled(name, values) => {
@@ -148,6 +151,11 @@ pub(super) const FAMILIES: &[MetricFamily] = &[
         "disk_free_bytes",
         "Free space of the HSM's file system.",
         Sample(|it| Some(it.disk?.free_bytes)),
+    ),
+    family(
+        "disk_write_seconds",
+        "Median time of the HSM's last writes, or the time of a write that hangs.",
+        Microseconds(|it| it.disk_write_microseconds),
     ),
     family("audit_log_bytes", "Bytes of the audit log.", Load(|it| it.audit_bytes as f64)),
     family(

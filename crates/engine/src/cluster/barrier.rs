@@ -10,8 +10,8 @@ use strongroom_vault::{LogIndex, ReplicationError, WaitCondition};
 
 use crate::lock;
 
-/// Longer than two barriers take.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(4);
+/// Longer than two barriers take on slow disks. A barrier has its own time-out, so this is only a backstop.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The threads that wait, and for which barrier.
 #[derive(Default)]

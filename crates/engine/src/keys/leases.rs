@@ -18,8 +18,8 @@ use crate::lock;
 /// The size of the first block. It doubles whenever a block runs out.
 const WANTED_MIN: u64 = 64;
 const WANTED_MAX: u64 = 65_536;
-/// How long a thread waits while another one leases a block.
-const LEASE_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a thread waits while another one leases a block. That change has its own time-out, so this is only a backstop.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The blocks that this HSM has.
 #[derive(Default)]

@@ -22,6 +22,10 @@ use crate::hsm::{Hsm, Member};
 
 /// A leader that stops waits this long for another one to lead.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Slow disks add at most this, so that the HSM stops before its supervisor kills it.
+const SLOW_HAND_OVER_MAX: Duration = Duration::from_secs(4);
+/// A welcome creates a store, and a removal overwrites several files.
+const SYNCS_PER_REQUEST_MAX: u32 = 20;
 /// The error for a reply of the wrong kind.
 const UNEXPECTED_REPLY: &str =
     "the other HSM sent an unexpected reply; check that the HSMs' versions match";
@@ -42,8 +46,10 @@ pub(crate) fn hand_over(hsm: &Hsm) {
     if status.leader != Some(status.node) || status.members.len() < 2 {
         return;
     }
+    // Two writes for the entries under way, and three for the election.
+    let timeout = HAND_OVER_TIMEOUT + (5 * member.node.slowest_write()).min(SLOW_HAND_OVER_MAX);
     let handed_over =
-        async { tokio::time::timeout(HAND_OVER_TIMEOUT, member.node.transfer_leadership()).await };
+        async { tokio::time::timeout(timeout, member.node.transfer_leadership()).await };
     match hsm.runtime.block_on(handed_over) {
         Ok(Ok(())) => tracing::info!("transferred leadership to another HSM"),
         Ok(Err(e)) => tracing::info!("cannot transfer leadership: {e}"),
@@ -51,7 +57,7 @@ pub(crate) fn hand_over(hsm: &Hsm) {
     }
 }
 
-/// Sends a request to another member and waits for its result. A refusal is an error.
+/// Sends a request to another member and waits for its result. A refusal is an error. `timeout` holds for fast disks.
 fn call_member(
     hsm: &Hsm,
     from: &Member,
@@ -67,8 +73,10 @@ fn call_member(
         fence: from.node.status().fence,
         from: from.membership.node().0,
         to: to.node.0,
+        delays: None,
         operation: Some(operation),
     };
+    let timeout = timeout + from.node.slowest_write() * SYNCS_PER_REQUEST_MAX;
     let reply = hsm.runtime.block_on(transport.call(to.node, &peer, request, timeout));
     match reply.map_err(|e| e.to_string())?.result.ok_or(UNEXPECTED_REPLY)? {
         PeerResult::Refused(refusal) => Err(refusal.reason),

@@ -91,7 +91,13 @@ pub(crate) fn is_redundant(hsm: &Hsm) -> bool {
 /// Asks a member at its listed address for its status. One that waits to rejoin does not answer.
 fn survey(hsm: &Hsm, own: &NodeStatus, other: &MemberStatus) -> Option<LogPositionReply> {
     let operation = Some(PeerOperation::Survey(LogPositionRequest {}));
-    let request = PeerRequest { fence: own.fence, from: own.node.0, to: other.node.0, operation };
+    let request = PeerRequest {
+        fence: own.fence,
+        from: own.node.0,
+        to: other.node.0,
+        delays: None,
+        operation,
+    };
     let call = hsm.transport.as_ref()?.call(other.node, &other.peer, request, SURVEY_TIMEOUT);
     match hsm.runtime.block_on(call).ok()?.result? {
         PeerResult::Survey(reply) => Some(reply),
@@ -117,6 +123,7 @@ fn ask(hsm: &Hsm, membership: &Membership) -> Result<RejoinReply, RejoinError> {
             fence: 0,
             from: membership.node().0,
             to: node.0,
+            delays: None,
             operation: Some(PeerOperation::Rejoin(Rejoin {})),
         };
         let call = transport.call(node, &peer, request, TIMEOUT);

@@ -16,8 +16,8 @@ use crate::net::local_socket::listens;
 use crate::os::detach::{LogDestination, start_detached};
 use crate::{Config, Error, PassphraseSource, SealKind};
 
-/// How long another process that holds the folder may take to listen or to end.
-const RACE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long another process that holds the folder may take to listen or to end, on a slow disk too.
+const RACE_TIMEOUT: Duration = Duration::from_secs(45);
 /// The polling interval for a folder that another process holds.
 const RACE_PAUSE: Duration = Duration::from_millis(5);
 

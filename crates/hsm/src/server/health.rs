@@ -1,4 +1,7 @@
-//! The problems that an HSM finds in its guards: its audit log, locked users, its memory, and the cluster's clocks.
+//! The problems that an HSM finds in its guards: its audit log, locked users, its memory, its disk, and the cluster's
+//! clocks.
+
+use std::time::Duration;
 
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
@@ -12,6 +15,8 @@ use crate::os::panics;
 const AUDIT_WARNING_PERCENT: u64 = 70;
 /// A restart delays a scheduled destruction a little. Less than this is not reported.
 const HELD_MS_MIN: u64 = 60_000;
+/// A disk whose typical write takes this long is a warning. A hard disk stays below it.
+const SLOW_DISK: Duration = Duration::from_millis(50);
 /// The most names in one message.
 const NAMES_MAX: usize = 5;
 
@@ -55,6 +60,16 @@ pub(crate) fn problems(
         held_destructions(state, now),
     ];
     found.into_iter().flatten().collect()
+}
+
+/// A problem if an HSM's typical write is slow.
+pub(crate) fn slow_disk(hsm_id: &str, write_time: Duration) -> Option<Problem> {
+    let message = format!(
+        "{hsm_id}: slow disk: a write takes {} ms. Keys work, but each login and change waits for several writes: \
+         move its data directory to a faster disk, or stop other programs that load this one",
+        write_time.as_millis()
+    );
+    (write_time >= SLOW_DISK).then(|| Problem::new(Severity::Warning, message))
 }
 
 fn audit_log(hsm_id: &str, bytes: u64, bytes_max: u64) -> Option<Problem> {

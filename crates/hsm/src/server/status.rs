@@ -74,6 +74,9 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.applied = node.applied;
     reply.disk = Some(node.disk);
     reply.disk_full = member.node.disk_is_full();
+    let write_time = member.node.disk_write_time();
+    reply.disk_write_microseconds =
+        write_time.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     reply.older_by = node.older_than.map(|noted| noted.last.saturating_sub(node.last_log));
     if let Some(ExitReason::Ahead { first, last }) = node.ended {
         reply.ahead_by = last - first + 1;
@@ -117,6 +120,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
     }
+    reply.problems.extend(write_time.and_then(|time| health::slow_disk(&hsm.secrets.hsm_id, time)));
 }
 
 fn describe_state(state: &State, reply: &mut StatusReply) {

@@ -33,6 +33,9 @@ pub struct PeerRequest {
     /// The intended receiver. Any other node does not answer, because addresses get reused.
     #[prost(uint64, tag = "3")]
     pub to: u64,
+    /// The sender's delays, if it has any.
+    #[prost(message, optional, tag = "4")]
+    pub delays: Option<NodeDelays>,
     /// The operation.
     #[prost(
         oneof = "PeerOperation",
@@ -97,6 +100,9 @@ pub struct PeerReply {
     /// The receiver's clock, in milliseconds since 1970; 0 if it does not say.
     #[prost(uint64, tag = "2")]
     pub clock_ms: u64,
+    /// The receiver's delays, if it has any.
+    #[prost(message, optional, tag = "3")]
+    pub delays: Option<NodeDelays>,
     /// The result.
     #[prost(
         oneof = "PeerResult",
@@ -156,6 +162,17 @@ pub enum PeerResult {
     /// The answer to any request from a removed member.
     #[prost(message, tag = "24")]
     Removed(RemovedResponse),
+}
+
+/// How slow a node has been lately, so that its peers wait longer for it. Version 0.3.0 and earlier ignore it.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct NodeDelays {
+    /// How long a write to its log may take, in milliseconds.
+    #[prost(uint32, tag = "1")]
+    pub write_ms: u32,
+    /// How long it may go without a processor, in milliseconds.
+    #[prost(uint32, tag = "2")]
+    pub pause_ms: u32,
 }
 
 /// Why a request was not done.
@@ -241,6 +258,9 @@ pub struct AppendEntries {
     /// has been cut off for as long as this one has.
     #[prost(uint64, tag = "6")]
     pub silence_ms: u64,
+    /// It only shows that the leader is alive. The receiver answers without waiting for its disk, and takes nothing.
+    #[prost(bool, tag = "7")]
+    pub is_keepalive: bool,
 }
 
 /// Answer to [`AppendEntries`].
@@ -481,6 +501,8 @@ impl PeerRequest {
                 | PeerOperation::SnapshotEnd(_),
             ) => TrafficClass::Snapshot,
             Some(PeerOperation::Forward(_) | PeerOperation::ReadIndex(_)) => TrafficClass::Forward,
+            // Replies keep their order, and a leader sends nothing else there that could wait for a disk.
+            Some(PeerOperation::Append(append)) if append.is_keepalive => TrafficClass::Forward,
             Some(
                 PeerOperation::Welcome(_)
                 | PeerOperation::Leave(_)
@@ -586,7 +608,7 @@ mod tests {
     use super::*;
 
     fn request(operation: PeerOperation) -> PeerRequest {
-        PeerRequest { fence: 1, from: 2, to: 3, operation: Some(operation) }
+        PeerRequest { fence: 1, from: 2, to: 3, delays: None, operation: Some(operation) }
     }
 
     #[test]

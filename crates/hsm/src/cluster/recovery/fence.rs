@@ -68,6 +68,7 @@ fn send(hsm: &Hsm, recovery: u64, fence: u64, is_recipient: impl Fn(&Peer) -> bo
             fence,
             from: before.node().0,
             to: 0,
+            delays: None,
             operation: Some(PeerOperation::PreVote(PreVote::default())),
         };
         // The reply is ignored: the old side may have removed this HSM since, and must not be able to end it.

@@ -29,7 +29,7 @@ use crate::os::clock;
 use crate::service::propose;
 use crate::{Error, lock};
 
-/// The time for a leaver to hand over leadership, destroy its secrets and say so.
+/// The time for a leaver to hand over leadership, destroy its secrets and say so, on a fast disk.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A leaver ends after this long, whether or not it has heard of its removal. On a busy machine that may take long, and
 /// of two HSMs the other one is lost without it.
