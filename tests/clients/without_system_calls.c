@@ -2,7 +2,8 @@
  * without_system_calls ENOSYS|EPERM NAME,… PROGRAM ARGUMENT…
  *
  * Runs a program under a seccomp filter that makes these system calls fail, as an old kernel or a sandbox would.
- * `MADV_WIPEONFORK` names that use of madvise, and `after-4.18` every call that is newer than RHEL 8's kernel.
+ * `MADV_WIPEONFORK`, `PR_GET_AUXV` and `CLOSE_RANGE_CLOEXEC` name one use of a call, which fails with
+ * EINVAL. `after-4.18` names every call, and every use of prctl, madvise and getrandom, that is newer than Linux 4.18.
  *
  * Copyright the Strongroom authors. SPDX-License-Identifier: Apache-2.0
  */
@@ -15,6 +16,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/random.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -44,19 +46,33 @@ static void answer(unsigned action) {
     filter[length++] = (struct sock_filter)BPF_STMT(BPF_RET | BPF_K, action);
 }
 
-static int refuse(const char *name, unsigned error) {
+/* Refuses a call if the comparison holds for one of its arguments. */
+static int refuse_use(unsigned number, unsigned argument, unsigned short comparison, unsigned value) {
     load(offsetof(struct seccomp_data, nr));
+    only_if(BPF_JEQ, number, 3);
+    load(offsetof(struct seccomp_data, args) + argument * sizeof(__u64));
+    only_if(comparison, value, 1);
+    answer(SECCOMP_RET_ERRNO | EINVAL);
+    return 1;
+}
+
+static int refuse(const char *name, unsigned error) {
     if (strcmp(name, "MADV_WIPEONFORK") == 0) {
-        only_if(BPF_JEQ, SYS_madvise, 3);
-        load(offsetof(struct seccomp_data, args[2]));
-        only_if(BPF_JEQ, MADV_WIPEONFORK, 1);
-        answer(SECCOMP_RET_ERRNO | EINVAL);
-        return 1;
+        return refuse_use(SYS_madvise, 2, BPF_JEQ, MADV_WIPEONFORK);
     }
+    if (strcmp(name, "PR_GET_AUXV") == 0) {
+        /* Debian 12's headers lack the name. */
+        return refuse_use(SYS_prctl, 0, BPF_JEQ, 0x41555856);
+    }
+    if (strcmp(name, "CLOSE_RANGE_CLOEXEC") == 0) {
+        return refuse_use(SYS_close_range, 2, BPF_JSET, CLOSE_RANGE_CLOEXEC);
+    }
+    load(offsetof(struct seccomp_data, nr));
     if (strcmp(name, "after-4.18") == 0) {
         only_if(BPF_JGE, SYS_pidfd_send_signal, 1);
         answer(SECCOMP_RET_ERRNO | error);
-        return 1;
+        return refuse_use(SYS_prctl, 0, BPF_JGT, PR_SET_SPECULATION_CTRL) &&
+               refuse_use(SYS_madvise, 2, BPF_JGT, MADV_KEEPONFORK) && refuse_use(SYS_getrandom, 2, BPF_JSET, GRND_INSECURE);
     }
     for (size_t at = 0; at < sizeof(CALLS) / sizeof(CALLS[0]); at++) {
         if (strcmp(name, CALLS[at].name) == 0) {

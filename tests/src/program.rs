@@ -56,6 +56,27 @@ pub fn program(name: &str) -> Program {
     Program { command, input: Vec::new() }
 }
 
+/// A program by its path.
+///
+/// # Panics
+/// If the path is not UTF-8.
+#[must_use]
+pub fn program_at(path: &Path) -> Program {
+    program(path.to_str().expect("a path"))
+}
+
+/// Runs other tests of this test program, with `wrapper` before their command line. Each has a process of its own.
+///
+/// # Panics
+/// If one fails, is skipped or does not exist.
+pub fn run_tests_under(wrapper: Program, tests: &[&str]) {
+    let script = r#"for test in "$@"; do "$0" --exact --show-output "$test" || exit; done"#;
+    let this = std::env::current_exe().expect("this program");
+    let output = wrapper.args(["sh", "-c", script]).arg(this).args(tests).text();
+    let passed = output.matches("test result: ok. 1 passed").count();
+    assert!(passed == tests.len() && !output.contains("SKIPPED: "), "{output}");
+}
+
 /// A command to be run.
 #[derive(Debug)]
 pub struct Program {

@@ -85,8 +85,17 @@ impl Region {
     /// If it does not come up.
     #[must_use]
     pub fn made_by(strongroom: &str, name: &str, hsms: usize) -> Self {
+        Self::started_by(program(strongroom), name, hsms)
+    }
+
+    /// The same with a command that runs `strongroom`.
+    ///
+    /// # Panics
+    /// If it does not come up.
+    #[must_use]
+    pub fn started_by(strongroom: Program, name: &str, hsms: usize) -> Self {
         let mut region = Self::planned(name, hsms, &[]);
-        region.start_with(program(strongroom));
+        region.start_with(strongroom);
         region.environment = region.read_environment();
         region
     }
@@ -177,11 +186,16 @@ impl Region {
     /// # Panics
     /// If it fails.
     pub fn resize(&mut self, hsms: usize) -> String {
+        self.set_hsms(hsms);
+        self.start()
+    }
+
+    /// Sets the number of HSMs for the next start.
+    pub fn set_hsms(&mut self, hsms: usize) {
         if hsms != self.hsms {
             self.options = &[];
         }
         self.hsms = hsms;
-        self.start()
     }
 
     /// `strongroom COMMAND --dir …` on this region.

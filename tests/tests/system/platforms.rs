@@ -1,60 +1,12 @@
-//! Machines that differ from ours: old kernels and sandboxes, a second smart card, S3 behind a private CA.
+//! Machines that differ from ours: a second smart card, S3 behind a private CA.
 
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use strongroom_tests::{
-    ByHand, LocalToken, Program, Region, Scratch, compile, compile_module, debian_file, free_port,
-    hsm_process, moto_server, program, release,
+    ByHand, Region, compile_module, debian_file, free_port, moto_server, program, program_at,
 };
-
-/// An error, and the calls that fail with it: each alone, then as in gVisor, RHEL 8, and an old Docker's filter.
-const MISSING_CALLS: [(&str, &str); 8] = [
-    ("ENOSYS", "memfd_secret"),
-    ("ENOSYS", "pidfd_open"),
-    ("ENOSYS", "pidfd_send_signal"),
-    ("ENOSYS", "close_range"),
-    ("ENOSYS", "landlock_create_ruleset"),
-    ("ENOSYS", "memfd_secret,MADV_WIPEONFORK,fallocate,mlock2,mlockall"),
-    ("ENOSYS", "after-4.18"),
-    (
-        "EPERM",
-        "memfd_secret,pidfd_open,pidfd_send_signal,close_range,landlock_create_ruleset,statx",
-    ),
-];
-
-fn named(path: &Path) -> Program {
-    program(path.to_str().expect("a path"))
-}
-
-#[test]
-fn a_region_starts_signs_and_stops_without_newer_system_calls() {
-    let region = Region::up("seccomp");
-    let filter = compile("without_system_calls", &region.scratch);
-    for (error, calls) in MISSING_CALLS {
-        let strongroom = || named(&filter).args([error, calls]).arg(release().join("strongroom"));
-        strongroom().args(["down", "--dir"]).arg(region.dir()).ok();
-        assert_eq!(hsm_process(&region.dir()), None, "down without {calls}");
-        let output = region.start_with(strongroom());
-        assert!(output.contains("Verified OK"), "up without {calls}: {output}");
-    }
-}
-
-#[test]
-fn a_local_hsm_holds_no_descriptor_of_its_starter_without_close_range() {
-    let (token, scratch) = (LocalToken::fresh("descriptors"), Scratch::new("descriptors"));
-    let script = r#"exec 7> "$1"; flock 7
-                    "$0" ENOSYS close_range pkcs11-tool --module "$STRONGROOM_PKCS11" --list-slots
-                    exec 7>&-; flock --nonblock "$1" true"#;
-    token
-        .program("bash")
-        .args(["-ec", script])
-        .args([compile("without_system_calls", &scratch), scratch.file("lock")])
-        .ok();
-    assert!(hsm_process(&token.dir()).is_some(), "the HSM still runs");
-}
 
 #[test]
 fn a_token_seals_although_another_reader_holds_an_unknown_card() {
@@ -101,7 +53,7 @@ fn s3_over_https_takes_key_endpoint_and_ca_from_a_profile() {
         program("openssl").args(line.split(' ')).dir(scratch.path()).ok();
     }
     let port = free_port();
-    let server = named(&moto_server())
+    let server = program_at(&moto_server())
         .args(["-H", "127.0.0.1", "-p", &port.to_string(), "-c", "s3.crt", "-k", "s3.key"])
         .dir(scratch.path());
     let server = server.into_command().stdout(Stdio::null()).stderr(Stdio::null()).spawn();

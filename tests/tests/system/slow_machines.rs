@@ -1,0 +1,99 @@
+//! Slow disks and starved processors: a cluster is created, elects a leader, keeps it, and takes changes.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+use strongroom_tests::{
+    CpuQuota, Load, Program, Region, Scratch, compile, full, kill_hard, logged_in, program_at,
+    release, run_tests_under,
+};
+
+/// Tests that cover `up`, servers and both local tokens.
+const SAMPLE: [&str; 4] = [
+    "cluster_witness::two_hsms_and_a_witness_lose_one_hsm_and_nothing_else",
+    "local::processes_that_come_at_once_share_one_hsm_and_its_keys",
+    "servers::a_client_follows_the_successor_key_and_refuses_the_old_one",
+    "softhsm2_tokens::slots_configuration_and_softhsm2_util",
+];
+
+/// Delays each sync of the programs that it starts.
+struct SlowDisk {
+    scratch: Scratch,
+    interceptor: PathBuf,
+}
+
+impl SlowDisk {
+    fn new(sync_ms: u32) -> Self {
+        let scratch = Scratch::new("slow-disk");
+        let disk = Self { interceptor: compile("intercept_calls", &scratch), scratch };
+        disk.set_sync_ms(sync_ms);
+        disk
+    }
+
+    fn set_sync_ms(&self, sync_ms: u32) {
+        self.scratch.write("sync-ms", sync_ms.to_string());
+    }
+
+    /// Runs the program that the caller adds as an argument.
+    fn wrapper(&self) -> Program {
+        program_at(&self.interceptor).arg("sync-delay").arg(self.scratch.file("sync-ms"))
+    }
+
+    fn strongroom(&self) -> Program {
+        self.wrapper().arg(release().join("strongroom"))
+    }
+}
+
+fn terms(region: &Region) -> Vec<Value> {
+    region.hsms().iter().map(|hsm| hsm["term"].clone()).collect()
+}
+
+/// No call fails under load, nor when the leader is killed. Returns whether the leader was kept until then.
+fn serves_under_load(region: &Region) -> bool {
+    let module = logged_in(&region.patient_config(), region.variable("CLOUDHSM_PIN"));
+    let before = terms(region);
+    assert!(before.iter().all(Value::is_u64), "{before:?}");
+    let mut is_kept = false;
+    let report = Load::on(&module).with_short_rounds().run(|load| {
+        load.everybody_goes_on();
+        is_kept = terms(region) == before;
+        kill_hard(region.process_of(region.leader()));
+    });
+    println!("{}", report.summary());
+    report.assert_nobody_noticed();
+    module.finalize().expect("C_Finalize");
+    is_kept
+}
+
+#[test]
+fn cluster_is_created_on_slow_disks_and_keeps_its_leader() {
+    let disk = SlowDisk::new(if full() { 500 } else { 100 });
+    let region = Region::started_by(disk.strongroom(), "slow-disks", 3);
+    disk.set_sync_ms(500);
+    assert!(serves_under_load(&region), "the leader changed: {:?}", terms(&region));
+    assert!(region.warnings().contains("slow disk: a write takes"), "{}", region.warnings());
+
+    region.strongroom("down").ok();
+    let output = region.start_with(disk.strongroom());
+    assert!(output.contains("Verified OK"), "{output}");
+    disk.set_sync_ms(0);
+    region.wait_until("the warning ends", |_| {
+        region.make_key("fast").ok();
+        !region.warnings().contains("slow disk")
+    });
+}
+
+#[test]
+fn sample_of_tests_passes_with_slow_syncs() {
+    let disk = SlowDisk::new(if full() { 500 } else { 30 });
+    run_tests_under(disk.wrapper(), &SAMPLE);
+}
+
+#[test]
+#[ignore = "needs root for a control group: cargo xtask test --full --system"]
+fn cluster_is_created_on_a_tenth_of_a_core_and_keeps_its_leader() {
+    let quota = CpuQuota::tenth_of_a_core();
+    let region =
+        Region::started_by(quota.wrapper().arg(release().join("strongroom")), "starved", 3);
+    assert!(serves_under_load(&region), "the leader changed: {:?}", terms(&region));
+}
