@@ -87,5 +87,7 @@ mod symmetric;
 mod token_suites;
 mod tools;
 mod vendor;
+#[cfg(target_arch = "x86_64")]
+mod virtual_machines;
 mod wallets;
 mod wycheproof;

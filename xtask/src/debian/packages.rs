@@ -68,6 +68,9 @@ pub(super) const SYSTEM: &[Package] = &[
     ("python3-cryptography", "an audit log verified apart from Strongroom"),
     ("golang-go", "suites that others wrote in Go, or keep in a Go module"),
     ("chromium-headless-shell", "the console in a browser"),
+    ("qemu-system-x86", "Debian's kernels in a virtual machine"),
+    ("busybox-static", "its first programs"),
+    ("e2fsprogs", "its disks"),
 ];
 
 /// Extra packages for `--system --full`.
@@ -75,6 +78,7 @@ pub(super) const LONG_FORMS: &[Package] = &[
     ("netavark", "a network of Podman's for Compose"),
     ("aardvark-dns", "the names on it"),
     ("debootstrap", "a clean Debian to install the package in"),
+    ("mmdebstrap", "one for a virtual machine"),
     ("cmake", "the build of the FIPS module"),
     ("g++", "the same"),
     ("php-cli", "a program on the API"),

@@ -1,0 +1,74 @@
+"""What an ordinary user does first, in a guest. Each signature is verified by this machine's OpenSSL."""
+
+import base64
+import os
+import shutil
+from pathlib import Path
+
+from debian import output_of
+from guest import step
+
+PROGRAMS = Path(os.environ["STRONGROOM"]).parent
+MODULE, SOFTHSM2_MODULE = (f"/usr/lib/strongroom/libstrongroom_{name}.so" for name in ["pkcs11", "softhsm2"])
+
+
+def add_programs(root):
+    root.add_program(PROGRAMS / "strongroom", "/usr/bin/strongroom")
+    for name in ["openssl", "pkcs11-tool"]:
+        root.add_program(shutil.which(name), f"/usr/bin/{name}")
+    for module in [MODULE, SOFTHSM2_MODULE]:
+        root.add_program(PROGRAMS / Path(module).name, module)
+
+
+def assert_is_unprivileged(guest):
+    user_id, lockable_kib = guest.run_as_user("id -u; ulimit -l").split()
+    assert user_id != "0" and lockable_kib == "8192", (user_id, lockable_kib)
+
+
+def assert_signs(guest, preparation, pin, module=MODULE):
+    """After the script `preparation`, pkcs11-tool makes a key and signs."""
+    tool = f"pkcs11-tool --module {module} --login --pin {pin} --id 46"
+    output = guest.run_as_user(f"""{preparation}
+        printf hello > message
+        {tool} --keypairgen --key-type EC:prime256v1 --usage-sign
+        {tool} --sign --mechanism ECDSA-SHA256 --signature-format openssl --input-file message --output-file signature
+        {tool} --read-object --type pubkey --output-file public.der
+        base64 -w0 public.der; echo; base64 -w0 signature""")
+    for name, encoded in zip(["public.der", "signature"], output.split()[-2:]):
+        Path(name).write_bytes(base64.b64decode(encoded))
+    Path("message").write_text("hello")
+    output_of("openssl", "dgst", "-sha256", "-keyform", "DER", "-verify", "public.der", "-signature", "signature", "message")
+
+
+def up_signs(guest, options=""):
+    output = guest.run_as_user(f"strongroom up {options}")
+    assert "Verified OK" in output, output
+    step("`up` has signed")
+    assert_signs(guest, 'eval "$(strongroom env)"', "$CLOUDHSM_PIN")
+    status = guest.run_as_user("strongroom status; strongroom down")
+    step("the module has signed with that region")
+    return status
+
+
+def init_signs(guest):
+    output = guest.run_as_user("""umask 077; head -c 32 /dev/urandom | base64 > token; echo a-test-password > password
+        strongroom server --dir server --listen 127.0.0.1 --token-file token > server.log 2>&1 &
+        echo $! > server.pid
+        until grep -qs fingerprint server.log; do kill -0 $!; sleep 1; done
+        strongroom init 127.0.0.1 --dir prod --token-file token --passphrase-file password \\
+            --admin-password-file password --user-password-file password""")
+    assert "the signature is verified" in output, output
+    step("`init` has signed")
+    assert_signs(guest, "export STRONGROOM_CONFIG=$PWD/prod/client.json", "crypto_user:a-test-password")
+    guest.run_as_user("kill $(cat server.pid)")
+    step("the module has signed with its server")
+
+
+def local_tokens_sign(guest):
+    assert_signs(guest, f"""export STRONGROOM_DIR=$PWD/local
+        pkcs11-tool --module {MODULE} --init-token --label test --so-pin 87654321
+        pkcs11-tool --module {MODULE} --login --login-type so --so-pin 87654321 --init-pin --new-pin 123456""", "123456")
+    assert_signs(guest, """mkdir tokens; echo "directories.tokendir = $PWD/tokens" > softhsm2.conf
+        export SOFTHSM2_CONF=$PWD/softhsm2.conf
+        strongroom softhsm2-util --init-token --free --label test --pin 123456 --so-pin 87654321""", "123456", SOFTHSM2_MODULE)
+    step("both local tokens have signed")
