@@ -105,7 +105,9 @@ impl OrdinaryUser {
         let sysroot = stdout_of(Command::new("rustc").args(["--print", "sysroot"]))?;
         let bin = directory.join("bin");
         fs::create_dir_all(&bin).map_err(at(&bin))?;
-        symlink("../sysroot/bin/rustc", bin.join("rustc")).map_err(at(&bin))?;
+        for program in ["cargo", "rustc"] {
+            symlink(format!("../sysroot/bin/{program}"), bin.join(program)).map_err(at(&bin))?;
+        }
         self.add_mount(sysroot.into(), directory.join("sysroot"))
     }
 }
