@@ -8,7 +8,7 @@ use std::path::Path;
 
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::ServerClient;
-use strongroom_provisioner::driver::server_protocol::{ServerRequest, StoredBackup};
+use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest, StoredBackup};
 use strongroom_provisioner::{Error, Result, usage};
 
 /// One backup, and the servers that have it at their destination.
@@ -30,7 +30,7 @@ pub fn create(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>
     for server in ServerClient::all(region, &description) {
         let mut back_up = || {
             let name = server.location().name.clone();
-            let listed = server.open()?.call_for_backups(&ServerRequest::ListBackups)?;
+            let listed = list_of(&server)?;
             if let Some(shared) =
                 made.iter_mut().find(|made| listed.iter().any(|it| it.name == made.backup.name))
             {
@@ -62,7 +62,7 @@ pub fn list(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> 
     let description = region.description()?;
     let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
     for server in ServerClient::all(region, &description) {
-        match server.open().and_then(|mut it| it.call_for_backups(&ServerRequest::ListBackups)) {
+        match list_of(&server) {
             Ok(backups) => {
                 for backup in backups {
                     let listed = found
@@ -79,6 +79,23 @@ pub fn list(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> 
     }
     failures.into_iter().for_each(warn);
     Ok(found.into_values().collect())
+}
+
+/// All backups at one server's destination, oldest first.
+fn list_of(server: &ServerClient<'_>) -> Result<Vec<StoredBackup>> {
+    let (mut listed, mut request) = (Vec::<StoredBackup>::new(), ServerRequest::ListBackups);
+    loop {
+        let mut connection = server.open()?;
+        let page = match connection.call(&request)? {
+            ServerReply::Backups(oldest) => return Ok([oldest, listed].concat()),
+            ServerReply::NewestBackups(page) => page,
+            _ => return Err(connection.unexpected_reply()),
+        };
+        let is_older = |first: &&StoredBackup| listed.first().is_none_or(|it| first.name < it.name);
+        let first = page.first().filter(is_older).ok_or_else(|| connection.unexpected_reply())?;
+        request = ServerRequest::ListBackupsBefore(first.name.clone());
+        listed = [page, listed].concat();
+    }
 }
 
 /// Copies the backup of this name, or the newest, into a file. Returns which it was.

@@ -66,7 +66,12 @@ pub(crate) fn handle(
             return Ok((ServerReply::Backups(vec![stored]), follow_up));
         }
         ServerRequest::ListBackups => {
-            return Ok((ServerReply::Backups(backups::list(server, claimed)?), follow_up));
+            return Ok((ServerReply::backup_list(backups::list(server, claimed)?), follow_up));
+        }
+        ServerRequest::ListBackupsBefore(name) => {
+            let mut older = backups::list(server, claimed)?;
+            older.retain(|stored| stored.name < name);
+            return Ok((ServerReply::backup_list(older), follow_up));
         }
         ServerRequest::FetchBackup(name) => {
             let (stored, file) = backups::fetch(server, claimed, &name)?;
@@ -90,7 +95,8 @@ fn required_role(request: &ServerRequest) -> CallerRole {
         ServerRequest::Describe
         | ServerRequest::Report
         | ServerRequest::Relay
-        | ServerRequest::ListBackups => CallerRole::Viewer,
+        | ServerRequest::ListBackups
+        | ServerRequest::ListBackupsBefore(_) => CallerRole::Viewer,
         ServerRequest::Start { .. }
         | ServerRequest::Restart
         | ServerRequest::Erase { force: false }

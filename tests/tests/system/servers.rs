@@ -85,6 +85,11 @@ fn commands_name_a_childs_panic_and_its_log() {
 }
 
 #[test]
+fn backups_beyond_one_line_are_listed() {
+    run("many_backups");
+}
+
+#[test]
 fn released_clusters_move_onto_servers() {
     run("moving");
 }

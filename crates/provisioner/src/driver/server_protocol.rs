@@ -28,7 +28,7 @@ pub const PORT_KMIP_METRICS: u16 = 8555;
 /// The port of a server's `/live`, `/ready` and `/metrics`.
 pub const PORT_MONITORING: u16 = 9226;
 
-/// The longest line lists ten thousand backups.
+/// The longest line is a list of backups.
 const LINE_BYTES_MAX: usize = 1024 * 1024;
 /// RFC 5705's label. A proof is bound to one connection, so that nobody in the middle can pass it on.
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-strongroom server claim 1";
@@ -75,6 +75,8 @@ pub enum ServerRequest {
     CreateBackup,
     /// List the cluster's backups at your destination.
     ListBackups,
+    /// The same for those whose names sort before this one. It follows [`ServerReply::NewestBackups`].
+    ListBackupsBefore(String),
     /// After the reply, send this backup's bytes.
     FetchBackup(String),
     /// Run a gateway with these credentials.
@@ -90,8 +92,26 @@ pub enum ServerReply {
     Report(HostReport),
     /// To [`ServerRequest::ListBackups`], oldest first. To `CreateBackup` and `FetchBackup`, that one backup.
     Backups(Vec<StoredBackup>),
+    /// In place of `Backups`, if the list is too long for a line: its end, oldest first.
+    NewestBackups(Vec<StoredBackup>),
     /// It was not done, and why.
     Refused(String),
+}
+
+impl ServerReply {
+    /// The reply that lists these backups, which are sorted, or as many of the newest as fit a line.
+    pub fn backup_list(mut backups: Vec<StoredBackup>) -> Self {
+        // For the reply's name.
+        let mut bytes = 64;
+        let is_beyond_line = |backup: &StoredBackup| {
+            bytes += serde_json::to_vec(backup).map_or(0, |json| json.len()) + 1;
+            bytes > LINE_BYTES_MAX
+        };
+        match backups.iter().rposition(is_beyond_line) {
+            Some(at) => Self::NewestBackups(backups.split_off(at + 1)),
+            None => Self::Backups(backups),
+        }
+    }
 }
 
 /// What a server learns from its owner. None of it is secret.
