@@ -113,3 +113,10 @@ fn released_clients_accept_the_claims_in_a_cluster_certificate() {
     let Some(programs) = programs.collect::<Option<Vec<_>>>() else { return };
     run_with("successor", |script| script.env("RELEASED_PROGRAMS", programs.join(" ")));
 }
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn soak_has_no_failed_call_and_level_memory() {
+    let seconds = std::env::var("STRONGROOM_SOAK_SECONDS").unwrap_or_else(|_| "1800".to_owned());
+    run_with("soak", |script| script.env("SOAK_SECONDS", seconds));
+}
