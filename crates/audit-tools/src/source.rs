@@ -9,7 +9,11 @@ use crate::AuditLogAccess;
 use strongroom_audit::file::{CertificatePair, FileHeader, LINE_BYTES_MAX, SignedHead};
 use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
 use strongroom_provisioner::{Error, Result};
+use strongroom_wire::limits::AUDIT_BODY_BYTES_READ_MAX;
 use strongroom_wire::message::{AuditCertificates, AuditRecord, AuditStatusReply};
+
+// Every record that can be exported can be read back.
+const _: () = assert!(AUDIT_BODY_BYTES_READ_MAX.div_ceil(3) * 4 + 128 < LINE_BYTES_MAX);
 
 /// Calls `with` for each line of a file, the first one included.
 pub(crate) fn each_line(path: &Path, mut with: impl FnMut(&str) -> Result) -> Result {

@@ -9,6 +9,9 @@
 use aws_lc_rs::digest;
 
 const CONTEXT: &[u8] = b"strongroom audit 1\0";
+/// The longest body that an HSM writes, so that every reader gets a record in one reply. Versions up to 0.3.0 wrote
+/// longer ones.
+pub const BODY_BYTES_MAX: usize = 512 * 1024;
 
 /// A record's kind; its body is the message of that name in [`crate::records`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -19,8 +19,8 @@ use crate::{ChainHead, Checkpoint, Record, RecordKind};
 
 /// The format that this build writes and reads.
 const FORMAT: u64 = 1;
-/// A line of a file, in bytes: the longest body is a full buffer of uses.
-pub const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// A line of a file, in bytes. Versions up to 0.3.0 could write a body of 128 MiB, and base64 adds a third.
+pub const LINE_BYTES_MAX: usize = 172 * 1024 * 1024;
 /// The most certificates or heads in one file.
 const LISTED_MAX: usize = 4096;
 

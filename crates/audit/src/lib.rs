@@ -30,7 +30,7 @@ pub mod text;
 pub mod uses;
 mod verify;
 
-pub use chain::{ChainHead, Record, RecordKind};
+pub use chain::{BODY_BYTES_MAX, ChainHead, Record, RecordKind};
 pub use checkpoint::{
     Checkpoint, KeyError, SigningKey, TrustAnchors, UntrustedCertificate, key_sha256,
 };

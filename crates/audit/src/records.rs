@@ -2,6 +2,9 @@
 
 use prost::Message;
 
+/// The most destroyed keys in one record. Further ones follow in events of the same command.
+pub const DESTROYED_KEYS_MAX: usize = 32 * 1024;
+
 /// A change or an event. Each applied log entry, even a refused one, gets a change record in the same transaction. An
 /// event is an action of this HSM alone, and has `index` 0.
 #[derive(Clone, PartialEq, Message)]

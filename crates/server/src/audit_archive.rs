@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use strongroom_audit::TrustAnchors;
 use strongroom_audit_tools::AuditLogAccess;
 use strongroom_audit_tools::archive::AuditArchive;
-use strongroom_client::{Call, UnexpectedReply};
+use strongroom_client::{Call, UnexpectedReply, read_audit_records};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_wire::message::{
     AuditRecord, AuditStatus, AuditStatusReply, ClusterPhase, Operation, Outcome, PruneAudit,
-    ReadAudit,
 };
 
 use crate::backups::SCRATCH_DIR;
@@ -23,6 +22,8 @@ use crate::supervisor::ServerSupervisor;
 const PRUNE_FROM_PERCENT: u64 = 25;
 /// The pause after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// One request lists all keys or prunes gigabytes. If the list timed out, each retry would add it to the log again.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// When this server last archived.
 pub(crate) struct AuditSchedule {
@@ -72,7 +73,9 @@ impl AuditSchedule {
         archive.inventory_day = self.inventory_day;
         // A container may have no writable /tmp.
         archive.scratch_dir = server.region.dir().join(SCRATCH_DIR);
-        let log = OwnAuditLog { claimed, hsm: RefCell::new(server.connect(claimed)?) };
+        let hsm = server.connect(claimed)?;
+        hsm.set_timeout(REQUEST_TIMEOUT)?;
+        let log = OwnAuditLog { claimed, hsm: RefCell::new(hsm) };
         let result = archive.round(&log, &[], prune);
         self.inventory_day = archive.inventory_day;
         result
@@ -132,7 +135,7 @@ impl AuditLogAccess for OwnAuditLog<'_> {
     }
 
     fn audit_records(&self, hsm_id: &str, from: u64) -> Result<Vec<AuditRecord>> {
-        Ok(self.read_audit(ReadAudit { hsm_id: hsm_id.to_owned(), from })?.records)
+        Ok(read_audit_records(hsm_id, from, |request| self.read_audit(request))?)
     }
 
     fn prune_audit(&self, request: PruneAudit) -> Result {

@@ -4,7 +4,8 @@
 //! store's sealed head, written in the same transaction, so any removed record is noticed, even the last.
 
 pub use strongroom_audit::records::{
-    ActorKind, AllowanceRecord, ChangeRecord, HeadRecord, InstallRecord, PrunedRecord, StartRecord,
+    ActorKind, AllowanceRecord, ChangeRecord, DESTROYED_KEYS_MAX, HeadRecord, InstallRecord,
+    PrunedRecord, StartRecord,
 };
 pub use strongroom_audit::{ChainHead, Checkpoint, Record, RecordKind};
 
@@ -15,6 +16,9 @@ use crate::head::StoreHead;
 use crate::open::each;
 use crate::sealing::{RowAddress, RowOpener, Table};
 use crate::{Error, ReaderPool};
+
+/// What a reply needs for a record beside its body, in bytes. It is more than the body of the shortest records.
+const RECORD_OVERHEAD_BYTES: usize = 64;
 
 /// A request to drop the exported beginning of a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +50,7 @@ pub struct AuditReader {
 }
 
 impl AuditReader {
-    /// Consecutive records starting at `from`, up to `bytes_max` bytes of bodies but at least one.
+    /// Consecutive records starting at `from`, as many as fit into `bytes_max` bytes of a reply, but at least one.
     ///
     /// # Errors
     /// [`Error::Tampered`] if a row does not open, [`Error::Closed`] after [`AuditReader::close`], or a database error.
@@ -73,16 +77,14 @@ fn read(
     let mut bytes = 0_usize;
     while let Some(row) = rows.next()? {
         let record = record(opener, row)?;
+        bytes = bytes.saturating_add(record.body.len() + RECORD_OVERHEAD_BYTES);
         if let Some(before) = records.last() {
-            bytes = bytes.saturating_add(record.body.len());
             if bytes > bytes_max {
                 break;
             }
             if record.sequence != before.sequence + 1 {
                 return Err(missing(before.sequence + 1));
             }
-        } else {
-            bytes = record.body.len();
         }
         records.push(record);
     }

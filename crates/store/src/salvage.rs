@@ -28,8 +28,8 @@ use crate::{
 
 /// The new store, until it is complete.
 const NEW_FILE: &str = "store.db.salvaging";
-/// The first audit record names this many losses and counts the rest: it must fit one reply.
-const NAMED_MAX: usize = 10_000;
+/// The first audit record names this many bytes of losses, and counts the rest.
+const NAMED_BYTES_MAX: usize = strongroom_audit::BODY_BYTES_MAX - 1024;
 
 /// The intact part of a damaged store.
 pub struct SalvagedStore {
@@ -162,11 +162,6 @@ impl SalvagedStore {
     }
 
     fn first_record(&self, boot: u64, head: &StoreHead) -> StartRecord {
-        let named = self.losses.iter().take(NAMED_MAX);
-        let mut missing: Vec<String> = named.map(|loss| loss.what.clone()).collect();
-        if self.losses.len() > NAMED_MAX {
-            missing.push(format!("{} more objects", self.losses.len() - NAMED_MAX));
-        }
         StartRecord {
             boot,
             after_clean_stop: self.old.head.clean,
@@ -174,9 +169,23 @@ impl SalvagedStore {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uses_lost_max: 0,
             chain: head.audit_chain_id.to_vec(),
-            missing,
+            missing: describe_losses(&self.losses),
         }
     }
+}
+
+fn describe_losses(losses: &[SalvageLoss]) -> Vec<String> {
+    let mut bytes = 0;
+    let fitting = losses.iter().take_while(|loss| {
+        // With its tag and length.
+        bytes += loss.what.len() + 4;
+        bytes <= NAMED_BYTES_MAX
+    });
+    let mut named: Vec<String> = fitting.map(|loss| loss.what.clone()).collect();
+    if named.len() < losses.len() {
+        named.push(format!("{} more objects", losses.len() - named.len()));
+    }
+    named
 }
 
 /// The damaged store, open for reading.
@@ -319,5 +328,22 @@ fn essential<T>(result: Result<T, Error>, why: &'static str) -> Result<T, Error>
     match result {
         Err(Error::Tampered { .. }) => Err(Error::Unsalvageable(why)),
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn losses_beyond_one_audit_record_are_counted() {
+        let losses = vec![SalvageLoss::of("x".repeat(200)); 10_000];
+        assert_eq!(describe_losses(&losses[..3]).len(), 3);
+        let missing = describe_losses(&losses);
+        assert_eq!(missing.last(), Some(&format!("{} more objects", 10_001 - missing.len())));
+        let record = StartRecord { missing, ..StartRecord::default() };
+        assert!(record.encoded_len() <= strongroom_audit::BODY_BYTES_MAX);
     }
 }

@@ -9,7 +9,8 @@ use strongroom_vault::{LogIndex, ObjectId, StateChange};
 use zeroize::Zeroizing;
 
 use crate::audit::{
-    AllowanceRecord, ChangeRecord, InstallRecord, PruneRequest, PrunedRecord, RecordKind,
+    AllowanceRecord, ChangeRecord, DESTROYED_KEYS_MAX, InstallRecord, PruneRequest, PrunedRecord,
+    RecordKind,
 };
 use crate::database::{signed, unsigned};
 use crate::head::{self, StoreHead};
@@ -253,9 +254,21 @@ impl<'a> TransactionWriter<'a> {
         Ok(())
     }
 
-    /// Appends the record of a change or an event, numbered if it is a management record.
+    /// Appends the record of a change or an event. Destroyed keys that don't fit into it follow in events.
     fn change(&mut self, kind: RecordKind, record: &ChangeRecord) -> Result<(), Error> {
-        let mut record = ChangeRecord { boot: self.signer.boot(), ..record.clone() };
+        let mut first = record.clone();
+        let rest = first.destroyed.split_off(record.destroyed.len().min(DESTROYED_KEYS_MAX));
+        self.numbered(kind, first)?;
+        rest.chunks(DESTROYED_KEYS_MAX).try_for_each(|keys| {
+            let (handles, destroyed) = (Vec::new(), keys.to_vec());
+            let event = ChangeRecord { index: 0, handles, destroyed, ..record.clone() };
+            self.numbered(RecordKind::Event, event)
+        })
+    }
+
+    /// Appends one such record, numbered if it is a management record.
+    fn numbered(&mut self, kind: RecordKind, mut record: ChangeRecord) -> Result<(), Error> {
+        record.boot = self.signer.boot();
         if strongroom_audit::is_management(&record.command) {
             record.management = Some(self.head.audit_management);
             self.head.audit_management += 1;

@@ -6,6 +6,11 @@ pub const FRAME_BYTES_MAX: usize = DATA_BYTES_MAX + 64 * 1024;
 pub const FRAME_BYTES_BEFORE_ATTACH_MAX: usize = 64 * 1024;
 /// Data of one operation (encrypt, sign, digest, wrap, certificate value), in bytes.
 pub const DATA_BYTES_MAX: usize = 1024 * 1024;
+/// Audit records, or a backup's bytes, in one reply. It leaves room for the status that port 2224 adds to each reply.
+pub const PAGE_BYTES_MAX: usize = 512 * 1024;
+/// An audit record's body that a client accepts in parts, in bytes. Up to version 0.3.0, one record could hold 64 KiB of
+/// key uses from each connection.
+pub const AUDIT_BODY_BYTES_READ_MAX: usize = CONNECTIONS_MAX * 64 * 1024;
 /// Random bytes of one request.
 pub const RANDOM_BYTES_MAX: usize = 1024 * 1024;
 /// Attributes in one template.

@@ -301,12 +301,12 @@ fn strongroom(words: &[&str]) -> Program {
     program("strongroom").args(words)
 }
 
-fn audit(region: &Region, command: &str) -> Program {
+pub(crate) fn audit(region: &Region, command: &str) -> Program {
     strongroom(&["audit", command, "--dir"]).arg(region.dir())
 }
 
 /// The files, one for each HSM.
-fn export(region: &Region) -> Vec<PathBuf> {
+pub(crate) fn export(region: &Region) -> Vec<PathBuf> {
     audit(region, "export").ok();
     let folder = fs::read_dir(region.dir().join("audit")).expect("a folder");
     let mut files: Vec<PathBuf> = folder.map(|entry| entry.expect("a file").path()).collect();
@@ -314,12 +314,12 @@ fn export(region: &Region) -> Vec<PathBuf> {
     files
 }
 
-fn verify(region: &Region, files: &[PathBuf]) -> Program {
+pub(crate) fn verify(region: &Region, files: &[PathBuf]) -> Program {
     strongroom(&["audit", "verify", "--ca"]).arg(region.dir().join("customerCA.crt")).args(files)
 }
 
 /// The verifier of `docs/spec`, which shares nothing with Strongroom.
-fn independent(region: &Region, files: &[PathBuf]) -> Program {
+pub(crate) fn independent(region: &Region, files: &[PathBuf]) -> Program {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/spec/audit-verify.py");
     python().arg(script).arg(region.dir().join("customerCA.crt")).args(files)
 }
@@ -337,7 +337,7 @@ fn lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-fn status(region: &Region) -> Vec<Value> {
+pub(crate) fn status(region: &Region) -> Vec<Value> {
     let output = audit(region, "status").output();
     lines(&String::from_utf8_lossy(&output.stdout))
 }

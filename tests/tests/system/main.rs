@@ -7,6 +7,7 @@ mod apache;
 mod architectures;
 mod asymmetric;
 mod audit;
+mod audit_limits;
 mod auth;
 mod bad_input;
 mod batches;

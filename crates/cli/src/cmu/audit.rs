@@ -4,8 +4,8 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use strongroom_audit::{Record, RecordKind, text};
-use strongroom_client::Call as _;
-use strongroom_wire::message::{AuditStatus, ReadAudit};
+use strongroom_client::{Call as _, read_audit_records};
+use strongroom_wire::message::AuditStatus;
 
 use super::{CloudHsmMgmtUtil, usage_error};
 use crate::commands::Session;
@@ -34,11 +34,10 @@ fn write(session: &mut Session, hsm_id: &str, path: &Path) -> Result<u64> {
     let mut file = BufWriter::new(key_file::create(path, 0o600).map_err(Error::file(path))?);
     let (mut next, mut events) = (status.first, 0);
     while next <= status.last {
-        let read = ReadAudit { hsm_id: hsm_id.clone(), from: next };
-        let page = session.read_audit(read)?;
-        let Some(last) = page.records.last() else { break };
+        let records = read_audit_records(&hsm_id, next, |request| session.read_audit(request))?;
+        let Some(last) = records.last() else { break };
         next = last.sequence + 1;
-        for record in page.records {
+        for record in records {
             let kind = u8::try_from(record.kind).ok().and_then(RecordKind::from_byte);
             let kind = kind.ok_or(Error::UnexpectedReply("ReadAudit"))?;
             let (sequence, body) = (record.sequence, record.body);

@@ -1,9 +1,9 @@
 //! Reads the HSMs' audit logs. Each HSM has its own log, so a request names the HSM. Any other HSM redirects the
 //! client.
 
-use strongroom_wire::message::{AuditRecord, AuditStatus, AuditStatusReply, PruneAudit, ReadAudit};
+use strongroom_wire::message::{AuditRecord, AuditStatus, AuditStatusReply, PruneAudit};
 
-use crate::{Call, Client, Error, Session};
+use crate::{Call, Client, Error, Session, read_audit_records};
 
 impl Client {
     /// The HSMs that have audit logs: those that serve clients. Empty for a local HSM.
@@ -43,8 +43,7 @@ impl Client {
     /// # Errors
     /// As [`Client::audit_status`].
     pub fn audit_records(&self, hsm_id: &str, from: u64) -> Result<Vec<AuditRecord>, Error> {
-        let request = ReadAudit { hsm_id: hsm_id.to_owned(), from };
-        Ok(self.prefer(hsm_id)?.read_audit(request)?.records)
+        read_audit_records(hsm_id, from, |request| self.prefer(hsm_id)?.read_audit(request))
     }
 
     /// Prunes an HSM's log up to a checkpoint whose hash the caller knows.

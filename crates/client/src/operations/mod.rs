@@ -3,14 +3,17 @@
 //! [`Call`] builds the methods on one untyped `call`. So they work on a client's session, and on a front's own wrapper
 //! or test fake. They add no allocation and no lock.
 //!
+//! - `audit`: audit records, joined from their parts.
 //! - `reply`: from an [`Outcome`] to the type that a method returns.
 //! - `search`: searches, page by page.
 
+mod audit;
 mod reply;
 mod search;
 
 use strongroom_wire::{message::*, wipe::Wiped};
 
+pub use audit::read_audit_records;
 pub use reply::{FromOutcome, NewKey, WrappedKey};
 pub use search::Search;
 

@@ -1,6 +1,8 @@
 //! Writes the cluster's inventory into this HSM's audit log.
 
 use cryptoki_sys::*;
+use prost::Message as _;
+use strongroom_audit::BODY_BYTES_MAX;
 use strongroom_audit::inventory::{
     COMMAND, ClusterInventory, HsmEntry, InventoryPage, KeyEntry, UserEntry,
 };
@@ -16,8 +18,10 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::objects::VisibleObject;
 
-/// With the longest labels and ids, a page still fits into one reply.
+/// Objects looked at before the state may change again.
 const PAGE_OBJECTS: usize = 64;
+/// A page takes no further key once it has this many bytes. A key that is shared with all users has about 40 KiB.
+const PAGE_BYTES_ENOUGH: usize = BODY_BYTES_MAX / 4;
 /// After this many pages we wait for the disk, so that a million keys don't queue up in memory.
 const QUEUED_PAGES_MAX: usize = 128;
 
@@ -39,13 +43,19 @@ impl Connection {
                     .collect()
             });
             next = objects.get(PAGE_OBJECTS - 1).map(|(last, _)| last.handle);
-            let keys = objects
-                .into_iter()
-                .filter_map(|(object, key)| {
-                    key.map(|key| KeyEntry { algorithm: self.algorithm(object), ..key })
-                })
-                .collect();
-            self.record_page(InventoryPage { id, cluster: None, keys, is_last: next.is_none() });
+            let mut page = InventoryPage { id, ..InventoryPage::default() };
+            let mut bytes = 0;
+            for (object, key) in objects {
+                let Some(key) = key else { continue };
+                if bytes >= PAGE_BYTES_ENOUGH {
+                    let keys = std::mem::take(&mut page.keys);
+                    self.record_page(InventoryPage { id, keys, ..InventoryPage::default() });
+                    bytes = 0;
+                }
+                bytes += key.encoded_len();
+                page.keys.push(KeyEntry { algorithm: self.algorithm(object), ..key });
+            }
+            self.record_page(InventoryPage { is_last: next.is_none(), ..page });
             pages += 1;
             if pages.is_multiple_of(QUEUED_PAGES_MAX) {
                 self.engine.host.audit_log_status(true).map_err(refused)?;

@@ -2,8 +2,10 @@
 //!
 //! Each HSM has its own log. A request names the HSM, and any other HSM redirects it.
 
-use strongroom_audit::{ChainHead, RecordKind};
-use strongroom_vault::{Action, AuditPolicy, Command};
+use prost::Message as _;
+use strongroom_audit::{BODY_BYTES_MAX, ChainHead, RecordKind};
+use strongroom_vault::{Action, AuditPolicy, Command, State};
+use strongroom_wire::limits::{FRAME_BYTES_MAX, PAGE_BYTES_MAX};
 use strongroom_wire::message::{
     AuditCertificates, AuditHead, AuditPage, AuditRecord, AuditStatus, AuditStatusReply, AuditUses,
     Outcome, PruneAudit, ReadAudit, SetAuditPolicy,
@@ -14,8 +16,10 @@ use crate::connection::Connection;
 use crate::error::{Error, bail};
 use crate::supervisor::SUPERVISOR_NAME;
 
-/// Bodies of records in one reply, in bytes; a single block of uses is shorter.
-const PAGE_BYTES_MAX: usize = 512 * 1024;
+/// The heads in one status, in bytes. Those of all members fit, with the longest cluster certificate.
+const HEADS_BYTES_MAX: usize = 768 * 1024;
+
+const _: () = assert!(BODY_BYTES_MAX <= PAGE_BYTES_MAX);
 
 impl Connection {
     /// The log's status.
@@ -45,26 +49,14 @@ impl Connection {
             certificates: Vec::from_iter(
                 status.certificates.map(|(audit, cluster)| AuditCertificates { audit, cluster }),
             ),
-            heads: state
-                .audit_heads()
-                .map(|(_, head)| AuditHead {
-                    hsm_id: head.hsm_id.clone(),
-                    sequence: head.sequence,
-                    checkpoint: head.checkpoint.clone(),
-                    certificates: Some(AuditCertificates {
-                        audit: head.certificate.clone(),
-                        cluster: head.cluster_certificate.clone(),
-                    }),
-                    full: head.full,
-                })
-                .collect(),
+            heads: heads(state),
             key: status.key,
             inventory,
         });
         Ok(Outcome::AuditStatus(reply))
     }
 
-    /// Records of the log.
+    /// Records of the log, or a part of one that is longer than a page.
     pub(crate) fn read_audit(&mut self, request: &ReadAudit) -> Result<Outcome, Error> {
         self.may_audit(&Action::ReadAudit, &request.hsm_id)?;
         let records = self.engine.host.audit_records(request.from, PAGE_BYTES_MAX);
@@ -73,8 +65,14 @@ impl Connection {
             kind: record.kind as u32,
             hash: record.hash.to_vec(),
             body: record.body,
+            body_bytes_left: 0,
         });
-        Ok(Outcome::AuditPage(AuditPage { records: records.collect() }))
+        let mut records: Vec<_> = records.collect();
+        // A record that is longer than a page comes alone.
+        if let Some(first) = records.first_mut() {
+            select_part(first, request.body_offset)?;
+        }
+        Ok(Outcome::AuditPage(AuditPage { records }))
     }
 
     /// Prunes the log up to a checkpoint. The caller proves that it has exported the records by giving their hash.
@@ -130,6 +128,55 @@ impl Connection {
         }
         Err(Error::OtherHsm(format!("the audit log belongs to {hsm_id}, but this HSM is {own}")))
     }
+}
+
+/// Cuts a record's body down to the page that begins at `offset`.
+fn select_part(record: &mut AuditRecord, offset: Option<u64>) -> Result<(), Error> {
+    let (sequence, length) = (record.sequence, record.body.len());
+    let Some(offset) = offset else {
+        // An older client would export a part as if it were the whole record.
+        if length > FRAME_BYTES_MAX {
+            bail!(
+                "audit record {sequence} has {length} bytes, more than this client can read: use version 0.4.0 or later"
+            );
+        }
+        return Ok(());
+    };
+    let Some(start) = usize::try_from(offset).ok().filter(|start| *start <= length) else {
+        bail!("audit record {sequence} has {length} bytes, so it has no offset {offset}");
+    };
+    let end = length.min(start + PAGE_BYTES_MAX);
+    record.body = record.body[start..end].to_vec();
+    record.body_bytes_left = (length - end) as u64;
+    Ok(())
+}
+
+/// The agreed heads of all chains. If they don't fit a reply, the oldest of former members are left out: the change
+/// records that committed them still prove them.
+fn heads(state: &State) -> Vec<AuditHead> {
+    let heads = state.audit_heads().map(|(node, head)| {
+        let message = AuditHead {
+            hsm_id: head.hsm_id.clone(),
+            sequence: head.sequence,
+            checkpoint: head.checkpoint.clone(),
+            certificates: Some(AuditCertificates {
+                audit: head.certificate.clone(),
+                cluster: head.cluster_certificate.clone(),
+            }),
+            full: head.full,
+        };
+        (node, message)
+    });
+    let mut heads: Vec<_> = heads.collect();
+    let mut bytes: usize = heads.iter().map(|(_, head)| head.encoded_len()).sum();
+    heads.retain(|(node, head)| {
+        let stays = bytes <= HEADS_BYTES_MAX || state.member(*node).is_some();
+        if !stays {
+            bytes -= head.encoded_len();
+        }
+        stays
+    });
+    heads.into_iter().map(|(_, head)| head).collect()
 }
 
 /// The status of an HSM's audit log.

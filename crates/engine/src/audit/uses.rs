@@ -15,7 +15,7 @@ pub use strongroom_audit::uses::{BLOCK_VERSION, KeyOperation, RECORD_BYTES};
 
 use crate::lock;
 
-/// A connection's buffer is handed on when it holds more than this, in bytes.
+/// A connection's buffer is handed on when it holds more than this, in bytes. Buffers are joined only up to this size.
 const BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// Or this many counters.
 const COUNTS_MAX: usize = 1024;
@@ -213,7 +213,7 @@ impl UseBuffers {
         self.flush(buffer.take());
     }
 
-    /// Flushes all connections' records, as one block of each form.
+    /// Flushes all connections' records. Short blocks of one form are joined, since each block becomes an audit record.
     pub(crate) fn drain(&self) {
         let open: Vec<Arc<UseBuffer>> = {
             let mut buffers = lock(&self.buffers);
@@ -223,6 +223,9 @@ impl UseBuffers {
         let mut joined = [Vec::new(), Vec::new()];
         for buffer in open {
             for (joined, block) in joined.iter_mut().zip(buffer.take().blocks()) {
+                if !joined.is_empty() && joined.len() + block.len() > BUFFER_BYTES_MAX {
+                    self.log.append(std::mem::take(joined));
+                }
                 let skip = usize::from(!joined.is_empty() && !block.is_empty());
                 joined.extend_from_slice(&block[skip..]);
             }
@@ -349,6 +352,23 @@ mod tests {
         assert_eq!(blocks.len(), 1);
         assert_eq!(blocks[0].len(), 1 + 2 * RECORD_BYTES);
         assert_eq!(blocks[0][0], BLOCK_VERSION);
+    }
+
+    #[test]
+    fn draining_many_connections_keeps_blocks_short() {
+        const USES: u64 = 1000;
+        for counted in [false, true] {
+            let log = Arc::new(RecordingLog::default());
+            let buffers = UseBuffers::new(log.clone());
+            buffers.set_counted(counted);
+            let open: Vec<_> = (0..50).map(|_| buffers.open()).collect();
+            for buffer in &open {
+                (0..USES).for_each(|handle| buffer.record(&a_use(handle), &buffers));
+            }
+            buffers.drain();
+            assert_eq!(log.kept(), 50 * USES);
+            assert!(log.blocks.lock().unwrap().iter().all(|block| block.len() <= BUFFER_BYTES_MAX));
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 mod asymmetric;
 mod attacks;
 mod attributes;
+mod audit;
 mod batches;
 mod children;
 mod cluster;

@@ -84,7 +84,7 @@ fn supervisor_gets_nothing_but_its_own_audit_log() {
     ] {
         assert_eq!(ask(&hsm, operation).status, CKR_ACTION_PROHIBITED);
     }
-    let foreign = ReadAudit { hsm_id: "hsm-another".to_owned(), from: 1 };
+    let foreign = ReadAudit { hsm_id: "hsm-another".to_owned(), ..ReadAudit::default() };
     assert_eq!(ask(&hsm, Operation::ReadAudit(foreign)).status, CKR_DEVICE_ERROR);
     assert_eq!(hsm.client().refused(prune(1)), CKR_USER_NOT_LOGGED_IN);
 }

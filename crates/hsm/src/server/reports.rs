@@ -1,15 +1,13 @@
 //! The HSM's reports to its provisioner: management records and load. It sees no use of a key.
 
 use prost::Message as _;
-use strongroom_store::audit::{ChangeRecord, RecordKind};
+use strongroom_store::audit::{ChangeRecord, DESTROYED_KEYS_MAX, RecordKind};
 use strongroom_vault::Replicator as _;
 use strongroom_wire::admin::{LoadReply, ManagementLogReply};
+use strongroom_wire::limits::PAGE_BYTES_MAX;
 
 use crate::hsm::Member;
 use crate::server::metrics;
-
-/// The most record bytes to scan for one answer.
-const PAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// The management records among the next ones of the audit log.
 pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLogReply, String> {
@@ -18,14 +16,16 @@ pub(crate) fn management_log(member: &Member, from: u64) -> Result<ManagementLog
     let from = from.max(first);
     let records = member.node.audit_records(from, PAGE_BYTES_MAX).map_err(|e| e.to_string())?;
     let next = records.last().map_or(from, |record| record.sequence.saturating_add(1));
-    let is_management = |body: &Vec<u8>| {
-        ChangeRecord::decode(body.as_slice()).is_ok_and(|change| change.management.is_some())
-    };
     let changes = records
         .into_iter()
         .filter(|record| matches!(record.kind, RecordKind::Change | RecordKind::Event))
-        .map(|record| record.body)
-        .filter(is_management);
+        .filter_map(|record| ChangeRecord::decode(record.body.as_slice()).ok())
+        .filter(|change| change.management.is_some())
+        .map(|mut change| {
+            // Versions up to 0.3.0 wrote any number into one record. The provisioner does not use them.
+            change.destroyed.truncate(DESTROYED_KEYS_MAX);
+            change.encode_to_vec()
+        });
     Ok(ManagementLogReply {
         chain_id: extent.chain_id.to_vec(),
         changes: changes.collect(),

@@ -178,3 +178,28 @@ fn a_reader_gives_records_in_pages() {
     reader.close();
     assert!(matches!(reader.read(1, 250), Err(Error::Closed)));
 }
+
+#[test]
+fn page_of_short_records_counts_their_hashes() {
+    let (_root, path, _) = filled();
+    let mut hsm = Hsm::open(&path);
+    hsm.store.commit(&WriteBatch { uses: vec![vec![1]; 500], ..WriteBatch::default() }).unwrap();
+    let page = hsm.store.audit_reader().read(1, 8000).unwrap();
+    let bytes: usize = page.iter().map(|record| record.hash.len() + record.body.len()).sum();
+    assert!(page.len() > 50 && bytes <= 8000, "{} records, {bytes} bytes", page.len());
+}
+
+#[test]
+fn many_destroyed_keys_continue_in_events() {
+    let (_root, path, _) = filled();
+    let mut hsm = Hsm::open(&path);
+    let before = records(&hsm).len();
+    let destroyed: Vec<u64> = (0..100_000).map(|number| u64::MAX - number).collect();
+    let command = "write-records".to_owned();
+    let change = ChangeRecord { command, destroyed: destroyed.clone(), ..ChangeRecord::default() };
+    hsm.store.commit(&WriteBatch { events: vec![change], ..WriteBatch::default() }).unwrap();
+    let records = records(&hsm).split_off(before);
+    assert!(records.iter().all(|record| record.body.len() <= strongroom_audit::BODY_BYTES_MAX));
+    let changes = records.iter().map(|record| ChangeRecord::decode(&record.body[..]).unwrap());
+    assert!(changes.flat_map(|change| change.destroyed).eq(destroyed));
+}

@@ -106,6 +106,9 @@ pub struct ReadAudit {
     /// The first record.
     #[prost(uint64, tag = "2")]
     pub from: u64,
+    /// Where to begin in the first record's body. Only a client that sets it gets a long record in parts.
+    #[prost(uint64, optional, tag = "3")]
+    pub body_offset: Option<u64>,
 }
 
 /// Answer to [`ReadAudit`]: as many as fit, without gaps; none if the log ends before.
@@ -131,6 +134,9 @@ pub struct AuditRecord {
     /// Its form depends on the kind.
     #[prost(bytes = "vec", tag = "4")]
     pub body: Vec<u8>,
+    /// Bytes of the body that follow this part. A part is alone on its page.
+    #[prost(uint64, tag = "5")]
+    pub body_bytes_left: u64,
 }
 
 /// Prunes the exported beginning of an HSM's audit log. The hash proves the export.
