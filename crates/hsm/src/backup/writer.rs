@@ -6,6 +6,7 @@ use strongroom_crypto::{SecretBytes, random};
 use strongroom_pki::{Certificate, ClusterClaims};
 use strongroom_vault::{Phase, Replicator as _, SecurityDomain, State};
 use strongroom_wire::backup::{BackupPart, MakeBackup};
+use strongroom_wire::limits::PAGE_BYTES_MAX;
 
 use super::format::{
     BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
@@ -24,6 +25,8 @@ pub(crate) struct BackupWriter {
     /// One part read ahead: only the next read shows whether it is the last.
     next: Option<SecretBytes>,
     rest: PlaintextParts,
+    /// The end of a sealed part that did not fit its reply.
+    unsent: Vec<u8>,
 }
 
 impl BackupWriter {
@@ -82,23 +85,27 @@ impl BackupWriter {
         }
         record_event(member, "make-backup");
         let key = PartKey::new(&backup_key, hash)?;
-        let writer = Self { key, next: Some(secrets.to_bytes()), rest: Box::new(chunks) };
+        let next = Some(secrets.to_bytes());
+        let writer = Self { key, next, rest: Box::new(chunks), unsent: Vec::new() };
         let bytes = BackupHeader::encode(&description, recipients);
         Ok((writer, BackupPart { bytes, last: false }))
     }
 
-    /// The next part.
+    /// The file's next bytes.
     ///
     /// # Errors
     /// If a record of this HSM's store fails its check, or the last part was given.
     pub(crate) fn next(&mut self) -> Result<BackupPart, BackupError> {
-        let plain = self
-            .next
-            .take()
-            .ok_or(BackupError::Part("the last part of the backup was already sent"))?;
-        self.next = self.rest.next().transpose()?;
-        let last = self.next.is_none();
-        Ok(BackupPart { bytes: self.key.seal(plain.as_bytes(), last), last })
+        if self.unsent.is_empty() {
+            let plain = self
+                .next
+                .take()
+                .ok_or(BackupError::Part("the last part of the backup was already sent"))?;
+            self.next = self.rest.next().transpose()?;
+            self.unsent = self.key.seal(plain.as_bytes(), self.next.is_none());
+        }
+        let bytes = self.unsent.drain(..self.unsent.len().min(PAGE_BYTES_MAX)).collect();
+        Ok(BackupPart { bytes, last: self.next.is_none() && self.unsent.is_empty() })
     }
 }
 
@@ -151,5 +158,29 @@ fn domain(domain: &SecurityDomain) -> DomainDescription {
         threshold: domain.threshold,
         holders: holders().map(|holder| holder.public_key.clone()).collect(),
         shares: holders().map(|holder| holder.share.clone()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_store::CHUNK_BYTES_MAX;
+
+    use super::*;
+
+    #[test]
+    fn long_parts_are_sent_in_pages() {
+        let key = || PartKey::new(&SecretBytes::zeroed(32), [1; 32]).unwrap();
+        let chunk = || SecretBytes::zeroed(CHUNK_BYTES_MAX);
+        let rest = Box::new([Ok(chunk())].into_iter());
+        let mut writer = BackupWriter { key: key(), next: Some(chunk()), rest, unsent: Vec::new() };
+        let (mut file, mut last) = (Vec::new(), false);
+        while !last {
+            let part = writer.next().unwrap();
+            assert!(part.bytes.len() <= PAGE_BYTES_MAX);
+            file.extend(part.bytes);
+            last = part.last;
+        }
+        let mut key = key();
+        assert!(file == [false, true].map(|last| key.seal(chunk().as_bytes(), last)).concat());
     }
 }
