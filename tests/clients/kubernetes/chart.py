@@ -92,6 +92,8 @@ context = pods("everything").popitem()[1]["spec"]["securityContext"]
 assert context["runAsUser"] == 1000660000 and "fsGroup" not in context, context
 [policy] = api("/apis/networking.k8s.io/v1/namespaces/everything/networkpolicies")["items"]
 assert [bool(rule.get("from")) for rule in policy["spec"]["ingress"]] == [True, True], "a rule without callers admits everybody"
+[openshift_dns] = [rule for rule in policy["spec"]["egress"] if "openshift-dns" in json.dumps(rule.get("to"))]
+assert {(port["protocol"], port["port"]) for port in openshift_dns["ports"]} == {("UDP", 5353), ("TCP", 5353)}
 [monitor] = api("/apis/monitoring.coreos.com/v1/namespaces/everything/servicemonitors")["items"]
 selector = ",".join(f"{key}={value}" for key, value in monitor["spec"]["selector"]["matchLabels"].items())
 [scraped] = api(f"/api/v1/namespaces/everything/services?labelSelector={selector}")["items"]

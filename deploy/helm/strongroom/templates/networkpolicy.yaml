@@ -31,6 +31,12 @@ spec:
       ports: [{port: 2223}, {port: 2225}]
     # The resolver may be a pod, or run on the node.
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    # A policy sees the pod's port, not the Service's, and OpenShift's resolvers listen on 5353.
+    - to:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: openshift-dns
+      ports: [{port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]
     {{- if and .Values.backup.s3.url $policy.s3Egress }}
     {{- toYaml $policy.s3Egress | nindent 4 }}
     {{- end }}
