@@ -32,6 +32,8 @@ use crate::startup_check::StartupCheck;
 
 /// The timer's resolution.
 const TICK: Duration = Duration::from_millis(10);
+/// Starved machines delay an election by at most this, so that it ends before clients give up.
+const PAUSE_ALLOWANCE_MAX: Duration = Duration::from_millis(1_500);
 
 /// Drives one node's elections.
 pub(crate) struct ElectionDriver {
@@ -248,7 +250,7 @@ const LONG: Duration = Duration::from_millis(CUT_OFF_MS);
 /// How much longer a leader may be silent on starved machines. A heartbeat needs a processor at the leader and at the
 /// follower, and other threads may get it first.
 pub(crate) fn pause_allowance(shared: &NodeShared) -> Duration {
-    4 * shared.delays.worst().pause
+    (4 * shared.delays.worst().pause).min(PAUSE_ALLOWANCE_MAX)
 }
 
 /// Whether this node would vote for one that asks.

@@ -530,7 +530,8 @@ impl Node {
         self.wait_for(answer, Duration::from_millis(timeout_ms), || !self.is_in_doubt())
     }
 
-    /// Waits for the majority's answer while `may_wait`. The time-out grows if a member turns out slow meanwhile.
+    /// Waits for the majority's answer while `may_wait`. As long as this node is in touch, the time-out grows for distant
+    /// and slow members.
     fn wait_for<T>(
         &self,
         answer: &PendingResult<T>,
@@ -538,8 +539,11 @@ impl Node {
         may_wait: impl Fn() -> bool,
     ) -> Option<T> {
         // A read may wait for the round before its own.
-        let is_within =
-            |waited| waited < timeout || waited < timeout + 2 * self.shared.majority_allowance();
+        let allowance = || match self.contact() {
+            MajorityContact::Connected => 2 * self.shared.majority_allowance(),
+            MajorityContact::CutOff { .. } => Duration::ZERO,
+        };
+        let is_within = |waited| waited < timeout || waited < timeout + allowance();
         let slices = (0..).take_while(|slice| is_within(WAIT_SLICE * *slice) && may_wait());
         slices.filter_map(|_| answer.wait(WAIT_SLICE)).next()
     }
@@ -627,8 +631,7 @@ impl Replicator for Node {
         let answer = if of_client {
             self.wait_in_touch(&answer, PROPOSAL_MS_MAX)
         } else {
-            let is_running = || self.shared.storage.is_open().is_ok();
-            self.wait_for(&answer, Duration::from_millis(PROPOSAL_MS_MAX), is_running)
+            self.wait_for(&answer, Duration::from_millis(PROPOSAL_MS_MAX), || true)
         };
         answer.unwrap_or_else(|| {
             self.shared.proposals.forget(counter);

@@ -18,7 +18,7 @@ def check(servers):
     assert_healthy("prod", servers)
     versions = {hsm["server"]: hsm["version"] for hsm in status("prod")["hsms"]}
     assert versions == {str(server): VERSIONS[server.program] for server in servers}, versions
-    strongroom("status", "--ready", "--dir", "prod", program=OLD)
+    strongroom("status", "--dir", "prod", program=OLD)
     made.add(label := f"key-{len(made)}")
     make_key("prod", label)
 

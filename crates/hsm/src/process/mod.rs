@@ -57,6 +57,8 @@ pub fn run(config: &Config) -> Result<(), Error> {
     let started = start(config);
     match (parent, &started) {
         (Some(parent), Err(e)) if e.is_loss() => parent.announce_loss(e),
+        // The starter adds the same prefix.
+        (Some(parent), Err(Error::Start(why))) => parent.announce(Err(why)),
         (Some(parent), Err(e)) => parent.announce(Err(e)),
         (Some(parent), Ok(_)) => parent.announce(Ok(())),
         (None, _) => {}

@@ -62,9 +62,9 @@ impl Process {
         self.signal(Signal::KILL)
     }
 
-    /// Stops a server, and waits while it finishes its answers.
+    /// Stops a server, and waits while it finishes its answers and, on a slow disk, its writes.
     pub fn stop(&self, program: &'static str) -> Result {
-        const TIMEOUT: Duration = Duration::from_secs(15);
+        const TIMEOUT: Duration = Duration::from_secs(60);
         self.terminate()?;
         if self.wait_for_exit(TIMEOUT)? {
             return Ok(());

@@ -32,9 +32,10 @@ use super::alternatives::AlternativeAddresses;
 use super::frames::{FrameReader, send};
 use crate::lock;
 
-/// The time-out of each round trip that opens a connection: TCP's, TLS's and the greeting's. TCP repeats its SYN only
-/// after a second.
-const DIAL_STEP_TIMEOUT: Duration = Duration::from_millis(800);
+/// The time-out of TCP's round trip. TCP repeats its SYN only after a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
+/// The time-out of TLS's round trip, and of the greeting's. They need the peer's processor, which may be starved.
+const HANDSHAKE_STEP_TIMEOUT: Duration = Duration::from_millis(2_400);
 /// The pause after a failed connect. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
@@ -139,7 +140,7 @@ impl Destination {
     async fn dial(&self) -> Result<(SocketAddr, PeerConnection), TransportError> {
         // Only the winner is greeted: both addresses may lead to the peer, which keeps the connection greeted last.
         let (address, stream) = self.connect_to_either().await?;
-        let connection = dial_step(self.greet(stream))
+        let connection = dial_step(HANDSHAKE_STEP_TIMEOUT, self.greet(stream))
             .await
             .map_err(|e| TransportError::Unreachable(format!("{address}: {e}")))?;
         lock(&self.addresses).connected = Some(address);
@@ -258,16 +259,17 @@ async fn connect(
     if !source.is_unspecified() && source.is_ipv4() == address.is_ipv4() {
         socket.bind(SocketAddr::new(source, 0))?;
     }
-    let stream = dial_step(socket.connect(address)).await?;
+    let stream = dial_step(CONNECT_TIMEOUT, socket.connect(address)).await?;
     stream.set_nodelay(true)?;
     let name = ServerName::IpAddress(address.ip().into());
-    dial_step(TlsConnector::from(tls).connect(name, stream)).await
+    dial_step(HANDSHAKE_STEP_TIMEOUT, TlsConnector::from(tls).connect(name, stream)).await
 }
 
 async fn dial_step<T, E: From<io::Error>>(
+    limit: Duration,
     step: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
-    let outcome = timeout(DIAL_STEP_TIMEOUT, step).await;
+    let outcome = timeout(limit, step).await;
     outcome.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }
 
