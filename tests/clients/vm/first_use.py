@@ -2,6 +2,7 @@
 
 import base64
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -10,6 +11,8 @@ from guest import step
 
 PROGRAMS = Path(os.environ["STRONGROOM"]).parent
 MODULE, SOFTHSM2_MODULE = (f"/usr/lib/strongroom/libstrongroom_{name}.so" for name in ["pkcs11", "softhsm2"])
+# A SubjectPublicKeyInfo up to its point.
+P256_KEY_PREFIX = "3059301306072a8648ce3d020106082a8648ce3d030107034200"
 
 
 def add_programs(root):
@@ -32,10 +35,10 @@ def assert_signs(guest, preparation, pin, module=MODULE):
         printf hello > message
         {tool} --keypairgen --key-type EC:prime256v1 --usage-sign
         {tool} --sign --mechanism ECDSA-SHA256 --signature-format openssl --input-file message --output-file signature
-        {tool} --read-object --type pubkey --output-file public.der
-        base64 -w0 public.der; echo; base64 -w0 signature""")
-    for name, encoded in zip(["public.der", "signature"], output.split()[-2:]):
-        Path(name).write_bytes(base64.b64decode(encoded))
+        base64 -w0 signature""")
+    # OpenSC 0.23's --read-object fails for some EC keys with "cannot create EVP_PKEY".
+    Path("public.der").write_bytes(bytes.fromhex(P256_KEY_PREFIX + re.search(r"EC_POINT: +0441(\w+)", output)[1]))
+    Path("signature").write_bytes(base64.b64decode(output.split()[-1]))
     Path("message").write_text("hello")
     output_of("openssl", "dgst", "-sha256", "-keyform", "DER", "-verify", "public.der", "-signature", "signature", "message")
 
