@@ -17,7 +17,7 @@ os.setgroups([])
 os.setgid(user)
 os.setuid(user)
 library = PyKCS11.PyKCS11Lib()
-library.load("/usr/lib/strongroom/libstrongroom_pkcs11.so")
+library.load(os.environ.get("STRONGROOM_PKCS11", "/usr/lib/strongroom/libstrongroom_pkcs11.so"))
 session = library.openSession(library.getSlotList(tokenPresent=True)[0], PyKCS11.CKF_RW_SESSION)
 session.login(pin)
 token = [(PyKCS11.CKA_TOKEN, True), (PyKCS11.CKA_LABEL, "signer")]

@@ -65,9 +65,9 @@ class Kernel:
             #clear APT::Update::Post-Invoke-Success;
             """)
         apt = lambda program, *arguments: output_of(program, "-c", state / "apt.conf", *arguments, cwd=state)
-        parts_of = lambda package: re.findall(r"Depends: (linux-(?:image|binary|modules)-\d\S+)", apt("apt-cache", "depends", package))
+        parts_of = lambda package: re.findall(r"Depends: (linux-(?:image|base|binary|modules)-\d\S+)", apt("apt-cache", "depends", package))
         apt("apt-get", "update", "--error-on=any")
-        # Newer suites have the kernel and its modules in packages of their own.
+        # Newer suites have the kernel, its modules and their lists in packages of their own.
         [image] = parts_of("linux-image-cloud-amd64")
         apt("apt-get", "download", image, *parts_of(image))
         for package in state.glob("*.deb"):

@@ -91,6 +91,7 @@ class Root:
 
     def _place(self, inside):
         target = self.path / inside.lstrip("/")
+        assert target.resolve().is_relative_to(self.path), f"{inside} is a link to this machine's own files"
         target.parent.mkdir(parents=True, exist_ok=True)
         return target
 
@@ -106,10 +107,11 @@ class Root:
         self._place(inside).symlink_to(target)
 
     def add_program(self, source, inside):
-        """Copies a program or library of this machine, with the libraries that it needs."""
+        """Copies a program or library of this machine, with the libraries that it needs and the root lacks."""
         self.copy(source, inside)
         for library in re.findall(r"(/\S+) \(0x", output_of("ldd", source)):
-            self.copy(library, library)
+            if not os.path.lexists(f"{self.path}{library}"):
+                self.copy(library, library)
 
     def add_busybox(self):
         self.copy(shutil.which("busybox"), "/usr/local/bin/busybox")

@@ -21,7 +21,7 @@ const LAYER: &str =
 const EXPOSURE_MAX: &str = "20";
 
 /// A file of `cargo xtask dist`, by the end of its name.
-fn made(end: &str) -> PathBuf {
+pub(crate) fn made(end: &str) -> PathBuf {
     let folder = release().join("../dist");
     let entries = std::fs::read_dir(&folder).into_iter().flatten().flatten();
     let mut found = entries.map(|entry| entry.path());

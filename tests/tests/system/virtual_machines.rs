@@ -1,13 +1,44 @@
-//! Debian's kernels, systemd and a kubelet in machines that qemu emulates, by the scripts in `tests/clients/vm`.
+//! Debian's kernels and systemd in machines that qemu emulates, by the scripts in `tests/clients/vm`.
 
 use std::path::Path;
 
-use strongroom_tests::{Program, Scratch, program, release};
+use strongroom_tests::{Program, Scratch, program, program_at, release};
+
+use crate::packages::made;
+use crate::released::released_program;
+use crate::servers::python;
 
 #[test]
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn ordinary_user_signs_on_linux_6_1() {
     run(program("python3"), "minimal", |script| script);
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn ordinary_user_signs_on_debian_12_with_a_slow_disk() {
+    run(program("python3"), "slow_disk", |script| script);
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn units_work_on_debian_12_with_its_own_kernel() {
+    run_units(|script| script.args(["bookworm", "bookworm"]));
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn units_work_on_debian_13_after_an_upgrade_from_0_3_0() {
+    let scratch = Scratch::new("released-programs");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    run_units(|script| script.args(["trixie", "trixie"]).env("RELEASED_PROGRAM", old));
+}
+
+fn run_units(more: impl FnOnce(Program) -> Program) {
+    let python = program_at(&python());
+    run(python, "packaged_units", |script| {
+        more(script).env("PACKAGE", made(".deb")).env("AWS_EC2_METADATA_DISABLED", "true")
+    });
 }
 
 /// Runs a script, and prints its steps and their times.

@@ -63,7 +63,8 @@ impl Wanted {
                 continue;
             }
             this.product |= ["tests", "strongroom"].contains(&place.package.as_str());
-            this.packages |= place.module.starts_with("packages::");
+            this.packages |=
+                ["packages::", "virtual_machines::"].iter().any(|it| place.module.starts_with(it));
             this.all_platforms |= place.module.starts_with("architectures::");
             packages.insert(place.cargo_package());
             this.targets.insert(place.target);
