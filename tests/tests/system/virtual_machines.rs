@@ -22,6 +22,12 @@ fn ordinary_user_signs_on_debian_12_with_a_slow_disk() {
 
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn units_work_on_debian_12_with_the_kernel_of_debian_11() {
+    run_units(|script| script.args(["bullseye", "bookworm"]));
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn units_work_on_debian_12_with_its_own_kernel() {
     run_units(|script| script.args(["bookworm", "bookworm"]));
 }
