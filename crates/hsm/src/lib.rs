@@ -66,6 +66,7 @@ pub use os::detach::{
 pub use os::environment::{ChildEnvironment, child_environment};
 pub use os::log_tail::{final_errors, log_tail};
 pub use os::panics::{PANIC_PREFIX, catch_panic, log_location, record_panics};
+pub use os::sandbox::raise_descriptor_limit;
 pub use process::local::start_local;
 pub use process::run;
 pub use process::salvage::examine_store;

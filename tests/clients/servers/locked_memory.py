@@ -1,4 +1,4 @@
-"""Servers and their owner under the limits of locked memory that systems give an ordinary user."""
+"""Servers and their owner under the limits of locked memory and open files that systems give an ordinary user."""
 
 import os
 import resource
@@ -24,10 +24,15 @@ def create_credentials(name):
 
 
 limit(8 << 20)
+files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+resource.setrlimit(resource.RLIMIT_NOFILE, (1024, files_max))
 first = Server()
 strongroom("init", first, "--dir", "prod", *INIT, "--kms", "--kmip")
 make_key("prod", "kept")
 create_credentials("debian")
+# The HSM and both gateways accept thousands of connections.
+open_files = [Path(f"/proc/{child}/limits").read_text().split("Max open files")[1].split()[0] for child in first.children()]
+assert len(open_files) == 3 and min(map(int, open_files)) >= min(4096, files_max), open_files
 
 # Older systems' limit has room for 16 pages. Each removal gives every HSM more master keys to hold.
 limit(64 << 10)

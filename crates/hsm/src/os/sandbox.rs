@@ -26,15 +26,20 @@ const DESCRIPTORS: u64 = 4096;
 pub(crate) fn harden() -> Result<(), Error> {
     umask(Mode::from_raw_mode(0o077));
     memory::harden_process().map_err(Error::io("cannot harden the process"))?;
+    raise_descriptor_limit(DESCRIPTORS);
+    super::panics::record_panics();
+    Ok(())
+}
+
+/// Lets this process open `wanted` descriptors, or as many as its hard limit allows. The usual soft limit is 1,024.
+pub fn raise_descriptor_limit(wanted: u64) {
     let limit = getrlimit(Resource::Nofile);
-    let wanted = limit.maximum.map_or(DESCRIPTORS, |maximum| maximum.min(DESCRIPTORS));
+    let wanted = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
     if limit.current.is_some_and(|current| current < wanted) {
         // Below its maximum the limit can always be raised; if not, fewer connections fit.
         let _ =
             setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: limit.maximum });
     }
-    super::panics::record_panics();
-    Ok(())
 }
 
 /// Confines this thread and its children to `folders`, to reading `watched`, and to connections to

@@ -50,6 +50,9 @@ impl ProcessOptions {
     }
 }
 
+/// Descriptors for a gateway's 4,096 connections on each port, and for its own to the HSMs.
+const DESCRIPTORS: u64 = 16_384;
+
 /// This process as a gateway, or as one of its owner's commands.
 pub(super) struct GatewayProcess {
     kind: GatewayKind,
@@ -62,6 +65,7 @@ impl GatewayProcess {
     pub(super) fn new(kind: GatewayKind, region: Option<Region>, kit: &KitOptions) -> Result<Self> {
         let is_memory_locked = strongroom_crypto::memory::protect_plaintext()
             .map_err(Error::io("cannot protect this process's memory"))?;
+        strongroom_hsm::raise_descriptor_limit(DESCRIPTORS);
         let region = region
             .map(|region| kit.open(region, true, &kit.prompts(&ClaimOptions::default())))
             .transpose()?;
