@@ -69,7 +69,7 @@ pub enum Fault {
     LoseNearMember,
     /// Nothing fails for a while, so the leader must stay. Then it is killed.
     LoseSlowLeader,
-    /// The leader's disk stops responding for a while.
+    /// The leader's disk stops responding for a while, and later a follower's.
     StalledDisk,
     /// All HSMs get newer software.
     Upgrade,
@@ -215,7 +215,10 @@ impl FaultInjector {
             }
             Fault::LoseNearMember => distance::lose_near_member(&self.world, &mut self.rng).await,
             Fault::LoseSlowLeader => slow_machines::lose_leader(&self.world).await,
-            Fault::StalledDisk => slow_machines::stall_leaders_disk(&self.world).await,
+            Fault::StalledDisk => {
+                slow_machines::stall_leaders_disk(&self.world).await;
+                slow_machines::stall_followers_disk(&self.world).await;
+            }
             Fault::Upgrade => {
                 disasters::upgrade(&self.world, &mut self.rng).await;
                 self.restart_all().await;

@@ -87,6 +87,16 @@ const SLOW_DISKS: Scenario = Scenario {
     ..CALM
 };
 
+const STALLED_DISK: Scenario = Scenario {
+    name: "stalled-disk",
+    about: "the leader's fast disk hesitates, and it stays; then a disk hangs, and its HSM is cut off",
+    faults: &[Fault::StalledDisk],
+    key_users: 1,
+    guessers: 0,
+    troubled_ms: 12_000,
+    ..CALM
+};
+
 /// All scenarios.
 pub const SCENARIOS: &[Scenario] = &[
     CALM,
@@ -310,12 +320,12 @@ pub const SCENARIOS: &[Scenario] = &[
         speed: MachineSpeed::Starved,
         ..SLOW_DISKS
     },
+    STALLED_DISK,
     Scenario {
-        name: "stalled-disk",
-        about: "the leader's fast disk hesitates, and it stays; then the disk hangs, and it is replaced",
-        faults: &[Fault::StalledDisk],
-        guessers: 0,
-        ..CALM
+        name: "stalled-far",
+        about: "the same with one HSM 200 ms away",
+        sites: FAR.sites,
+        ..STALLED_DISK
     },
     Scenario {
         name: "leader-loss",

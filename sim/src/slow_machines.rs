@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_vault::Command;
+use strongroom_vault::{Command, MajorityContact};
 use tokio::time::{advance, sleep};
 
 use crate::disk::{DiskHealth, PhysicalDisk};
@@ -23,6 +23,8 @@ const WATCHED: Duration = Duration::from_secs(20);
 const SLOW_FAIL_OVER_MS_MAX: u64 = 10_000;
 /// And within this time after a fast disk has begun to hang.
 const STALL_FAIL_OVER_MS_MAX: u64 = 1_500;
+/// A transaction that hangs takes up to this long, and at least half of it.
+const HANG_MS: u64 = 24_000;
 
 /// How slow all machines are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +101,7 @@ pub async fn lose_leader(world: &Arc<World>) {
 
 /// One slow sync of a fast disk costs no election. A disk that hangs does.
 pub async fn stall_leaders_disk(world: &Arc<World>) {
+    sleep(Duration::from_secs(4)).await;
     let Some(leader) = current_leader(world) else { return };
     leader.drive.set_health(DiskHealth::Slow(SYNC_MS_MAX));
     keeps_the_lead(world, &leader, Duration::from_secs(2)).await;
@@ -106,13 +109,50 @@ pub async fn stall_leaders_disk(world: &Arc<World>) {
     // A restart makes it forget the slow writes.
     leader.crash(world);
     leader.start(world).await;
-    sleep(Duration::from_secs(2)).await;
+    sleep(Duration::from_secs(4)).await;
 
     let Some(leader) = current_leader(world) else { return };
-    leader.drive.set_health(DiskHealth::Slow(10_000));
-    changes_go_on(world, &leader, STALL_FAIL_OVER_MS_MAX).await;
+    leader.drive.set_health(DiskHealth::Slow(HANG_MS));
+    let round_trip_ms = u64::try_from(world.network.round_trip(1, 3).as_millis()).unwrap_or(0);
+    changes_go_on(world, &leader, STALL_FAIL_OVER_MS_MAX + 8 * round_trip_ms).await;
+    is_cut_off(world, &leader).await;
+
+    // The third HSM must not take the stalled one for a majority.
+    if let Some(successor) = current_leader(world) {
+        successor.crash(world);
+        let is_third = |hsm: &Arc<Hsm>| ![leader.machine, successor.machine].contains(&hsm.machine);
+        for third in world.hsms().into_iter().filter(is_third) {
+            is_cut_off(world, &third).await;
+        }
+        successor.start(world).await;
+    }
     leader.drive.mend();
-    sleep(Duration::from_secs(12)).await;
+    sleep(Duration::from_millis(HANG_MS)).await;
+}
+
+/// A follower whose disk hangs must send its clients elsewhere.
+pub async fn stall_followers_disk(world: &Arc<World>) {
+    let Some(leader) = current_leader(world) else { return };
+    let Some(follower) = world.hsms().into_iter().find(|hsm| hsm.machine != leader.machine) else {
+        return;
+    };
+    // A restart makes it forget earlier slow writes.
+    follower.crash(world);
+    follower.start(world).await;
+    sleep(Duration::from_secs(4)).await;
+    follower.drive.set_health(DiskHealth::Slow(HANG_MS));
+    changes_go_on(world, &follower, SLOW_FAIL_OVER_MS_MAX).await;
+    is_cut_off(world, &follower).await;
+    follower.drive.mend();
+    sleep(Duration::from_millis(HANG_MS)).await;
+}
+
+async fn is_cut_off(world: &World, hsm: &Hsm) {
+    sleep(Duration::from_millis(2_500)).await;
+    if hsm.status().is_some_and(|status| status.contact == MajorityContact::Connected) {
+        let how = cluster::describe(world);
+        world.history.problem(format!("{} does not count as cut off: {how}", hsm.machine));
+    }
 }
 
 fn current_leader(world: &World) -> Option<Arc<Hsm>> {

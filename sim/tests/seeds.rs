@@ -140,6 +140,7 @@ fn slow_machines_elect_and_keep_a_leader() {
 #[test]
 fn leader_is_replaced_only_if_its_disk_hangs() {
     holds("stalled-disk", 1..4);
+    holds("stalled-far", 1..4);
 }
 
 #[test]

@@ -73,8 +73,15 @@ impl DelayState {
         self.slowest_writes[0].max(self.slowest_writes[1])
     }
 
+    fn is_stalled(&self) -> bool {
+        let limit = STALL_MIN + STALL_WRITES * self.slowest_write();
+        self.writing_since.is_some_and(|since| since.elapsed() > limit)
+    }
+
     fn own(&self) -> Delays {
-        let current = self.writing_since.map(|since| since.elapsed()).unwrap_or_default();
+        // Nobody should wait for a stalled write.
+        let since = self.writing_since.filter(|_| !self.is_stalled());
+        let current = since.map(|since| since.elapsed()).unwrap_or_default();
         let write = self.slowest_write().max(current).min(WRITE_MAX);
         Delays { write: if write < WRITE_MIN { Duration::ZERO } else { write }, pause: self.pause }
     }
@@ -103,9 +110,7 @@ impl DelayTracker {
 
     /// Whether a write takes so much longer than usual that the disk must count as failed.
     pub(crate) fn is_stalled(&self) -> bool {
-        let state = lock(&self.0);
-        let limit = STALL_MIN + STALL_WRITES * state.slowest_write();
-        state.writing_since.is_some_and(|since| since.elapsed() > limit)
+        lock(&self.0).is_stalled()
     }
 
     /// A periodic timer fired this late.

@@ -58,7 +58,9 @@ impl PeerHandler {
                     None => Ok(refused("the request has no operation that this version supports")),
                 };
                 result.unwrap_or_else(|error| {
-                    tracing::warn!(from, %error, "refused a request from another HSM");
+                    if !matches!(error, Error::Stopped) {
+                        tracing::warn!(from, %error, "refused a request from another HSM");
+                    }
                     refused(&error.to_string())
                 })
             }
@@ -129,11 +131,6 @@ impl PeerHandler {
                 if !self.shared.cleared.load(Ordering::Acquire) =>
             {
                 Ok(refused("this node has not finished its startup check; retry shortly"))
-            }
-            PeerOperation::Append(append)
-                if append.is_keepalive && self.shared.delays.is_stalled() =>
-            {
-                Ok(refused("this node's disk does not respond"))
             }
             PeerOperation::Append(append) => self.append(from, append).await,
             PeerOperation::Vote(vote) => self.vote(from, &vote).await,

@@ -2,7 +2,7 @@
 //!
 //! openraft neither sends nor answers a heartbeat during a write, so on a slow disk each write would cause an election.
 //! A keepalive is a heartbeat that bypasses openraft on both sides. It goes only to a member that is overdue, so fast
-//! disks need none. A node whose disk has stalled takes no part, and is replaced like one that has died.
+//! disks need none. A node whose disk has stalled abstains, and so is replaced like one that has died.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) struct KeepaliveSender {
 impl KeepaliveSender {
     /// Sends the keepalives that are due. `vote` is this node's, as the leader.
     pub(crate) fn send_due(&mut self, shared: &Arc<NodeShared>, metrics: &Metrics, vote: &Vote) {
-        if shared.yielding.load(Ordering::Acquire) || shared.delays.is_stalled() {
+        if shared.yielding.load(Ordering::Acquire) || shared.abstains().is_some() {
             return;
         }
         let heartbeat = shared.timing.heartbeat;

@@ -175,7 +175,10 @@ impl NodeShared {
         if self.ended.get().is_some() {
             return Some("this node no longer takes part in the cluster");
         }
-        self.storage.is_full().then_some("disk full")
+        if self.storage.is_full() {
+            return Some("disk full");
+        }
+        self.delays.is_stalled().then_some("the disk does not respond")
     }
 
     fn take(&self, from: u64, reply: PeerReply) -> Result<PeerResult, TransportError> {

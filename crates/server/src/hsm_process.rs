@@ -72,7 +72,8 @@ pub(crate) fn stop(server: &ServerSupervisor) {
 pub(crate) fn follow_addresses(server: &ServerSupervisor) -> Result {
     let (Some(claimed), Some(sample)) = (server.claimed(), server.sample()) else { return Ok(()) };
     let address = addresses::own_address(server, &claimed.record);
-    if *lock(&server.advertised) != Some(address) {
+    // On a slow disk the first HSM responds before its start has recorded the address.
+    if lock(&server.advertised).is_some_and(|advertised| advertised != address) {
         tracing::info!("this server's address is now {address}: restarting its HSM");
         stop(server);
         ensure_running(server, true)?;

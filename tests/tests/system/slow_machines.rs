@@ -8,11 +8,10 @@ use strongroom_tests::{
     release, run_tests_under,
 };
 
-/// Tests that cover `up`, servers and both local tokens.
-const SAMPLE: [&str; 4] = [
+/// Tests that cover `up` and both local tokens.
+const SAMPLE: [&str; 3] = [
     "cluster_witness::two_hsms_and_a_witness_lose_one_hsm_and_nothing_else",
     "local::processes_that_come_at_once_share_one_hsm_and_its_keys",
-    "servers::a_client_follows_the_successor_key_and_refuses_the_old_one",
     "softhsm2_tokens::slots_configuration_and_softhsm2_util",
 ];
 
@@ -80,6 +79,16 @@ fn cluster_is_created_on_slow_disks_and_keeps_its_leader() {
     region.wait_until("the warning ends", |_| {
         region.make_key("fast").ok();
         !region.warnings().contains("slow disk")
+    });
+}
+
+#[test]
+fn servers_are_set_up_on_slow_disks() {
+    let disk = SlowDisk::new(if full() { 500 } else { 100 });
+    crate::servers::run_with("slow_disks", |script| {
+        script
+            .env("INTERCEPTOR", &disk.interceptor)
+            .env("SYNC_MS_FILE", disk.scratch.file("sync-ms"))
     });
 }
 
