@@ -89,10 +89,11 @@ static void install_filter(unsigned first, unsigned second) {
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF),
     };
     struct sock_fprog program = {sizeof(filter) / sizeof(filter[0]), filter};
-    /* A signal does not interrupt a real sync either. */
-    unsigned flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV;
+    /* A signal does not interrupt a real sync either. The flag for that is newer than Ubuntu 22.04's kernel. */
+    const unsigned listen = SECCOMP_FILTER_FLAG_NEW_LISTENER, wait_killable = 1 << 5;
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 ||
-        (listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, &program)) < 0) {
+        ((listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, listen | wait_killable, &program)) < 0 &&
+         (listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, listen, &program)) < 0)) {
         err(2, "cannot install the filter");
     }
 }
@@ -108,7 +109,9 @@ int main(int count, char **arguments) {
     if (child == 0) {
         if (fork() == 0) {
             close(sockets[0]);
-            close_range(0, 2, 0);
+            close(STDIN_FILENO);
+            close(STDOUT_FILENO);
+            close(STDERR_FILENO);
             setsid();
             pass_listener(sockets[1], 0);
             supervise();

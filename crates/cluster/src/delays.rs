@@ -189,8 +189,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn write_stalls_later_on_a_disk_that_is_always_slow() {
         let delays = DelayTracker::default();
+        let delays = &delays;
         let stalls = |took| {
-            delays.time_write(async {
+            delays.time_write(async move {
                 sleep(took).await;
                 delays.is_stalled()
             })

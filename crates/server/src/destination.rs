@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use strongroom_aws::s3::Bucket;
 use strongroom_provisioner::directory::shell_quote;
@@ -16,11 +17,17 @@ pub(crate) struct Destination {
     location: String,
     /// Opened at first use, so that a wrong URL or variable does not keep the HSM from starting.
     bucket: OnceLock<Bucket>,
+    /// A test file stayed behind, so the directory is not checked again. Storage may forbid deletion on purpose.
+    forbids_deletion: AtomicBool,
 }
 
 impl Destination {
     pub(crate) fn new(location: &str) -> Self {
-        Self { location: location.to_owned(), bucket: OnceLock::new() }
+        Self {
+            location: location.to_owned(),
+            bucket: OnceLock::new(),
+            forbids_deletion: false.into(),
+        }
     }
 
     /// Without a slash at its end.
@@ -46,10 +53,12 @@ impl Destination {
         let name = subdirectory.join(TEST_FILE);
         let checked = match self.bucket()? {
             Some(bucket) => bucket.check_writable(&name.to_string_lossy()),
+            None if self.forbids_deletion.load(Ordering::Relaxed) => Ok(()),
             None => {
                 // Other servers may be checking the same directory.
                 let name = name.with_added_extension(strongroom_hsm::new_hsm_id()?);
-                check_file(&Path::new(&self.location).join(name))
+                let is_deleted = check_file(&Path::new(&self.location).join(name));
+                is_deleted.map(|it| self.forbids_deletion.store(!it, Ordering::Relaxed))
             }
         };
         checked.map_err(|error| self.write_error(subdirectory, &error))
@@ -98,16 +107,16 @@ impl Destination {
 }
 
 /// Writes and deletes a file. If its directory is missing, it uses the one in which that would be created.
-fn check_file(path: &Path) -> io::Result<()> {
+/// Returns whether the file could be deleted again.
+fn check_file(path: &Path) -> io::Result<bool> {
     let name = path.file_name().unwrap_or_default();
-    let mut result = Ok(());
+    let mut result = Ok(true);
     for dir in path.ancestors().skip(1) {
         let path = dir.join(name);
         result = File::create_new(&path).and_then(|mut file| {
             let written = file.write_all(b"test").and_then(|()| file.sync_all());
-            // Storage may forbid deletion on purpose.
-            let _ = fs::remove_file(&path);
-            written
+            let is_deleted = fs::remove_file(&path).is_ok();
+            written.map(|()| is_deleted)
         });
         if !result.as_ref().is_err_and(|e| e.kind() == ErrorKind::NotFound) {
             break;
