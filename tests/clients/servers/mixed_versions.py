@@ -8,7 +8,7 @@ import os
 from harness import INIT, KIT, STRONGROOM, Server, assert_healthy, labels, make_key, status, strongroom
 
 OLD = os.environ["RELEASED_PROGRAM"]
-JOIN = ["--dir", "prod", *KIT, "--token-file", "token"]
+JOIN = ["--dir", "prod", *KIT, "--token-file", "token", "--yes"]
 VERSIONS = {program: strongroom("--version", program=program).split()[1] for program in (OLD, STRONGROOM)}
 made = set()
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use strongroom_tests::{
     ByHand, Load, Program, Region, Scratch, alone_in, free_port, full, hsm_process, kept,
-    logged_in, program, python_with, release, skip, stop,
+    logged_in, program, release, skip, stop,
 };
 
 const TODAY: &str = env!("CARGO_PKG_VERSION");

@@ -33,16 +33,19 @@ const SHARED: [&str; 4] = ["asymmetric", "bad_input", "symmetric", "tools"];
 const APART: [&str; 2] = [SYSTEM, "seeds"];
 
 /// The processes whose names begin like this take longest. They start first, or the cores would wait for them in the end.
-const LONG: [&str; 10] = [
+const LONG: [&str; 13] = [
     "strongroom_crypto",
     "client",
     "cluster",
     "crypto",
     "untrusted",
     "system::manual",
+    "system::old_kernels",
     "system::power_loss",
     "system::released",
+    "system::slow_machines",
     "system::tools",
+    "system::virtual_machines",
     "system::wycheproof",
 ];
 
