@@ -40,6 +40,12 @@ fn units_work_on_debian_13_after_an_upgrade_from_0_3_0() {
     run_units(|script| script.args(["trixie", "trixie"]).env("RELEASED_PROGRAM", old));
 }
 
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn units_work_on_debian_13_with_the_kernel_of_its_backports() {
+    run_units(|script| script.args(["trixie-backports", "trixie"]));
+}
+
 fn run_units(more: impl FnOnce(Program) -> Program) {
     let python = program_at(&python());
     run(python, "packaged_units", |script| {
