@@ -251,14 +251,7 @@ def lost_release_is_restored():
 
 
 control_plane.start()
-Path("Corefile").write_text(f""".:53 {{
-    bind {GATEWAY}
-    kubernetes cluster.local {{
-        kubeconfig {os.environ["KUBECONFIG"]} test
-    }}
-    cache 30
-}}""")
-daemon("coredns")
+control_plane.start_dns()
 laptop.start()
 Path("deploy").symlink_to(REPOSITORY / "deploy")
 for file in ["passphrase", "admin-password", "user-password"]:

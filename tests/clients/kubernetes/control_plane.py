@@ -1,4 +1,4 @@
-"""Kubernetes' real control plane, in the script's own namespaces, with nodes that have no kubelet. Needs root.
+"""Kubernetes' real control plane, in the script's own namespaces. Needs root.
 
 Environment: WORK_DIR, and a PATH with Kubernetes' programs, etcd and Helm.
 """
@@ -15,10 +15,10 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "containers"))
 
-from runner import REPOSITORY, isolate, wait_for  # noqa: E402
+from runner import GATEWAY, REPOSITORY, isolate, wait_for  # noqa: E402
 
 CHART = REPOSITORY / "deploy/helm/strongroom"
-API = "https://127.0.0.1:6443"
+API = "https://localhost:6443"
 TOKEN = secrets.token_hex(16)
 CONTROLLERS = "statefulset,endpointslice,disruption,serviceaccount,persistentvolume-binder,pvc-protection,garbagecollector"
 # Most are in one zone, so that chance does not spread the pods.
@@ -67,7 +67,8 @@ def is_up():
         return False
 
 
-def start():
+def start(node_zones=NODE_ZONES):
+    """Starts it, with a node without a kubelet for each of `node_zones`. Real nodes reach it at GATEWAY."""
     isolate()
     os.chdir(os.environ["WORK_DIR"])
     for name in [name for name in os.environ if name.startswith(("AWS_", "HELM_", "KUBE", "XDG_"))]:
@@ -83,7 +84,7 @@ def start():
     run("openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", "accounts.pem")
     daemon("etcd", "--data-dir=/run/etcd")
     daemon("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--token-auth-file=tokens.csv",
-           "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
+           f"--advertise-address={GATEWAY}", "--endpoint-reconciler-type=none", "--kubelet-preferred-address-types=InternalIP",
            "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=test", "--service-account-key-file=accounts.pem",
            "--service-account-signing-key-file=accounts.pem", "--disable-admission-plugins=TaintNodesByCondition",
            "--feature-gates=PodTopologyLabelsAdmission=true")
@@ -92,10 +93,21 @@ def start():
     daemon("kube-controller-manager", *alone, f"--controllers={CONTROLLERS}")
     daemon("kube-scheduler", *alone)
     room = {"cpu": "4", "memory": "8Gi", "pods": "20"}
-    for number, zone in enumerate(NODE_ZONES):
+    for number, zone in enumerate(node_zones):
         labels = {"kubernetes.io/hostname": f"node-{number}", "topology.kubernetes.io/zone": zone}
         node = api("/api/v1/nodes", {"metadata": {"name": f"node-{number}", "labels": labels}, "status": {"capacity": room}})
         assert "code" not in node, node
+
+
+def start_dns():
+    Path("Corefile").write_text(f""".:53 {{
+        bind {GATEWAY}
+        kubernetes cluster.local {{
+            kubeconfig {os.environ["KUBECONFIG"]} test
+        }}
+        cache 30
+    }}""")
+    daemon("coredns")
 
 
 def add_volume(name, path, mode="ReadWriteOnce"):

@@ -7,7 +7,7 @@ use strongroom_tests::{Program, Scratch, conda, moto_server, program, release};
 use crate::kms::path_with;
 use crate::servers::python;
 
-const PACKAGES: [&str; 5] = [
+pub(crate) const PACKAGES: [&str; 5] = [
     "kubernetes-server=1.34.3",
     "kubernetes-client=1.34.3",
     "kubernetes-helm=4.2.0",

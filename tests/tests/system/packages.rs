@@ -10,7 +10,7 @@ use strongroom_tests::{
 };
 
 /// The end of the container image's name.
-const IMAGE: &str =
+pub(crate) const IMAGE: &str =
     if cfg!(target_arch = "aarch64") { "-image-arm64.tar" } else { "-image-amd64.tar" };
 
 /// The end of the Lambda layer's name.

@@ -1,10 +1,12 @@
-//! Debian's kernels and systemd in machines that qemu emulates, by the scripts in `tests/clients/vm`.
+//! Debian's kernels, systemd and a kubelet in machines that qemu emulates, by the scripts in `tests/clients/vm`.
 
 use std::path::Path;
 
-use strongroom_tests::{Program, Scratch, program, program_at, release};
+use strongroom_tests::{Program, Scratch, conda, program, program_at, release};
 
-use crate::packages::made;
+use crate::helm_chart::PACKAGES;
+use crate::kms::path_with;
+use crate::packages::{IMAGE, made};
 use crate::released::released_program;
 use crate::servers::python;
 
@@ -44,6 +46,18 @@ fn units_work_on_debian_13_after_an_upgrade_from_0_3_0() {
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn units_work_on_debian_13_with_the_kernel_of_its_backports() {
     run_units(|script| script.args(["trixie-backports", "trixie"]));
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn chart_and_example_application_run_on_a_kubelet() {
+    let packages = [PACKAGES.as_slice(), &["kubernetes-node=1.34.3"]].concat();
+    let kubelet = conda("kubernetes-node-1.34.3", &packages).join("bin/kubelet");
+    run(program("python3"), "kubernetes_node", |script| {
+        script
+            .env("PATH", path_with(&[release().join("strongroom"), kubelet]))
+            .env("IMAGE", made(IMAGE))
+    });
 }
 
 fn run_units(more: impl FnOnce(Program) -> Program) {

@@ -1,0 +1,173 @@
+"""The Helm chart on a real kubelet and containerd, by docs/manual/kubernetes.md: three servers, `init`, and the example.
+
+The guest is the only node, and the control plane runs on this machine. Environment, beside that of control_plane.py:
+IMAGE (the archive of `cargo xtask dist --image`), and a PATH with `strongroom`, the kubelet and CoreDNS.
+"""
+
+import base64
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import debian
+from debian import output_of
+from guest import ADDRESS, TIMEOUT_SECONDS, Guest, Root, step, systemd_root
+from runner import GATEWAY, REPOSITORY, sh, wait_for
+
+sys.path += [str(REPOSITORY / "tests/clients" / name) for name in ["kubernetes", "manual"]]
+
+import control_plane  # noqa: E402
+import pages  # noqa: E402
+from control_plane import api, create, pods, run  # noqa: E402
+
+PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/kubernetes.md") for it in pages.commands(block)]
+# containerd's name for images that were imported without a registry.
+REGISTRY = "docker.io/library"
+PODS_NETWORK = "10.99.0.0/24"
+SERVERS = [f"strongroom-{number}" for number in range(3)]
+# One small node, and no S3.
+VALUES = "spread.nodes=preferred,resources.requests.cpu=100m,resources.requests.memory=256Mi,backup.s3.url="
+CONTAINERD = f"""version = 2
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "{REGISTRY}/pause:latest"
+cni.bin_dir = "/usr/lib/cni"
+containerd.runtimes.runc.runtime_type = "io.containerd.runc.v2"
+containerd.runtimes.runc.options.SystemdCgroup = true
+"""
+NETWORK = {"cniVersion": "0.4.0", "name": "pods", "type": "bridge", "isDefaultGateway": True,
+           "ipam": {"type": "host-local", "subnet": PODS_NETWORK}}
+KUBELET = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "cgroupDriver": "systemd",
+           "clusterDNS": [GATEWAY], "clusterDomain": "cluster.local", "runtimeRequestTimeout": "10m",
+           "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}}, "authorization": {"mode": "AlwaysAllow"},
+           # They only cost time here.
+           "localStorageCapacityIsolation": False, "makeIPTablesUtilChains": False}
+
+
+def laptop(command):
+    return run("setsid", "--wait", "bash", "-eo", "pipefail", "-c", command)
+
+
+def manual(words, more=""):
+    """Types the page's commands that have these words."""
+    commands = [it for it in PRINTED if re.search(words, it)]
+    assert commands, words
+    return laptop("\n".join(commands).replace("REGISTRY", REGISTRY) + f" {more}")
+
+
+def image_archive(name, entry_point, programs=()):
+    """An image of BusyBox and these programs, as `docker save` writes it."""
+    root, archive = Root(name), Root(f"{name}-archive")
+    root.add_busybox()
+    for program in programs:
+        root.add_program(shutil.which(program), f"/bin/{program}")
+    output_of("tar", "-C", root.path, "-cf", archive.path / "layer.tar", ".")
+    digest = hashlib.sha256((archive.path / "layer.tar").read_bytes()).hexdigest()
+    archive.write("config.json", json.dumps({"architecture": "amd64", "os": "linux", "config": {"Entrypoint": entry_point, "Env": ["PATH=/bin"]},
+                                             "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]}}))
+    archive.write("manifest.json", json.dumps([{"Config": "config.json", "RepoTags": [f"{name}:latest"], "Layers": ["layer.tar"]}]))
+    output_of("tar", "-C", archive.path, "-cf", f"{name}.tar", *os.listdir(archive.path))
+    return f"{name}.tar"
+
+
+def start_node(kernel, system):
+    root = systemd_root(system)
+    root.copy(shutil.which("kubelet"), "/usr/bin/kubelet")
+    for file in ["kubeconfig", "certificates/apiserver.crt"]:
+        root.write(f"/etc/kubernetes/{file}", Path(file).read_text().replace("localhost", GATEWAY))
+    root.write("/etc/kubernetes/kubelet.json", json.dumps(KUBELET))
+    root.write("/etc/containerd/config.toml", CONTAINERD)
+    root.write("/etc/cni/net.d/pods.conf", json.dumps(NETWORK))
+    for archive in [os.environ["IMAGE"], image_archive("pause", ["sleep", "1000000"]), image_archive("application", ["sh"], ["pkcs11-tool"])]:
+        root.copy(archive, f"/images/{Path(archive).name}")
+    guest = Guest(kernel, root, modules=["overlay", "bridge", "veth"], options=["-smp", "2"])
+    sh(f"ip route add {PODS_NETWORK} via {ADDRESS}")
+    guest.wait_for("systemctl is-active containerd")
+    guest.run(f"""for image in /images/*; do ctr -n k8s.io image import $image; done
+        mkdir -p {" ".join(f"/volumes/{name}" for name in SERVERS)}
+        systemd-run --unit=kubelet kubelet --config=/etc/kubernetes/kubelet.json --kubeconfig=/etc/kubernetes/kubeconfig \\
+            --node-ip={ADDRESS} --housekeeping-interval=60s""")
+    status = lambda: api("/api/v1/nodes/guest")["status"]
+    is_ready = lambda: isinstance(found := status(), dict) and has_condition(found, "Ready")
+    wait_for("the node is ready", is_ready, TIMEOUT_SECONDS, pause=2)
+    step("the node is ready: kubelet {kubeletVersion}, {containerRuntimeVersion}".format(**status()["nodeInfo"]))
+
+
+def has_condition(status, kind):
+    return any((it["type"], it["status"]) == (kind, "True") for it in status.get("conditions", []))
+
+
+def wait_until_servers_are_ready():
+    def are_ready():
+        found = pods("hsm")
+        restarted = [it for pod in found.values() for it in pod["status"].get("containerStatuses", []) if it["restartCount"]]
+        assert not restarted, restarted
+        return [name for name, pod in found.items() if has_condition(pod["status"], "Ready")] == SERVERS
+    wait_for("all servers are ready", are_ready, TIMEOUT_SECONDS, pause=2)
+
+
+def install_chart():
+    on_the_node = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["guest"]}]}]}
+    for name in SERVERS:
+        create({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
+                "spec": {"capacity": {"storage": "30Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": f"/volumes/{name}"},
+                         "nodeAffinity": {"required": on_the_node}}})
+    manual("namespace hsm|generic seal")
+    manual("helm install", f"--set {VALUES} --timeout {TIMEOUT_SECONDS}s")
+    step("three pods run")
+
+
+def initialise():
+    notes = run("helm", "get", "notes", "strongroom", "-n", "hsm")
+    *preparation, init = pages.commands("\n".join(line for line in notes.splitlines() if line.startswith("  ")))
+    with open("port-forward.log", "w") as log:
+        subprocess.run(["bash", "-ec", "\n".join(preparation)], stdout=log, stderr=log, check=True)
+    wait_for("the ports are forwarded", lambda: run("ss", "-Hltn").count(":2226 ") == len(SERVERS))
+    output = laptop(f"{init} --passphrase-file passphrase --admin-password-file admin-password --user-password-file user-password")
+    assert "the signature is verified" in output, output
+    wait_until_servers_are_ready()
+    step("`init` has signed")
+    manual("laptop.json|configure-cli|generate-asymmetric-pair")
+    laptop("STRONGROOM_CONFIG=laptop.json CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:$(cat user-password) "
+           "cloudhsm-cli key generate-file --encoding pem --filter attr.label=signer-public --path signer.pem")
+
+
+def replace_a_pod():
+    """It gets a new address, and the kubelet mounts its volume again."""
+    run("kubectl", "-n", "hsm", "delete", "pod", SERVERS[0])
+    wait_until_servers_are_ready()
+    step("a deleted pod is back")
+
+
+def application_signs():
+    manual("namespace apps|apps create")
+    wait_for("it has a service account", lambda: "code" not in api("/api/v1/namespaces/apps/serviceaccounts/default"))
+    # An image without a tag would be pulled.
+    example = (REPOSITORY / "deploy/helm/application.yaml").read_text().replace("REGISTRY", REGISTRY)
+    run("kubectl", "-n", "apps", "apply", "-f", "-", stdin=example.replace("/application\n", "/application\n      imagePullPolicy: Never\n"))
+    phase = lambda: pods("apps")["signer"]["status"]["phase"]
+    wait_for("the application ends", lambda: phase() in ["Succeeded", "Failed"], TIMEOUT_SECONDS, pause=2)
+    log = run("kubectl", "-n", "apps", "logs", "signer", "--all-containers")
+    assert phase() == "Succeeded", log
+    encoded = [line for line in log.splitlines() if re.fullmatch("[A-Za-z0-9+/=]+", line)]
+    Path("signature").write_bytes(base64.b64decode("".join(encoded)))
+    run("openssl", "dgst", "-sha256", "-verify", "signer.pem", "-signature", "signature", stdin="hello")
+    step("the example application has signed")
+
+
+kernel, system = debian.Kernel("bookworm"), debian.system("bookworm", "containerd", "runc", "containernetworking-plugins", "iptables")
+control_plane.start(node_zones=[])
+control_plane.start_dns()
+Path("deploy").symlink_to(REPOSITORY / "deploy")
+for file in ["passphrase", "admin-password", "user-password"]:
+    Path(file).write_text(f"the-test's-{file}\n")
+start_node(kernel, system)
+install_chart()
+initialise()
+replace_a_pod()
+application_signs()
+print("kubernetes_node: done")
