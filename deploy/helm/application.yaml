@@ -25,7 +25,7 @@ spec:
       volumeMounts:
         - {name: libraries, mountPath: /opt/strongroom}
   containers:
-    # Your image needs glibc, and nothing of Strongroom's. This one has a shell and OpenSC.
+    # Your image needs glibc and libgcc_s, and nothing of Strongroom's. This one has a shell and OpenSC.
     - name: application
       image: REGISTRY/application
       command:

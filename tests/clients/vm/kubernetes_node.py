@@ -28,6 +28,7 @@ from control_plane import api, create, pods, run  # noqa: E402
 PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/kubernetes.md") for it in pages.commands(block)]
 # containerd's name for images that were imported without a registry.
 REGISTRY = "docker.io/library"
+LIBGCC = "/lib/x86_64-linux-gnu/libgcc_s.so.1"
 PODS_NETWORK = "10.99.0.0/24"
 SERVERS = [f"strongroom-{number}" for number in range(3)]
 # One small node, and no S3.
@@ -65,6 +66,8 @@ def image_archive(name, entry_point, programs=()):
     root.add_busybox()
     for program in programs:
         root.add_program(shutil.which(program), f"/bin/{program}")
+    # Our module needs it, and pkcs11-tool does not.
+    root.add_program(LIBGCC, LIBGCC)
     output_of("tar", "-C", root.path, "-cf", archive.path / "layer.tar", ".")
     digest = hashlib.sha256((archive.path / "layer.tar").read_bytes()).hexdigest()
     archive.write("config.json", json.dumps({"architecture": "amd64", "os": "linux", "config": {"Entrypoint": entry_point, "Env": ["PATH=/bin"]},
