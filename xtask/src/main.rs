@@ -12,6 +12,7 @@ mod dist;
 mod docs;
 mod java;
 mod map;
+mod operator;
 mod run;
 mod scripts;
 mod sim;
@@ -53,6 +54,9 @@ cargo xtask COMMAND
   sim [--seeds N] [--from S] [--scenario NAME] [--mutants]
                      simulate the cluster from N seeds, on all cores; --mutants breaks each thing on
                      purpose and sees that it is noticed
+  operator [--seed N] [--seeds N] [--steps N] [--jobs N] [--programs DIR] [--released DIR] [--rules 1,2]
+                     run random commands and faults against real servers and regions, from seeds; --programs
+                     tests another build, and --rules checks only some rules. Needs user namespaces, ip and nft
 ";
 
 fn main() -> ExitCode {
@@ -74,6 +78,7 @@ fn main() -> ExitCode {
         "fix" => verify::fix(),
         "bench" => suites::bench(rest),
         "fuzz" => suites::fuzz(rest),
+        "operator" => operator::operator(rest),
         "sim" => sim::sim(rest),
         "help" | "--help" | "-h" => {
             print!("{HELP}");

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::run::{Result, root, run, tools};
+use crate::run::{Result, at, root, run, tools};
 use crate::{debian, tidy};
 
 const RUFF_VERSION: &str = "0.17.8";
@@ -41,7 +41,7 @@ impl ScriptChecker {
 
     fn check(self, files: &[PathBuf]) -> Result {
         match self {
-            Self::Mypy => run(from_pypi("mypy", MYPY_VERSION)?
+            Self::Mypy => run(linter("mypy", MYPY_VERSION)?
                 .args(["--strict", "--ignore-missing-imports", "--cache-dir=/dev/null"])
                 .args(files)),
             Self::Oxlint => run(oxlint()?.arg("--deny-warnings").args(files)),
@@ -85,7 +85,7 @@ pub(crate) fn check() -> Result {
 
 /// `ruff check` on all Python files.
 pub(crate) fn ruff() -> Result<Command> {
-    let mut ruff = from_pypi("ruff", RUFF_VERSION)?;
+    let mut ruff = linter("ruff", RUFF_VERSION)?;
     ruff.args(["check", "--no-cache"]);
     Ok(ruff)
 }
@@ -99,19 +99,25 @@ fn first_line(file: &Path) -> String {
     text.lines().next().unwrap_or_default().to_owned()
 }
 
-/// A program from PyPI, in a virtual environment of its own.
-fn from_pypi(name: &str, version: &str) -> Result<Command> {
-    let folder = tools().join(format!("{name}-{version}"));
-    let program = folder.join("bin").join(name);
-    if !program.exists() {
-        run(Command::new("python3").args(["-m", "venv"]).arg(&folder))?;
-        let install =
-            ["-m", "pip", "-q", "install", "--no-cache-dir", &format!("{name}=={version}")];
-        run(Command::new(folder.join("bin/python")).args(install))?;
-    }
+/// A linter from PyPI.
+fn linter(name: &str, version: &str) -> Result<Command> {
+    let program = from_pypi(&format!("{name}-{version}"), name, &[&format!("{name}=={version}")])?;
     let mut command = Command::new(program);
     command.current_dir(root());
     Ok(command)
+}
+
+/// The path of `program` in a virtual environment with these packages.
+pub(crate) fn from_pypi(environment: &str, program: &str, packages: &[&str]) -> Result<PathBuf> {
+    let folder = tools().join(environment);
+    let (marker, installed) = (folder.join("installed"), packages.join("\n"));
+    if !fs::read_to_string(&marker).is_ok_and(|found| found == installed) {
+        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&folder))?;
+        let install = ["-m", "pip", "-q", "install", "--no-cache-dir"];
+        run(Command::new(folder.join("bin/python")).args(install).args(packages))?;
+        fs::write(&marker, installed).map_err(at(&marker))?;
+    }
+    Ok(folder.join("bin").join(program))
 }
 
 fn oxlint() -> Result<Command> {

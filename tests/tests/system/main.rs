@@ -66,6 +66,7 @@ mod openssl_daemons;
 mod openssl_engine;
 mod openssl_provider;
 mod openssl_servers;
+mod operator;
 mod packages;
 mod pkcs11_provider;
 mod platforms;
