@@ -2,16 +2,25 @@
 //!
 //! Members pin one another's device keys. So a false answer of DNS can deny service, and nothing more.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream, ToSocketAddrs as _, UdpSocket};
+use std::time::Duration;
 
-use strongroom_provisioner::Result;
+use rustls::ClientConnection;
+use rustls::pki_types::ServerName;
+use strongroom_provisioner::certificates::{self, pinned_tls};
 use strongroom_provisioner::directory::HsmDescription;
-use strongroom_wire::PORT_SUPERVISOR;
+use strongroom_provisioner::driver::deadline_stream::DeadlineStream;
+use strongroom_provisioner::{Error, Result};
 use strongroom_wire::admin::StatusReply;
+use strongroom_wire::{PORT_PEERS, PORT_SUPERVISOR};
 
 use crate::claim::{ClaimRecord, ClaimedServer};
 use crate::supervisor::ServerSupervisor;
 use crate::{ServerSettings, lock};
+
+/// NAT may drop a connection to its own outer address, which delays the start of the HSM by this much.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The address at which others reach this server now.
 pub(crate) fn own_address(server: &ServerSupervisor, record: &ClaimRecord) -> IpAddr {
@@ -22,7 +31,66 @@ pub(crate) fn own_address(server: &ServerSupervisor, record: &ClaimRecord) -> Ip
     let mut resolved = resolve(&record.claim.name);
     resolved.retain(|address| address.is_ipv4() || listen.is_ipv6());
     let current = *lock(&server.advertised);
-    choose_own(&resolved, current, record.claimed_on, || source_address(record.claimed_from))
+    let routed = || source_address(record.claimed_from);
+    let chosen = choose_own(&resolved, current, record.claimed_on, routed);
+    if !resolved.contains(&chosen) {
+        return chosen;
+    }
+    match (is_listening_on(&server.settings, chosen), chosen == record.claimed_on) {
+        // The disk has moved or was copied, and the name leads to its former machine. Under that address the HSM would
+        // take itself for the original, and never look for it.
+        (false, true) => source_address(chosen).or_else(routed).or(current).unwrap_or(chosen),
+        (true, false) => {
+            if let Err(e) = server.update_claim(|record| record.claimed_on = chosen) {
+                tracing::warn!("cannot record this server's new address; will retry: {e}");
+            }
+            chosen
+        }
+        _ => chosen,
+    }
+}
+
+/// The address to give the HSM, which must not be running.
+///
+/// An address that is not this machine's leads here through NAT, or to the machine that this one is a copy of. In that
+/// case the HSM gets this machine's own address, so that it finds its original and is fenced.
+pub(crate) fn address_for_hsm(
+    server: &ServerSupervisor,
+    hsm: &HsmDescription,
+    own: IpAddr,
+) -> IpAddr {
+    let listen = server.settings.listen;
+    if is_listening_on(&server.settings, own) || prove_device_key(server, hsm, own).is_err() {
+        return own;
+    }
+    tracing::error!("this server is a copy: its HSM's identity already answers on {own}");
+    if listen.is_unspecified() { source_address(own).unwrap_or(own) } else { listen }
+}
+
+/// Succeeds if port 2225 of `address` proves the key of this server's HSM.
+fn prove_device_key(server: &ServerSupervisor, hsm: &HsmDescription, address: IpAddr) -> Result {
+    let device = certificates::parse_certificate(&server.region.device_certificate(hsm))?;
+    let tls = pinned_tls::client_for_key(device.public_key_sha256(), &server.region.provisioner())?;
+    let mut connection =
+        ClientConnection::new(tls, ServerName::IpAddress(address.into())).map_err(Error::other)?;
+    let mut handshake = || {
+        let peer = (address, server.settings.socket(PORT_PEERS).port()).into();
+        let socket = TcpStream::connect_timeout(&peer, PROBE_TIMEOUT)?;
+        let mut socket = DeadlineStream::new(socket, PROBE_TIMEOUT);
+        while connection.is_handshaking() {
+            connection.complete_io(&mut socket)?;
+        }
+        Ok::<_, io::Error>(())
+    };
+    handshake().map_err(Error::other)
+}
+
+/// Whether its ports are open on this address of this machine.
+pub(crate) fn is_listening_on(settings: &ServerSettings, address: IpAddr) -> bool {
+    match settings.listen.is_unspecified() {
+        true => UdpSocket::bind((address, 0)).is_ok(),
+        false => address == settings.listen,
+    }
 }
 
 /// `resolved` are the addresses of the server's name, and `routed` gives the one that it reaches its owner from.

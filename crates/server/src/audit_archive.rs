@@ -41,11 +41,9 @@ impl AuditSchedule {
     /// Archives if it is time, or if the log is filling up.
     pub(crate) fn run_if_due(&mut self, server: &ServerSupervisor) {
         let (Some(claimed), Some(sample)) = (server.claimed(), server.sample()) else { return };
-        let Some(load) =
-            sample.load.as_ref().filter(|_| sample.status.phase() == ClusterPhase::Active)
-        else {
-            return;
-        };
+        // A copy's log branches off its original's, and the archive has one chain for both.
+        let has_own_log = sample.status.phase() == ClusterPhase::Active && !sample.status.is_copy;
+        let Some(load) = sample.load.as_ref().filter(|_| has_own_log) else { return };
         let prune = load.audit_bytes.saturating_mul(100) / load.audit_bytes_max.max(1)
             >= PRUNE_FROM_PERCENT;
         let is_due = match self.has_failed {

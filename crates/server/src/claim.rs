@@ -28,7 +28,7 @@ const TOKEN_FILE: &str = "token";
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ClaimRecord {
     pub claim: ServerClaim,
-    /// This machine's address that the claim arrived on.
+    /// This machine's address that the claim arrived on, or the last of its own that its name has led to.
     pub claimed_on: IpAddr,
     /// The address that it came from.
     pub claimed_from: IpAddr,

@@ -14,7 +14,7 @@ use strongroom_provisioner::{Error, Result};
 use crate::claim::{ClaimedServer, HsmStart};
 use crate::health::{HsmSample, ServerTask};
 use crate::supervisor::ServerSupervisor;
-use crate::{addresses, lock};
+use crate::{addresses, gateway, lock};
 
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -52,6 +52,7 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, address: IpAddr) ->
     if let Some(orphan) = driver.process() {
         orphan.stop("the HSM").or_else(|_| orphan.kill())?;
     }
+    let address = addresses::address_for_hsm(server, &hsm, address);
     let arguments =
         ["--advertise", &address.to_string(), "--server-name", &claim.name].map(OsString::from);
     driver.spawn_with(
@@ -76,7 +77,10 @@ pub(crate) fn follow_addresses(server: &ServerSupervisor) -> Result {
     if lock(&server.advertised).is_some_and(|advertised| advertised != address) {
         tracing::info!("this server's address is now {address}: restarting its HSM");
         stop(server);
-        ensure_running(server, true)?;
+        let started = ensure_running(server, true);
+        // They may know no other address than the old one.
+        gateway::stop_all(server);
+        started?;
     }
     addresses::report_moved_members(server, &claimed, &sample.status)
 }

@@ -28,6 +28,14 @@ pub fn client(server: String, own: &KeyFiles) -> Result<Arc<ClientConfig>> {
     )
 }
 
+/// The same for a server that proves the key with this SHA-256, in whatever certificate.
+pub fn client_for_key(key: [u8; 32], own: &KeyFiles) -> Result<Arc<ClientConfig>> {
+    client_with(
+        TlsVerifier::accepting(move |shown| shown.public_key_sha256() == key),
+        identity(own)?,
+    )
+}
+
 /// The configuration of a client that shows a PEM certificate, and accepts any server that proves its certificate's
 /// key. The client must check afterwards whose certificate it is.
 pub(crate) fn unpinned_client(certificate: &str, key: &KeyPair) -> Result<Arc<ClientConfig>> {
