@@ -30,6 +30,15 @@ groups:
           summary: '{{ $labels.hsm_id }} runs, but serves no client.'
           cure: 'Run `strongroom status`, which names the cause and the command.'
 
+      - alert: StrongroomGatewayDown
+        expr: strongroom_gateway_up == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The {{ $labels.gateway }} gateway on {{ $labels.instance }} serves no client.'
+          cure: 'Run `strongroom status --ready`, which names the cause and the command. For a gateway that you start yourself, read its log.'
+
       - alert: StrongroomNoMajority
         expr: strongroom_hsm_has_majority == 0
         for: 1m
@@ -72,7 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.cluster_id }} has lost an HSM that may still hold its key, and the new key is not signed.'
-          cure: 'On servers, finish `strongroom replace`. Otherwise sign the new request with customerCA, as the manual''s page on clusters says.'
+          cure: 'On servers, run `strongroom renew`. Otherwise sign the new request with customerCA, as the manual''s page on clusters says.'
 
       - alert: StrongroomNoBackup
         expr: max by (cluster_id) (strongroom_hsm_last_backup_timestamp_seconds) == 0 and max by (cluster_id) (strongroom_hsm_cluster_active) == 1
@@ -81,7 +90,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.cluster_id }} has no backup.'
-          cure: 'Give the servers --backup-to, or the region file `backups`. Then run `strongroom backup create`.'
+          cure: 'Run `strongroom backup create`, and fix the error that it reports. For a schedule, a control plane needs `backups` in its region file.'
 
       - alert: StrongroomBackupTooOld
         expr: time() - (max by (cluster_id) (strongroom_hsm_last_backup_timestamp_seconds) > 0) > 26 * 3600
@@ -125,7 +134,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Failed logins have locked a user of {{ $labels.cluster_id }}.'
-          cure: 'Run `strongroom status` for the name, and stop the program with the wrong password. Then have an admin run `cloudhsm-cli user change-password`, or for an admin `strongroom unlock`.'
+          cure: 'Stop the program with the wrong password. Then run `strongroom status`, which names the user and the command. A gateway whose user is locked stays down after its next restart.'
 
       - alert: StrongroomCertificateExpiring
         expr: min by (cluster_id, certificate) (strongroom_hsm_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
@@ -134,7 +143,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The certificate "{{ $labels.certificate }}" of {{ $labels.cluster_id }} expires within 30 days.'
-          cure: 'Run `strongroom renew`. For a trust anchor or a join certificate, `strongroom status` names the steps.'
+          cure: 'Run `strongroom status`, which names the command for this certificate.'
 
       - alert: StrongroomServerUnclaimed
         expr: strongroom_server_claimed == 0

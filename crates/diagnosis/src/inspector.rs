@@ -122,7 +122,11 @@ impl AdminSampler {
         Ok(HsmSample {
             trouble: impairment(&self.region, &status),
             problems: health::of_hsm(&self.region, &status),
-            service_problems: health::of_services(&self.region),
+            service_problems: [
+                health::of_services(&self.region),
+                health::of_server_gateways(&self.region, &status),
+            ]
+            .concat(),
             status,
             load,
             fingerprint: self.fingerprint,

@@ -1,9 +1,11 @@
 //! Finds out what is wrong with a region, and says how to fix it. It changes nothing.
 //!
-//! `health` is the one model of problems. [`status`], [`doctor`] and the console's [`inspector`] show it.
+//! `health` is the one model of problems, and `cures` completes their commands.
+//! [`status`], [`doctor`] and the console's [`inspector`] show it.
 
 #![forbid(unsafe_code)]
 
+mod cures;
 pub mod doctor;
 mod health;
 pub mod inspector;

@@ -14,9 +14,11 @@ use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::Problem;
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
-use crate::health;
 use crate::health::ClientView;
+use crate::{cures, health};
 
+/// HSMs begin their own warning with the same words.
+const NO_LEADER: &str = "the cluster has no leader";
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
 const FILE_SEAL: &str =
@@ -43,34 +45,54 @@ struct ClusterStatus<'a> {
     services: Vec<Problem>,
 }
 
-/// One cluster's state as JSON, and whether every HSM answers and nothing has an outage. `output` gets it as text too.
+/// One cluster's state.
+pub struct StatusReport {
+    /// For programs.
+    pub json: Value,
+    /// Every HSM answers, and nothing has an outage.
+    pub is_well: bool,
+    /// Besides, the cluster is active and has a leader, and every HSM serves.
+    pub is_ready: bool,
+}
+
+/// Asks a cluster's HSMs. `output` gets the state as text.
 pub fn report(
     region: &Region,
     description: &ClusterDescription,
     output: Option<&Progress>,
     digest: bool,
-) -> (Value, bool) {
-    let found = fetch(region, &description.hsms, digest);
+) -> StatusReport {
+    let found = fetch(region, description, digest);
     let cluster =
         ClusterStatus { services: health::of_services(region), ..ClusterStatus::of(&found) };
     if let Some(output) = output {
         cluster.print(region, description, output);
     }
-    (
-        cluster.to_json(region, description),
-        found.iter().all(|found| found.status.is_ok() && !found.client.refused)
-            && !cluster.problems().any(Problem::is_outage),
-    )
+    let is_well = found.iter().all(|found| found.status.is_ok() && !found.client.refused)
+        && !cluster.problems().any(Problem::is_outage);
+    let serves = |status: &StatusReply| {
+        status.state() == HsmState::Serving
+            && (status.witness || status.phase() == ClusterPhase::Active)
+    };
+    let is_ready = is_well
+        && cluster.leader().is_some()
+        && found.iter().all(|found| found.status.as_ref().is_ok_and(serves));
+    StatusReport { json: cluster.to_json(region, description), is_well, is_ready }
 }
 
-fn fetch(region: &Region, hsms: &[HsmDescription], digest: bool) -> Vec<HsmStatus> {
+fn fetch(region: &Region, description: &ClusterDescription, digest: bool) -> Vec<HsmStatus> {
+    let hsms = &description.hsms;
     let statuses = in_parallel(hsms, |hsm| {
         let status = driver::connect(region, hsm)?.status_with_digest(digest)?;
-        Ok((ClientView::of(region, hsm, &status), status))
+        let set_up = health::of_gateway_set_up(region, description, hsm, &status);
+        let client = ClientView::of(region, hsm, &status);
+        let mut found = HsmStatus::new(region, hsm.clone(), Ok(status), client);
+        found.problems.extend(set_up);
+        Ok(found)
     });
-    let found = |(hsm, answer): (&HsmDescription, _)| match answer {
-        Ok((client, status)) => HsmStatus::new(region, hsm.clone(), Ok(status), client),
-        Err(error) => HsmStatus::new(region, hsm.clone(), Err(error), ClientView::default()),
+    let found = |(hsm, answer): (&HsmDescription, Result<_>)| {
+        answer
+            .unwrap_or_else(|e| HsmStatus::new(region, hsm.clone(), Err(e), ClientView::default()))
     };
     hsms.iter().zip(statuses).map(found).collect()
 }
@@ -83,7 +105,10 @@ impl HsmStatus {
         client: ClientView,
     ) -> Self {
         let problems = match &status {
-            Ok(status) => health::of_hsm(region, status),
+            Ok(status) => {
+                [health::of_hsm(region, status), health::of_server_gateways(region, status)]
+                    .concat()
+            }
             Err(_) => health::of_silent_hsm(region, &hsm),
         };
         Self { hsm, status, client, problems }
@@ -150,10 +175,26 @@ impl<'a> ClusterStatus<'a> {
             .collect()
     }
 
+    /// Why an HSM does not respond. `replace` needs a leader, so without one that cure is left out.
+    fn describe_error(&self, region: &Region, error: &Error) -> String {
+        let message = error.to_string();
+        match message.split_once(": run `strongroom replace") {
+            Some((cause, _)) if self.leader().is_none() => cause.to_owned(),
+            _ => cures::fit(region, &message),
+        }
+    }
+
     /// Warnings for the operator.
-    fn warnings(&self) -> Vec<String> {
+    fn warnings(&self, region: &Region) -> Vec<String> {
         let mut warnings: BTreeSet<_> = self.problems().map(|it| it.message.clone()).collect();
+        // That is one HSM's view. The cluster's follows below.
+        warnings.retain(|warning| !warning.starts_with(NO_LEADER));
+        let is_active = self.best.is_some_and(|best| best.phase() == ClusterPhase::Active);
         for found in self.found {
+            if is_active && self.leader().is_some() {
+                let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
+                warnings.extend(health::member_cure(region, &found.hsm, &found.status, role));
+            }
             warnings.extend(found.client.warnings.iter().cloned());
             match &found.status {
                 Ok(status) => {
@@ -164,7 +205,7 @@ impl<'a> ClusterStatus<'a> {
                         );
                     }
                 }
-                Err(e) => drop(warnings.insert(e.to_string())),
+                Err(e) => drop(warnings.insert(self.describe_error(region, e))),
             }
         }
         if let Some(best) = self.best {
@@ -178,14 +219,21 @@ impl<'a> ClusterStatus<'a> {
             let known = self.found.iter().filter_map(|found| found.status.as_ref().ok());
             let known = known.filter(|status| !status.witness).map(|status| status.level_known);
             if let Some(known) = known.min().filter(|known| *known > best.level) {
+                // Kubernetes restarts its servers itself, and all of them run the new version already.
+                let restart = if region.has_servers() { " --no-restart" } else { "" };
                 warnings.insert(format!(
                     "the cluster's log is at level {}, and all HSMs support level {known}: `strongroom upgrade \
-             --raise` switches to it",
-                    best.level
+                     --raise{restart}{}` switches to it",
+                    best.level,
+                    region.dir_option()
                 ));
             }
             if self.leader().is_none() && !best.members.is_empty() {
-                warnings.insert("the cluster has no leader, so it accepts no changes".to_owned());
+                warnings.insert(format!(
+                    "{NO_LEADER}, so it accepts no changes: start the stopped HSMs, and check that they reach one \
+                     another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
+                    region.dir_option()
+                ));
             }
         }
         warnings.into_iter().collect()
@@ -210,7 +258,7 @@ impl<'a> ClusterStatus<'a> {
                 "approved-by": request.approved_by,
             })).collect::<Vec<_>>(),
             "hsms": self.found.iter().map(|found| self.hsm_to_json(found)).collect::<Vec<_>>(),
-            "warnings": self.warnings(),
+            "warnings": self.warnings(region),
             "mode": mode_name(description.fips),
             "protection": SOFTWARE,
         })
@@ -295,7 +343,7 @@ impl<'a> ClusterStatus<'a> {
             self.modules()
         ));
         output.line(format_args!("  {SOFTWARE}"));
-        for warning in self.warnings() {
+        for warning in self.warnings(region) {
             output.line(format_args!("  ! {warning}"));
         }
     }
@@ -304,12 +352,19 @@ impl<'a> ClusterStatus<'a> {
         let HsmStatus { hsm, status, .. } = found;
         let place = format!("{} on {} {}", hsm.hsm_id, hsm.whereabouts(), hsm.zone);
         match status {
+            Err(Error::NotRunning(_)) if region.zeroised_record(hsm).exists() => {
+                output.line(format_args!("  {}: not running; it is zeroised", place.trim_end()));
+            }
             Err(Error::NotRunning(_)) => output.line(format_args!(
                 "  {}: not running; {}",
                 place.trim_end(),
                 control::how_to_start(region)
             )),
-            Err(e) => output.line(format_args!("  {}: {e}", place.trim_end())),
+            Err(e) => output.line(format_args!(
+                "  {}: {}",
+                place.trim_end(),
+                self.describe_error(region, e)
+            )),
             Ok(status) => {
                 let lag = self
                     .lag(&hsm.hsm_id)
@@ -438,7 +493,7 @@ mod tests {
         let found = reevaluate(found);
         let cluster = ClusterStatus::of(&found);
         assert_eq!(cluster.leader(), None);
-        let warnings = cluster.warnings().join("\n");
+        let warnings = cluster.warnings(&Region::at("/region".as_ref())).join("\n");
         for expected in ["has no leader", "hsm-3 is not running", "hsm-1 is cut off"] {
             assert!(warnings.contains(expected), "{expected} is not in: {warnings}");
         }
@@ -460,7 +515,10 @@ mod tests {
     fn newer_software_is_used_when_somebody_says_so() {
         let mut found = cluster();
         let says = |found: &[HsmStatus]| {
-            ClusterStatus::of(found).warnings().concat().contains("upgrade --raise")
+            ClusterStatus::of(found)
+                .warnings(&Region::at("/region".as_ref()))
+                .concat()
+                .contains("upgrade --raise")
         };
         for (at, expected) in [(0, false), (1, true)] {
             let Ok(status) = &mut found[at].status else { panic!() };
@@ -480,7 +538,7 @@ mod tests {
         }
         let found = reevaluate(found);
         let cluster = ClusterStatus::of(&found);
-        let warnings = cluster.warnings();
+        let warnings = cluster.warnings(&Region::at("/region".as_ref()));
         assert!(warnings.contains(&"one HSM only".to_owned()));
         assert!(warnings.contains(&FILE_SEAL.to_owned()));
         let region = Region::at(std::path::Path::new("/tmp"));

@@ -44,14 +44,20 @@ impl HealthCheck {
         cluster: &Cluster<P>,
         monitor: &Monitor,
         other: Option<Problem>,
-        probe: impl FnMut(&Attempt<'_, P>) -> Result<(), P::Error>,
+        mut probe: impl FnMut(&Attempt<'_, P>) -> Result<(), P::Error>,
     ) {
         self.rounds += 1;
         if self.rounds.is_multiple_of(ROUNDS_PER_WIPE) {
             cluster.wipe_connections();
         }
-        let refusal = cluster.keep_login();
-        let error = cluster.run(RecordSource::Fresh, probe).err();
+        let mut check =
+            || (cluster.keep_login(), cluster.run(RecordSource::Fresh, &mut probe).err());
+        let was_logged_in = cluster.client.logged_in().is_some();
+        let (mut refusal, mut error) = check();
+        // The probe has found that the login has ended. That is no outage if a new login succeeds.
+        if was_logged_in && cluster.client.logged_in().is_none() {
+            (refusal, error) = check();
+        }
         if let Some(error) = error.as_ref().filter(|_| monitor.outage().is_none()) {
             tracing::error!("the gateway cannot use any HSM: {}", P::message(error));
         }

@@ -14,6 +14,8 @@ pub(crate) struct Metrics {
     /// By front, operation and result.
     requests: BTreeMap<[&'static str; 3], Histogram>,
     pub(crate) events_lost: u64,
+    /// The gateway could use no key at the last check.
+    pub(crate) has_outage: bool,
 }
 
 #[derive(Default)]
@@ -51,6 +53,9 @@ impl Display for Metrics {
         }
         let name = format!("strongroom_{}_events_lost_total", self.protocol);
         writeln!(f, "# HELP {name} Events that could not be written.\n# TYPE {name} counter")?;
-        writeln!(f, "{name} {}", self.events_lost)
+        writeln!(f, "{name} {}", self.events_lost)?;
+        let name = "strongroom_gateway_up";
+        writeln!(f, "# HELP {name} Whether the gateway can use an HSM.\n# TYPE {name} gauge")?;
+        writeln!(f, r#"{name}{{gateway="{}"}} {}"#, self.protocol, u8::from(!self.has_outage))
     }
 }

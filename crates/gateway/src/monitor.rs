@@ -54,7 +54,11 @@ impl Monitor {
         match (path, self.outage()) {
             (Some("/ping"), None) => text_response(200, "pong\n"),
             (Some("/ping"), Some(problem)) => text_response(503, format!("{}\n", problem.message)),
-            (Some("/metrics"), _) => text_response(200, lock(&self.metrics).to_string()),
+            (Some("/metrics"), outage) => {
+                let mut metrics = lock(&self.metrics);
+                metrics.has_outage = outage.is_some();
+                text_response(200, metrics.to_string())
+            }
             _ => text_response(404, "not found: this port serves only /metrics and /ping\n"),
         }
     }

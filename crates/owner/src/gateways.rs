@@ -3,7 +3,7 @@
 //! The kit derives the password from the generation of the cluster's key. So the loss of a server, which begins a new
 //! generation, also changes the password that it knew.
 
-use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
+use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::{Call as _, Client};
 use strongroom_files::pem;
 use strongroom_kms::AccountOwner;
@@ -16,6 +16,7 @@ use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::reconcile::servers::required_kit;
 use strongroom_provisioner::reconcile::{client_config, members, users};
+use strongroom_provisioner::service_health::{failed_gateway, wait_for_gateways};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
@@ -65,6 +66,36 @@ pub(crate) fn reconcile(
     reconcile_kind(region, description, GatewayKind::Kmip, None, prompts, progress)
 }
 
+/// After `renew` has checked the passwords: restarts each gateway that its server reports as failed, and waits until all answer.
+pub fn restart_failed(region: &Region, progress: &Progress) -> Result {
+    let (kit, description) = (required_kit(region)?, region.description()?);
+    let mut errors = Vec::new();
+    for server in ServerClient::all(region, &description) {
+        // A server or an HSM that is down is reported elsewhere.
+        let (Ok(info), Ok(status)) = (
+            server.call(&ServerRequest::Describe),
+            server.connect().and_then(|mut it| it.status()),
+        ) else {
+            continue;
+        };
+        let has_failed = |gateway: &GatewayInfo| {
+            status.problems.iter().any(|it| failed_gateway(&it.message) == Some(gateway.kind))
+        };
+        for GatewayInfo { kind, generation, names, .. } in
+            info.gateways.into_iter().filter(has_failed)
+        {
+            match configure(&server, kit, kind, generation, names) {
+                Ok(()) => {
+                    progress.step(format_args!("{} restarted {}", server.location(), kind.title()))
+                }
+                Err(e) => errors.push(format!("cannot restart {}: {e}", kind.title())),
+            }
+        }
+    }
+    Error::if_any(errors)?;
+    wait_for_gateways(region, &description)
+}
+
 fn reconcile_kind(
     region: &Region,
     description: &mut ClusterDescription,
@@ -76,8 +107,10 @@ fn reconcile_kind(
     let Some(mut gateways) = description.gateways(kind).clone() else { return Ok(()) };
     let kit = required_kit(region)?;
     let generation = members::connect_to_leader(region, &description.hsms)?.1.generation;
-    if gateways.generation != generation {
-        set_password(region, kit, kind, gateways.generation, generation, prompts)?;
+    // Also without a new generation: the user may be locked, or an admin may have changed the password.
+    let is_reset = set_password(region, kit, kind, gateways.generation, generation, prompts)?;
+    if is_reset && gateways.generation > 0 {
+        progress.step(format_args!("{} is unlocked, and has the gateways' password", kind.user()));
     }
     if let Some(KmsAccount { id, region: name }) = account {
         AccountOwner::open(client_config::read(region)?, pin(kit, kind, generation))?
@@ -96,7 +129,8 @@ fn reconcile_kind(
                 && it.names == names
                 && it.expires.is_none_or(|expires| expires >= renew_by)
         };
-        if !info.gateways.iter().any(is_current) {
+        // A gateway that was refused does not log in again, and a server of version 0.3.0 does not notice.
+        if !info.gateways.iter().any(is_current) || (is_reset && info.is_version_0_3()) {
             configure(&server, kit, kind, generation, names)?;
             let service = if kind == GatewayKind::Kms { "the KMS API" } else { "KMIP" };
             progress.step(format_args!("{} serves {service}", server.location()));
@@ -137,7 +171,8 @@ fn configure(
     server.call(&ServerRequest::SetGateway(credentials)).map(drop)
 }
 
-/// Moves the user from the password of generation `known`, or 0 if none is known, to that of `wanted`.
+/// Moves the user from the password of generation `known`, or 0 if none is known, to that of `wanted`. Returns whether
+/// that took the admin.
 fn set_password(
     region: &Region,
     kit: &RecoveryKit,
@@ -145,33 +180,42 @@ fn set_password(
     known: u64,
     wanted: u64,
     prompts: &dyn OwnerPrompts,
-) -> Result {
+) -> Result<bool> {
     let client = Client::open(client_config::read(region)?, PROGRAM)?;
     let password = kit.gateway_password(kind, wanted);
     let exists = users::has_user(&client, kind.user())?;
     // An interrupted command may have changed it already; a backup may be from just before a change.
-    let candidates = if known == 0 { vec![wanted] } else { vec![known, wanted, known - 1] };
+    let candidates =
+        if known == 0 || known == wanted { vec![wanted] } else { vec![known, wanted, known - 1] };
     for generation in candidates.into_iter().filter(|generation| exists && *generation > 0) {
         let old = kit.gateway_password(kind, generation);
         match client.login(kind.user(), Role::CryptoUser, old.as_bytes()) {
             Ok(()) => {}
             Err(e) if e.ckr() == CKR_PIN_INCORRECT => continue,
-            // It is locked: only an admin can help.
-            Err(_) => break,
+            // Only an admin can help.
+            Err(e) if e.ckr() == CKR_PIN_LOCKED => break,
+            Err(e) => return Err(e.into()),
         }
         // This is refused if `old` is only the previous password.
         let is_set = generation == wanted
             || client.session(0).rotate_password(rotation(kind, &password)).is_ok();
         client.logout()?;
         if is_set {
-            return Ok(());
+            return Ok(false);
         }
     }
-    client.login(
-        users::ADMIN,
-        Role::Admin,
-        prompts.secret(OwnerSecret::AdminPassword, false)?.as_bytes(),
-    )?;
+    let admin_password = prompts.secret(OwnerSecret::AdminPassword, false).map_err(|error| {
+        if known == 0 {
+            return error;
+        }
+        // Not every command that gets here has that option.
+        usage!(
+            "{} is locked or has another password, and only the admin can reset it: run `strongroom renew{}` ({error})",
+            kind.user(),
+            region.dir_option()
+        )
+    })?;
+    client.login(users::ADMIN, Role::Admin, admin_password.as_bytes())?;
     if exists {
         client.session(0).change_password(change(kind, &password))?;
     } else {
@@ -180,7 +224,8 @@ fn set_password(
             &Login { user: kind.user().to_owned(), password: password.to_string() },
         )?;
     }
-    Ok(client.logout()?)
+    client.logout()?;
+    Ok(true)
 }
 
 /// Setting the same password again ends the overlap, and the logins of a lost server. The gateways log in again.

@@ -12,8 +12,9 @@
 //! 4. [`admin`]: the client of port 2224.
 //! 5. [`driver`]: starts, stops, erases and connects to one HSM, here, on a host or on a server.
 //! 6. [`reconcile`]: makes a cluster match its description.
-//! 7. [`operations`]: what else an operator does to a cluster.
-//! 8. [`control_plane`]: carries out the tasks of AWS's API.
+//! 7. [`service_health`]: whether the gateways beside the HSMs work.
+//! 8. [`operations`]: what else an operator does to a cluster.
+//! 9. [`control_plane`]: carries out the tasks of AWS's API.
 
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,7 @@ pub mod operations;
 mod progress;
 pub mod reconcile;
 pub mod seal;
+pub mod service_health;
 
 pub use error::{Error, Result};
 pub use progress::Progress;

@@ -56,12 +56,17 @@ impl RegionApi {
 
     /// Its URL.
     pub fn endpoint(&self) -> String {
+        format!("http://{}", self.local_address())
+    }
+
+    /// Where this machine reaches it.
+    pub(crate) fn local_address(&self) -> SocketAddr {
         let address = match self.listen.ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
             address => address,
         };
-        format!("http://{}", SocketAddr::new(address, self.listen.port()))
+        SocketAddr::new(address, self.listen.port())
     }
 
     /// The region file's accounts and access keys.

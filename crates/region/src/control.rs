@@ -77,7 +77,7 @@ fn pid_file(region: &Region) -> PathBuf {
     region.control().join("pid")
 }
 
-fn process(region: &Region) -> Option<Process> {
+pub(crate) fn process(region: &Region) -> Option<Process> {
     let [own, older] = ["process", "lock"].map(|name| region.control().join(name));
     Process::holding(&own).or_else(|| Process::from_pid_file(&pid_file(region), &older))
 }

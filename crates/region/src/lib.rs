@@ -6,7 +6,7 @@
 //! The modules in reading order. Each uses only those before it:
 //!
 //! 1. [`signals`], [`libraries`], [`api`]: what the processes need.
-//! 2. [`control`], [`gateway`]: the two services.
+//! 2. [`control`], [`gateway`], [`services`]: the two services, and whether they answer.
 //! 3. [`backups`], [`removal`], [`env`](mod@env), [`upgrade`], [`down`]: commands on a running region.
 //! 4. [`identity`], [`layout`], [`first_use`], `foreground`, [`up`]: from nothing to a region that has signed.
 //! 5. [`container`]: that region, or a server, in the container image.
@@ -26,6 +26,7 @@ pub mod identity;
 pub mod layout;
 pub mod libraries;
 pub mod removal;
+pub mod services;
 pub mod signals;
 pub mod up;
 pub mod upgrade;

@@ -94,6 +94,8 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
                 gateway::kms::start(region, &description, seed.as_ref(), foreground, progress)
                     .err(),
             );
+        } else {
+            failures.extend(gateway::kms::leave_out(region).err());
         }
         failures.extend(
             gateway::kmip::start(

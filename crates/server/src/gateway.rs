@@ -8,6 +8,7 @@
 //! ```
 
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 use std::process::Child;
@@ -21,18 +22,19 @@ use strongroom_provisioner::directory::{
 };
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::driver::server_protocol::{
-    GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_GATEWAY_METRICS, PORT_KMIP,
-    PORT_KMIP_METRICS,
+    GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_KMIP,
 };
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::health::Problem;
 
+use crate::child::SupervisedChild;
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
-use crate::lock;
 use crate::supervisor::ServerSupervisor;
+use crate::{addresses, gateway_health, lock};
 
 /// Events share their disk with the HSM.
 const EVENTS_MAX_MIB: &str = "256";
@@ -71,35 +73,62 @@ pub(crate) fn configure(
         write_atomically(&files.certificate, certificate.as_bytes())?;
     }
     write_json(&record_file(server, kind), &GatewayRecord { info, sealed_pin })?;
-    process.stop();
-    server.record(task(kind), process.start(|| spawn(server, claimed, kind)))
+    stop(server, &mut process, kind);
+    let started =
+        server.record(ServerTask::of_gateway(kind), process.start(|| spawn(server, claimed, kind)));
+    ping(server, &mut process, kind);
+    started
 }
 
-/// Starts each gateway that there is and that does not run, if the HSM serves.
-pub(crate) fn ensure_running(server: &ServerSupervisor) {
-    for kind in GatewayKind::ALL {
-        let mut process = lock(&server.gateway_processes[kind as usize]);
-        let serves = server
-            .sample()
-            .is_some_and(|it| matches!(it.status.state(), HsmState::Serving | HsmState::CutOff));
-        if let Some(claimed) = server.claimed()
-            && serves
-            && process.is_due()
-            && !server.is_shutting_down()
-            && record_file(server, kind).exists()
-        {
-            // It is logged, and shown by `status` and the metrics.
-            let _ = server.record(task(kind), process.start(|| spawn(server, &claimed, kind)));
-        }
-        lock(&server.health).record_crash(task(kind), process.take_crash());
+/// Starts a gateway that there is and that does not run, if the HSM serves, and records whether it answers.
+pub(crate) fn supervise(server: &ServerSupervisor, kind: GatewayKind) {
+    let (mut process, task) =
+        (lock(&server.gateway_processes[kind as usize]), ServerTask::of_gateway(kind));
+    let sample = server.sample();
+    let status = sample.as_ref().map(|sample| &sample.status);
+    if status.is_some_and(|status| status.is_copy) {
+        stop(server, &mut process, kind);
+    } else if let Some(claimed) = server.claimed()
+        && status.is_some_and(|it| matches!(it.state(), HsmState::Serving | HsmState::CutOff))
+        && process.is_due()
+        && !server.is_shutting_down()
+        && record_file(server, kind).exists()
+    {
+        lock(&server.health).pings.remove(&kind);
+        // It is logged, and shown by `status` and the metrics.
+        let _ = server.record(task, process.start(|| spawn(server, &claimed, kind)));
+    }
+    ping(server, &mut process, kind);
+    lock(&server.health).record_crash(task, process.take_crash());
+}
+
+/// Each gateway that it should run, and why that one serves no client.
+pub(crate) fn outages(server: &ServerSupervisor) -> Vec<(GatewayKind, Option<String>)> {
+    let kinds = GatewayKind::ALL.into_iter().filter(|kind| record_file(server, *kind).exists());
+    kinds.map(|kind| (kind, lock(&server.health).gateway_outage(kind))).collect()
+}
+
+/// The caller holds the process's lock, so that an old process's answer never counts for a new one.
+fn ping(server: &ServerSupervisor, process: &mut SupervisedChild, kind: GatewayKind) {
+    if process.is_running() {
+        let answer = gateway_health::ping(&server.settings, kind);
+        lock(&server.health).pings.insert(kind, answer);
+    } else {
+        lock(&server.health).pings.remove(&kind);
     }
 }
 
-/// Stops the gateways side by side, so that two take no longer than one.
+fn stop(server: &ServerSupervisor, process: &mut SupervisedChild, kind: GatewayKind) {
+    lock(&server.health).pings.remove(&kind);
+    process.stop();
+}
+
+/// Stops the gateways side by side, so that two take no longer than one. Unless the server is shutting down, they are
+/// started again.
 pub(crate) fn stop_all(server: &ServerSupervisor) {
     std::thread::scope(|scope| {
-        for process in &server.gateway_processes {
-            scope.spawn(|| lock(process).stop());
+        for (process, kind) in server.gateway_processes.iter().zip(GatewayKind::ALL) {
+            scope.spawn(move || stop(server, &mut lock(process), kind));
         }
     });
 }
@@ -115,36 +144,23 @@ pub(crate) fn remove(server: &ServerSupervisor) {
     }
 }
 
-fn task(kind: GatewayKind) -> ServerTask {
-    match kind {
-        GatewayKind::Kms => ServerTask::KmsGateway,
-        GatewayKind::Kmip => ServerTask::KmipGateway,
-    }
-}
-
 /// The options by which the gateways differ.
 fn listener_options(server: &ServerSupervisor, info: GatewayInfo) -> Vec<(&'static str, OsString)> {
     let settings = &server.settings;
-    let metrics = |port| {
-        let mut metrics = settings.socket(port);
-        metrics.set_ip(settings.metrics.map_or(settings.listen, |given| given.ip()));
-        ("--metrics", metrics.to_string().into())
-    };
+    let metrics = gateway_health::metrics_address(settings, info.kind);
+    let metrics = ("--metrics", metrics.to_string().into());
     match info.kind {
         GatewayKind::Kms => {
             let tls = KeyFiles::new(&dir(server, info.kind), "tls");
             vec![
                 ("--listen-tls", settings.socket(PORT_GATEWAY).to_string().into()),
-                metrics(PORT_GATEWAY_METRICS),
+                metrics,
                 ("--certificate", tls.certificate.into()),
                 ("--private-key", tls.key.into()),
             ]
         }
         GatewayKind::Kmip => {
-            let ports = [
-                ("--listen", settings.socket(PORT_KMIP).to_string().into()),
-                metrics(PORT_KMIP_METRICS),
-            ];
+            let ports = [("--listen", settings.socket(PORT_KMIP).to_string().into()), metrics];
             ports
                 .into_iter()
                 .chain(info.names.into_iter().chain(info.via).map(|name| ("--name", name.into())))
@@ -182,7 +198,7 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) 
     StoredSecret::password(&server.region, &file, kind.user()).try_once(start).map_err(|error| {
         match error {
             Error::SecretRefused { .. } => {
-                usage!("its password is outdated: run `strongroom renew` with the recovery kit")
+                usage!("its password is outdated")
             }
             // Its own text is about an HSM.
             Error::Hsm(strongroom_hsm::Error::Start(problem)) => Error::Usage(problem),
@@ -191,7 +207,25 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) 
     })
 }
 
-/// The gateway begins with the HSM beside it, and uses the others when that one fails.
+/// The addresses at which a gateway begins. None is a name, because a silent resolver would hold up its requests.
+///
+/// If its own HSM is well, that one gets the password, and names the others. Behind NAT this machine reaches it at an
+/// address that the cluster does not list, and then a client does not count on the listed ones unless it is given them.
+fn first_addresses(server: &ServerSupervisor, status: &StatusReply) -> Vec<IpAddr> {
+    let advertised = *lock(&server.advertised);
+    let direct =
+        advertised.filter(|address| addresses::is_listening_on(&server.settings, *address));
+    let is_well = status.state() == HsmState::Serving
+        && !status.disk_full
+        && !status.problems.iter().any(Problem::is_outage);
+    let mut first = vec![direct.unwrap_or_else(|| server.settings.local_address())];
+    if direct.is_none() || !is_well {
+        let listed = status.members.iter().filter_map(|member| member.address.parse().ok());
+        first.extend(listed.filter(|address| Some(*address) != direct));
+    }
+    first
+}
+
 fn write_client_config(
     server: &ServerSupervisor,
     claimed: &ClaimedServer,
@@ -199,8 +233,7 @@ fn write_client_config(
     path: PathBuf,
 ) -> Result<PathBuf> {
     let port = server.settings.socket(PORT_CLIENTS).port();
-    let names = status.members.iter().map(|member| member.name.clone());
-    let hosts = [server.settings.local_address().to_string()].into_iter().chain(names);
+    let hosts = first_addresses(server, status).into_iter().map(|address| address.to_string());
     let certificate = Certificate::from_der(&status.cluster_certificate).map_err(Error::other)?;
     let mut document = ConfigDocument::new(path);
     document.set_hsm_ca(&claimed.claim().customer_ca);

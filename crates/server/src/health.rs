@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strongroom_provisioner::Result;
+use strongroom_provisioner::directory::GatewayKind;
+use strongroom_provisioner::service_health::{gateway_failure_prefix, with_gateway_cure};
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::message::ClusterPhase;
 
@@ -27,6 +29,13 @@ pub(crate) enum ServerTask {
 impl ServerTask {
     pub(crate) const ALL: [Self; 5] =
         [Self::Hsm, Self::KmsGateway, Self::KmipGateway, Self::Backup, Self::AuditArchive];
+
+    pub(crate) fn of_gateway(kind: GatewayKind) -> Self {
+        match kind {
+            GatewayKind::Kms => Self::KmsGateway,
+            GatewayKind::Kmip => Self::KmipGateway,
+        }
+    }
 
     /// The value of the metrics' label.
     pub(crate) fn label(self) -> &'static str {
@@ -76,6 +85,8 @@ pub(crate) struct ServerHealth {
     pub failures: BTreeMap<ServerTask, String>,
     /// The message of each task whose destination can't be written.
     pub unwritable: BTreeMap<ServerTask, String>,
+    /// The last answer of each gateway that runs.
+    pub pings: BTreeMap<GatewayKind, Result<(), String>>,
     /// The last crash of each task's child process.
     crashes: BTreeMap<ServerTask, (Instant, String)>,
     /// The time of the newest backup at the destination, in seconds since 1970.
@@ -93,6 +104,18 @@ impl ServerHealth {
     /// Why a task fails. The check of its destination comes first, because it knows the cure.
     pub(crate) fn failure(&self, task: ServerTask) -> Option<&String> {
         self.unwritable.get(&task).or_else(|| self.failures.get(&task))
+    }
+
+    /// Why a gateway that the server should run serves no client.
+    pub(crate) fn gateway_outage(&self, kind: GatewayKind) -> Option<String> {
+        match (self.pings.get(&kind), self.failure(ServerTask::of_gateway(kind))) {
+            (Some(answer), _) => answer.clone().err(),
+            (None, Some(failure)) => Some(failure.clone()),
+            (None, None) => Some(format!(
+                "{}answer yet: it starts as soon as its HSM serves",
+                gateway_failure_prefix(kind)
+            )),
+        }
     }
 
     pub(crate) fn record_crash(&mut self, task: ServerTask, crash: Option<String>) {
@@ -125,7 +148,7 @@ impl ServerHealth {
             failures.remove(&task);
             return;
         };
-        let message = format!("{}: {error}", task.failure());
+        let message = with_gateway_cure(&format!("{}: {error}", task.failure()));
         if failures.insert(task, message.clone()).as_ref() != Some(&message) {
             tracing::error!("{message}; the server keeps trying");
         }

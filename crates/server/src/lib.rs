@@ -23,7 +23,7 @@
 //! | `monitoring` | `/live`, `/ready` and `/metrics`. |
 //! | `backups`, `audit_archive`, `destination_check`, `gateway`, `hsm_process`, `addresses` | One task each. |
 //! | `supervisor` | The state that they share. |
-//! | `claim`, `health`, `child`, `backup_store`, `destination`, `settings` | Its parts. |
+//! | `claim`, `health`, `gateway_health`, `child`, `backup_store`, `destination`, `settings` | Its parts. |
 
 #![forbid(unsafe_code)]
 
@@ -36,6 +36,7 @@ mod claim;
 mod destination;
 mod destination_check;
 mod gateway;
+mod gateway_health;
 mod health;
 mod hsm_process;
 mod listener;

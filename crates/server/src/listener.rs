@@ -203,6 +203,9 @@ fn serve_request(
         FollowUp::SendFile(mut file) => {
             replied.and_then(|()| io::copy(&mut file, &mut stream)).and_then(|_| stream.flush())
         }
+        FollowUp::Hold(_turn) => {
+            replied.and_then(|()| io::copy(&mut stream, &mut io::sink())).map(drop)
+        }
         FollowUp::Restart => {
             server.shut_down(ShutdownReason::Restart);
             replied

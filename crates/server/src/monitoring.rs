@@ -13,6 +13,7 @@ use hyper::{Response, StatusCode};
 use strongroom_aws::http::HttpServer;
 use strongroom_control::{DiskSpace, HsmMetricsInput, hsm_metrics};
 use strongroom_provisioner::admin::state_text;
+use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_wire::PORT_CLIENTS;
 
@@ -102,6 +103,10 @@ fn why_not_ready(server: &ServerSupervisor) -> Option<String> {
 fn metrics(server: &ServerSupervisor) -> String {
     let claimed = server.claimed();
     let mut text = claimed.as_ref().map(|claimed| of_hsm(server, claimed)).unwrap_or_default();
+    let is_up = |(kind, outage): (GatewayKind, Option<String>)| {
+        (format!("{{gateway=\"{}\"}}", kind.command()), outage.is_none().into())
+    };
+    let gateways: Vec<_> = gateway::outages(server).into_iter().map(is_up).collect();
     let health = lock(&server.health);
     let mut family = |name: &str, kind: &str, help: &str, samples: &[(String, u64)]| {
         let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
@@ -127,6 +132,7 @@ fn metrics(server: &ServerSupervisor) -> String {
         "Whether the task's last run failed.",
         &failing,
     );
+    family("strongroom_gateway_up", "gauge", "Whether the gateway can use an HSM.", &gateways);
     text
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use strongroom_provisioner::directory::{create_private_dir, volume};
+use strongroom_provisioner::directory::{GatewayKind, create_private_dir, volume};
 use strongroom_provisioner::driver::server_protocol::PORT_MONITORING;
 use strongroom_provisioner::driver::supervisor::check_seal;
 use strongroom_provisioner::kit::protect_memory;
@@ -80,7 +80,9 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
     repeat(server, "hsm", PROCESS_INTERVAL, |server| {
         drop(hsm_process::ensure_running(server, false))
     })?;
-    repeat(server, "gateway", SAMPLE_INTERVAL, gateway::ensure_running)?;
+    for kind in GatewayKind::ALL {
+        repeat(server, "gateway", SAMPLE_INTERVAL, move |server| gateway::supervise(server, kind))?;
+    }
     let mut connection = None;
     repeat(server, "sample", SAMPLE_INTERVAL, move |server| {
         hsm_process::take_sample(server, &mut connection)

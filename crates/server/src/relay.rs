@@ -93,6 +93,12 @@ pub(crate) fn refusal(role: CallerRole, required: Option<CallerRole>) -> String 
 fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> {
     let failure = |task| lock(&server.health).problem(task);
     let mut messages: Vec<_> = ServerTask::ALL.into_iter().filter_map(failure).collect();
+    // These are warnings too: an older console would take an outage for one of the HSM.
+    for outage in gateway::outages(server).into_iter().filter_map(|(_, outage)| outage) {
+        if !messages.contains(&outage) {
+            messages.push(outage);
+        }
+    }
     if server.settings.backup_to.is_none() {
         messages.push(
             "its backups are on its own disk, and are lost with it: start it with --backup-to"

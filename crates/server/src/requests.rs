@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::IpAddr;
+use std::sync::{MutexGuard, TryLockError};
 
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::driver::Driver as _;
@@ -16,20 +17,22 @@ use crate::supervisor::ServerSupervisor;
 use crate::{backups, gateway, hsm_process, lock, relay};
 
 /// What follows the reply on a connection.
-pub(crate) enum FollowUp {
+pub(crate) enum FollowUp<'a> {
     Close,
     Relay(Box<AdminClient>),
     SendFile(File),
     Restart,
+    /// Holds the lock until the caller hangs up.
+    Hold(MutexGuard<'a, ()>),
 }
 
 /// Runs one request.
-pub(crate) fn handle(
-    server: &ServerSupervisor,
+pub(crate) fn handle<'a>(
+    server: &'a ServerSupervisor,
     claimed: &ClaimedServer,
     (role, caller): (CallerRole, IpAddr),
     request: ServerRequest,
-) -> Result<(ServerReply, FollowUp)> {
+) -> Result<(ServerReply, FollowUp<'a>)> {
     let required = required_role(&request);
     if role < required {
         return Err(Error::Usage(relay::refusal(role, Some(required))));
@@ -49,6 +52,15 @@ pub(crate) fn handle(
             program.metadata().map_err(Error::file(&program))?;
             server.begin_shutdown();
             follow_up = FollowUp::Restart;
+        }
+        ServerRequest::LockUpgrade => {
+            follow_up = FollowUp::Hold(match server.upgrade_turn.try_lock() {
+                Ok(turn) => turn,
+                Err(TryLockError::Poisoned(turn)) => turn.into_inner(),
+                Err(TryLockError::WouldBlock) => {
+                    bail!("another `strongroom upgrade` is running: wait for its end")
+                }
+            });
         }
         ServerRequest::Rename(name) if name == claimed.claim().name => {}
         ServerRequest::Rename(name) => {
@@ -86,6 +98,7 @@ pub(crate) fn handle(
         caller: Some(caller),
         gateways: gateway::infos(server).collect(),
         unwritable: server.unwritable(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     Ok((ServerReply::Info(info), follow_up))
 }
@@ -99,6 +112,7 @@ fn required_role(request: &ServerRequest) -> CallerRole {
         | ServerRequest::ListBackupsBefore(_) => CallerRole::Viewer,
         ServerRequest::Start { .. }
         | ServerRequest::Restart
+        | ServerRequest::LockUpgrade
         | ServerRequest::Erase { force: false }
         | ServerRequest::CreateBackup
         | ServerRequest::FetchBackup(_) => CallerRole::Operator,

@@ -34,6 +34,8 @@ pub(crate) struct ServerSupervisor {
     /// Its directory, which holds one HSM as a region's holds several.
     pub region: Region,
     pub backup_store: BackupStore,
+    /// Held for the `strongroom upgrade` that may restart servers.
+    pub upgrade_turn: Mutex<()>,
     /// Held while a backup is made.
     pub backup_turn: Mutex<()>,
     pub hsm_process: Mutex<SupervisedChild>,
@@ -52,6 +54,7 @@ impl ServerSupervisor {
         Ok(Self {
             region: Region::at(&settings.dir),
             backup_store: BackupStore::new(&settings.backup_destination()),
+            upgrade_turn: Mutex::default(),
             backup_turn: Mutex::default(),
             hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
             gateway_processes: GatewayKind::ALL

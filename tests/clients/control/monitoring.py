@@ -11,7 +11,8 @@ from region import *
 
 SHIPPED = Path(__file__).resolve().parents[3] / "deploy/monitoring"
 RULES, DASHBOARD = SHIPPED / "alerts.yml", SHIPPED / "grafana-dashboard.json"
-OF_SERVERS = {"strongroom_server_claimed", "strongroom_server_hsm_restarts_total", "strongroom_server_task_failing"}
+OF_SERVERS = {"strongroom_server_claimed", "strongroom_server_hsm_restarts_total", "strongroom_server_task_failing",
+              "strongroom_gateway_up"}
 MINUTES = 35
 # All is well from minute 0 on. Each value is promtool's notation for a series without its length.
 HEALTHY = {
@@ -35,6 +36,7 @@ HEALTHY = {
     "strongroom_server_claimed": "1+0",
     "strongroom_server_hsm_restarts_total": "9+0",
     "strongroom_server_task_failing": "0+0",
+    "strongroom_gateway_up": "1+0",
 }
 # What differs, the one alert that must fire then, and after how many minutes that is checked.
 CASES = [
@@ -44,6 +46,7 @@ CASES = [
     ({"strongroom_hsm_up": "0+0"}, "HsmDown", MINUTES),
     ({"strongroom_hsm_up": "0+0"}, None, 1),
     ({"strongroom_hsm_serving": "0+0"}, "HsmNotServing", MINUTES),
+    ({"strongroom_gateway_up": "0+0"}, "GatewayDown", MINUTES),
     ({"strongroom_hsm_has_majority": "0+0"}, "NoMajority", 2),
     ({"strongroom_hsm_members_unreachable": "1+0"}, "MemberUnreachable", MINUTES),
     ({"strongroom_hsm_member_lag_entries": "1001+0"}, "MemberLagging", MINUTES),

@@ -8,14 +8,13 @@ use strongroom_provisioner::certificates::expiry;
 use strongroom_wire::message::{ClusterPhase, HelloReply};
 
 use super::PROGRAM;
+use crate::cures::RENEW;
 use crate::doctor::report::{DoctorReport, Finding};
 
 /// Beyond this, the region's API refuses requests.
 const CLOCK_SECONDS_MAX: u64 = 300;
 const SET_CLOCK: &str =
     "correct the clock that is wrong, on this machine or the HSM's: `timedatectl set-ntp true`";
-const RENEW: &str = "run `strongroom renew --key customerCA.key` on the region's machine, and copy \
-                     customerCA.crt to the clients, or client.json if it contains the CA";
 
 /// Tries each HSM, and returns whether a login makes sense. Programs work as long as one HSM does, so the
 /// failures of the others are warnings then. `one_works` says that an earlier call found one.

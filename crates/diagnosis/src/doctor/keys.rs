@@ -10,6 +10,7 @@ use strongroom_wire::message::{Attribute, ClusterInfoReply, FindObjects, Role, T
 use zeroize::Zeroizing;
 
 use super::PROGRAM;
+use crate::cures::ADD_HSM;
 use crate::doctor::report::{DoctorReport, Finding};
 
 /// A person is waiting.
@@ -130,11 +131,9 @@ fn available(
             "`cloudhsm-cli key list` shows your keys. To use another user's key, ask for: \
              `cloudhsm-cli key share`",
         ),
-        _ if hsms == 1 => Finding::warning(
-            PART,
-            "there is one HSM only: if it fails, its keys are lost",
-            "add another HSM: `aws cloudhsmv2 create-hsm`, or `strongroom up --hsms 3`",
-        ),
+        _ if hsms == 1 => {
+            Finding::warning(PART, "there is one HSM only: if it fails, its keys are lost", ADD_HSM)
+        }
         (Some(keys), _) => Finding::good(PART, format!("{keys} keys of {user}, on {hsms} HSMs")),
         (None, _) => Finding::good(PART, format!("{hsms} HSMs")),
     });

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! configuration → name resolution → ports → security group → certificate chain → clock → version
-//!   → login → key availability
+//!   → login → key availability → services
 //! ```
 //!
 //! It changes nothing; a login that fails counts like any other. It never shows a password.

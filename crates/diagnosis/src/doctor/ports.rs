@@ -73,7 +73,7 @@ pub(crate) fn check(resolved: &[ResolvedServer], report: &mut DoctorReport) -> V
     };
     let (silent, rejected) = (that(PortState::Silent), that(PortState::Closed));
 
-    let remedy = "start the HSM (`strongroom status` on its machine shows its state), or correct the \
+    let remedy = "start the HSM (`strongroom status` shows its state to its operator), or correct the \
                   address in the configuration";
     report.add(if closed.is_empty() {
         let reached = all().filter(|(.., answer)| **answer == PortState::Open).count();

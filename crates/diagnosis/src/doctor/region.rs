@@ -7,15 +7,18 @@ use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region, clusters};
 use strongroom_provisioner::reconcile::client_config;
-use strongroom_provisioner::{Error, driver};
+use strongroom_provisioner::{Error, Result, driver};
 use strongroom_region::api::RegionApi;
-use strongroom_region::control;
+use strongroom_region::{control, services};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, Severity};
 
 use super::{IGNORED, hsms};
-use crate::doctor::report::{DoctorReport, Finding};
-use crate::health;
+use crate::doctor::report::{DoctorReport, Finding, SERVICES};
+use crate::{cures, health};
+
+const KEYS: &str = "key availability";
+const SEE_STATUS: &str = "`strongroom status` shows each HSM";
 
 /// Reads the region file as the control plane does.
 pub(crate) fn check_file(region: &Region, report: &mut DoctorReport) {
@@ -70,12 +73,49 @@ pub(crate) fn check_hsms(
             report.add(Finding::warning("certificate chain", what, remedy));
         }
     }
-    let of_hsms = statuses.into_iter().flat_map(|status| match status {
-        Ok(status) => problems(&region, &status),
-        Err(error) => vec![Problem::new(Severity::Warning, error.to_string())],
-    });
-    for problem in of_hsms.chain(health::of_services(&region)) {
-        report.add(finding(problem, "`strongroom status` shows each HSM"));
+    for status in &statuses {
+        let found = match status {
+            Ok(status) => problems(&region, status),
+            Err(error) => vec![Problem::new(Severity::Warning, error.to_string())],
+        };
+        for problem in found {
+            report.add(finding(KEYS, problem, SEE_STATUS));
+        }
+    }
+    check_services(&region, &description, &statuses, report);
+    report.fit_remedies(&region);
+}
+
+/// The gateways and the API. Unlike an HSM's, their clients do not move on to another by themselves, so one that does not
+/// answer is a failure.
+fn check_services(
+    region: &Region,
+    description: &ClusterDescription,
+    statuses: &[Result<StatusReply>],
+    report: &mut DoctorReport,
+) {
+    let outage = |message| Problem::new(Severity::Outage, message);
+    let has_gateways = description.gateway_kinds().next().is_some();
+    let mut problems = health::of_services(region);
+    problems.extend(services::failures(region).into_iter().map(outage));
+    for (hsm, status) in description.staying().iter().zip(statuses) {
+        match status {
+            Ok(status) => {
+                problems.extend(health::of_server_gateways(region, status));
+                problems.extend(health::of_gateway_set_up(region, description, hsm, status));
+            }
+            Err(_) if has_gateways => problems.push(outage(format!(
+                "the server {} does not report on its gateways",
+                hsm.whereabouts()
+            ))),
+            Err(_) => {}
+        }
+    }
+    if has_gateways || RegionApi::of(region).is_ok_and(|api| api.is_some()) {
+        report.add(Finding::good(SERVICES, "all answer"));
+    }
+    for problem in problems {
+        report.add(finding(SERVICES, problem, SEE_STATUS));
     }
 }
 
@@ -107,10 +147,14 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
                 }
             }
             for problem in problems(region, &status) {
-                report.add(finding(problem, ""));
+                report.add(finding(KEYS, problem, ""));
+            }
+            for problem in health::of_server_gateways(region, &status) {
+                report.add(finding(SERVICES, problem, ""));
             }
         }
     }
+    report.fit_remedies(region);
     report.for_console()
 }
 
@@ -121,19 +165,19 @@ fn problems(region: &Region, status: &StatusReply) -> Vec<Problem> {
     let id = &status.hsm_id;
     // An HSM's warnings are its own view, so they get its name.
     for problem in &mut problems {
-        if status.warnings.contains(&problem.message) && !problem.message.starts_with(id) {
+        let is_own = |warning: &String| cures::fit(region, warning) == problem.message;
+        if status.warnings.iter().any(is_own) && !problem.message.starts_with(id) {
             problem.message = format!("{id}: {}", problem.message);
         }
     }
     problems
 }
 
-fn finding(problem: Problem, remedy: &'static str) -> Finding {
-    const PART: &str = "key availability";
+fn finding(part: &'static str, problem: Problem, remedy: &'static str) -> Finding {
     match problem.severity() {
-        Severity::Notice => Finding::good(PART, problem.message),
-        Severity::Warning => Finding::warning(PART, problem.message, remedy),
-        Severity::Outage => Finding::failed(PART, problem.message, remedy),
+        Severity::Notice => Finding::good(part, problem.message),
+        Severity::Warning => Finding::warning(part, problem.message, remedy),
+        Severity::Outage => Finding::failed(part, problem.message, remedy),
     }
 }
 

@@ -2,10 +2,13 @@
 
 use serde_json::json;
 use strongroom_console::StatusLevel;
+use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::{Error, Progress, Result};
 
+use crate::cures;
+
 /// The checks, in order.
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 10] = [
     "configuration",
     "name resolution",
     "ports",
@@ -15,7 +18,10 @@ const PARTS: [&str; 9] = [
     "version",
     "login",
     "key availability",
+    SERVICES,
 ];
+/// The gateways and the API. This part is left out where the cluster's directory is not known.
+pub(crate) const SERVICES: &str = "services";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
@@ -91,10 +97,18 @@ impl DoctorReport {
         }
     }
 
+    /// Completes the commands in the remedies for this cluster.
+    pub(crate) fn fit_remedies(&mut self, region: &Region) {
+        for finding in &mut self.0 {
+            finding.remedy = cures::fit(region, &finding.remedy);
+        }
+    }
+
     /// Prints it. A part that was not checked gets a dash.
     pub fn print(&self, json: bool, output: &Progress) {
         let parts =
             PARTS.iter().map(|part| (*part, self.0.iter().find(|found| found.part == *part)));
+        let parts = parts.filter(|(part, found)| *part != SERVICES || found.is_some());
         if json {
             let parts: Vec<_> = parts
                 .map(|(part, found)| {

@@ -10,10 +10,12 @@ use crate::directory::Region;
 pub fn impairment(region: &Region, hsm: &StatusReply) -> Option<String> {
     let (id, option) = (&hsm.hsm_id, region.dir_option());
     if let Some(entries) = hsm.older_by {
+        // Servers have no `accept-loss`.
+        let discard = if region.has_servers() { "recover --survivors" } else { "accept-loss" };
         return Some(format!(
             "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It does not vote or \
              serve until the other HSMs have a leader: start them. If too few have current disks, `strongroom \
-             recover{option}` continues with those. If the newer disks are lost for good, `strongroom accept-loss \
+             recover{option}` continues with those. If the newer disks are lost for good, `strongroom {discard} \
              {id}{option}` discards the missing entries"
         ));
     }

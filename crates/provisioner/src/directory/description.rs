@@ -127,6 +127,13 @@ impl ClusterDescription {
         }
     }
 
+    /// The kinds of gateways that its servers have.
+    pub fn gateway_kinds(&self) -> impl Iterator<Item = GatewayKind> + use<> {
+        let kinds =
+            [(GatewayKind::Kms, self.kms.is_some()), (GatewayKind::Kmip, self.kmip.is_some())];
+        kinds.into_iter().filter_map(|(kind, exists)| exists.then_some(kind))
+    }
+
     /// A cluster without HSMs.
     pub fn new(cluster_id: &str, fips: bool) -> Self {
         Self { cluster_id: cluster_id.to_owned(), fips, ..Self::default() }

@@ -52,6 +52,11 @@ impl Process {
         Self::with_id(id).filter(|_| is_locked(lock))
     }
 
+    /// Its number.
+    pub fn id(&self) -> i32 {
+        self.id.as_raw_nonzero().get()
+    }
+
     /// Asks it to stop cleanly.
     pub fn terminate(&self) -> Result {
         self.signal(Signal::TERM)

@@ -184,7 +184,7 @@ fn connect(location: &ServerLocation) -> io::Result<TcpStream> {
             }
             Err(e) => {
                 let cure = match e.kind() {
-                    io::ErrorKind::ConnectionRefused => "start `strongroom server` there",
+                    io::ErrorKind::ConnectionRefused => "start the server's service there",
                     _ => "check the machine, and the firewalls on the way",
                 };
                 failure = io::Error::other(format!("{address}: {e}; {cure}"));

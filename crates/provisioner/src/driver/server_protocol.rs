@@ -60,6 +60,8 @@ pub enum ServerRequest {
     },
     /// Restart with the program that is installed now.
     Restart,
+    /// Refuse this request to others until this connection ends. Version 0.3.0 does not know it.
+    LockUpgrade,
     /// You are known by this name from now on.
     Rename(String),
     /// Delete the HSM's data and forget the owner. Without `force`, only if the HSM has no keys.
@@ -149,6 +151,16 @@ pub struct ServerInfo {
     /// Why it can't store backups or audit logs, with the cure. Version 0.3.0 does not say.
     #[serde(default)]
     pub unwritable: Vec<String>,
+    /// Its program's version. Version 0.3.0 does not say.
+    #[serde(default)]
+    pub version: String,
+}
+
+impl ServerInfo {
+    /// Whether it is of the first version that had servers.
+    pub fn is_version_0_3(&self) -> bool {
+        self.version.is_empty()
+    }
 }
 
 /// What a server's gateway was given.

@@ -3,7 +3,7 @@
 use strongroom_client::pkcs11::CKR_PIN_LOCKED;
 use strongroom_client::{Call as _, Client};
 use strongroom_wire::message::{
-    ActivateCluster, ClusterPhase, CreateUser, InstallClusterCertificate, Role,
+    ActivateCluster, ChangePassword, ClusterPhase, CreateUser, InstallClusterCertificate, Role,
 };
 
 use super::client_config;
@@ -91,6 +91,21 @@ pub fn add_crypto_user(region: &Region, login: &Login) -> Result {
     let created = create(&client, login);
     client.logout()?;
     created.map(drop)
+}
+
+/// As the region's admin, sets a locked crypto user's password again, which unlocks the user.
+pub fn unlock_crypto_user(region: &Region, login: &Login) -> Result {
+    let client = as_admin(region)?;
+    let changed = client.session(0).change_password(ChangePassword {
+        user: login.user.clone(),
+        role: Role::CryptoUser.into(),
+        password: login.password.as_bytes().to_vec(),
+        old_password: None,
+        deregister_mfa: false,
+        deregister_quorum: false,
+    });
+    client.logout()?;
+    Ok(changed?)
 }
 
 /// Whether the cluster has a user of this name.

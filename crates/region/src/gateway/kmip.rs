@@ -28,6 +28,7 @@ pub(crate) fn start(
         )
     })?;
     let start = || {
+        gateway.unlock_user(progress)?;
         let mut state = gateway.ensure_user()?;
         if let Some(names) = names.filter(|names| !names.is_empty() && *names != state.names) {
             state.names = names.to_vec();
@@ -84,7 +85,7 @@ pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
 }
 
 /// KMIP and metrics. They move with the control plane's port.
-fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 2]> {
+pub(crate) fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 2]> {
     let control = description.control?;
     let moved = |port: u16| {
         Some(SocketAddr::new(

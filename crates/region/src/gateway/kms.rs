@@ -65,6 +65,8 @@ pub(crate) fn start(
             .chain(bound(plain).ip().is_unspecified().then(|| "--allow-plain-http".into()));
         gateway(region).spawn(arguments, foreground)
     };
+    gateway(region).set_left_out(false)?;
+    gateway(region).unlock_user(progress).map_err(Error::starting("the KMS API"))?;
     if gateway(region).is_running() {
         apply_seed()?;
     } else {
@@ -72,6 +74,11 @@ pub(crate) fn start(
     }
     progress.step(format_args!("the KMS API listens on http://{plain} and https://{tls}"));
     Ok(())
+}
+
+/// Records that `up` was told not to start the gateway.
+pub(crate) fn leave_out(region: &Region) -> Result {
+    gateway(region).set_left_out(true)
 }
 
 /// The address of the region's gateway, if it has one, and whether it runs.
@@ -141,7 +148,7 @@ fn set_up(region: &Region, description: &ClusterDescription, address: IpAddr) ->
 }
 
 /// Plain HTTP, TLS and metrics.
-fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 3]> {
+pub(crate) fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 3]> {
     let control = description.control.filter(|control| control.port() <= u16::MAX - 3)?;
     Some([1, 2, 3].map(|step| SocketAddr::new(control.ip(), control.port() + step)))
 }

@@ -4,6 +4,7 @@
 //! gateway.json     its crypto user's password, and how far its set-up has come
 //! events/          the newest events
 //! health.json      its problems, for `status`
+//! left-out         exists after `up --no-kms`
 //! kms.log          its log, or kmip.log
 //! ```
 
@@ -21,7 +22,8 @@ use strongroom_provisioner::directory::{
 };
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::reconcile::users;
-use strongroom_provisioner::{Error, Result, usage};
+use strongroom_provisioner::service_health::list_locked_crypto_users;
+use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::health::{Problem, Severity};
 use zeroize::Zeroizing;
 
@@ -92,6 +94,40 @@ impl<'a> LocalGateway<'a> {
     /// The file that the running gateway locks.
     pub fn process_lock(self) -> PathBuf {
         self.dir().join("process")
+    }
+
+    /// Whether the region has this gateway, and the last `up` has not left it out.
+    pub fn should_run(self) -> bool {
+        self.state_file().exists() && (self.is_running() || !self.left_out_marker().exists())
+    }
+
+    fn set_left_out(self, is_left_out: bool) -> Result {
+        let marker = self.left_out_marker();
+        match (is_left_out && self.state_file().exists(), marker.exists()) {
+            (true, false) => std::fs::write(&marker, "").map_err(Error::file(&marker)),
+            (false, true) => std::fs::remove_file(&marker).map_err(Error::file(&marker)),
+            _ => Ok(()),
+        }
+    }
+
+    fn left_out_marker(self) -> PathBuf {
+        self.dir().join("left-out")
+    }
+
+    /// If failed logins have locked its user: sets the stored password again, and stops the gateway, which may have given
+    /// up logging in.
+    fn unlock_user(self, progress: &Progress) -> Result {
+        let Some(state) = self.state()? else { return Ok(()) };
+        // If no HSM answers, the start reports that.
+        let locked = list_locked_crypto_users(self.region).unwrap_or_default();
+        if !locked.contains(&state.login.user) {
+            return Ok(());
+        }
+        // A password that an admin has replaced must not come back.
+        self.password().check()?;
+        users::unlock_crypto_user(self.region, &state.login)?;
+        progress.step(format_args!("{} is unlocked", state.login.user));
+        self.stop().map(drop)
     }
 
     /// Stops it, and returns whether it ran.

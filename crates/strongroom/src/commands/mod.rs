@@ -88,7 +88,7 @@ pub(crate) enum Command {
         /// Add a hash of each HSM's state. HSMs at the same log index have the same hash
         #[arg(long)]
         digest: bool,
-        /// Fail until `up` has finished too: for a container's health check
+        /// Fail unless every HSM, gateway and API serves, and `up` has finished: for health checks
         #[arg(long)]
         ready: bool,
     },
@@ -142,7 +142,8 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorOptions),
     /// Renew the certificates of customerCA and of clusters, without a restart
     ///
-    /// Keys stay the same. With --key, a cluster's certificate is renewed only if it expires within 90 days.
+    /// Keys stay the same. With --key, a cluster's certificate is renewed only if it expires within 90 days. On
+    /// servers, it also unlocks the gateways' users and restarts the gateways that have failed.
     Renew(renew::RenewOptions),
     /// Print the variables for using the region: eval "$(strongroom env)"
     Env {

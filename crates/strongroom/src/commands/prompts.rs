@@ -32,7 +32,7 @@ pub(crate) struct ClaimOptions {
     pub(crate) yes: bool,
     /// A file whose first line is the password of `admin` [default: ask, if it is needed]
     #[arg(long, value_name = "FILE")]
-    admin_password_file: Option<PathBuf>,
+    pub(crate) admin_password_file: Option<PathBuf>,
 }
 
 /// Asks for each secret once.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_owner::members;
+use strongroom_owner::{gateways, members};
 use strongroom_provisioner::operations::renew::{self, RenewalSource};
 use strongroom_provisioner::{Result, bail, certificates};
 
@@ -26,13 +26,22 @@ pub(crate) struct RenewOptions {
     /// Other copies of customerCA.crt to replace, besides the region's and the one that client.json names
     #[arg(long, value_name = "FILE", num_args = 1..)]
     ca: Vec<PathBuf>,
+    /// For a cluster of servers: a file whose first line is the password of `admin`, who unlocks a gateway's user
+    /// [default: ask, if it is needed]
+    #[arg(long, value_name = "FILE")]
+    admin_password_file: Option<PathBuf>,
 }
 
 pub(crate) fn run(options: &RenewOptions) -> Result {
-    let prompts = options.region.prompts();
+    let mut prompts = options.region.prompts();
+    prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
     let region = options.region.open_as_owner(&prompts)?;
     match (region.has_servers(), options.key.is_some() || !options.certificate.is_empty()) {
-        (true, false) => return members::renew(&region, &prompts, &progress()),
+        (true, false) => {
+            let progress = progress();
+            members::renew(&region, &prompts, &progress)?;
+            return gateways::restart_failed(&region, &progress);
+        }
         (true, true) => bail!(
             "the recovery kit signs for a cluster of servers: leave --key and --certificate out"
         ),

@@ -3,15 +3,16 @@
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
+use strongroom_diagnosis::status::StatusReport;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{Region, clusters};
 use strongroom_region::api::RegionApi;
-use strongroom_region::{control, gateway};
+use strongroom_region::{control, gateway, services};
 
 use super::{print, progress};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a directory without a cluster of `up`, the API runs. With
-/// `ready`, the clusters that the API made don't count, `up` must have finished, and a KMS emulator and a KMIP gateway must run.
+/// `ready`, the clusters that the API made don't count, `up` must have finished, and all HSMs and services must serve.
 pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> Result<ExitCode> {
     let api_runs = control::is_running(&clusters::region_of(region));
     let mut is_well = api_runs;
@@ -21,29 +22,33 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
         if clusters::parked_marker(&folder).exists() {
             description.hsms.clear();
         }
-        let (report, answers) = strongroom_diagnosis::status::report(
-            &folder,
-            &description,
-            (!as_json).then_some(&progress()),
-            digest,
-        );
+        let StatusReport { json, is_well: answers, is_ready } =
+            strongroom_diagnosis::status::report(
+                &folder,
+                &description,
+                (!as_json).then_some(&progress()),
+                digest,
+            );
         if description.hsms.is_empty() && !as_json {
             print("  no HSM; `aws cloudhsmv2 create-hsm` starts one");
         }
         if folder.dir() == region.dir() {
-            is_well = answers
-                && (!ready
-                    || (region.is_set_up() && !strongroom_region::up::is_in_progress(region)));
-            whole = report;
+            // Only `up` marks a directory as set up.
+            let has_finished = description.has_servers()
+                || clusters::is_api_managed(region)
+                || (region.is_set_up() && !strongroom_region::up::is_in_progress(region));
+            is_well = if ready { is_ready && has_finished } else { answers };
+            whole = json;
         } else {
             is_well &= answers || ready;
-            made.push(report);
+            made.push(json);
         }
     }
     let endpoint = RegionApi::of(region)?.map(|api| api.endpoint());
     let kms = gateway::kms::status(region);
     let kmip = gateway::kmip::status(region);
-    is_well &= !ready || kmip.is_none_or(|(_, runs)| runs);
+    let failures = if ready { services::failures(region) } else { Vec::new() };
+    is_well &= failures.is_empty();
     // An emulator's gateway stays down if its seed fails.
     is_well &= !(ready && gateway::kms::is_emulator(region)) || kms.is_some_and(|(_, runs)| runs);
     if as_json {
@@ -53,6 +58,9 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
         }
         if let Some((address, runs)) = kmip {
             whole["kmip"] = json!({ "endpoint": address, "running": runs });
+        }
+        if ready {
+            whole["failed-services"] = json!(failures);
         }
         whole["clusters"] = Value::Array(made);
         print(format_args!("{whole:#}"));
@@ -70,6 +78,9 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
         }
         if let Some((address, runs)) = kmip {
             print(format_args!("KMIP on {address}: {}", state(runs)));
+        }
+        for failure in failures {
+            print(format_args!("! {failure}"));
         }
     }
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -1,0 +1,199 @@
+//! Fits the cure in a message to the way in which this cluster is run.
+//!
+//! An HSM or a server knows neither the operator's directory nor who has started it, and may be of an older version. So
+//! the commands are completed here.
+
+use strongroom_provisioner::directory::{GatewayKind, Region, clusters, shell_quote};
+use strongroom_provisioner::service_health::{
+    LOCKED_CRYPTO_USERS, gateway_lock_out, locked_crypto_users, with_gateway_cure,
+};
+use strongroom_region::gateway::LocalGateway;
+use strongroom_wire::admin::StatusReply;
+use strongroom_wire::health::UNSIGNED_KEY_WARNING;
+use strongroom_wire::message::JoinPolicy;
+
+/// `doctor`'s cures where it does not know the cluster's directory.
+pub(crate) const RENEW: &str = "have the owner run `strongroom renew`; without servers, it needs --key customerCA.key. \
+                                Then copy customerCA.crt to the clients, or client.json if it contains the CA";
+pub(crate) const ADD_HSM: &str = "add another HSM: `strongroom add SERVER`, `aws cloudhsmv2 create-hsm`, or `strongroom up --hsms 3`";
+
+const LOCKED_ADMINS: &str = "failed logins have locked the admin ";
+const LOCKED_AUDITORS: &str = "failed logins have locked the auditor ";
+const EXPORT_AUDIT: &str = "run `strongroom audit export --archive DIR --prune`";
+/// Commands that lack only `--dir`.
+const COMMANDS: [&str; 8] = [
+    "confirm-clock",
+    "down",
+    "kms check-policies",
+    "recover",
+    "renew",
+    "status",
+    "up",
+    "upgrade --raise",
+];
+
+/// The message with a cure that works for this directory.
+pub(crate) fn fit(region: &Region, message: &str) -> String {
+    let mut message = with_gateway_cure(message);
+    for (general, fitting) in replacements(region, &message) {
+        message = message.replace(general, &fitting);
+    }
+    let option = region.dir_option();
+    COMMANDS.iter().fold(message, |message, command| {
+        message
+            .replace(&format!("`strongroom {command}`"), &format!("`strongroom {command}{option}`"))
+    })
+}
+
+/// The same for a message of an HSM. One about locked users becomes a message for each of them.
+pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, message: &str) -> Vec<String> {
+    if message.starts_with(LOCKED_CRYPTO_USERS) {
+        let describe = |user: String| match gateway_of(region, &user) {
+            Some(kind) => gateway_lock_out(region, kind),
+            None => format!("{LOCKED_CRYPTO_USERS}{user}: {}", new_password(&user, "crypto-user")),
+        };
+        return locked_crypto_users(region, status).into_iter().map(describe).collect();
+    }
+    if message.starts_with(LOCKED_ADMINS) && !status.locked_admins.is_empty() {
+        let names = status.locked_admins.iter().map(|admin| &admin.name);
+        return names
+            .map(|name| format!("{LOCKED_ADMINS}{name}: {}", unlock(region, status, name)))
+            .collect();
+    }
+    let auditors = message.strip_prefix(LOCKED_AUDITORS).and_then(|rest| rest.split_once(": "));
+    if let Some((names, _)) = auditors.filter(|(names, _)| !names.contains(" and ")) {
+        let describe = |name| format!("{LOCKED_AUDITORS}{name}: {}", new_password(name, "auditor"));
+        return names.split(", ").map(describe).collect();
+    }
+    if message.starts_with(UNSIGNED_KEY_WARNING)
+        && is_of_up(region)
+        && region.customer_ca().key.exists()
+        && let Some((cause, _)) = message.split_once("; ")
+    {
+        return vec![fit(region, &format!("{cause}; `strongroom up` signs the new key"))];
+    }
+    if is_in_kubernetes(status) {
+        let chart = "give the chart backup.s3.url or backup.existingClaim";
+        let message = message.replace("start it with --backup-to", chart).replace(
+            "start it with `ulimit -l unlimited` or LimitMEMLOCK=infinity",
+            "give the nodes no swap, or encrypted swap",
+        );
+        return vec![fit(region, &message)];
+    }
+    vec![fit(region, message)]
+}
+
+/// The command that renews the owner's certificates.
+pub(crate) fn renew(region: &Region) -> String {
+    let key =
+        if region.has_servers() { String::new() } else { format!(" --key {}", ca_key(region)) };
+    format!("run `strongroom renew{key}{}`", region.dir_option())
+}
+
+/// General cures, each with the one for this cluster.
+fn replacements(region: &Region, message: &str) -> Vec<(&'static str, String)> {
+    let option = region.dir_option();
+    let mut all = Vec::new();
+    if message.contains(RENEW) {
+        let copy = "Then copy customerCA.crt to the clients, or client.json if it contains the CA";
+        all.push((RENEW, format!("{}. {copy}", renew(region))));
+    }
+    if region.has_servers() {
+        let prunes =
+            "its server prunes it as soon as it can write its audit archive, so fix that error";
+        all.push((EXPORT_AUDIT, prunes.to_owned()));
+        all.push((ADD_HSM, format!("add another server: `strongroom add SERVER{option}`")));
+    } else if is_of_up(region) {
+        let archive = shell_quote(&region.dir().join("audit-archive").display().to_string());
+        let export = format!("run `strongroom audit export --archive {archive} --prune{option}`");
+        all.extend([
+            (EXPORT_AUDIT, export),
+            (ADD_HSM, format!("add more: `strongroom up --hsms 3{option}`")),
+            ("set a new password, and restart the gateway with it", "run `strongroom up`".into()),
+            (
+                "restart it with the new one",
+                "put the new one into its gateway.json, then run `strongroom down` and `strongroom up`".into(),
+            ),
+        ]);
+    } else {
+        all.push((ADD_HSM, "add another HSM: `aws cloudhsmv2 create-hsm`".to_owned()));
+    }
+    all
+}
+
+fn unlock(region: &Region, status: &StatusReply, admin: &str) -> String {
+    if status.join_policy.is_some_and(|rule| rule.policy() == JoinPolicy::Quorum) {
+        return new_password(admin, "admin");
+    }
+    let key = if region.has_servers() {
+        String::new()
+    } else {
+        format!(" --sign-with {}", ca_key(region))
+    };
+    format!("run `strongroom unlock {}{key}{}`", shell_quote(admin), region.dir_option())
+}
+
+fn new_password(user: &str, role: &str) -> String {
+    format!(
+        "have an admin set a new password with `cloudhsm-cli user change-password --username {} --role {role}`",
+        shell_quote(user)
+    )
+}
+
+/// The cluster's gateway that logs in as this user.
+fn gateway_of(region: &Region, user: &str) -> Option<GatewayKind> {
+    let kind = GatewayKind::ALL.into_iter().find(|kind| kind.user() == user)?;
+    let is_on_servers = region.find().ok()??.gateway_kinds().any(|it| it == kind);
+    (is_on_servers || LocalGateway { region, kind }.should_run()).then_some(kind)
+}
+
+/// The path of customerCA's key, or its usual name if the owner keeps it elsewhere.
+fn ca_key(region: &Region) -> String {
+    let key = region.customer_ca().key;
+    if key.exists() { shell_quote(&key.display().to_string()) } else { "customerCA.key".to_owned() }
+}
+
+fn is_of_up(region: &Region) -> bool {
+    !region.has_servers() && !clusters::is_api_managed(region)
+}
+
+/// The chart names each server POD.SERVICE.NAMESPACE.svc.DOMAIN.
+fn is_in_kubernetes(status: &StatusReply) -> bool {
+    status.members.iter().any(|member| member.name.split('.').nth(3) == Some("svc"))
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_wire::admin::MemberStatus;
+    use strongroom_wire::health::{Problem, Severity};
+
+    use super::*;
+
+    #[test]
+    fn commands_get_the_directory_once() {
+        let region = Region::at("/my region".as_ref());
+        let fitted = fit(&region, "run `strongroom confirm-clock`");
+        assert_eq!(fitted, "run `strongroom confirm-clock --dir '/my region'`");
+        assert_eq!(fit(&region, &fitted), fitted);
+    }
+
+    #[test]
+    fn each_locked_user_gets_a_complete_command() {
+        let message = format!("{LOCKED_CRYPTO_USERS}alice, bob: have an admin set a new password");
+        let problems = vec![Problem::new(Severity::Warning, &message)];
+        let status = StatusReply { problems, ..StatusReply::default() };
+        let fitted = fit_to_hsm(&Region::at("/region".as_ref()), &status, &message);
+        assert_eq!(fitted.len(), 2);
+        assert!(fitted[1].ends_with("change-password --username bob --role crypto-user`"));
+    }
+
+    #[test]
+    fn pods_get_the_charts_values() {
+        let name = "strongroom-0.strongroom.hsm.svc.cluster.local".to_owned();
+        let members = vec![MemberStatus { name, ..MemberStatus::default() }];
+        let status = StatusReply { members, ..StatusReply::default() };
+        let fitted =
+            fit_to_hsm(&Region::at("/region".as_ref()), &status, "start it with --backup-to");
+        assert!(fitted[0].contains("backup.s3.url"));
+    }
+}
