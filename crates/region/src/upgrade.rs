@@ -6,7 +6,7 @@ use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
-use strongroom_provisioner::{Error, Progress, Result, driver, usage};
+use strongroom_provisioner::{Error, Progress, Result, bail, driver, usage};
 
 use crate::{control, gateway};
 
@@ -45,9 +45,14 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
         let statuses = driver::statuses(cluster, &hsms);
         if description.has_servers() {
             // A restart beside a server that is down could cost the majority.
-            Error::if_any(
-                statuses.iter().filter_map(|it| Some(it.as_ref().err()?.to_string())).collect(),
-            )?;
+            let failures = driver::failure_lines(&statuses);
+            if !failures.is_empty() {
+                bail!(
+                    "no server was restarted, because all must respond first. `strongroom status{}` names the \
+                     cure{failures}",
+                    cluster.dir_option()
+                );
+            }
         } else if statuses.iter().all(Result::is_err) {
             progress.step("none of its HSMs is running: the next start will use this program");
             continue;

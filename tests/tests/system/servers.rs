@@ -80,6 +80,17 @@ fn read_only_destination_is_reported_with_the_drop_in() {
 }
 
 #[test]
+fn failed_gateways_are_reported_and_the_printed_cures_work() {
+    run("health");
+}
+
+#[test]
+#[ignore = "needs root for network namespaces: cargo xtask test --system"]
+fn clone_is_fenced_and_gateways_start_without_dns() {
+    run("names");
+}
+
+#[test]
 fn commands_name_a_childs_panic_and_its_log() {
     run("panics");
 }

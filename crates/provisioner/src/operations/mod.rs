@@ -7,3 +7,4 @@ pub mod recover;
 pub mod remove;
 pub mod renew;
 pub mod upgrade;
+mod upgrade_lock;

@@ -1,0 +1,143 @@
+"""Gateways that fail: `status`, `doctor`, the metrics and `upgrade` say so, and the commands that `status` prints cure them."""
+
+import atexit
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+from pathlib import Path
+
+from harness import ADMIN_PIN, INIT, IS_FULL, KIT, STRONGROOM, Server, attempt, cli, refused, status, strongroom, wait_for
+
+USERS = ["kms_gateway", "kmip_gateway"]
+SECRETS = {"renew": [*KIT, "--admin-password-file", "admin-password"], "unlock": KIT}
+
+
+def lock_out(directory, users, role="crypto-user"):
+    for user in users:
+        wrong = {"STRONGROOM_CONFIG": os.path.abspath(f"{directory}/client.json"), "CLOUDHSM_ROLE": role,
+                 "CLOUDHSM_PIN": f"{user}:not-the-password"}
+        for _ in range(5):
+            assert attempt("cloudhsm-cli", "key", "list", env=wrong).returncode != 0
+
+
+def cures(directory):
+    """The commands that `status` prints."""
+    printed = re.findall("`((?:strongroom|cloudhsm-cli) .*?)`", attempt("status", "--dir", directory).stdout)
+    return {it for it in printed if "--raise" not in it}
+
+
+def run_cures(directory, *expected):
+    """Runs them as printed, with files in place of the terminal. They must be these, in this order."""
+    printed = {shlex.split(it)[1]: shlex.split(it)[1:] for it in cures(directory)}
+    assert set(printed) == set(expected), printed
+    for name in expected:
+        strongroom(*printed[name], *SECRETS.get(name, []))
+    assert not cures(directory), status(directory)["warnings"]
+    strongroom("status", "--ready", "--dir", directory)
+
+
+def assert_reported(directory, words):
+    wait_for(words, lambda: words in attempt("status", "--ready", "--dir", directory).stdout)
+    refused(words, "status", "--ready", "--dir", directory)
+    assert re.search(f"^FAIL  services: .*{words}", refused("services fails", "doctor", "--dir", directory), re.M)
+
+
+def child(server, command):
+    [found] = [it for it in server.children() if Path(f"/proc/{it}/cmdline").read_bytes().split(b"\0")[1:2] == [command.encode()]]
+    return found
+
+
+def hsm_processes():
+    return [hsm.get("process-id") for hsm in status("prod")["hsms"]]
+
+
+servers = first, second, third = [Server("--backup-to", "backups") for _ in range(3)]
+strongroom("init", *servers, "--dir", "prod", *INIT, "--kms", "--kmip")
+strongroom("status", "--ready", "--dir", "prod")
+assert "ok    services" in strongroom("doctor", "--dir", "prod")
+assert all(it.metric("strongroom_gateway_up") == 2 for it in servers)
+
+# The lock-out is named while the gateways still run, and `upgrade` restarts none of them.
+lock_out("prod", USERS)
+assert cures("prod") == {f"strongroom renew --dir {os.path.abspath('prod')}"}
+strongroom("status", "--ready", "--dir", "prod")
+before = hsm_processes()
+refused("strongroom renew", "upgrade", "--dir", "prod")
+assert hsm_processes() == before
+
+# After a restart they stay down. The admin is locked too, and `renew` needs that one.
+first.stop()
+first.start()
+assert_reported("prod", f"the server {first}: its KMIP gateway does not start")
+assert first.metric("strongroom_gateway_up") == 0
+wait_for("/ready is about the HSM alone", lambda: first.get("/ready")[0] == 200)
+refused("--admin-password-file", "renew", "--dir", "prod", *KIT)
+lock_out("prod", ["admin"], "admin")
+running = child(second, "kms")
+run_cures("prod", "unlock", "renew")
+assert child(second, "kms") == running and all(it.metric("strongroom_gateway_up") == 2 for it in servers)
+
+# Somebody has given the user another password. The gateways run, and can use no key.
+cli("prod", ADMIN_PIN, "user", "change-password", "--username", "kms_gateway", "--role", "crypto-user", "--password", "another-one")
+assert_reported("prod", f"the server {third}: its KMS gateway does not work")
+run_cures("prod", "renew")
+
+# Of two upgrades from copies of the directory, only one restarts servers.
+subprocess.run(["cp", "-a", "prod", "copy"], check=True)
+with subprocess.Popen([STRONGROOM, "upgrade", "--dir", "prod"], stdout=subprocess.PIPE, text=True) as upgrade:
+    assert "cluster-" in upgrade.stdout.readline() and "restarted" in upgrade.stdout.readline()
+    upgrade.send_signal(signal.SIGSTOP)
+    try:
+        wait_for("a refusal", lambda: "another `strongroom upgrade`" in attempt("upgrade", "--dir", "copy").stderr)
+    finally:
+        upgrade.send_signal(signal.SIGCONT)
+    assert upgrade.stdout.read().count("restarted") == 2 and upgrade.wait() == 0
+strongroom("status", "--ready", "--dir", "prod")
+
+if IS_FULL:
+    os.kill(child(second, "kmip"), signal.SIGSTOP)
+    assert_reported("prod", f"the server {second}: its KMIP gateway does not answer")
+    run_cures("prod", "renew")
+
+    # Another program takes a gateway's port while its server restarts.
+    before, logged = hsm_processes(), [len(it.log.read_text()) for it in servers]
+    with subprocess.Popen([STRONGROOM, "upgrade", "--dir", "prod"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as upgrade:
+        [victim] = wait_for("a restart", lambda: [it for it, at in zip(servers, logged) if "restarting as" in it.log.read_text()[at:]])
+        with socket.create_server((victim.address, 8552)):
+            output = upgrade.stdout.read()
+            assert upgrade.wait() == 1 and f"the server {victim}: its KMS gateway does not start" in output, output
+            assert sum(old != new for old, new in zip(before, hsm_processes())) == 1
+            refused("cannot restart the KMS gateway", "renew", "--dir", "prod", *KIT)
+    strongroom("renew", "--dir", "prod", *KIT)
+    strongroom("status", "--ready", "--dir", "prod")
+
+# A server is down, and then the majority.
+third.kill()
+before = hsm_processes()
+refused(f"server {third}", "upgrade", "--dir", "prod")
+assert hsm_processes() == before
+second.lose()
+second.start()
+wait_for("no leader", lambda: "no leader" in attempt("status", "--dir", "prod").stdout)
+output = refused("strongroom recover", "status", "--ready", "--dir", "prod")
+assert output.count("no leader") == 1 and "strongroom replace" not in output, output
+first.kill()
+second.kill()
+
+# A region of `up` has the admin's password, so `up` is the cure.
+del os.environ["STRONGROOM_NO_KMS"]
+atexit.register(attempt, "down", "--dir", "region")
+strongroom("up", "--dir", "region", "--hsms", 3 if IS_FULL else 1, "--address", Server.free_address(), "--kmip")
+lock_out("region", USERS)
+run_cures("region", "up")
+os.kill(int(Path("region/control/pid").read_text()), signal.SIGKILL)
+assert_reported("region", "the region's API does not run")
+run_cures("region", "up")
+if IS_FULL:
+    strongroom("zeroise", status("region")["hsms"][2]["hsm-id"], "--dir", "region")
+    wait_for("a cure", lambda: "is zeroised: run" in str(status("region")["warnings"]))
+    run_cures("region", "replace")
+print("health: done")
