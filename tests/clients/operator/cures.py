@@ -6,7 +6,7 @@ import shlex
 import time
 
 from command import execute
-from report import log, require
+from report import ENFORCED, log, require
 
 SECONDS_MAX = 60
 """Without the time of the cures themselves. A server waits up to 30 s before it restarts a child."""
@@ -52,6 +52,8 @@ def run_cure(deployment, command):
 def cure(deployment):
     log("  the cures that `status` prints")
     deployment.undo_faults(deployment.faults)
+    if "cures" not in ENFORCED:
+        return
     attempts, first_seen = collections.Counter(), {}
     deadline = time.monotonic() + SECONDS_MAX
     while why := complaint(deployment):

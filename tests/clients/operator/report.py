@@ -13,7 +13,7 @@ RULES = {
     "keys": "no acknowledged key is lost",
     "cures": "the commands that `status` prints make the cluster healthy",
 }
-ENFORCED = {"keys", "cures", *os.environ["OPERATOR_RULES"].split(",")}
+ENFORCED = {"keys", *os.environ["OPERATOR_RULES"].split(",")}
 
 
 class Violation(Exception):

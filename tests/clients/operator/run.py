@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-RULES = "1,2,3,4,5"
+RULES = "1,2,3,4,5,cures"
 # A seed reaches no other network, and all that it starts ends with it. The shell is there to reap orphans.
 NAMESPACES = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "sh", "-c", '"$@"; exit $?', "sh"]
@@ -28,7 +28,7 @@ def parse_options():
     parser.add_argument("--jobs", type=int, default=3 * os.cpu_count(), help="how many seeds run at once")
     parser.add_argument("--programs", type=Path, default=HERE.parents[2] / "target/release")
     parser.add_argument("--released", type=Path, help="the last release's programs, for some of the servers")
-    parser.add_argument("--rules", default=RULES, help="the rules to check, beside the keys and the cures")
+    parser.add_argument("--rules", default=RULES, help="the rules to check, beside the one on keys")
     return parser.parse_args()
 
 

@@ -8,7 +8,7 @@ from random import Random
 import cures
 import steps
 from processes import shell
-from report import Violation, log, require
+from report import ENFORCED, Violation, log, require
 
 # By the seed's last digit. Each module is imported only if it is used, since the clients' libraries load slowly.
 DEPLOYMENTS = {4: ("up_region", "UpRegion"), 8: ("up_region", "UpRegion"), 0: ("api_cluster", "ApiCluster")}
@@ -29,7 +29,9 @@ def main(seed, step_count):
         steps.step(deployment, Random(f"{seed} {number}"))
     log("the end")
     cures.cure(deployment)
-    steps.check(deployment, is_protected=True)
+    steps.check(deployment, is_protected="cures" in ENFORCED)
+    if "cures" not in ENFORCED:
+        return
     deployment.ledger.stop_application()
     deployment.configure_clients()
     require("cures", deployment.ledger.probe(deployment.client_config(), 45), "the owner's client.json does not work: see probe.log")
