@@ -16,7 +16,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 RULES = "1,2,3,4,5,cures"
 # A seed reaches no other network, and all that it starts ends with it. The shell is there to reap orphans.
-NAMESPACES = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
+NAMESPACES = ["setpriv", "--pdeathsig", "KILL",
+              "unshare", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "sh", "-c", '"$@"; exit $?', "sh"]
 
 

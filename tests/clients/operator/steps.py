@@ -77,7 +77,7 @@ def alone(deployment, random, command):
 
 def repeated(deployment, random, command):
     if alone(deployment, random, command).code == 0:
-        check_result(deployment, command, attempt(deployment, command), must_succeed=not deployment.faults and command.is_valid)
+        check_result(deployment, command, attempt(deployment, command), must_succeed=not deployment.faults)
 
 
 def killed(deployment, random, command):
@@ -112,15 +112,15 @@ def at_once(deployment, random, commands):
 
 
 def companions(deployment, random, first):
-    """Commands to run beside `first`, mostly removals of other HSMs."""
+    """Commands to run beside `first`. Beside a removal, that is often the same command for the other HSMs."""
     commands, count = [first], random.choice([2, 3, 3])
-    wants_removals = random.random() < 0.7
-    for _ in range(40):
+    wants_same = first.removes and random.random() < 0.6
+    for _ in range(100):
         other = choose(deployment.COMMANDS, deployment, random)
         targets = [hsm for command in [*commands, other] for hsm in command.targets]
         # A tamper switch waits for no agreement, so nothing can protect the last holder from it and another command.
         is_safe = deployment.can_lose(targets) or not any(it.is_tamper_switch for it in [*commands, other])
-        is_wanted = not wants_removals or (other.targets and len(set(targets)) == len(targets))
+        is_wanted = not wants_same or (other.arguments[0] == first.arguments[0] and len(set(targets)) == len(targets))
         if len(commands) < count and is_safe and is_wanted and not other.runs_alone:
             commands.append(other)
     return commands
@@ -132,7 +132,7 @@ def run_commands(deployment, random):
     command = choose(deployment.COMMANDS[:1] if is_growing else deployment.COMMANDS, deployment, random)
     ways = {alone: 30, repeated: 12, killed: 0 if command.call else 22}
     if not command.runs_alone:
-        ways |= {at_once: 22, during_a_fault: 9, from_an_old_copy: 5 if deployment.has_copies else 0}
+        ways |= {at_once: 40 if command.removes else 18, during_a_fault: 9, from_an_old_copy: 5 if deployment.has_copies else 0}
     [way] = random.choices(list(ways), ways.values())
     commands = companions(deployment, random, command) if way is at_once else [command]
     log(f"  {way.__name__.replace('_', ' ')}: {' & '.join(map(str, commands))}")
