@@ -64,9 +64,9 @@ pub use metrics::{DiskSpace, HsmMetricsInput, hsm_metrics};
 pub use observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 pub use outbound::outbound_variables;
 pub use provisioner::{
-    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings,
-    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
-    RemovalOutcome,
+    ClusterHealth, ClusterProblems, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement,
+    HsmSettings, OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError,
+    Provisioner, RemovalOutcome,
 };
 pub use region_file::{JoinPolicy, check_region_file};
 pub use retention::{confirm_clock, held_backups};

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::backups::BackupOperations;
 use crate::observer::HsmObserver;
@@ -51,7 +51,7 @@ pub trait Provisioner: BackupOperations + HsmObserver {
     /// Removes an HSM and destroys its secrets. The last HSM of a surviving cluster only stops, and keeps the keys.
     ///
     /// # Errors
-    /// If that fails.
+    /// If that fails; [`ProvisionError::Refused`] if the cluster keeps the HSM as a member.
     fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> Result<RemovalOutcome, ProvisionError>;
 
     /// Notes in the cluster's folder that its last HSM is stopped on purpose, for `strongroom status`.
@@ -59,6 +59,16 @@ pub trait Provisioner: BackupOperations + HsmObserver {
     /// # Errors
     /// The note can't be written.
     fn mark_parked(&self, cluster_id: &str) -> Result<(), ProvisionError>;
+
+    /// Keeps a cluster's problems in its folder, for `strongroom status`.
+    ///
+    /// # Errors
+    /// They can't be written.
+    fn save_problems(
+        &self,
+        cluster_id: &str,
+        problems: &ClusterProblems,
+    ) -> Result<(), ProvisionError>;
 
     /// An HSM's problem at the last check, if it was [`HsmHealth::Impaired`]. This is kept in memory: a full disk may keep
     /// it out of the region's state.
@@ -221,6 +231,16 @@ pub struct ClusterHealth {
     pub certificate: Option<Vec<u8>>,
 }
 
+/// What the control plane has failed to do for a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClusterProblems {
+    /// Why the last backup failed.
+    pub backup: Option<String>,
+    /// A line for each deletion of an HSM that waits, or was refused.
+    pub deletions: Vec<String>,
+}
+
 /// An HSM's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HsmHealth {
@@ -258,6 +278,10 @@ pub enum ProvisionError {
     Refused(String),
     /// The host that would have to do it does not answer.
     HostUnreachable(String),
+    /// A backup's folder or bucket fails.
+    Storage(String),
+    /// Nobody could open a backup of this cluster, so it has none.
+    NoBackupKey(String),
 }
 
 impl ProvisionError {
@@ -265,9 +289,11 @@ impl ProvisionError {
     #[must_use]
     pub fn message(&self) -> &str {
         match self {
-            Self::Transient(message) | Self::Refused(message) | Self::HostUnreachable(message) => {
-                message
-            }
+            Self::Transient(message)
+            | Self::Refused(message)
+            | Self::HostUnreachable(message)
+            | Self::Storage(message)
+            | Self::NoBackupKey(message) => message,
         }
     }
 }

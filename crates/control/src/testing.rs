@@ -9,8 +9,9 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 use crate::backups::{BackupMetadata, BackupOperations};
 use crate::observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 use crate::provisioner::{
-    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, OwnerCertificates,
-    PlacementConstraints, PlacementError, ProvisionError, Provisioner, RemovalOutcome,
+    ClusterHealth, ClusterProblems, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement,
+    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
+    RemovalOutcome,
 };
 use crate::region_file::JoinPolicy;
 
@@ -32,6 +33,9 @@ pub(crate) struct FakeProvisioner {
     pub(crate) found: Mutex<Vec<ExistingCluster>>,
     /// The error for the next step.
     pub(crate) fails: Mutex<Option<ProvisionError>>,
+    /// The error of each removal.
+    pub(crate) removal_fails: Mutex<Option<ProvisionError>>,
+    pub(crate) problems: Mutex<ClusterProblems>,
     /// Whether its hosts have room for no other HSM.
     pub(crate) full: Mutex<bool>,
     /// Its HSMs' management log.
@@ -107,6 +111,7 @@ impl Provisioner for FakeProvisioner {
     }
 
     fn remove_hsm(&self, _: &str, hsm_id: &str) -> Result<RemovalOutcome, ProvisionError> {
+        self.removal_fails.lock().unwrap().clone().map_or(Ok(()), Err)?;
         let removed =
             if self.hsms() == 1 { RemovalOutcome::Parked } else { RemovalOutcome::Erased };
         self.did(format!("remove {hsm_id}"))?;
@@ -153,6 +158,11 @@ impl Provisioner for FakeProvisioner {
     }
 
     fn mark_parked(&self, _: &str) -> Result<(), ProvisionError> {
+        Ok(())
+    }
+
+    fn save_problems(&self, _: &str, problems: &ClusterProblems) -> Result<(), ProvisionError> {
+        self.problems.lock().unwrap().clone_from(problems);
         Ok(())
     }
 

@@ -147,6 +147,7 @@ pub(crate) fn of_silent_hsm(region: &Region, hsm: &HsmDescription) -> Vec<Proble
 pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
     let mut problems = gateway::problems(region);
     problems.extend(control::crash(&clusters::region_of(region)));
+    problems.extend(control::failed_tasks(region));
     problems.extend(strongroom_control::held_backups(&clusters::region_of(region).control()));
     let operator = expiry::read_chain(&region.caller(CallerRole::Operator).certificate);
     let expiring =

@@ -48,7 +48,9 @@ mod softhsm2;
 pub use backup::{
     BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_file_key, open_backup_key,
 };
-pub use backup::{BackupDescription, BackupError, DomainDescription, describe_backup};
+pub use backup::{
+    BackupDescription, BackupError, DomainDescription, NO_BACKUP_RECIPIENT, describe_backup,
+};
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};
 pub use data_dir::rollback_marker::{RollbackMarker, hold_process_lock};

@@ -44,6 +44,9 @@ pub enum Error {
     /// The HSM refused a request on port 2224.
     #[error("the HSM refused the request: {0}")]
     Refused(String),
+    /// The cluster keeps an HSM that was to leave. It stays a member, and is no longer marked.
+    #[error("{0}")]
+    RemovalRefused(String),
     /// Nothing listens on the HSM's port 2224.
     #[error("{0} is not running")]
     NotRunning(String),

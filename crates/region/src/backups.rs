@@ -55,11 +55,13 @@ fn back_up(
     let id = made["Backup"]["BackupId"].as_str().unwrap_or_default().to_owned();
     let deadline = Instant::now() + BACKUP_TIMEOUT;
     let mut reported = BTreeSet::new();
+    let describe_cluster = || {
+        let found = call("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }));
+        found.map(|found| found["Clusters"][0].clone())
+    };
     loop {
         // A cluster's tasks run in order, so a backup waits for an HSM that is stuck.
-        let clusters =
-            call("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }))?;
-        for hsm in clusters["Clusters"][0]["Hsms"].as_array().into_iter().flatten() {
+        for hsm in describe_cluster()?["Hsms"].as_array().into_iter().flatten() {
             if let (Some(id), Some(why)) = (hsm["HsmId"].as_str(), hsm["StateMessage"].as_str())
                 && hsm["State"] != "ACTIVE"
                 && reported.insert(why.to_owned())
@@ -72,8 +74,11 @@ fn back_up(
             Some("READY") => return Ok(id),
             Some(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
             _ => {
-                let message = "the backup failed. The control plane's log says why: DIR/control/control.log, or the service's journal";
-                return Err(Error::Usage(message.to_owned()));
+                let unknown = "the backup failed. The control plane's log says why: DIR/control/control.log, or the service's journal";
+                let cluster = describe_cluster()?;
+                return Err(Error::Usage(
+                    cluster["StateMessage"].as_str().unwrap_or(unknown).to_owned(),
+                ));
             }
         }
     }

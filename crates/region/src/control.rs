@@ -162,6 +162,18 @@ pub fn crash(region: &Region) -> Option<Problem> {
     Some(Problem::new(Severity::Warning, format!("the region's API has failed: {errors}")))
 }
 
+/// The backups and deletions that the control plane has failed to make for a cluster.
+pub fn failed_tasks(folder: &Region) -> Vec<Problem> {
+    let problems = clusters::problems(folder);
+    let backup = problems.backup.map(|failure| {
+        let (id, option) =
+            (clusters::id(folder).unwrap_or_default(), clusters::region_of(folder).dir_option());
+        format!("{failure}. Fix that, then run `strongroom backup create {id}{option}`")
+    });
+    let messages = backup.into_iter().chain(problems.deletions);
+    messages.map(|message| Problem::new(Severity::Warning, message)).collect()
+}
+
 fn log_file(region: &Region) -> PathBuf {
     region.control().join("control.log")
 }

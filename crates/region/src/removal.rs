@@ -53,7 +53,10 @@ fn through_api(
         };
         let old: Value = describe(hsm_id)?;
         call("DeleteHsm", json!({ "ClusterId": cluster_id, "HsmId": hsm_id }))?;
-        wait(|| describe(hsm_id), Value::is_null)?;
+        let kept = wait(|| describe(hsm_id), |hsm| hsm["State"] != "DELETE_IN_PROGRESS")?;
+        if !kept.is_null() {
+            bail!("{hsm_id} stays. {}", kept["StateMessage"].as_str().unwrap_or_default());
+        }
         progress.step(format_args!("{hsm_id} has left"));
         if removal == RemovalKind::Replace {
             let (zone, address) = (&old["AvailabilityZone"], &old["EniIp"]);
@@ -68,12 +71,12 @@ fn through_api(
     })
 }
 
-fn wait(describe: impl Fn() -> Result<Value>, is_done: impl Fn(&Value) -> bool) -> Result {
+fn wait(describe: impl Fn() -> Result<Value>, is_done: impl Fn(&Value) -> bool) -> Result<Value> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let hsm = describe()?;
         if is_done(&hsm) {
-            return Ok(());
+            return Ok(hsm);
         }
         if Instant::now() > deadline {
             let [id, state, why] = ["HsmId", "State", "StateMessage"]

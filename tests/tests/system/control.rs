@@ -167,6 +167,11 @@ fn a_backup_begins_another_cluster_whenever_the_control_plane_ends() {
 }
 
 #[test]
+fn failed_backups_and_deletions_cost_no_key_restart_or_majority() {
+    assert!(run("outages").contains("outages: done"));
+}
+
+#[test]
 fn backups_are_made_kept_and_shared_as_their_account_says() {
     assert!(run("keeping").contains("keeping: done"));
 }

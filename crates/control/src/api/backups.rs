@@ -199,6 +199,18 @@ pub(crate) fn schedule(
     cluster: &Cluster,
     now_ms: u64,
 ) -> std::result::Result<Backup, crate::error::Error> {
+    if !Task::exists(state, &cluster.id, TaskKind::BackUp)? {
+        Task::add(state, &cluster.id, TaskKind::BackUp, None, None)?;
+    }
+    begin(state, cluster, now_ms)
+}
+
+/// The row of the cluster's backup that is under way; a new one if there is none.
+pub(crate) fn begin(
+    state: &Transaction<'_>,
+    cluster: &Cluster,
+    now_ms: u64,
+) -> std::result::Result<Backup, crate::error::Error> {
     let mut backups = Backup::of_cluster(state, &cluster.id)?.into_iter();
     if let Some(backup) = backups.find(|backup| backup.state == BackupState::CreateInProgress) {
         return Ok(backup);
@@ -215,7 +227,6 @@ pub(crate) fn schedule(
         ..Backup::default()
     };
     backup.put(state)?;
-    Task::add(state, &cluster.id, TaskKind::BackUp, None, None)?;
     Ok(backup)
 }
 

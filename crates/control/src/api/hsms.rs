@@ -164,19 +164,50 @@ pub(super) fn delete(context: CallContext<'_>) -> Result<Document> {
         );
     }
     if hsm.state != HsmState::DeleteInProgress {
-        // Back up while its keys still exist, if a backup is possible.
+        let stays = |other: &&Hsm| {
+            other.id != hsm.id && matches!(other.state, HsmState::Active | HsmState::Degraded)
+        };
+        let staying: Vec<_> = hsms.iter().filter(stays).collect();
+        if hsm.state == HsmState::Active {
+            check_majority(&hsm, &staying)?;
+        }
+        // Back up while its keys still exist, if a backup is possible. The last HSM's task does that itself.
         if api.store.is_some()
+            && !staying.is_empty()
             && cluster.state == ClusterState::Active
             && hsm.state == HsmState::Active
         {
             backups::schedule(state, &cluster, call.now_ms)?;
         }
-        // Its other tasks are no longer needed.
+        // Its other tasks are no longer needed, but a replacement may have started its successor.
+        let successor = Task::successor_of(state, &hsm.id)?;
         Task::forget(state, &hsm.id)?;
         hsm.state = HsmState::DeleteInProgress;
         hsm.message = None;
         hsm.update(state)?;
-        Task::add(state, &cluster.id, TaskKind::DeleteHsm, Some(&hsm.id), None)?;
+        Task::add(state, &cluster.id, TaskKind::DeleteHsm, Some(&hsm.id), successor.as_deref())?;
     }
     Ok(DocumentBuilder::default().text("HsmId", hsm.id).done())
+}
+
+/// Refuses a deletion after which the other HSMs can't have a majority, as far as the last health check knows. The
+/// cluster itself decides all other cases.
+fn check_majority(hsm: &Hsm, staying: &[&Hsm]) -> Result<()> {
+    // Three of four HSMs vote, and never more than five.
+    let needed = match staying.len() {
+        count @ 0..=2 => count,
+        3 | 4 => 2,
+        _ => 3,
+    };
+    let degraded = staying.iter().filter(|other| other.state == HsmState::Degraded);
+    let degraded: Vec<_> = degraded.map(|other| other.id.as_str()).collect();
+    if staying.len() - degraded.len() < needed {
+        bail!(
+            "Without {} the cluster would have no majority, because of the DEGRADED {}. Wait until the control plane \
+             has restarted or replaced what is DEGRADED, or delete that first.",
+            hsm.id,
+            degraded.join(" and ")
+        );
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! The operations against a provisioner that runs nothing: a call in, an output or an error out.
 
 mod backups;
+mod deletions;
 mod types;
 
 use std::cell::Cell;
@@ -549,11 +550,11 @@ fn a_step_that_fails_says_so_and_is_done_later() {
         "CreateHsm",
         &format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#),
     );
-    let (task, _) = world.api.state.read(crate::state::Task::firsts).unwrap().remove(0);
+    let (task, _) = world.api.state.read(crate::state::Task::runnable).unwrap().remove(0);
     assert_eq!(task.attempts, 0);
     world.work.perform_now(&task);
     assert_eq!(text(&world.hsms(&cluster)[0], &["StateMessage"]), "the port is taken");
-    let again = world.api.state.read(crate::state::Task::firsts).unwrap().remove(0);
+    let again = world.api.state.read(crate::state::Task::runnable).unwrap().remove(0);
     assert_eq!(again.0.attempts, 1);
     assert!(again.1 > clock(), "not at once");
     world.work.perform_now(&again.0);

@@ -23,7 +23,7 @@ pub trait BackupOperations: Send + Sync {
     /// Tells an HSM of the cluster to write a backup, replacing the file.
     ///
     /// # Errors
-    /// The backup failed.
+    /// The backup failed; [`ProvisionError::NoBackupKey`] if the cluster can have none.
     fn back_up(&self, cluster_id: &str, file: &Path) -> Result<(), ProvisionError>;
 
     /// Reads a backup's public metadata.

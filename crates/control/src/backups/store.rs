@@ -158,6 +158,13 @@ impl BackupStore {
         remove(&self.file(backup_id))
     }
 
+    /// Forgets a backup that has failed. The folder comes first: a file there would be listed as a stored backup.
+    pub(crate) fn discard(&self, backup_id: &str) -> io::Result<()> {
+        remove(&self.partial(backup_id))?;
+        remove(&self.file(backup_id))?;
+        self.bucket.as_ref().map_or(Ok(()), |bucket| bucket.remove(backup_id))
+    }
+
     /// The ids and sizes of the backups in the folder, and on request of those in the bucket.
     pub(crate) fn list(&self, with_bucket: bool) -> io::Result<BTreeMap<String, u64>> {
         let mut found = BTreeMap::new();

@@ -64,13 +64,38 @@ impl Task {
         )
     }
 
-    /// The first task of each cluster: those after it wait for it. Each comes with its due time.
-    pub(crate) fn firsts(db: &Transaction<'_>) -> Result<Vec<(Self, u64)>> {
-        let query = format!(
-            "SELECT {COLUMNS}, due_ms FROM journal \
-             WHERE task IN (SELECT min(task) FROM journal GROUP BY cluster_id) ORDER BY task"
-        );
-        db.rows(&query, values![], |row| Ok((Self::of(row)?, row.get(6)?)))
+    /// The tasks that wait for no other, oldest first. Each comes with its due time.
+    pub(crate) fn runnable(db: &Transaction<'_>) -> Result<Vec<(Self, u64)>> {
+        let query = format!("SELECT {COLUMNS}, due_ms FROM journal ORDER BY task");
+        let all = db.rows(&query, values![], |row| Ok((Self::of(row)?, row.get(6)?)))?;
+        let is_runnable = |(task, _): &&(Self, u64)| {
+            let earlier = all.iter().map(|(it, _)| it).take_while(|it| it.number < task.number);
+            earlier.filter(|it| it.cluster_id == task.cluster_id).all(|it| task.may_overtake(it))
+        };
+        Ok(all.iter().filter(is_runnable).cloned().collect())
+    }
+
+    /// A cluster's tasks run in order, except that a backup or a deletion that can't finish must not keep the cluster
+    /// from getting its HSMs back.
+    fn may_overtake(&self, earlier: &Self) -> bool {
+        match self.kind {
+            TaskKind::RestartHsm => true,
+            TaskKind::CreateHsm | TaskKind::ReplaceHsm => {
+                matches!(earlier.kind, TaskKind::BackUp | TaskKind::DeleteHsm)
+            }
+            TaskKind::CreateCluster
+            | TaskKind::Initialise
+            | TaskKind::DeleteHsm
+            | TaskKind::DeleteCluster
+            | TaskKind::ChangeType
+            | TaskKind::BackUp => false,
+        }
+    }
+
+    /// Whether a cluster has a task of this kind.
+    pub(crate) fn exists(db: &Transaction<'_>, cluster_id: &str, kind: TaskKind) -> Result<bool> {
+        let query = "SELECT 1 FROM journal WHERE cluster_id = ?1 AND kind = ?2";
+        db.has(query, values![cluster_id, kind.name()])
     }
 
     /// Whether it is still to be done.
@@ -94,6 +119,12 @@ impl Task {
     /// Removes the finished task.
     pub(crate) fn remove(&self, db: &Transaction<'_>) -> Result<()> {
         db.execute("DELETE FROM journal WHERE task = ?1", values![self.number])
+    }
+
+    /// The HSM that an unfinished replacement puts in this one's place.
+    pub(crate) fn successor_of(db: &Transaction<'_>, hsm_id: &str) -> Result<Option<String>> {
+        let query = "SELECT successor FROM journal WHERE hsm_id = ?1 AND successor IS NOT NULL";
+        db.first(query, values![hsm_id], |row| row.get(0))
     }
 
     /// Cancels an HSM's tasks.

@@ -1,15 +1,17 @@
 //! Automatic backup work: creates due backups, expires old ones, and exchanges copies with other regions.
 
+use super::problems::{BACKUP_FAILED, has_failed_backup};
+use super::tasks::{change, state_error, state_message};
 use super::{BACKOFF_MS, WorkerState};
-use crate::api::backups::{DELETION_MS, schedule, tag};
+use crate::api::backups::{DELETION_MS, begin, schedule, tag};
 use crate::backups::{BackupStore, CopiedBackup};
 use crate::error::Error;
 use crate::ids;
 use crate::lock;
-use crate::provisioner::ProvisionError;
+use crate::provisioner::{HsmHealth, ProvisionError};
 use crate::state::{
     Backup, BackupState, Cluster, ClusterState, CopySource, DatabaseError, Hsm, HsmState,
-    PendingCopy, PendingRestore, Task,
+    PendingCopy, PendingRestore, Task, Transaction,
 };
 use crate::stop_points::stop_point;
 
@@ -29,40 +31,104 @@ impl WorkerState {
         let (Some(backup), Some(store)) = (found.into_iter().find(is_due), &self.store) else {
             return self.end(task, |_| Ok(()));
         };
-        let (file, partial) = (store.file(&backup.id), store.partial(&backup.id));
         // A backup that was complete when a control plane died is not made again.
-        let made = match file.exists() {
-            true => Ok(()),
-            false => self.provisioner.back_up(&cluster.id, &partial),
-        };
-        let made = made.and_then(|()| {
-            stop_point("back-up:made");
-            store.keep(&backup.id).map_err(|e| ProvisionError::Transient(e.to_string()))
-        });
-        stop_point("back-up:kept");
-        match made.and_then(|()| self.provisioner.describe(&file).map_err(ProvisionError::Refused))
-        {
-            Ok(metadata) => self.end(task, |state| {
-                Backup {
-                    state: BackupState::Ready,
-                    mode: metadata.mode,
-                    cluster_certificate: metadata.cluster_certificate,
-                    trust_anchor: metadata.trust_anchor,
-                    ..backup.clone()
-                }
-                .put(state)
-            }),
-            Err(ProvisionError::Transient(message)) if task.attempts + 1 < ATTEMPTS_MAX => {
-                tracing::warn!(cluster = cluster.id, "backup failed, will retry: {message}");
+        let is_made = store.file(&backup.id).exists();
+        match self.store_backup(store, &backup, is_made) {
+            Ok(ready) => self.end(task, |state| record_success(state, &ready)),
+            Err(failure)
+                if task.attempts + 1 < ATTEMPTS_MAX
+                    && !matches!(failure, ProvisionError::NoBackupKey(_)) =>
+            {
+                tracing::warn!(
+                    cluster = cluster.id,
+                    "backup failed, will retry: {}",
+                    failure.message()
+                );
                 let due_ms = (self.clock)() + BACKOFF_MS * u64::from(task.attempts + 1);
                 Ok(self.state.change(|state| task.postpone(state, due_ms))?)
             }
             Err(failure) => {
-                tracing::error!(cluster = cluster.id, "backup failed: {}", failure.message());
-                self.pause(&cluster.id);
-                store.remove(&backup.id).map_err(|e| ProvisionError::Transient(e.to_string()))?;
-                self.end(task, |state| backup.delete(state))
+                self.give_up(store, &backup, &failure);
+                self.end(task, |state| record_failure(state, &backup, &failure))
             }
+        }
+    }
+
+    /// Backs a cluster up just before its last HSM stops: `delete-cluster` leaves nothing else of its keys.
+    ///
+    /// # Errors
+    /// If the HSM has keys, the cluster can have backups, and this one is not stored.
+    pub(super) fn back_up_last_hsm(
+        &self,
+        cluster: &Cluster,
+        hsm: &Hsm,
+    ) -> Result<(), ProvisionError> {
+        let Some(store) = &self.store else { return Ok(()) };
+        let found = self.provisioner.cluster_health(&cluster.id);
+        let health = found.hsms.iter().find(|(id, _)| *id == hsm.id).map(|(_, health)| health);
+        // The watch may not have seen the activation yet.
+        let is_active = found.active || cluster.state == ClusterState::Active;
+        match health.filter(|_| is_active) {
+            None | Some(HsmHealth::Lost(_) | HsmHealth::HostLost(_)) => return Ok(()),
+            Some(HsmHealth::Down(_)) => {
+                self.provisioner.restart_hsm(&cluster.id, &hsm.id).map_err(|failure| {
+                    ProvisionError::Transient(format!(
+                        "The last HSM must run for a final backup; to give its keys up, delete its data directory. {}",
+                        failure.message()
+                    ))
+                })?;
+            }
+            Some(HsmHealth::Healthy | HsmHealth::Impaired(_) | HsmHealth::HostUnreachable(_)) => {}
+        }
+        let now_ms = (self.clock)();
+        let backup =
+            self.state.change(|state| begin(state, cluster, now_ms).map_err(state_error))?;
+        // An interrupted attempt's file lacks the keys that the HSM has made since.
+        let failure = match self.store_backup(store, &backup, false) {
+            Ok(ready) => return Ok(self.state.change(|state| record_success(state, &ready))?),
+            Err(failure) => failure,
+        };
+        self.give_up(store, &backup, &failure);
+        self.state.change(|state| record_failure(state, &backup, &failure))?;
+        match failure {
+            ProvisionError::NoBackupKey(_) => Ok(()),
+            _ => Err(ProvisionError::Transient(format!(
+                "The last HSM keeps running until its final backup is stored: {}",
+                failure.message()
+            ))),
+        }
+    }
+
+    /// Has an HSM write the backup, unless it `is_made`, and stores it. Returns its new row.
+    fn store_backup(
+        &self,
+        store: &BackupStore,
+        backup: &Backup,
+        is_made: bool,
+    ) -> Result<Backup, ProvisionError> {
+        if !is_made {
+            self.provisioner.back_up(&backup.cluster_id, &store.partial(&backup.id))?;
+        }
+        stop_point("back-up:made");
+        store.keep(&backup.id).map_err(|e| ProvisionError::Storage(e.to_string()))?;
+        stop_point("back-up:kept");
+        let metadata = self.provisioner.describe(&store.file(&backup.id));
+        let metadata = metadata.map_err(ProvisionError::Refused)?;
+        Ok(Backup {
+            state: BackupState::Ready,
+            mode: metadata.mode,
+            cluster_certificate: metadata.cluster_certificate,
+            trust_anchor: metadata.trust_anchor,
+            ..backup.clone()
+        })
+    }
+
+    /// Deletes what there is of a failed backup. The storage that has failed it may refuse that too.
+    fn give_up(&self, store: &BackupStore, backup: &Backup, failure: &ProvisionError) {
+        tracing::error!(cluster = backup.cluster_id, "backup failed: {}", failure.message());
+        self.pause(&backup.cluster_id);
+        if let Err(e) = store.discard(&backup.id) {
+            tracing::warn!("cannot delete the remains of {}: {e}", backup.id);
         }
     }
 
@@ -107,7 +173,7 @@ impl WorkerState {
         }
     }
 
-    /// A cluster is backed up when it has become active, and then at the configured interval.
+    /// A cluster is backed up when it has become active, then at the configured interval, and after a failure.
     fn schedule_due(&self) -> Result<(), Error> {
         let (now_ms, hours) = ((self.clock)(), self.file.backups.as_ref().map(|it| it.every_hours));
         let age_ms = hours.unwrap_or(u64::MAX).saturating_mul(HOUR_MS);
@@ -122,7 +188,7 @@ impl WorkerState {
                 // A backup that a wrong clock has dated in the future must not put the next ones off.
                 let newest_ms = Backup::newest_ms(state, &cluster.id, now_ms + HOUR_MS)?;
                 if !Hsm::of_cluster(state, &cluster.id)?.iter().any(serves)
-                    || newest_ms.is_some_and(is_fresh)
+                    || (newest_ms.is_some_and(is_fresh) && !has_failed_backup(&cluster))
                 {
                     return Ok(false);
                 }
@@ -265,4 +331,27 @@ impl WorkerState {
         })?;
         Ok(Some(backup))
     }
+}
+
+fn record_success(state: &Transaction<'_>, ready: &Backup) -> Result<(), DatabaseError> {
+    ready.put(state)?;
+    change(state, &ready.cluster_id, |now| {
+        if has_failed_backup(now) {
+            now.message = None;
+        }
+    })
+}
+
+fn record_failure(
+    state: &Transaction<'_>,
+    backup: &Backup,
+    failure: &ProvisionError,
+) -> Result<(), DatabaseError> {
+    backup.delete(state)?;
+    // HSMs that are down are reported as that, and a cluster that is set up without backups has no fault.
+    if !matches!(failure, ProvisionError::Storage(_) | ProvisionError::Refused(_)) {
+        return Ok(());
+    }
+    let message = state_message(&format!("{BACKUP_FAILED}{}", failure.message()));
+    change(state, &backup.cluster_id, |now| now.message = Some(message))
 }

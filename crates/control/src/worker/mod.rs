@@ -1,14 +1,15 @@
-//! Runs the journal's tasks on threads, in order within a cluster and in parallel across clusters. Also watches the
-//! HSMs.
+//! Runs the journal's tasks on threads, one at a time within a cluster and in parallel across clusters. A backup runs
+//! beside them, since its storage may hang. Also watches the HSMs.
 //!
 //! A killed process leaves its task in the journal. The next one runs it again, and skips the finished steps.
 //!
 //! Modules: `tasks` runs a task, `watch` checks health, `adopt` lists the clusters of `up`, `backups` does timed work,
-//! and `catalog` keeps the list of backups and their store in step.
+//! `catalog` keeps the list of backups and their store in step, and `problems` reports what has failed.
 
 mod adopt;
 mod backups;
 mod catalog;
+mod problems;
 mod tasks;
 mod watch;
 
@@ -26,7 +27,7 @@ use crate::lock;
 use crate::provisioner::Provisioner;
 use crate::region_file::RegionFile;
 use crate::retention::RetentionClock;
-use crate::state::{StateDatabase, Task};
+use crate::state::{StateDatabase, Task, TaskKind};
 
 /// The polling interval for the journal and the HSMs.
 const TICK: Duration = Duration::from_secs(1);
@@ -62,8 +63,12 @@ pub(crate) struct WorkerState {
     pub(crate) wake: WorkSignal,
     pub(crate) clock: fn() -> u64,
     retention: Arc<RetentionClock>,
-    /// Clusters that a thread works on.
+    /// Clusters whose HSMs a thread works on.
     busy: Mutex<HashSet<String>>,
+    /// Clusters that a thread backs up.
+    backing_up: Mutex<HashSet<String>>,
+    /// When each HSM's refused deletion was first reported.
+    refusals: Mutex<HashMap<String, u64>>,
     /// Clusters that could not be backed up, and until when that is not tried again.
     pauses: Mutex<HashMap<String, u64>>,
     stopped: AtomicBool,
@@ -84,6 +89,8 @@ impl WorkerState {
             clock,
             retention,
             busy: Mutex::default(),
+            backing_up: Mutex::default(),
+            refusals: Mutex::default(),
             pauses: Mutex::default(),
             stopped: AtomicBool::new(false),
             end: WorkSignal::default(),
@@ -96,11 +103,18 @@ impl WorkerState {
         let watch = move || {
             while !watcher.is_stopped() {
                 watcher.watch();
-                watcher.maintain_backups();
                 watcher.end.wait();
             }
         };
-        // Apart from the watch: fetching a bucket's backups can take minutes.
+        // Apart from the watch: a bucket or a mount that does not answer must not delay a restart.
+        let maintainer = Arc::clone(&self);
+        let maintain = move || {
+            while !maintainer.is_stopped() {
+                maintainer.maintain_backups();
+                thread::sleep(TICK);
+            }
+        };
+        // Fetching a bucket's backups can take minutes.
         let cataloguer = Arc::clone(&self);
         let catalog = move || {
             let mut progress = CatalogProgress::default();
@@ -115,7 +129,12 @@ impl WorkerState {
                 self.wake.wait();
             }
         };
-        vec![thread::spawn(watch), thread::spawn(catalog), thread::spawn(work)]
+        vec![
+            thread::spawn(watch),
+            thread::spawn(maintain),
+            thread::spawn(catalog),
+            thread::spawn(work),
+        ]
     }
 
     pub(crate) fn stop(&self) {
@@ -131,13 +150,12 @@ impl WorkerState {
     /// Starts a thread for each idle cluster that has a task due.
     fn dispatch(self: &Arc<Self>) {
         for task in self.due() {
-            if !self.begin(&task.cluster_id) {
+            if !lock(self.claims(&task)).insert(task.cluster_id.clone()) {
                 continue;
             }
             let work = Arc::clone(self);
             thread::spawn(move || {
-                let cluster_id = task.cluster_id.clone();
-                let _end = ClusterGuard { work: &work, cluster_id: &cluster_id };
+                let _end = ClusterGuard { work: &work, task: &task };
                 work.perform(&task);
             });
         }
@@ -145,7 +163,7 @@ impl WorkerState {
 
     fn due(&self) -> Vec<Task> {
         let now_ms = (self.clock)();
-        match self.state.read(Task::firsts) {
+        match self.state.read(Task::runnable) {
             Ok(tasks) => {
                 // No pause is that long: the clock was ahead when it began.
                 let is_due = |due: u64| due <= now_ms || due > now_ms + 2 * BACKOFF_MS_MAX;
@@ -158,9 +176,9 @@ impl WorkerState {
         }
     }
 
-    /// Claims the cluster for the caller; false if it is busy.
-    fn begin(&self, cluster_id: &str) -> bool {
-        lock(&self.busy).insert(cluster_id.to_owned())
+    /// The clusters in which this task can't start now.
+    fn claims(&self, task: &Task) -> &Mutex<HashSet<String>> {
+        if task.kind == TaskKind::BackUp { &self.backing_up } else { &self.busy }
     }
 
     /// Does all tasks that are due, one after another, in this thread.
@@ -171,7 +189,7 @@ impl WorkerState {
             if due.is_empty() {
                 return;
             }
-            due.iter().for_each(|task| self.perform(task));
+            self.perform(&due[0]);
         }
     }
 
@@ -185,12 +203,12 @@ impl WorkerState {
 /// Releases the cluster, even after a panic.
 struct ClusterGuard<'a> {
     work: &'a WorkerState,
-    cluster_id: &'a str,
+    task: &'a Task,
 }
 
 impl Drop for ClusterGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.work.busy).remove(self.cluster_id);
+        lock(self.work.claims(self.task)).remove(&self.task.cluster_id);
         self.work.wake.wake();
     }
 }

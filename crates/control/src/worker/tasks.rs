@@ -1,6 +1,7 @@
 //! Runs each kind of task: first the provisioner's part, which can be repeated, then the change of the state together
 //! with the task's end.
 
+use super::problems::DELETION_REFUSED;
 use super::{BACKOFF_MS, BACKOFF_MS_MAX, WorkerState};
 use crate::api::backups::schedule;
 use crate::provisioner::{
@@ -208,7 +209,23 @@ impl WorkerState {
 
     fn delete_hsm(&self, task: &Task, cluster: &Cluster) -> Result<()> {
         let Some(hsm) = self.hsm(task)? else { return Ok(()) };
-        let removed = self.provisioner.remove_hsm(&cluster.id, &hsm.id)?;
+        let hsms = self.state.read(|state| Hsm::of_cluster(state, &cluster.id))?;
+        if hsms.iter().all(|other| other.id == hsm.id || other.state == HsmState::CreateInProgress)
+        {
+            self.back_up_last_hsm(cluster, &hsm)?;
+        }
+        let removed = match self.provisioner.remove_hsm(&cluster.id, &hsm.id) {
+            Err(ProvisionError::Refused(reason)) => {
+                tracing::warn!(cluster = cluster.id, hsm = hsm.id, "{DELETION_REFUSED}{reason}");
+                let message = Some(state_message(&format!("{DELETION_REFUSED}{reason}")));
+                let kept = Hsm { state: HsmState::Active, message, ..hsm };
+                return self.end(task, |state| kept.update(state));
+            }
+            removed => removed?,
+        };
+        if let Some(successor) = &task.successor {
+            self.provisioner.remove_hsm(&cluster.id, successor)?;
+        }
         stop_point("delete-hsm:removed");
         self.end(task, |state| {
             if removed == RemovalOutcome::Parked {
@@ -274,7 +291,7 @@ impl WorkerState {
 }
 
 /// Converts an error that can only be the database's, or a lack of random bytes.
-fn state_error(error: crate::error::Error) -> DatabaseError {
+pub(super) fn state_error(error: crate::error::Error) -> DatabaseError {
     match error {
         crate::error::Error::State(error) => error,
         other => DatabaseError::Other(other.to_string()),
@@ -282,7 +299,7 @@ fn state_error(error: crate::error::Error) -> DatabaseError {
 }
 
 /// Changes a cluster's row as it is by now: requests may have changed it while a task was under way.
-fn change(
+pub(super) fn change(
     state: &Transaction<'_>,
     cluster_id: &str,
     change: impl FnOnce(&mut Cluster),

@@ -33,6 +33,13 @@ impl WorkerState {
             if let Err(e) = self.forget_type_before(&cluster) {
                 tracing::error!(cluster = cluster.id, "cannot clear the previous HSM type: {e}");
             }
+            if let Err(e) = self.report_problems(&cluster) {
+                tracing::error!(
+                    cluster = cluster.id,
+                    "cannot report its problems: {}",
+                    e.message()
+                );
+            }
             let is_busy = lock(&self.busy).contains(&cluster.id);
             let is_watched = matches!(
                 cluster.state,
@@ -216,7 +223,7 @@ impl WorkerState {
     fn give_up_restarting(&self, cluster: &Cluster) -> state::Result<()> {
         self.state.change(|state| {
             let is_alone = Hsm::of_cluster(state, &cluster.id)?.len() < 2;
-            for (task, _) in Task::firsts(state)? {
+            for (task, _) in Task::runnable(state)? {
                 let tired = task.cluster_id == cluster.id
                     && task.kind == TaskKind::RestartHsm
                     && task.attempts >= RESTARTS_MAX;

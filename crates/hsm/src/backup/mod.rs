@@ -36,6 +36,7 @@ use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 pub use format::{BackupDescription, BackupError, DomainDescription};
 pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
+pub use writer::NO_BACKUP_RECIPIENT;
 
 pub use self::backup_key::{
     BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_key,

@@ -63,11 +63,10 @@ impl BackupWriter {
         }
         let domain = description.domain.as_ref().map(|domain| domain.public_key.clone());
         if fleet.is_none() && domain.is_none() && !description.kit {
-            return Err(BackupError::NotNow(
-                "refusing to create a backup that nobody could decrypt: the region has no backup key and \
-                 the cluster has no security domain; run `cluster security-domain create`"
-                    .to_owned(),
-            ));
+            return Err(BackupError::NotNow(format!(
+                "{NO_BACKUP_RECIPIENT}: the region has no backup key and the cluster has no security domain; run \
+                 `cluster security-domain create`"
+            )));
         }
         let description = description.encode_to_vec();
         let hash = hash(&description);
@@ -124,6 +123,9 @@ fn check_kit_key(hsm: &Hsm, cluster_certificate: &[u8], key: &[u8]) -> Result<()
             .to_owned(),
     ))
 }
+
+/// How the refusal begins if a cluster is set up without backups. Released HSMs send the same words.
+pub const NO_BACKUP_RECIPIENT: &str = "refusing to create a backup that nobody could decrypt";
 
 fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription, BackupError> {
     let (Phase::Active, Some(certificate), Some(anchor)) =

@@ -6,7 +6,7 @@ use strongroom_control::{
     BackupMetadata, BackupOperations, HsmPlacement, JoinPolicy, ProvisionError, stop_point,
 };
 use strongroom_files::pem;
-use strongroom_hsm::{describe_backup, mode_name};
+use strongroom_hsm::{NO_BACKUP_RECIPIENT, describe_backup, mode_name};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
@@ -23,7 +23,13 @@ impl BackupOperations for ProcessProvisioner {
         let is_allowed =
             self.settings.backup_key_dir.is_some() || !clusters::is_api_managed(&region);
         let fleet = is_allowed && region.description()?.backup_key_dir.is_some();
-        hsm.back_up(file, fleet).map_err(final_if_refused)
+        hsm.back_up(file, fleet).map_err(|error| match error {
+            Error::Refused(message) if message.starts_with(NO_BACKUP_RECIPIENT) => {
+                ProvisionError::NoBackupKey(message)
+            }
+            Error::File { .. } => ProvisionError::Storage(error.to_string()),
+            other => final_if_refused(other),
+        })
     }
 
     fn describe(&self, file: &Path) -> Result<BackupMetadata, String> {

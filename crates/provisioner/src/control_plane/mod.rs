@@ -16,9 +16,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rcgen::PublicKeyData as _;
 use strongroom_control::csr::ClusterRequest;
 use strongroom_control::{
-    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings, JoinPolicy,
-    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
-    RemovalOutcome, stop_point,
+    ClusterHealth, ClusterProblems, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement,
+    HsmSettings, JoinPolicy, OwnerCertificates, PlacementConstraints, PlacementError,
+    ProvisionError, Provisioner, RemovalOutcome, stop_point,
 };
 use strongroom_hsm::check_owner_certificates;
 use strongroom_seal::write_atomically;
@@ -62,6 +62,7 @@ impl From<Error> for ProvisionError {
     fn from(error: Error) -> Self {
         match error {
             Error::HostUnreachable { .. } => Self::HostUnreachable(error.to_string()),
+            Error::RemovalRefused(reason) => Self::Refused(reason),
             other => Self::Transient(other.to_string()),
         }
     }
@@ -120,10 +121,7 @@ impl ProcessProvisioner {
         policy: JoinPolicy,
         joins: bool,
     ) -> TaskResult<()> {
-        let mark = clusters::parked_marker(region);
-        if mark.exists() {
-            fs::remove_file(&mark).map_err(Error::file(&mark))?;
-        }
+        unmark_parked(region)?;
         let before = description.clone();
         description.owner_admits = policy == JoinPolicy::Owner;
         description.backup_key_dir.clone_from(&self.settings.backup_key_dir);
@@ -291,6 +289,7 @@ impl Provisioner for ProcessProvisioner {
         let mut description = region.description()?;
         self.follow_host(&region, &mut description, hsm_id)?;
         let Ok(hsm) = description.hsm(hsm_id) else { return Ok(()) };
+        unmark_parked(&region)?;
         self.start(&region, &description, hsm)
     }
 
@@ -362,6 +361,10 @@ impl Provisioner for ProcessProvisioner {
     fn mark_parked(&self, cluster_id: &str) -> TaskResult<()> {
         let mark = clusters::parked_marker(&self.region.api_cluster(cluster_id));
         write_atomically(&mark, b"").map_err(|e| Error::from(e).into())
+    }
+
+    fn save_problems(&self, cluster_id: &str, problems: &ClusterProblems) -> TaskResult<()> {
+        Ok(clusters::save_problems(&self.region.cluster(cluster_id), problems)?)
     }
 
     fn cluster_request(&self, cluster_id: &str) -> TaskResult<String> {
@@ -526,6 +529,11 @@ impl Provisioner for ProcessProvisioner {
         let hsms = description.serving().into_iter().map(place).collect();
         vec![ExistingCluster { cluster_id: description.cluster_id, fips: description.fips, hsms }]
     }
+}
+
+fn unmark_parked(region: &Region) -> Result {
+    let mark = clusters::parked_marker(region);
+    if mark.exists() { fs::remove_file(&mark).map_err(Error::file(&mark)) } else { Ok(()) }
 }
 
 fn place(hsm: HsmDescription) -> HsmPlacement {

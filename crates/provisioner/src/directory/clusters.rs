@@ -3,7 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{ClusterDescription, Region};
+use strongroom_control::ClusterProblems;
+
+use super::{ClusterDescription, Region, read_json, write_json};
 use crate::{Error, Result, usage};
 
 /// Every cluster with its directory; the one of `up` comes first.
@@ -72,6 +74,19 @@ pub fn region_of(folder: &Region) -> Region {
 /// This file exists while `delete-hsm` has stopped the cluster's last HSM: that HSM is not meant to run.
 pub fn parked_marker(folder: &Region) -> PathBuf {
     folder.dir().join("parked")
+}
+
+/// What the control plane has last failed to do for this cluster.
+pub fn problems(folder: &Region) -> ClusterProblems {
+    read_json(&problems_file(folder)).ok().flatten().unwrap_or_default()
+}
+
+pub(crate) fn save_problems(folder: &Region, present: &ClusterProblems) -> Result {
+    if *present == problems(folder) { Ok(()) } else { write_json(&problems_file(folder), present) }
+}
+
+fn problems_file(folder: &Region) -> PathBuf {
+    folder.dir().join("problems.json")
 }
 
 fn above(folder: &Region) -> Option<&Path> {

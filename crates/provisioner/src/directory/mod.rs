@@ -16,6 +16,7 @@
 //! DIR/kmip/                 the KMIP gateway's password, log and events
 //! DIR/recovery.statement    what the recovery keys sign, where a majority is lost
 //! DIR/last-drill.json       the outcome of the last `backup drill`, for the console
+//! DIR/problems.json         failed backups and deletions, as the control plane reports them
 //! DIR/shared-audit/         exported audit logs that the console's viewers may download
 //! DIR/lib/                  the client libraries, where there are none beside the program
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other

@@ -29,6 +29,7 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
                 (!as_json).then_some(&progress()),
                 digest,
             );
+        let answers = answers && (ready || clusters::problems(&folder).backup.is_none());
         if description.hsms.is_empty() && !as_json {
             print("  no HSM; `aws cloudhsmv2 create-hsm` starts one");
         }

@@ -18,12 +18,12 @@ fn world_beside(west: &Path) -> World {
     World::with(&REGION_FILE.replacen(r#""region""#, &backups, 1))
 }
 
-fn world() -> World {
+pub(super) fn world() -> World {
     world_beside(Path::new("/west"))
 }
 
 impl World {
-    fn backups(&self, filter: &str) -> Vec<Document> {
+    pub(super) fn backups(&self, filter: &str) -> Vec<Document> {
         list(&self.ok("DescribeBackups", filter), "Backups")
     }
 
@@ -107,7 +107,7 @@ fn an_hsm_that_waits_for_shares_says_so_and_goes_on_when_they_are_there() {
         "CreateHsm",
         &format!(r#"{{"ClusterId":"{cluster}","AvailabilityZone":"sr-central-1a"}}"#),
     );
-    let (task, _) = world.api.state.read(crate::state::Task::firsts).unwrap().remove(0);
+    let (task, _) = world.api.state.read(crate::state::Task::runnable).unwrap().remove(0);
     world.work.perform_now(&task);
     assert_eq!(text(&world.hsms(&cluster)[0], &["StateMessage"]), message);
     assert_eq!(text(&world.hsms(&cluster)[0], &["State"]), "CREATE_IN_PROGRESS");
@@ -139,11 +139,11 @@ fn an_hsm_that_comes_or_goes_makes_a_backup_and_so_does_who_asks_for_one() {
 }
 
 #[test]
-fn a_backup_that_cannot_be_made_holds_nothing_up() {
+fn last_hsm_of_a_cluster_without_a_backup_key_is_deleted() {
     let world = world();
     let (cluster, hsm) = world.active();
     *world.fake.fails.lock().unwrap() =
-        Some(ProvisionError::Refused("nobody could open it".to_owned()));
+        Some(ProvisionError::NoBackupKey("nobody could open it".to_owned()));
     world.ok("DeleteHsm", &format!(r#"{{"ClusterId":"{cluster}","HsmId":"{hsm}"}}"#));
     world.work.finish();
     assert!(world.hsms(&cluster).is_empty());
