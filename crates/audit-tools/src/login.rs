@@ -1,7 +1,7 @@
 //! Logs in as somebody who may read audit logs.
 
 use strongroom_client::{Client, Config};
-use strongroom_provisioner::directory::{Region, log_in_admin};
+use strongroom_provisioner::directory::{Region, copies, log_in_admin};
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Result, usage};
 use strongroom_wire::message::Role;
@@ -15,6 +15,7 @@ const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 /// # Errors
 /// If there is no login, or the cluster refuses it.
 pub fn connect(region: &Region) -> Result<Client> {
+    copies::check_own_cluster(region)?;
     let config = match region.client_config() {
         file if file.exists() => client_config::read(region)?,
         _ => Config::load()?,

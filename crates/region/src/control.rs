@@ -69,7 +69,7 @@ pub(crate) fn bound_address(description: &ClusterDescription, local: SocketAddr)
 /// Called by the control plane once it listens, so that other commands find it.
 pub fn register(region: &Region, api: RegionApi) -> Result {
     api.save(region)?;
-    strongroom_hsm::hold_process_lock(&region.control().join("process"))?;
+    strongroom_hsm::hold_process_lock(&region.control_process_lock())?;
     Ok(write_atomically(&pid_file(region), std::process::id().to_string().as_bytes())?)
 }
 
@@ -78,8 +78,8 @@ fn pid_file(region: &Region) -> PathBuf {
 }
 
 pub(crate) fn process(region: &Region) -> Option<Process> {
-    let [own, older] = ["process", "lock"].map(|name| region.control().join(name));
-    Process::holding(&own).or_else(|| Process::from_pid_file(&pid_file(region), &older))
+    Process::holding(&region.control_process_lock())
+        .or_else(|| Process::from_pid_file(&pid_file(region), &region.control().join("lock")))
 }
 
 /// The address of `up`'s control plane. It follows from the first HSM's, so regions on one machine don't collide.

@@ -1,6 +1,7 @@
 //! `strongroom down`: stops a region's control plane and the HSMs of all its clusters, and returns when they are gone.
 
-use strongroom_provisioner::directory::{GatewayKind, Region, clusters};
+use strongroom_provisioner::directory::{GatewayKind, Region, clusters, copies};
+use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Progress, Result, driver};
 
 use crate::{control, gateway};
@@ -23,7 +24,12 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
     }
     let mut failed = None;
     for (cluster, description) in clusters::all(region)? {
-        let hsms = description.hsms;
+        let mut hsms = description.hsms;
+        if let Err(e) = copies::check_own_cluster(&cluster) {
+            failed = failed.or(Some(e));
+            // A copy stops only the processes that run from it.
+            hsms.retain(|hsm| Supervisor { region: &cluster, hsm }.process().is_some());
+        }
         for (hsm, result) in hsms.iter().zip(driver::stop_all(&cluster, &hsms)) {
             match result {
                 Ok(false) => progress.step(format_args!("{} is not running", hsm.hsm_id)),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
-    ClusterDescription, Region, create_private_dir, markers, relocation,
+    ClusterDescription, Region, copies, create_private_dir, markers, relocation,
 };
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::reconcile::{Reconciler, users};
@@ -178,6 +178,7 @@ fn describe(
     progress: &Progress,
 ) -> Result<ClusterDescription> {
     create_private_dir(region.dir())?;
+    check_not_a_running_copy(region, settings.layout)?;
     if let Some(before) = relocation::update_paths(region)? {
         progress.step(format_args!(
             "the region has moved here from {}; the paths in its files were updated",
@@ -242,6 +243,15 @@ fn describe(
         region.save_description(&description)?;
     }
     Ok(description)
+}
+
+/// With other ports a copy is a region of its own: an HSM connects to no other ports than its own.
+fn check_not_a_running_copy(region: &Region, layout: HsmLayout) -> Result {
+    let present = region.find()?.and_then(|found| Some(found.hsms.first()?.port_offset));
+    if layout.port_offset.is_none_or(|wanted| Some(wanted) == present) {
+        copies::check_own_cluster(region)?;
+    }
+    copies::check_api_clusters(region)
 }
 
 fn new_cluster_id() -> Result<String> {

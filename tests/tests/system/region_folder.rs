@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use strongroom_tests::{Region, program};
+use strongroom_tests::{Region, kill_hard, program, unused_address};
 
 #[test]
 fn a_region_that_has_moved_opens_its_older_backups() {
@@ -20,6 +20,37 @@ fn a_region_that_has_moved_opens_its_older_backups() {
         // The way back is that of a region of 0.1.0.
         fs::remove_dir_all(to.join("remembered")).expect("its notes");
     }
+}
+
+#[test]
+fn copy_of_a_region_never_acts_on_the_original() {
+    let region = Region::cluster("copied", 3);
+    let copy = region.scratch.file("copy");
+    let run = |args: &str| program("strongroom").args(args.split(' ')).arg("--dir").arg(&copy);
+    region.strongroom("down").ok();
+    program("cp").arg("-a").arg(region.dir()).arg(&copy).ok();
+    region.start();
+    let description = fs::read(copy.join("region.json")).expect("region.json");
+    // The copy could start the HSM that is down, and reach the others through it.
+    kill_hard(region.process_of(0));
+    let (id, processes) = (region.id_of(2), [1, 2].map(|hsm| region.process_of(hsm)));
+    let commands = format!(
+        "up --hsms 1,up,up --address {},down,status,upgrade,control,audit export,recover,leave {id},replace {id},\
+         zeroise {id} --force,accept-loss {id}",
+        unused_address()
+    );
+    for command in commands.split(',') {
+        let refused = run(command).fails();
+        assert!(refused.contains("This is a copy of"), "{command}: {refused}");
+    }
+    assert_eq!(fs::read(copy.join("region.json")).expect("region.json"), description);
+    assert_eq!([1, 2].map(|hsm| region.process_of(hsm)), processes);
+    region.make_key("original").ok();
+
+    region.strongroom("down").ok();
+    let (up, refused) = (run("up --no-kms").output(), region.strongroom("down").output());
+    run("down").ok();
+    assert!(up.status.success() && !refused.status.success(), "{up:?} {refused:?}");
 }
 
 #[test]

@@ -52,6 +52,25 @@ impl AdminClient {
     /// [`Error::NotRunning`] if nothing listens; [`Error::Unreachable`] if the listener does not answer or is not this
     /// HSM; [`Error::File`] if the region's own files do not read.
     pub fn connect(region: &Region, hsm: &HsmDescription, timeout: Duration) -> Result<Self> {
+        Self::over(Self::open(region, hsm, timeout)?, hsm)
+    }
+
+    /// The HSM's status, if it comes within about `timeout`.
+    pub(crate) fn probe(
+        region: &Region,
+        hsm: &HsmDescription,
+        timeout: Duration,
+    ) -> Result<StatusReply> {
+        let mut admin = Self { stream: Self::open(region, hsm, timeout)?, hsm: hsm.clone() };
+        admin.set_timeout(timeout)?;
+        admin.status()
+    }
+
+    fn open(
+        region: &Region,
+        hsm: &HsmDescription,
+        timeout: Duration,
+    ) -> Result<StreamOwned<ClientConnection, TcpStream>> {
         let tls = tls(region, hsm)?;
         let unreachable = |e: &dyn std::fmt::Display| unreachable(hsm, e);
         let stream = TcpStream::connect_timeout(&hsm.admin_address(), timeout)
@@ -66,7 +85,7 @@ impl AdminClient {
             })?;
         let name = ServerName::IpAddress(hsm.address.into());
         let connection = ClientConnection::new(tls, name).map_err(|e| unreachable(&e))?;
-        Self::over(StreamOwned::new(connection, stream), hsm)
+        Ok(StreamOwned::new(connection, stream))
     }
 
     /// Takes an authenticated stream to the HSM, and checks the HSM's id.

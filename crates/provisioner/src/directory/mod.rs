@@ -34,6 +34,7 @@
 
 pub mod addresses;
 pub mod clusters;
+pub mod copies;
 mod description;
 mod files;
 mod gateway_kind;
@@ -188,6 +189,11 @@ impl Region {
     /// The control plane's directory.
     pub fn control(&self) -> PathBuf {
         self.dir.join("control")
+    }
+
+    /// The file that a running control plane locks.
+    pub fn control_process_lock(&self) -> PathBuf {
+        self.control().join("process")
     }
 
     /// The default region file: the control plane's configuration.

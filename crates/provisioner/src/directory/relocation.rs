@@ -14,7 +14,7 @@ use crate::Result;
 /// # Errors
 /// If a file can't be written. The next call goes on.
 pub fn update_paths(region: &Region) -> Result<Option<PathBuf>> {
-    let (here, marker) = (region.dir(), region.markers_dir().join("place.json"));
+    let (here, marker) = (region.dir(), place_file(region));
     let before = match read_json::<PathBuf>(&marker)? {
         Some(before) => before,
         None => {
@@ -40,6 +40,15 @@ pub fn update_paths(region: &Region) -> Result<Option<PathBuf>> {
     }
     write_json(&marker, &here)?;
     Ok(Some(before))
+}
+
+/// The directory in which the region was last started.
+pub(super) fn last_place(region: &Region) -> Option<Region> {
+    read_json::<PathBuf>(&place_file(region)).ok()?.map(|dir| Region::at(&dir))
+}
+
+fn place_file(region: &Region) -> PathBuf {
+    region.markers_dir().join("place.json")
 }
 
 /// 0.1.0 noted no place, but kept the backup key and customerCA side by side in it.

@@ -25,6 +25,7 @@ use strongroom_wire::admin::StatusReply;
 pub(crate) use self::agent_client::AgentClient;
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
+pub(crate) use self::process::has_process_lock;
 pub use self::server_client::ServerClient;
 pub use self::server_connection::{ServerConnection, ServerIdentity};
 pub use self::supervisor::Supervisor;

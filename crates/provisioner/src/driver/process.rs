@@ -146,6 +146,13 @@ impl ProcessStatus {
     }
 }
 
+/// Whether a process has taken this file by [`strongroom_hsm::hold_process_lock`], even in another PID namespace.
+pub(crate) fn has_process_lock(lock: &Path) -> bool {
+    File::open(lock).is_ok_and(|file| {
+        matches!(fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)), Ok(Some(_)))
+    })
+}
+
 /// Whether any process holds the lock of a data directory.
 pub(super) fn is_locked(lock: &Path) -> bool {
     File::open(lock)

@@ -12,11 +12,11 @@ use strongroom_hsm::{
 };
 use strongroom_seal::write_atomically;
 
-use super::process::is_locked;
+use super::process::{has_process_lock, is_locked};
 use super::{Driver, Process, StartOutcome};
 use crate::admin::AdminClient;
 use crate::directory::{
-    ClusterDescription, HsmDescription, Region, StoredSecret, create_private_dir, markers,
+    ClusterDescription, HsmDescription, Region, StoredSecret, copies, create_private_dir, markers,
     shell_quote,
 };
 use crate::seal::SealSetting;
@@ -37,7 +37,13 @@ pub struct Supervisor<'a> {
 
 impl Driver for Supervisor<'_> {
     fn connect(&self) -> Result<AdminClient> {
-        AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)
+        // Before and after: the HSM may be stopping or starting.
+        let was_own = self.holds_directory();
+        let mut admin = AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)?;
+        if was_own || self.owns_responding_hsm() {
+            return Ok(admin);
+        }
+        Err(copies::foreign_hsm(self.region, self.hsm, admin.status()?.process_id))
     }
 
     fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome> {
@@ -172,6 +178,17 @@ impl Supervisor<'_> {
         Process::holding(&region.rollback_marker(hsm).process_lock()).or_else(|| {
             Process::from_pid_file(&region.pid_file(hsm), &region.hsm_dir(hsm).join("lock"))
         })
+    }
+
+    /// Whether a process runs the HSM from this directory.
+    pub(crate) fn holds_directory(&self) -> bool {
+        has_process_lock(&self.region.rollback_marker(self.hsm).process_lock())
+    }
+
+    /// The same once the HSM has responded. Version 0.1.0, and an HSM with other `--notes`, lock only their data. Testing
+    /// that lock takes it for a moment, which would fail an HSM that is starting.
+    pub(crate) fn owns_responding_hsm(&self) -> bool {
+        self.holds_directory() || is_locked(&self.region.hsm_dir(self.hsm).join("lock"))
     }
 
     /// Waits for a process that was told to stop.

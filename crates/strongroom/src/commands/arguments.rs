@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::text;
 use strongroom_owner::directory;
-use strongroom_provisioner::directory::{Region, read_file};
+use strongroom_provisioner::directory::{Region, copies, read_file};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
 use super::prompts::{ClaimOptions, TerminalPrompts};
@@ -25,6 +25,12 @@ impl RegionOptions {
             Some(dir) => Region::at(dir),
             None => Region::default(),
         }
+    }
+
+    /// For a command that acts on the HSMs, which must not be those of the directory's original.
+    pub(crate) fn checked_region(&self) -> Result<Region> {
+        let region = self.region();
+        copies::check(&region).map(|()| region)
     }
 
     /// For a command that starts or stops processes itself, which it can't on servers.
@@ -78,7 +84,7 @@ impl KitOptions {
             return directory::rebuild(&region, &[], &progress).map(|()| region);
         }
         if !region.has_servers() {
-            return Ok(region);
+            return copies::check(&region).map(|()| region);
         }
         let region = if is_needed { directory::open_kit(&region, &file, prompts)? } else { region };
         directory::refresh(&region).map(|()| region)

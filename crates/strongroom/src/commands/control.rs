@@ -10,7 +10,7 @@ use strongroom_control::{Config, ControlPlane};
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_hsm::ParentLink;
 use strongroom_provisioner::control_plane::ProcessProvisioner;
-use strongroom_provisioner::directory::{create_private_dir, relocation, volume};
+use strongroom_provisioner::directory::{copies, create_private_dir, relocation, volume};
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result};
@@ -67,6 +67,7 @@ fn start(options: &ControlOptions) -> Result<(ControlPlane, impl FnOnce() + Send
     volume::prepare(region.dir())?;
     create_private_dir(region.dir())?;
     create_private_dir(&region.control())?;
+    copies::check(&region)?;
     relocation::update_paths(&region)?;
     let wait_for_stop = catch_stop_signals()?;
     let region_file = options.region_file.clone().unwrap_or_else(|| region.region_file());

@@ -96,7 +96,7 @@ pub(crate) fn run(command: HostCommand) -> Result {
             token::issue(Region::at(&dir).dir()).map(|token| print(&*token))
         }
         HostCommand::Add { name, region } => {
-            let region = region.region();
+            let region = region.checked_region()?;
             let read_token = |line: &mut String| std::io::stdin().read_line(line);
             let key_dir = backup_key_dir(&region)?;
             enrolment::add(&region, key_dir.as_deref(), &name, read_token, &progress())
@@ -106,7 +106,7 @@ pub(crate) fn run(command: HostCommand) -> Result {
             enrolment::list(&region, backup_key_dir(&region)?.as_deref(), &progress())
         }
         HostCommand::Remove { name, region, force } => {
-            enrolment::remove(&region.region(), &name, force)
+            enrolment::remove(&region.checked_region()?, &name, force)
         }
     }
 }

@@ -37,7 +37,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{FromArgMatches as _, Parser, Subcommand};
-use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::directory::{Region, clusters, copies};
 use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove};
 use strongroom_provisioner::seal::KeyUri;
 use strongroom_provisioner::{Progress, Result};
@@ -237,7 +237,9 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
             remove::zeroise(&clusters::of_hsm(&region, &hsm_id)?, &hsm_id, force, progress)
         }
         Command::AcceptLoss { hsm_ids, region } => {
-            accept_loss::run(&region.local_region()?, &hsm_ids, progress)
+            let region = region.local_region()?;
+            copies::check(&region)?;
+            accept_loss::run(&region, &hsm_ids, progress)
         }
         Command::Recover(options) => recover::run(&options),
         Command::Unlock(options) => unlock::run(&options),
