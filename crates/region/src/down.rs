@@ -11,6 +11,9 @@ use crate::{control, gateway};
 /// # Errors
 /// If there is no region, or an HSM does not stop. The other HSMs are stopped anyway.
 pub fn run(region: &Region, progress: &Progress) -> Result {
+    // A full disk must not keep the region running.
+    let is_region = region.find().is_ok_and(|found| found.is_some());
+    let _change_lock = is_region.then(|| region.lock_for_changes(progress).ok());
     // Stop it first, or it would treat the HSMs as failed.
     if control::stop(region)? {
         progress.step("the region's API stopped");
@@ -39,6 +42,14 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
                 Err(e) => failed = failed.or(Some(e)),
             }
         }
+    }
+    // Earlier versions could lose an HSM from `region.json`.
+    let listed = region.find()?.unwrap_or_default();
+    for (id, process) in region.hsm_processes().iter().filter(|(id, _)| listed.hsm(id).is_err()) {
+        process.stop("an HSM")?;
+        progress.step(format_args!(
+            "! {id} stopped; region.json does not list it, and its keys are kept"
+        ));
     }
     let above = clusters::region_of(region);
     if control::is_running(&above) {

@@ -62,6 +62,8 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
 
     check(region, settings)?;
     let seed = settings.kms_seed.clone().map(SeedFile::read).transpose()?;
+    create_private_dir(region.dir())?;
+    let change_lock = region.lock_for_changes(progress)?;
     let mut description = describe(region, settings, progress)?;
     if settings.test_credentials {
         users::expect_test_password(region)?;
@@ -108,7 +110,7 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
             .err(),
         );
     }
-    drop(in_progress);
+    drop((in_progress, change_lock));
     if settings.published.is_some() {
         progress.step(
             "! the APIs and the console also take plain HTTP from outside the container: publish their ports only to \
@@ -171,13 +173,12 @@ fn check(region: &Region, settings: &UpSettings) -> Result {
     identity.check_syntax()
 }
 
-/// The region's directory and description, made if they are missing.
+/// The region's description, made if it is missing.
 fn describe(
     region: &Region,
     settings: &UpSettings,
     progress: &Progress,
 ) -> Result<ClusterDescription> {
-    create_private_dir(region.dir())?;
     check_not_a_running_copy(region, settings.layout)?;
     if let Some(before) = relocation::update_paths(region)? {
         progress.step(format_args!(

@@ -54,6 +54,26 @@ fn copy_of_a_region_never_acts_on_the_original() {
 }
 
 #[test]
+fn simultaneous_ups_leave_no_unlisted_hsm() {
+    let mut region = Region::up("simultaneous");
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| region.strongroom("up").args(["--hsms", "2", "--no-kms"]).ok());
+        }
+    });
+    region.set_hsms(2);
+    assert_eq!(fs::read_dir(region.dir().join("hsms")).expect("its HSMs").count(), 2);
+
+    // As version 0.3.0 could leave it.
+    let (file, unlisted) = (region.dir().join("region.json"), region.id_of(1));
+    let mut description: serde_json::Value =
+        serde_json::from_slice(&fs::read(&file).expect("the file")).expect("JSON");
+    description["hsms"].as_array_mut().expect("a list").pop();
+    fs::write(file, description.to_string()).expect("the file");
+    assert!(region.strongroom("down").text().contains(&format!("{unlisted} stopped")));
+}
+
+#[test]
 fn a_secret_that_is_missing_is_named_and_not_made_anew() {
     let region = Region::up("missing");
     let seal = format!("hsms/{}/seal.key", region.id_of(0));

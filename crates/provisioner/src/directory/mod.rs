@@ -19,6 +19,7 @@
 //! DIR/problems.json         failed backups and deletions, as the control plane reports them
 //! DIR/shared-audit/         exported audit logs that the console's viewers may download
 //! DIR/lib/                  the client libraries, where there are none beside the program
+//! DIR/changes.lock          locked by a command that changes the HSMs
 //! DIR/upgrade.lock          locked while HSMs are restarted one after the other
 //! ```
 //!
@@ -38,6 +39,7 @@ pub mod copies;
 mod description;
 mod files;
 mod gateway_kind;
+mod lock;
 pub mod markers;
 pub mod relocation;
 mod server;
@@ -59,6 +61,7 @@ pub use self::files::{
 pub use self::gateway_kind::GatewayKind;
 pub use self::server::ServerLocation;
 pub use self::stored_secret::{StoredSecret, log_in_admin};
+use crate::driver::Process;
 use crate::kit::RecoveryKit;
 use crate::kit::certificates::CallerRole;
 use crate::{Error, Result};
@@ -232,6 +235,16 @@ impl Region {
 
     pub(crate) fn rollback_marker(&self, hsm: &HsmDescription) -> RollbackMarker {
         RollbackMarker::at(&self.markers_dir().join(&hsm.hsm_id))
+    }
+
+    /// The ids and processes of all HSMs that run from this directory, whether or not `region.json` lists them.
+    pub fn hsm_processes(&self) -> Vec<(String, Process)> {
+        let markers = std::fs::read_dir(self.markers_dir()).into_iter().flatten().flatten();
+        let running = |marker: std::fs::DirEntry| {
+            let process = Process::holding(&RollbackMarker::at(&marker.path()).process_lock())?;
+            Some((marker.file_name().to_string_lossy().into_owned(), process))
+        };
+        markers.filter_map(running).collect()
     }
 
     /// Whether `up` has ever finished here. It makes users and example keys only until then.

@@ -1,0 +1,31 @@
+//! Makes the commands that add, remove, start or stop a region's HSMs take turns. Each reads `region.json` once and
+//! writes it whole, so two at once would drop each other's HSMs from it.
+
+use std::fs::{File, TryLockError};
+use std::os::unix::fs::OpenOptionsExt as _;
+
+use super::Region;
+use crate::{Error, Progress, Result};
+
+impl Region {
+    /// Waits for the lock on `DIR/changes.lock`. It is held until the file is dropped.
+    ///
+    /// # Errors
+    /// If the file can't be made or locked.
+    pub fn lock_for_changes(&self, progress: &Progress) -> Result<File> {
+        let path = self.dir().join("changes.lock");
+        // An existing file can be locked on a read-only disk too.
+        let created = File::options().create(true).append(true).mode(0o600).open(&path);
+        let file = created.or_else(|e| File::open(&path).map_err(|_| e));
+        let file = file.map_err(Error::file(&path))?;
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                progress.step("waiting for another command that is changing this directory");
+                file.lock().map_err(Error::file(&path))?;
+            }
+            Err(TryLockError::Error(e)) => return Err(Error::file(&path)(e)),
+        }
+        Ok(file)
+    }
+}
