@@ -10,8 +10,9 @@ import subprocess
 import threading
 from pathlib import Path
 
-from harness import (INIT, KIT, OWNER, Server, assert_healthy, labels, make_key, refused, status,
-                     strongroom, wait_for)
+import PyKCS11
+from harness import (INIT, KIT, MODULE, OWNER, USER_PIN, Server, assert_healthy, labels, make_key, pkcs11_session, refused,
+                     status, strongroom, wait_for)
 
 
 def call(server, identity, request):
@@ -142,14 +143,20 @@ strongroom("leave", successor, "--dir", "rebuilt")
 assert successor.metric("strongroom_server_claimed") == 0 and not any((successor.dir / "hsms").iterdir())
 assert_healthy("prod", [first, second])
 
-# The majority is lost for good.
+# The majority is lost for good. A program that runs through the recovery makes keys again.
+os.environ["STRONGROOM_CONFIG"] = os.path.abspath("prod/client.json")
+session = pkcs11_session(MODULE, USER_PIN)
 second.lose()
 wait_for("it is not ready", lambda: first.get("/ready")[0] == 503)
 assert first.get("/live")[0] == 200
+assert session.findObjects()
 refused("--yes", "recover", "--dir", "prod", *KIT)
 strongroom("recover", "--dir", "prod", *KIT, "--yes")
+session.generateKey([(PyKCS11.CKA_TOKEN, True), (PyKCS11.CKA_LABEL, "recovered"), (PyKCS11.CKA_VALUE_LEN, 32)])
+session.logout()
+del os.environ["STRONGROOM_CONFIG"]
 strongroom("add", successor, "--dir", "prod", *OWNER, "--yes")
 assert_healthy("prod", [first, successor])
 make_key("prod", "after")
-assert labels("prod") == {"kept", "after"}
+assert labels("prod") == {"kept", "recovered", "after"}
 print("guards: done")

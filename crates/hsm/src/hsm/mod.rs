@@ -28,6 +28,7 @@ use crate::data_dir::zeroise::Zeroiser;
 use crate::hsm::device::Device;
 use crate::hsm::invitation::Invitation;
 use crate::net::peers::{PeerTransport, PeerVersions};
+use crate::net::registry::ConnectionRegistry;
 use crate::os::stop::StopHandle;
 use crate::service::audit::{AuditLog, KeyUseAudit};
 use crate::service::client_tls::ClientTrust;
@@ -73,6 +74,8 @@ pub(crate) struct Hsm {
     rollback_marker: Mutex<Option<RollbackMarker>>,
     /// The transport to the other HSMs; `None` for a local one.
     pub(crate) transport: Option<Arc<PeerTransport>>,
+    /// The connections of its clients.
+    pub(crate) clients: Arc<ConnectionRegistry>,
     path: PathBuf,
     /// The data folder's lock, until the store has it. Held while the membership state changes.
     folder: Mutex<Option<DataDirectory>>,
@@ -157,6 +160,7 @@ impl Hsm {
             audit_bytes_max: config.audit_bytes_max,
             rollback_marker: Mutex::new(config.rollback_marker.clone()),
             transport,
+            clients: ConnectionRegistry::new(),
             path: folder.path().to_owned(),
             folder: Mutex::new(Some(folder)),
             membership_state: RwLock::new(MembershipState::Waiting(None)),
@@ -285,6 +289,8 @@ impl Hsm {
             self.retire("it is restarting as a cluster member");
             old.node.stop();
         }
+        // A connection keeps its engine, and with it the stopped node. Clients connect again and get the new one.
+        self.clients.close_all();
         let folder = DataDirectory::open(&self.path)?;
         // Save the new identity first: the next steps make no sense for the old one.
         membership.save(&self.path)?;

@@ -55,6 +55,11 @@ impl ConnectionRegistry {
         open.sockets.is_empty().then(|| open.idle_since.elapsed())
     }
 
+    /// Ends each open connection after its running request.
+    pub(crate) fn close_all(&self) {
+        lock(&self.open).sockets.values().for_each(|socket| socket.stop_reading());
+    }
+
     /// Refuses new connections, lets running requests finish, and closes all. Returns whether that ended within
     /// `timeout`.
     pub(crate) fn stop(&self, timeout: Duration) -> bool {

@@ -84,7 +84,8 @@ impl RunningHsm {
     fn serve(self) -> Result<(), Error> {
         let Self { listeners, stop_request, housekeeping, tamper_input, hsm, runtime } = self;
         let Listeners { mut polled, peers } = listeners;
-        let result = accept_until_stopped(&mut polled, &stop_request, || hand_over(&hsm));
+        let result =
+            accept_until_stopped(&mut polled, &hsm.clients, &stop_request, || hand_over(&hsm));
         // In this order: no new connection; the last use records; then the store, whose lock lets
         // the next process in; other HSMs are answered until then.
         drop(tamper_input);

@@ -76,20 +76,20 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 /// If the system cannot poll.
 pub(crate) fn accept_until_stopped(
     listeners: &mut [Listener],
+    clients: &Arc<ConnectionRegistry>,
     stop: &StopRequest,
     ending: impl FnOnce(),
 ) -> Result<(), Error> {
-    let clients = ConnectionRegistry::new();
     let administrators = ConnectionRegistry::new();
     loop {
-        let timeout = idle_timeout(listeners, &clients);
+        let timeout = idle_timeout(listeners, clients);
         if wait(listeners, stop, timeout)? {
             break;
         }
         for listener in &*listeners {
-            while listener.accept(&clients, &administrators) {}
+            while listener.accept(clients, &administrators) {}
         }
-        if timeout.is_some() && !keep_running(listeners, &clients, &administrators)? {
+        if timeout.is_some() && !keep_running(listeners, clients, &administrators)? {
             tracing::info!("exiting: the idle timeout has passed");
             break;
         }

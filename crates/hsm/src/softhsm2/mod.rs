@@ -23,6 +23,7 @@ use rustix::fs::Mode;
 
 pub(crate) use self::service::TokenService;
 pub(crate) use self::tokens::TokenRegistry;
+use crate::net::registry::ConnectionRegistry;
 use crate::os::detach::{LogDestination, ParentLink, start_detached};
 use crate::os::sandbox;
 use crate::os::stop::{self, PeriodicThread};
@@ -82,7 +83,7 @@ pub fn serve_token_directory(options: &TokenDirectoryOptions) -> Result<(), Erro
         }
     })?;
     let mut listeners = [Listener::TokenDirectory { listener, tokens, idle: IDLE_TIMEOUT }];
-    accept_until_stopped(&mut listeners, &stop_request, || ())
+    accept_until_stopped(&mut listeners, &ConnectionRegistry::new(), &stop_request, || ())
 }
 
 /// `None` if another process was faster.
