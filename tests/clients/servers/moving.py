@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 import boto3
+from drills import assert_interrupted_drills_leave_nothing
 from harness import KIT, OWNER, Server, assert_healthy, cli, labels, refused, strongroom, wait_for
 
 OAEP = "-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
@@ -69,5 +70,5 @@ shell(f"""for h in 1 2; do openssl pkeyutl -decrypt -inkey $h.key -in shares/sha
 strongroom("backup", "share", "1.share", "2.share", "--dir", "last")
 strongroom(*restore)
 assert labels("last", users["pin"]) == keys
-assert "The backup is good" in strongroom("backup", "drill", "--dir", "last", *KIT)
+assert_interrupted_drills_leave_nothing("last")
 print("moving: done")

@@ -152,7 +152,22 @@ impl Supervisor<'_> {
         log: LogDestination<'_>,
         more_arguments: Vec<OsString>,
     ) -> Result<Child> {
+        self.spawn_with_passphrase(cluster, provisioner, log, more_arguments, None)
+    }
+
+    /// The same with an inheritable descriptor from which the HSM reads its seal's passphrase.
+    pub(crate) fn spawn_with_passphrase(
+        &self,
+        cluster: &ClusterDescription,
+        provisioner: &Path,
+        log: LogDestination<'_>,
+        mut more_arguments: Vec<OsString>,
+        passphrase_fd: Option<u32>,
+    ) -> Result<Child> {
         let Self { region, hsm } = self;
+        if let Some(number) = passphrase_fd {
+            more_arguments.extend(["--passphrase-fd".into(), number.to_string().into()]);
+        }
         let check_backup_key = || {
             cluster.backup_key_dir.iter().try_for_each(|dir| markers::check_backup_key(region, dir))
         };
@@ -163,7 +178,7 @@ impl Supervisor<'_> {
         let arguments = [arguments(region, cluster, hsm, provisioner), more_arguments].concat();
         let seal = &cluster.seal;
         let child = try_seal_once(region, seal, || {
-            Ok(start_detached(arguments, None, log, seal.environment())?)
+            Ok(start_detached(arguments, passphrase_fd, log, seal.environment())?)
         })?;
         // For people and scripts. On a full disk the HSM runs without it.
         let _ = write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes());

@@ -1,27 +1,20 @@
 //! A trial restore into a temporary cluster of one HSM on this machine.
 
-use std::net::IpAddr;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_console::DrillResult;
 use strongroom_crypto::SecretBytes;
-use strongroom_hsm::{BackupDescription, describe_backup, new_hsm_id, open_backup_file_key};
+use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key};
 use strongroom_pki::calendar;
-use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::BackupContents;
 
-use crate::admin::{AdminClient, BackupTransfer};
-use crate::directory::{
-    ClusterDescription, HsmDescription, Region, addresses, create_private_dir, write_json,
-};
+use super::temporary_cluster::TemporaryCluster;
+use crate::admin::BackupTransfer;
+use crate::directory::{Region, write_json};
 use crate::kit::RecoveryKit;
 use crate::reconcile::{members, servers};
-use crate::{Error, Progress, Result, certificates, driver, usage};
-
-/// The time for the restored HSM to lead its cluster.
-const SERVING_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+use crate::{Error, Progress, Result};
 
 /// Restores a backup into a throw-away cluster. Prints the outcome, and notes it for the console.
 ///
@@ -97,83 +90,6 @@ fn kit_file_key(kit: &RecoveryKit, file: &Path) -> Result<SecretBytes> {
             "this recovery kit does not open the backup: it is another cluster's, or altered",
         )
     })
-}
-
-/// The throw-away cluster.
-struct TemporaryCluster {
-    region: Region,
-    hsm: HsmDescription,
-}
-
-impl TemporaryCluster {
-    fn new(of: &Region, description: &ClusterDescription) -> Result<Self> {
-        // On an owner's laptop the keys should not reach a disk, even for a moment.
-        let in_memory = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-        let parent = in_memory.filter(|dir| description.has_servers() && dir.is_dir());
-        let region = Region::at(
-            &parent.as_deref().unwrap_or(of.dir()).join(format!("drill-{}", std::process::id())),
-        );
-        let port_offset = description.hsms.first().map_or(0, |hsm| hsm.port_offset);
-        let hsm = HsmDescription::new(new_hsm_id()?, free_address(port_offset)?, port_offset, "");
-        create_private_dir(region.dir())?;
-        let temporary = Self { region, hsm };
-        certificates::create_provisioner_identity(&temporary.region.provisioner())?;
-        let (cluster_id, backup_key_dir) =
-            (description.cluster_id.clone(), description.backup_key_dir.clone());
-        let hsms = vec![temporary.hsm.clone()];
-        let fips = description.fips;
-        let description = ClusterDescription {
-            cluster_id,
-            hsms,
-            fips,
-            backup_key_dir,
-            ..ClusterDescription::default()
-        };
-        temporary.region.save_description(&description)?;
-        driver::of(&temporary.region, &temporary.hsm).start(&description, false)?;
-        Ok(temporary)
-    }
-
-    fn restore(&self, file: &Path, transfer: &BackupTransfer<'_>) -> Result<BackupContents> {
-        let mut hsm = self.connect()?;
-        let contents = hsm.transfer_backup(file, transfer)?;
-        let deadline = Instant::now() + SERVING_TIMEOUT;
-        while hsm.status()?.state() != HsmState::Serving {
-            if Instant::now() > deadline {
-                let problem = "the restored HSM did not become ready in time".to_owned();
-                return Err(Error::Program { program: "the drill", problem });
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(contents)
-    }
-
-    fn connect(&self) -> Result<AdminClient> {
-        driver::connect(&self.region, &self.hsm)
-    }
-}
-
-impl Drop for TemporaryCluster {
-    fn drop(&mut self) {
-        let ended = driver::of(&self.region, &self.hsm).force_stop();
-        let removed = std::fs::remove_dir_all(self.region.dir());
-        if let Err(e) = ended.and_then(|()| removed.map_err(Error::file(self.region.dir()))) {
-            eprintln!("strongroom: cannot delete the drill's temporary cluster: {e}");
-        }
-    }
-}
-
-/// A loopback address where nobody listens on an HSM's ports.
-fn free_address(port_offset: u16) -> Result<IpAddr> {
-    let process = std::process::id();
-    let number = |n: u32| (process / 200 % 200 + 1, process % 200 + 1, n);
-    let mut addresses = (1..=250).map(number).map(|(b, c, d)| {
-        // Other processes' drills have other ones.
-        IpAddr::from([127, 50 + (b as u8), c as u8, d as u8])
-    });
-    addresses
-        .find(|address| addresses::is_free(*address, port_offset))
-        .ok_or_else(|| usage!("there is no free loopback address for the drill's temporary HSM"))
 }
 
 /// A backup's age in words: `3 h 20 min`.

@@ -6,5 +6,6 @@ pub mod drill;
 pub mod recover;
 pub mod remove;
 pub mod renew;
+pub mod temporary_cluster;
 pub mod upgrade;
 mod upgrade_lock;

@@ -10,6 +10,7 @@ use strongroom_hsm::{
     TokenDirectoryOptions,
 };
 use strongroom_provisioner::directory::markers;
+use strongroom_provisioner::operations::temporary_cluster;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Result, bail, usage};
 use strongroom_vault::Personality;
@@ -105,6 +106,9 @@ pub(crate) struct HsmOptions {
     /// With personality softhsm2: the umask for new tokens, in decimal
     #[arg(long, value_name = "N", default_value_t = 0o077, hide = true)]
     pub(crate) umask: u32,
+    /// Started by the drill with this process id
+    #[arg(long, value_name = "PID", hide = true)]
+    pub(crate) exit_with: Option<u32>,
     /// Started by another Strongroom process
     #[arg(long, hide = true)]
     pub(crate) detached: bool,
@@ -134,6 +138,7 @@ pub(crate) enum JoinPolicyArgument {
 /// # Errors
 /// Why it did not start, or could not go on.
 pub(crate) fn run(options: &HsmOptions) -> Result {
+    options.exit_with.map(temporary_cluster::exit_with_parent).transpose()?;
     let starts_another = options.local && !options.foreground && !options.detached;
     if let (Some(PersonalityArgument::Softhsm2), Some(socket_name)) =
         (options.personality, &options.socket_name)

@@ -38,7 +38,7 @@ use std::process::ExitCode;
 
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use strongroom_provisioner::directory::{Region, clusters, copies};
-use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove};
+use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove, temporary_cluster};
 use strongroom_provisioner::seal::KeyUri;
 use strongroom_provisioner::{Progress, Result};
 use strongroom_region::{down, first_use, upgrade};
@@ -201,6 +201,9 @@ pub(crate) enum Command {
     /// Asks a token for an HSM's seal key
     #[command(hide = true)]
     SealHelper { uri: KeyUri, cluster_id: String },
+    /// Deletes a drill's temporary cluster when the drill ends
+    #[command(hide = true)]
+    DrillCleaner { dir: PathBuf },
     /// The part of `up` that uses the region as a program does: keys and a signature, by PKCS#11
     #[command(hide = true)]
     FirstUse {
@@ -265,6 +268,7 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::SealHelper { uri, cluster_id } => {
             strongroom_provisioner::seal::helper::run(&uri, &cluster_id)
         }
+        Command::DrillCleaner { dir } => temporary_cluster::clean_up_after_parent(&dir),
         Command::FirstUse { dir } => first_use::run(&Region::at(&dir), up::LIBRARIES, progress),
         Command::Completions { shell } => help::print_completions(shell),
         Command::ManPages { dir } => help::write_man_pages(&dir),
