@@ -134,6 +134,11 @@ impl AccountOwner {
         })?)
     }
 
+    /// The account's id and region.
+    pub fn identity(&self) -> Result<(String, String), Error> {
+        self.run(|attempt| Account::read(attempt).map(|account| (account.id, account.region)))
+    }
+
     /// Makes an account with an access key of full rights and a first key, in one step. An emulator gets no key.
     /// Does nothing if there is an account: what you have deleted stays deleted.
     pub fn init_with_example(

@@ -41,6 +41,9 @@ impl VerifiedServer {
             }
             if connection.exchange_proofs(&token)? {
                 let ServerConnection { address, certificate, .. } = connection;
+                if prompts.has_fingerprints() {
+                    prompts.confirm_fingerprint(location, &server_fingerprint(&certificate))?;
+                }
                 return Ok(Self { location: location.clone(), address, certificate, token });
             }
         }

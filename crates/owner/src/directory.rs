@@ -19,7 +19,7 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use zeroize::Zeroizing;
 
-use crate::{OwnerPrompts, OwnerSecret, claim};
+use crate::{OwnerPrompts, OwnerSecret, claim, options};
 
 /// Opens the recovery kit, and returns the directory as its owner has it.
 pub fn open_kit(region: &Region, file: &Path, prompts: &dyn OwnerPrompts) -> Result<Region> {
@@ -234,7 +234,7 @@ pub(crate) fn earlier_attempt(
         }
         return Ok(None);
     };
-    let (dir, option) = (region.dir().display(), region.dir_option());
+    let dir = region.dir().display();
     if !found.has_servers() {
         bail!("{dir} is a region of `strongroom up`: choose a new --dir");
     }
@@ -244,11 +244,7 @@ pub(crate) fn earlier_attempt(
     if let Some(other) =
         locations.iter().find(|location| !found.hsms.iter().any(|hsm| hsm.is_on(location)))
     {
-        bail!(
-            "{dir} is the directory of {}, which has no server {other}. `strongroom add {other}{option}` adds it; a \
-             new cluster needs a new --dir",
-            found.cluster_id
-        );
+        return Err(options::not_a_member(region, &found, other));
     }
     Ok(Some(found))
 }

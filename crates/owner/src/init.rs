@@ -11,7 +11,7 @@ use strongroom_client::pkcs11::{
 };
 use strongroom_client::{Call as _, Client};
 use strongroom_crypto::{Curve, Hash};
-use strongroom_hsm::{mode_name, new_hsm_id};
+use strongroom_hsm::new_hsm_id;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayDescription, GatewayKind, Login, Region, ServerLocation,
 };
@@ -19,7 +19,7 @@ use strongroom_provisioner::driver::crashes::with_crashes;
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::users::{self, ADMIN, CRYPTO_USER};
 use strongroom_provisioner::reconcile::{client_config, servers};
-use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_SUPERVISOR;
 use strongroom_wire::message::{
@@ -27,7 +27,9 @@ use strongroom_wire::message::{
 };
 
 use crate::gateways::KmsAccount;
-use crate::{OwnerPrompts, OwnerSecret, PROGRAM, backups, claim, directory, gateways, members};
+use crate::{
+    OwnerPrompts, OwnerSecret, PROGRAM, backups, claim, directory, gateways, members, options,
+};
 
 const DONE_FILE: &str = "init-done";
 const SERVERS_START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,8 +54,12 @@ pub struct NewClusterSettings {
 pub struct InitSettings {
     /// Whether the cluster is in FIPS mode; `None` for no.
     pub fips: Option<bool>,
-    /// The KMS account, if there are gateways.
-    pub account: KmsAccount,
+    /// The KMS account's id, if the owner has named one.
+    pub kms_account: Option<String>,
+    /// The same for its region.
+    pub kms_region: Option<String>,
+    /// What a new KMS account gets otherwise.
+    pub default_account: KmsAccount,
 }
 
 /// Sets a cluster up, or finishes that. With a kit and no directory, it rebuilds the directory instead.
@@ -65,30 +71,67 @@ pub fn run(
     progress: &Progress,
 ) -> Result {
     protect_memory()?;
-    let (region, mut description) =
-        match directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)? {
-            None if cluster.kit_file.exists() => {
-                let region = directory::open_kit(region, &cluster.kit_file, prompts)?;
-                return directory::rebuild(&region, &cluster.servers, progress);
-            }
-            None => begin(region, cluster, settings.fips == Some(true), prompts, progress)?,
-            Some(found) if settings.fips.is_some_and(|fips| fips != found.fips) => {
-                bail!(
-                    "{} is in mode {}, which cannot be changed",
-                    found.cluster_id,
-                    mode_name(found.fips)
-                )
-            }
-            Some(_) => resume(region, cluster, prompts, progress)?,
-        };
+    let earlier = directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)?;
+    let (region, mut description) = match &earlier {
+        None if cluster.kit_file.exists() => {
+            return rebuild(region, cluster, settings, prompts, progress);
+        }
+        None => begin(region, cluster, settings.fips == Some(true), prompts, progress)?,
+        Some(found) => {
+            options::check_mode(found, settings.fips)?;
+            resume(region, cluster, prompts, progress)?
+        }
+    };
     members::reconcile(&region, &mut description, progress)?;
-    let account = Some(&settings.account);
-    create_users(&region, &description, prompts, progress)
-        .and_then(|()| complete(&region, &mut description, cluster, account, prompts, progress))
-        .and_then(|()| sign_and_verify(&region, prompts))
-        .map_err(|error| with_crashes(&region, &description.hsms, error))?;
+    let mut finish = || {
+        create_users(&region, &description, prompts, progress)?;
+        if earlier.is_some() {
+            options::check_passwords(&region, prompts)?;
+        }
+        complete(
+            &region,
+            &mut description,
+            cluster,
+            Some(&settings.new_account()),
+            prompts,
+            progress,
+        )?;
+        options::check_kms_account(&region, settings)?;
+        sign_and_verify(&region, prompts)
+    };
+    finish().map_err(|error| with_crashes(&region, &description.hsms, error))?;
     progress.step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
     Ok(())
+}
+
+/// Rebuilds a lost directory. Without further options that needs no leader.
+fn rebuild(
+    region: &Region,
+    cluster: &NewClusterSettings,
+    settings: &InitSettings,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let region = directory::open_kit(region, &cluster.kit_file, prompts)?;
+    directory::rebuild(&region, &cluster.servers, progress)?;
+    let mut description = region.description()?;
+    options::check_servers(&region, &description, &cluster.servers)?;
+    options::check_mode(&description, settings.fips)?;
+    if cluster.pin {
+        servers::pin_cluster_key(&region, &description)?;
+    }
+    options::check_passwords(&region, prompts)?;
+    if options::missing_gateway(&description, cluster).is_some() {
+        set_up_gateways(
+            &region,
+            &mut description,
+            cluster,
+            Some(&settings.new_account()),
+            prompts,
+            progress,
+        )?;
+    }
+    options::check_kms_account(&region, settings)
 }
 
 /// Whether [`mark_done`] was called. Repeating [`run`] later would need the kit, and try a password that may have changed.
@@ -174,12 +217,7 @@ pub(crate) fn complete(
     if cluster.pin {
         servers::pin_cluster_key(region, description)?;
     }
-    for (kind, names) in &cluster.gateways {
-        let gateways = description.gateways(*kind).get_or_insert_with(GatewayDescription::default);
-        gateways.names.clone_from(names);
-    }
-    let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);
-    gateways::reconcile(region, description, account.filter(|_| is_first), prompts, progress)?;
+    set_up_gateways(region, description, cluster, account, prompts, progress)?;
     let stored = backups::create(region, |failure| progress.step(format_args!("! {failure}")));
     let stored = stored.map_err(|error| {
         let next = "The cluster runs, but has no backup. Fix the cause, then repeat this command.";
@@ -193,6 +231,36 @@ pub(crate) fn complete(
         ));
     }
     Ok(())
+}
+
+/// Adds the gateways that the options ask for. Existing ones keep their names unless others are given.
+fn set_up_gateways(
+    region: &Region,
+    description: &mut ClusterDescription,
+    cluster: &NewClusterSettings,
+    account: Option<&KmsAccount>,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    for (kind, names) in &cluster.gateways {
+        let gateways = description.gateways(*kind).get_or_insert_with(GatewayDescription::default);
+        if !names.is_empty() {
+            gateways.names.clone_from(names);
+        }
+    }
+    let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);
+    gateways::reconcile(region, description, account.filter(|_| is_first), prompts, progress)?;
+    // Or the next `renew` would go back to the former names.
+    region.save_description(description)
+}
+
+impl InitSettings {
+    fn new_account(&self) -> KmsAccount {
+        KmsAccount {
+            id: self.kms_account.clone().unwrap_or_else(|| self.default_account.id.clone()),
+            region: self.kms_region.clone().unwrap_or_else(|| self.default_account.region.clone()),
+        }
+    }
 }
 
 impl NewClusterSettings {

@@ -11,7 +11,7 @@
 //! 3. [`directory`]: the laptop's files, which the kit and the servers can rebuild.
 //! 4. [`backups`], [`gateways`]: what the servers do beside their HSMs.
 //! 5. [`members`]: `add`, `replace`, `recover` and `renew`.
-//! 6. [`init`], [`restore`]: a new cluster, empty or from a backup.
+//! 6. [`init`], [`restore`]: a new cluster, empty or from a backup. [`options`] checks theirs against an existing one.
 
 #![forbid(unsafe_code)]
 
@@ -21,6 +21,7 @@ pub mod directory;
 pub mod gateways;
 pub mod init;
 pub mod members;
+pub mod options;
 mod prompts;
 pub mod restore;
 

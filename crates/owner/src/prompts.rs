@@ -1,5 +1,7 @@
 //! What the owner's commands ask of the person or script that runs them.
 
+use std::path::Path;
+
 use strongroom_crypto::SecretBytes;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::ServerLocation;
@@ -20,6 +22,12 @@ pub enum OwnerSecret {
 pub trait OwnerPrompts {
     /// A secret, the same on each call. One that `is_new` is checked against the rules, and typed twice.
     fn secret(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes>;
+
+    /// The file that the owner has named for a secret.
+    fn secret_file(&self, secret: OwnerSecret) -> Option<&Path>;
+
+    /// Whether the owner has given the fingerprints that new servers must have.
+    fn has_fingerprints(&self) -> bool;
 
     /// The tokens to try on a server.
     fn tokens(&self, server: &ServerLocation) -> Result<Vec<ClaimToken>>;

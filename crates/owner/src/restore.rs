@@ -8,12 +8,15 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
 use strongroom_crypto::SecretBytes;
 use strongroom_files::{hex, pem};
 use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key, open_backup_key};
 use strongroom_pki::{Certificate, ClusterClaims, calendar};
 use strongroom_provisioner::admin::BackupTransfer;
-use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, HsmDescription, Region};
+use strongroom_provisioner::directory::{
+    ClusterDescription, GatewayKind, HsmDescription, Region, read_json, write_json,
+};
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, Driver as _, ServerClient};
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
@@ -25,7 +28,9 @@ use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::{BackupContents, SuccessorOptions};
 
 use crate::init::{self, NewClusterSettings};
-use crate::{OwnerPrompts, claim, directory, members};
+use crate::{OwnerPrompts, claim, directory, members, options};
+
+const RECORD_FILE: &str = "restored.json";
 
 /// What only `restore` is asked for.
 pub struct RestoreSettings {
@@ -41,6 +46,15 @@ pub struct RestoreSettings {
     pub clear_security_group: bool,
 }
 
+/// What a directory's cluster was restored from.
+#[derive(Serialize, Deserialize)]
+struct RestoreRecord {
+    /// The salt of the backup's header, in hexadecimal digits.
+    backup: String,
+    /// Whether a security group came back with it.
+    has_security_group: bool,
+}
+
 /// Restores a backup, or finishes that.
 pub fn run(
     region: &Region,
@@ -51,16 +65,22 @@ pub fn run(
 ) -> Result {
     protect_memory()?;
     let header = describe_backup(&settings.file).map_err(Error::file(&settings.file))?;
+    former_ca(settings, &header)?;
     let (region, mut description) =
         match directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)? {
-            Some(_) => init::resume(region, cluster, prompts, progress)?,
+            Some(found) => {
+                if is_running(&found) {
+                    check_repeated(region, &found, settings, &header)?;
+                }
+                let (region, description) = init::resume(region, cluster, prompts, progress)?;
+                check_key_options(required_kit(&region)?, settings, &header)?;
+                (region, description)
+            }
             None => begin(region, cluster, settings, &header, prompts, progress)?,
         };
     let mut reconciler = Reconciler::new(&region, progress, false);
     reconciler.start(&description)?;
-    if reconciler.check().is_err()
-        && description.hsms.iter().any(|hsm| hsm.server.as_ref().is_some_and(|it| it.has_joined))
-    {
+    if reconciler.check().is_err() && is_running(&description) {
         bail!(
             "{} is the directory of a cluster that has lost servers. To restore onto empty ones, give a new --dir and \
              --kit",
@@ -69,11 +89,12 @@ pub fn run(
     }
     reconciler.check()?;
     let first = description.hsms.first().ok_or_else(|| usage!("name at least one server"))?.clone();
-    if driver::status(&region, &first)?.state() == HsmState::Waiting {
+    if !is_running(&description) && driver::status(&region, &first)?.state() == HsmState::Waiting {
         restore_on(&region, &mut description, &first, settings, &header, prompts, progress)?;
     } else {
+        check_repeated(&region, &description, settings, &header)?;
         progress.step(format_args!(
-            "! the servers already hold this cluster: {} is not read again",
+            "! the servers were restored from {} before, and keep their changes since then",
             settings.file.display()
         ));
     }
@@ -91,7 +112,60 @@ pub fn run(
             description.gateways(kind).get_or_insert_default().generation = generation;
         }
     }
-    init::complete(&region, &mut description, cluster, None, prompts, progress)
+    init::complete(&region, &mut description, cluster, None, prompts, progress)?;
+    options::check_passwords(&region, prompts)
+}
+
+/// Whether the servers have formed their cluster.
+fn is_running(description: &ClusterDescription) -> bool {
+    description.hsms.iter().any(|hsm| hsm.server.as_ref().is_some_and(|it| it.has_joined))
+}
+
+/// Servers that have a cluster restore nothing. So this must be the command that has restored them.
+fn check_repeated(
+    region: &Region,
+    found: &ClusterDescription,
+    settings: &RestoreSettings,
+    header: &BackupDescription,
+) -> Result {
+    let (dir, file) = (region.dir().display(), settings.file.display());
+    match read_json::<RestoreRecord>(&region.dir().join(RECORD_FILE))? {
+        Some(record) if record.backup == hex(&header.salt) => {
+            if settings.clear_security_group && record.has_security_group {
+                bail!(
+                    "{file} was restored without --clear-security-group: leave that out, and run `cloudhsm-cli cluster \
+                     security-group set --networks any`"
+                );
+            }
+            Ok(())
+        }
+        // Version 0.3.0 began this restore, and wrote no record.
+        None if !is_running(found) && found.cluster_id == header.cluster_id => Ok(()),
+        _ => Err(usage!(
+            "{file} was not restored: {dir} is the directory of {}, whose servers have their keys already. A restore \
+             needs empty servers, a new --dir and --kit. `strongroom backup compare {file}{}` shows what it would change",
+            found.cluster_id,
+            region.dir_option()
+        )),
+    }
+}
+
+/// Refuses the options for a backup without a kit, if the kit is this backup's.
+fn check_key_options(
+    kit: &RecoveryKit,
+    settings: &RestoreSettings,
+    header: &BackupDescription,
+) -> Result {
+    let owner = Certificate::from_der(&header.trust_anchor).map_err(Error::file(&settings.file))?;
+    let given =
+        [("--new-kit", settings.new_kit), ("--backup-key-dir", settings.backup_key_dir.is_some())];
+    match given.into_iter().find(|(_, is_given)| *is_given && is_kits_ca(kit, &owner)) {
+        Some((option, _)) => Err(usage!(
+            "the recovery kit opens {}, and the cluster keeps that kit: leave {option} out",
+            settings.file.display()
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Checks the kit, the file's key and all servers before it writes or changes anything.
@@ -114,6 +188,7 @@ fn begin(
     } else {
         directory::open_kit(region, &cluster.kit_file, prompts)?
     };
+    check_key_options(required_kit(&region)?, settings, header)?;
     file_key(required_kit(&region)?, settings, header)?;
     let servers = claim::verify_all(&region, &cluster.servers, prompts)?;
     progress.step(format_args!("all {} servers have proved their token", servers.len()));
@@ -233,6 +308,9 @@ fn restore_on(
     }
     let trust_anchor =
         if is_move { kit.customer_ca().certificate.der().to_vec() } else { Vec::new() };
+    let has_security_group = !contents.security_group.is_empty() && !settings.clear_security_group;
+    let record = RestoreRecord { backup: hex(&header.salt), has_security_group };
+    write_json(&region.dir().join(RECORD_FILE), &record)?;
     transfer.restore = true;
     transfer.successor = Some(SuccessorOptions {
         trust_anchor,

@@ -189,7 +189,7 @@ fn describe(
     let mut description = match region.find()? {
         Some(description) => {
             progress.step(format_args!("region found: {}", description.cluster_id));
-            settings.identity.check(region, &description)?;
+            check_existing(region, &description, settings)?;
             layout::readdress(region, description, settings.layout, progress)?
         }
         None if region.dir().join("hsms").exists() => {
@@ -207,15 +207,15 @@ fn describe(
             description
         }
     };
-    if settings.fips.is_some_and(|fips| fips != description.fips) {
-        let (is, dir) = (mode_name(description.fips), region.dir().display());
-        bail!(
-            "the cluster in {dir} is in mode {is}, which cannot be changed: create another region with --dir"
-        );
-    }
     let before = description.clone();
     if let Some(seal) = &settings.seal {
         supervisor::check_seal_change(region, &description, seal)?;
+        if description.seal != *seal && !region.hsm_processes().is_empty() {
+            progress.step(format_args!(
+                "! the running HSMs keep their seal until `strongroom upgrade{}` restarts them",
+                region.dir_option()
+            ));
+        }
         description.seal = seal.clone();
     }
     let count = settings.layout.count.unwrap_or(if before.hsms.is_empty() {
@@ -244,6 +244,25 @@ fn describe(
         region.save_description(&description)?;
     }
     Ok(description)
+}
+
+/// Refuses settings that contradict an existing region, before any other setting is saved.
+fn check_existing(
+    region: &Region,
+    description: &ClusterDescription,
+    settings: &UpSettings,
+) -> Result {
+    settings.identity.check(region, description)?;
+    if settings.fips.is_some_and(|fips| fips != description.fips) {
+        let (is, dir) = (mode_name(description.fips), region.dir().display());
+        bail!(
+            "the cluster in {dir} is in mode {is}, which cannot be changed: create another region with --dir"
+        );
+    }
+    if settings.test_credentials {
+        users::expect_test_password(region)?;
+    }
+    Ok(())
 }
 
 /// With other ports a copy is a region of its own: an HSM connects to no other ports than its own.

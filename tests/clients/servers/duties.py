@@ -59,6 +59,7 @@ key_id = kms(first).create_key()["KeyMetadata"]["KeyId"]
 ciphertext = kms(second).encrypt(KeyId=key_id, Plaintext=b"secret")["CiphertextBlob"]
 assert_decrypts([first, second, third])
 assert json.loads(strongroom("env", "--json", "--dir", "prod"))["AWS_ENDPOINT_URL_KMS"] == f"https://{first}:8552"
+refused("cannot be changed to eu-west-1", "init", first, "--dir", "prod", *INIT, "--kms", "--kms-region", "eu-west-1")
 refused("cluster of servers", "up", "--kms-emulator", "--dir", "prod")
 refused("unexpected argument", "init", first, "--dir", "other", *INIT, "--kms", "--kms-emulator")
 

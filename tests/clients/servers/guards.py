@@ -62,6 +62,7 @@ refused("does not have this token", "init", first, "--dir", "prod", *KIT, "--tok
 refused("does not have this token", "init", first, second, third, "--dir", "prod", *INIT)
 refused("named twice", "init", first, first, "--dir", "prod", *INIT)
 refused("same server", "init", first, f"alias={first}", "--dir", "prod", *INIT)
+refused("another fingerprint", "init", first, "--dir", "prod", *INIT, "--fingerprint", second.fingerprint())
 refused("8 to 32 characters", "init", first, "--dir", "prod", *OWNER, "--user-password-file", "short")
 refused("add --user-password-file", "init", first, "--dir", "prod", *OWNER)
 received = []
@@ -137,6 +138,16 @@ assert_healthy("prod", [first, second, successor])
 # The kit alone rebuilds the directory.
 strongroom("status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
 assert json.loads(Path("rebuilt/client.json").read_text()) == json.loads(Path("prod/client.json").read_text())
+
+# On an existing cluster, each option of `init` is applied or checked.
+rebuild = ["init", first, second, "--kit", "prod/recovery-kit", *KIT, "--dir"]
+for _ in range(6):
+    refused("sets none", *rebuild, "prod", "--admin-password-file", "wrong-passphrase")
+refused("cannot be changed", *rebuild, "fips", "--mode", "FIPS")
+refused("has no server", *rebuild, "more", Server.free_address())
+strongroom(*rebuild, "pinned", "--pin", "--once", "--admin-password-file", "admin-password")
+assert json.loads(Path("pinned/client.json").read_text())["cluster_key"]
+refused("without --once", *rebuild, "pinned", "--once", "--kms")
 
 # An operator lets a server leave, and it is empty again.
 strongroom("leave", successor, "--dir", "rebuilt")

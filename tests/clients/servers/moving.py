@@ -36,7 +36,9 @@ refused("--backup-key-dir", "restore", old_backup, first, "--dir", "old", *OWNER
 refused("another region's", "restore", old_backup, first, "--dir", "old", *OWNER, "--backup-key-dir", region / "fleet")
 move = ["restore", old_backup, first, "--dir", "old", *OWNER, "--backup-key-dir", old / "fleet", "--yes"]
 refused("not a backup of a cluster under", *move, "--ca", region / "customerCA.crt")
-strongroom(*move, "--ca", old / "customerCA.crt")
+refused("--admin-password-file sets none", *move, "--ca", old / "customerCA.crt")
+Path("admin-password").write_text(old_users["admin"]["password"])
+assert "were restored from" in strongroom(*move, "--ca", old / "customerCA.crt")
 assert labels("old", old_users["pin"]) >= {"example-p-256", "first aes"}
 wait_for("its audit log is archived under the new CA", lambda: any(first.dir.glob("backups/audit/*/*.audit")))
 
@@ -61,6 +63,8 @@ cli("new", admin, "cluster", "security-group", "set", "--networks", "127.0.0.0/8
 strongroom("backup", "create", "--dir", "new")
 strongroom("backup", "fetch", "--dir", "new", "--out", "saved.backup")
 last = Server()
+refused("was not restored", "restore", "saved.backup", second, "--dir", "new", *OWNER, "--yes")
+refused("leave --new-kit out", "restore", "saved.backup", last, "--dir", "last", "--kit", "new/recovery-kit", *OWNER, "--new-kit")
 restore = ["restore", "saved.backup", last, "--dir", "last", *OWNER, "--new-kit", "--clear-security-group", "--yes"]
 refused("waits for the key holders' shares", *restore)
 strongroom("backup", "show", "saved.backup", "--shares", "shares")

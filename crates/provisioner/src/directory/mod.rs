@@ -30,6 +30,7 @@
 //! DIR/operator.crt, .key    what commands call the servers with, without the kit
 //! DIR/viewer.crt, .key      the same for somebody who only looks
 //! DIR/kms-ca.crt            the CA of the KMS gateways
+//! DIR/restored.json         the backup that `restore` began the cluster from
 //! DIR/init-done             left by `init --once` when it has finished
 //! ```
 

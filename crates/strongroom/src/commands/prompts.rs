@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use strongroom_crypto::SecretBytes;
@@ -50,17 +50,12 @@ impl TerminalPrompts {
     }
 
     fn read(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes> {
-        let (name, option, file) = match secret {
-            OwnerSecret::Passphrase => {
-                ("passphrase of the recovery kit", "--passphrase-file", &self.passphrase_file)
-            }
-            OwnerSecret::AdminPassword => {
-                ("password of admin", "--admin-password-file", &self.claim.admin_password_file)
-            }
-            OwnerSecret::UserPassword => {
-                ("password of crypto_user", "--user-password-file", &self.user_password_file)
-            }
+        let (name, option) = match secret {
+            OwnerSecret::Passphrase => ("passphrase of the recovery kit", "--passphrase-file"),
+            OwnerSecret::AdminPassword => ("password of admin", "--admin-password-file"),
+            OwnerSecret::UserPassword => ("password of crypto_user", "--user-password-file"),
         };
+        let file = self.secret_file(secret);
         let ask = |question: &str| {
             ask_secret(question)
                 .ok_or_else(|| usage!("cannot ask for the {name} without a terminal: add {option}"))
@@ -109,6 +104,18 @@ impl OwnerPrompts for TerminalPrompts {
         let value = self.read(secret, is_new)?;
         self.known.borrow_mut().insert(secret, SecretBytes::copied(value.as_bytes()));
         Ok(value)
+    }
+
+    fn secret_file(&self, secret: OwnerSecret) -> Option<&Path> {
+        match secret {
+            OwnerSecret::Passphrase => self.passphrase_file.as_deref(),
+            OwnerSecret::AdminPassword => self.claim.admin_password_file.as_deref(),
+            OwnerSecret::UserPassword => self.user_password_file.as_deref(),
+        }
+    }
+
+    fn has_fingerprints(&self) -> bool {
+        !self.claim.fingerprint.is_empty()
     }
 
     fn tokens(&self, server: &ServerLocation) -> Result<Vec<ClaimToken>> {

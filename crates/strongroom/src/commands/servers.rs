@@ -57,12 +57,12 @@ pub(crate) struct InitOptions {
     /// The cluster's mode. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     mode: Option<ModeArgument>,
-    /// The KMS account's id: 12 digits, in every ARN
-    #[arg(long, value_name = "ID", default_value = control::ACCOUNT, requires = "kms")]
-    kms_account: String,
-    /// The region that KMS clients must name
-    #[arg(long, value_name = "NAME", default_value = control::REGION, requires = "kms")]
-    kms_region: String,
+    /// The KMS account's id: 12 digits, in every ARN [default: 111122223333]
+    #[arg(long, value_name = "ID", requires = "kms")]
+    kms_account: Option<String>,
+    /// The region that KMS clients must name [default: sr-central-1]
+    #[arg(long, value_name = "NAME", requires = "kms")]
+    kms_region: Option<String>,
     /// For a job that runs at each start, as in Compose: wait up to a minute for the servers, and do nothing if it has
     /// finished in DIR before
     #[arg(long)]
@@ -154,11 +154,17 @@ pub(crate) fn init(options: InitOptions) -> Result {
     prompts.user_password_file = options.user_password_file;
     let settings = InitSettings {
         fips: options.mode.map(|mode| mode == ModeArgument::Fips),
-        account: KmsAccount { id: options.kms_account, region: options.kms_region },
+        kms_account: options.kms_account,
+        kms_region: options.kms_region,
+        default_account: KmsAccount {
+            id: control::ACCOUNT.to_owned(),
+            region: control::REGION.to_owned(),
+        },
     };
     let progress = progress();
     volume::prepare(region.dir())?;
     if options.once && init::is_marked_done(&region) {
+        strongroom_owner::options::check_finished(&region, &cluster, &settings)?;
         progress.line(format_args!(
             "{} is set up already; nothing was changed",
             region.dir().display()
