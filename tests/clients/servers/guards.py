@@ -162,7 +162,8 @@ wait_for("it is not ready", lambda: first.get("/ready")[0] == 503)
 assert first.get("/live")[0] == 200
 assert session.findObjects()
 refused("--yes", "recover", "--dir", "prod", *KIT)
-strongroom("recover", "--dir", "prod", *KIT, "--yes")
+for _ in range(2):
+    strongroom("recover", "--dir", "prod", *KIT, "--yes")
 session.generateKey([(PyKCS11.CKA_TOKEN, True), (PyKCS11.CKA_LABEL, "recovered"), (PyKCS11.CKA_VALUE_LEN, 32)])
 session.logout()
 del os.environ["STRONGROOM_CONFIG"]

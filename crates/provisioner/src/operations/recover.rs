@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_seal::write_atomically;
-use strongroom_wire::admin::{RecoverySignature, RecoveryStatementReply};
+use strongroom_wire::admin::{HsmState, RecoverySignature, RecoveryStatementReply, StatusReply};
 
 use crate::admin::AdminClient;
 use crate::directory::{HsmDescription, Region, clusters, read_file};
@@ -34,7 +34,16 @@ pub fn run(
 ) -> Result<Vec<String>> {
     let region = clusters::default(region)?;
     let description = region.description()?;
-    let survivors = survivors(&region, &description.hsms, request.survivors)?;
+    let statuses = driver::statuses(&region, &description.hsms);
+    if region.recovery_statement().exists()
+        && let Some(members) = recovered_members(&statuses, request.survivors)
+    {
+        progress.line(
+            "The cluster has a leader and all of its members, so there is nothing left to recover.",
+        );
+        return Ok(members);
+    }
+    let survivors = survivors(&description.hsms, statuses, request.survivors)?;
     let (mut admin, reply) = prepare(&region, &survivors)?;
     let signed_before = !request.signatures.is_empty();
     let file = region.recovery_statement();
@@ -76,6 +85,18 @@ pub fn run(
     Ok(survivors.into_iter().map(|hsm| hsm.hsm_id).collect())
 }
 
+/// The members, if the cluster is as a recovery leaves it: all respond, and with `named` survivors it has no others.
+fn recovered_members(statuses: &[Result<StatusReply>], named: &[String]) -> Option<Vec<String>> {
+    let serving = || statuses.iter().flatten().filter(|it| it.state() == HsmState::Serving);
+    let leader = serving().find(|it| it.leader == it.hsm_id)?;
+    let members: Vec<_> = leader.members.iter().map(|member| member.hsm_id.clone()).collect();
+    let is_survivor = |id: &String| {
+        serving().any(|it| it.hsm_id == *id) && (named.is_empty() || named.contains(id))
+    };
+    (members.iter().all(is_survivor) && named.iter().all(|id| members.contains(id)))
+        .then_some(members)
+}
+
 /// Gets the statement from the most advanced survivor. The others refuse.
 fn prepare(
     region: &Region,
@@ -97,8 +118,8 @@ fn prepare(
 
 /// The HSMs to go on with: those that are named, else those that answer and have the keys on a current disk.
 fn survivors(
-    region: &Region,
     hsms: &[HsmDescription],
+    statuses: Vec<Result<StatusReply>>,
     named: &[String],
 ) -> Result<Vec<HsmDescription>> {
     for id in named {
@@ -107,12 +128,13 @@ fn survivors(
         }
     }
     let mut survivors = Vec::new();
-    for (hsm, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
+    for (hsm, status) in hsms.iter().zip(statuses) {
         let is_named = named.contains(&hsm.hsm_id);
+        let has_keys = |status: &StatusReply| {
+            !hsm.witness && status.older_by.is_none() && status.state() != HsmState::Waiting
+        };
         match status {
-            Ok(status)
-                if is_named || (named.is_empty() && !hsm.witness && status.older_by.is_none()) =>
-            {
+            Ok(status) if is_named || (named.is_empty() && has_keys(&status)) => {
                 survivors.push(hsm.clone())
             }
             Err(e) if is_named => return Err(e),
