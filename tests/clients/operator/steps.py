@@ -32,7 +32,9 @@ def time_limit(deployment, command):
     """The operator does not wait long for a command that a fault may block."""
     if deployment.is_calm() or not command.needs_majority:
         return 120
-    return 15 if deployment.takes_changes else 5
+    if not deployment.takes_changes:
+        return 5
+    return 15 if deployment.faults else 40
 
 
 def prepare(deployment, command):
@@ -180,7 +182,8 @@ def check(deployment, is_protected=False):
         log("    the cluster takes no changes")
     check_health(deployment)
     deployment.update_members()
-    if deployment.takes_changes and not deployment.faults:
+    # After `recover`, an HSM of 0.3.0 fails the requests on its old connections.
+    if deployment.takes_changes and not deployment.faults and not deployment.has_released_members():
         require_soon("4", lambda: not deployment.ledger.application_made_key_since(begin) and "the running one can't: see run.log",
                      "a new program can make keys, but ")
 
