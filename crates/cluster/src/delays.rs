@@ -31,14 +31,19 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(15);
 
 /// The delays of one node, or the worst of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Delays {
+pub(crate) struct MachineDelays {
     /// How long a write of the log or the vote may take.
     pub(crate) write: Duration,
     /// How long the node may go without a processor.
     pub(crate) pause: Duration,
 }
 
-impl Delays {
+impl MachineDelays {
+    /// The time that they add to an election: the candidate's vote, the voters', and the winner's first entry.
+    pub(crate) fn election(self) -> Duration {
+        self.steps(3)
+    }
+
     /// The time for this many steps in a row, each of which waits for a processor and a disk.
     pub(crate) fn steps(self, count: u32) -> Duration {
         (self.write + self.pause) * count
@@ -65,7 +70,7 @@ struct DelayState {
     pauses: VecDeque<(Instant, Duration)>,
     /// The second longest of them: a single pause is an accident.
     pause: Duration,
-    peers: BTreeMap<u64, (Instant, Delays)>,
+    peers: BTreeMap<u64, (Instant, MachineDelays)>,
 }
 
 impl DelayState {
@@ -78,12 +83,15 @@ impl DelayState {
         self.writing_since.is_some_and(|since| since.elapsed() > limit)
     }
 
-    fn own(&self) -> Delays {
+    fn own(&self) -> MachineDelays {
         // Nobody should wait for a stalled write.
         let since = self.writing_since.filter(|_| !self.is_stalled());
         let current = since.map(|since| since.elapsed()).unwrap_or_default();
         let write = self.slowest_write().max(current).min(WRITE_MAX);
-        Delays { write: if write < WRITE_MIN { Duration::ZERO } else { write }, pause: self.pause }
+        MachineDelays {
+            write: if write < WRITE_MIN { Duration::ZERO } else { write },
+            pause: self.pause,
+        }
     }
 }
 
@@ -132,7 +140,7 @@ impl DelayTracker {
         let own = lock(&self.0).own();
         // Both are bounded.
         let ms = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
-        (own != Delays::default())
+        (own != MachineDelays::default())
             .then(|| NodeDelays { write_ms: ms(own.write), pause_ms: ms(own.pause) })
     }
 
@@ -143,19 +151,19 @@ impl DelayTracker {
         if let Some(NodeDelays { write_ms, pause_ms }) = report {
             let write = Duration::from_millis(write_ms.into()).min(WRITE_MAX);
             let pause = Duration::from_millis(pause_ms.into()).min(PAUSE_MAX);
-            state.peers.insert(node, (Instant::now(), Delays { write, pause }));
+            state.peers.insert(node, (Instant::now(), MachineDelays { write, pause }));
         }
     }
 
     /// The delays of a request to `node`: its disk, and both processors.
-    pub(crate) fn of_request(&self, node: u64) -> Delays {
+    pub(crate) fn of_request(&self, node: u64) -> MachineDelays {
         let state = lock(&self.0);
         let peer = state.peers.get(&node).map(|(_, delays)| *delays).unwrap_or_default();
-        Delays { write: peer.write, pause: peer.pause.max(state.pause) }
+        MachineDelays { write: peer.write, pause: peer.pause.max(state.pause) }
     }
 
     /// The worst delays of this node and its peers.
-    pub(crate) fn worst(&self) -> Delays {
+    pub(crate) fn worst(&self) -> MachineDelays {
         let state = lock(&self.0);
         let current = state.peers.values().filter(|(at, _)| at.elapsed() < REPORT_LIFETIME);
         current.fold(state.own(), |worst, (_, delays)| worst.max(*delays))
@@ -220,9 +228,9 @@ mod tests {
     async fn peer_report_is_bounded_and_expires() {
         let delays = DelayTracker::default();
         delays.reported(2, Some(NodeDelays { write_ms: u32::MAX, pause_ms: u32::MAX }));
-        assert_eq!(delays.worst(), Delays { write: WRITE_MAX, pause: PAUSE_MAX });
-        assert_eq!(delays.of_request(3), Delays::default());
+        assert_eq!(delays.worst(), MachineDelays { write: WRITE_MAX, pause: PAUSE_MAX });
+        assert_eq!(delays.of_request(3), MachineDelays::default());
         advance(REPORT_LIFETIME).await;
-        assert_eq!(delays.worst(), Delays::default());
+        assert_eq!(delays.worst(), MachineDelays::default());
     }
 }

@@ -102,7 +102,7 @@ impl ElectionDriver {
             } else {
                 vote.committed && vote.leader_id.node_id == self.shared.node
             };
-            let in_slow_election = self.votes_under_way(self.shared.delays.worst().steps(3));
+            let in_slow_election = self.votes_under_way(self.shared.delays.worst().election());
             self.shared.in_slow_election.store(in_slow_election, Ordering::Release);
             self.look_around(&metrics, leads, in_slow_election);
             if self.shared.storage.is_full() {
@@ -197,7 +197,7 @@ impl ElectionDriver {
         let after_nearer = self.shared.distances.of_majority(metrics);
         // Votes take a round trip, and the winner's first heartbeat half of another. The candidate and then the voters
         // write them.
-        let election = 2 * self.shared.distances.farthest() + self.shared.delays.worst().steps(3);
+        let election = 2 * self.shared.distances.farthest() + self.shared.delays.worst().election();
         silence >= self.timeout + after_hsms + after_nearer + pause_allowance(&self.shared)
             && !self.votes_under_way(election)
     }

@@ -118,14 +118,14 @@ impl RecoveryKit {
 
     fn parse(plaintext: &[u8], path: &Path) -> Result<Self> {
         #[derive(Deserialize)]
-        struct Version {
+        struct KitHeader {
             format: u32,
         }
         // A parser's message could quote a key.
         let malformed = |part: &str| {
             Error::file(path)(format!("cannot parse the recovery kit's {part}: use another copy"))
         };
-        let version: Version =
+        let version: KitHeader =
             serde_json::from_slice(plaintext).map_err(|_| malformed("format number"))?;
         if version.format != FORMAT {
             return Err(Error::file(path)(
