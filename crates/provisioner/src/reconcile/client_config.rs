@@ -19,6 +19,8 @@ use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a rotation after a removal.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// A command needs no fast fail-over, and may reach its HSMs through a slow tunnel such as `kubectl port-forward`.
+const COMMAND_PING_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The region's own cluster, even if `add-cluster` has put others into the file.
@@ -26,6 +28,7 @@ pub fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
     let own = region.find().ok().flatten();
     let cluster_id = own.as_ref().map(|description| description.cluster_id.as_str());
     let mut config = Config::read_for(&region.client_config(), cluster_id)?;
+    config.ping_timeout = config.ping_timeout.max(COMMAND_PING_TIMEOUT);
     if let (Some(own), ConnectTarget::Cluster(cluster)) =
         (own.filter(ClusterDescription::has_servers), &mut config.target)
     {
