@@ -165,7 +165,11 @@ impl StartupCheck {
         answered.extend(replies.keys());
         // The leader above all knows what this node has acknowledged.
         let mut leaders = replies.values().map(|reply| reply.leader).filter(|leader| *leader != 0);
-        let enough = is_quorum(metrics, &answered) || self.most_are_strangers(&answered);
+        let enough = is_quorum(metrics, &answered)
+            || self.most_are_strangers(&answered)
+            || replies
+                .iter()
+                .any(|(peer, reply)| leads_newer_members(metrics, *peer, reply, &answered));
         Ok(enough && leaders.all(|leader| answered.contains(&leader)))
     }
 
@@ -290,8 +294,7 @@ impl StartupCheck {
 
     /// A known member knows newer members: they may speak to this node, which is behind.
     fn learn_members(&self, metrics: &Metrics, reply: &StartupProbeReply) {
-        let own = metrics.membership_config.log_id().as_ref().map(to_wire_log_id);
-        if reply.membership.is_some_and(|theirs| own.is_none_or(|own| newer(&theirs, &own))) {
+        if has_newer_members(metrics, reply) {
             let members: Result<BTreeMap<u64, Peer>, _> =
                 reply.members.iter().cloned().map(payload::from_member).collect();
             if let Ok(members) = members {
@@ -299,6 +302,26 @@ impl StartupCheck {
             }
         }
     }
+}
+
+fn has_newer_members(metrics: &Metrics, reply: &StartupProbeReply) -> bool {
+    let own = metrics.membership_config.log_id().as_ref().map(to_wire_log_id);
+    reply.membership.is_some_and(|theirs| own.is_none_or(|own| newer(&theirs, &own)))
+}
+
+/// Whether `peer` leads a newer membership, most of which has answered. Most voters in this node's log may have left
+/// while it was down.
+fn leads_newer_members(
+    metrics: &Metrics,
+    peer: u64,
+    reply: &StartupProbeReply,
+    answered: &BTreeSet<u64>,
+) -> bool {
+    let count = reply.members.iter().filter(|member| answered.contains(&member.node)).count();
+    reply.leader == peer
+        && !reply.cut_off
+        && has_newer_members(metrics, reply)
+        && count * 2 > reply.members.len()
 }
 
 /// The position of this node's disk.
