@@ -125,7 +125,7 @@ fn must(node: &Node, command: Command) -> Outcome {
     outcome.unwrap_or_else(|| panic!("without faults the cluster does this: {what}"))
 }
 
-fn may_ask(other: &Hsm, about: &Hsm) -> bool {
+pub(crate) fn may_ask(other: &Hsm, about: &Hsm) -> bool {
     other.machine != about.machine && !other.witness
 }
 
@@ -150,24 +150,6 @@ pub async fn join(world: &Arc<World>, hsm: &Arc<Hsm>, replaces: Option<NodeId>) 
             let members = other.status().into_iter().flat_map(|status| status.members);
             hsm.becomes(node, members.map(|member| (member.node, member.peer)).collect());
             hsm.start(world).await;
-            return true;
-        }
-    }
-    false
-}
-
-/// Asks any running HSM to remove another, and returns whether that worked. With a receipt, the other has destroyed its
-/// secrets.
-pub async fn remove(world: &Arc<World>, gone: &Arc<Hsm>, receipt: bool) -> bool {
-    let node = gone.node_id();
-    for other in world.hsms() {
-        let Some(running) = other.running().filter(|_| may_ask(&other, gone)) else {
-            continue;
-        };
-        let command = Command::RemoveMember { node, receipt };
-        let removed = lockstep::run("remove", move || propose(&running.node, command));
-        if let Some(Some(_)) = removed.await {
-            world.trace.note(format_args!("{} is removed", gone.machine));
             return true;
         }
     }

@@ -18,7 +18,7 @@ use crate::network::{FIRST_CLIENT, MachineId};
 use crate::random::SeededRng;
 use crate::workload::{CUT_OFF_SECONDS, password};
 use crate::world::World;
-use crate::{cluster, lockstep};
+use crate::{cluster, departures, lockstep};
 
 /// A witness lets HSMs stand first, and then brings one up to date.
 const BROUGHT_UP_MS_MAX: u64 = 3_000;
@@ -74,7 +74,7 @@ pub async fn steal(world: &Arc<World>, rng: &mut SeededRng) {
         world.network.part(&[stolen.machine], &others);
     }
     for _ in 0..TRIES {
-        if cluster::remove(world, &stolen, false).await {
+        if departures::remove(world, &stolen, false).await {
             world.expel(stolen.machine);
             break;
         }

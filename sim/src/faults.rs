@@ -12,7 +12,7 @@ use crate::hsm::Hsm;
 use crate::network::{FIRST_CLIENT, MachineId};
 use crate::random::SeededRng;
 use crate::world::World;
-use crate::{clocks, cluster, disasters, disk_copies, distance, slow_machines};
+use crate::{clocks, cluster, departures, disasters, disk_copies, distance, slow_machines};
 
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,8 @@ pub enum Fault {
     Join,
     /// An HSM is removed.
     Remove,
+    /// Several HSMs leave at once, perhaps while another is down. New ones take their places.
+    LeaveAtOnce,
     /// An HSM is removed but keeps running.
     Steal,
     /// A leader is lost, and only a witness has its last acknowledged changes.
@@ -167,6 +169,7 @@ impl FaultInjector {
             | Fault::Repair
             | Fault::AcceptLoss
             | Fault::ClockJump
+            | Fault::LeaveAtOnce
                 if !self.comes_to_rest().await => {}
             Fault::Snapshot => {
                 disk_copies::put_snapshot_back(&self.world, &mut self.rng).await;
@@ -199,6 +202,13 @@ impl FaultInjector {
             Fault::OldDisk => self.old_disk().await,
             Fault::Join => self.join().await,
             Fault::Remove => self.remove().await,
+            Fault::LeaveAtOnce => {
+                departures::leave_at_once(&self.world, &mut self.rng).await;
+                self.restart_all().await;
+                for _ in self.world.hsms().len()..self.size {
+                    self.join().await;
+                }
+            }
             Fault::Steal => {
                 if self.may_lose_one() {
                     disasters::steal(&self.world, &mut self.rng).await;
@@ -373,7 +383,7 @@ impl FaultInjector {
             return;
         }
         let Some(hsm) = self.some_hsm() else { return };
-        if cluster::remove(&self.world, &hsm, true).await {
+        if departures::remove(&self.world, &hsm, true).await {
             hsm.crash(&self.world);
             self.world.remove(hsm.machine);
         }

@@ -18,6 +18,7 @@ pub mod check;
 pub mod client;
 pub mod clocks;
 pub mod cluster;
+pub mod departures;
 pub mod disasters;
 pub mod disk;
 pub mod disk_copies;

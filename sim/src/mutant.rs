@@ -59,6 +59,10 @@ pub enum Mutant {
     HighestTime,
     /// The leader ends a login as soon as its own clock says that it is absent.
     HastyLogout,
+    /// An HSM that wants to leave destroys its secrets before the cluster has released it.
+    EarlyDestruction,
+    /// A member is released while the majority may still need its vote.
+    HastyRelease,
 }
 
 /// All of them, the scenario that each is run in, and the seeds within which it must be noticed.
@@ -87,6 +91,8 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::NoTick, "clocks", 5),
     (Mutant::HighestTime, "clocks", 5),
     (Mutant::HastyLogout, "clocks", 10),
+    (Mutant::EarlyDestruction, "departures", 5),
+    (Mutant::HastyRelease, "departures", 5),
 ];
 
 /// A mutant by name.
@@ -142,6 +148,8 @@ impl Mutant {
             | Self::NoTick
             | Self::HighestTime
             | Self::HastyLogout
+            | Self::EarlyDestruction
+            | Self::HastyRelease
             | Self::NoAddress
             | Self::ForgottenMasking => {}
         }

@@ -153,6 +153,15 @@ pub const SCENARIOS: &[Scenario] = &[
         ..CALM
     },
     Scenario {
+        name: "departures",
+        about: "several HSMs leave at once, while another is down",
+        faults: &[Fault::LeaveAtOnce, Fault::LeaveAtOnce, Fault::Join],
+        key_users: 1,
+        guessers: 0,
+        troubled_ms: 15_000,
+        ..CALM
+    },
+    Scenario {
         name: "logins",
         about: "logins end all the time, while the network falls apart",
         faults: &[Fault::Part, Fault::OneWay, Fault::PauseLeader, Fault::CrashLeader],

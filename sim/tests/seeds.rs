@@ -68,6 +68,12 @@ fn nothing_is_lost_when_hsms_come_and_go() {
 }
 
 #[test]
+fn simultaneous_departures_keep_the_keys_and_the_majority() {
+    // In the first, most voters that an HSM knows leave while it is down.
+    holds("departures", 2..8);
+}
+
+#[test]
 fn nothing_is_done_under_a_login_that_has_ended() {
     holds("logins", 1..4);
 }

@@ -170,6 +170,9 @@ fn name(command: &Command) -> &'static str {
         Command::AddMember { .. } => "add-member",
         Command::RequestJoin { .. } => "request-join",
         Command::ApproveJoin { .. } => "approve-join",
+        Command::BeginLeave { .. } => "begin-leave",
+        Command::CancelLeave { .. } => "cancel-leave",
+        Command::ReleaseMember { .. } => "release-member",
         Command::RemoveMember { .. } => "remove-member",
         Command::UpdateMember { .. } => "update-member",
         Command::SetJoinPolicy { .. } => "set-join-policy",
@@ -278,6 +281,9 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         Command::AddMember { .. }
         | Command::RequestJoin { .. }
         | Command::ApproveJoin { .. }
+        | Command::BeginLeave { .. }
+        | Command::CancelLeave { .. }
+        | Command::ReleaseMember { .. }
         | Command::RemoveMember { .. }
         | Command::UpdateMember { .. }
         | Command::SetJoinPolicy { .. }
@@ -307,9 +313,11 @@ fn target_hsms(state: &State, command: &Command) -> Vec<String> {
             let waiting = state.join_requests().find(|(waiting, _)| *waiting == fingerprint);
             waiting.map(|(_, request)| request.member.hsm_id.clone()).into_iter().collect()
         }
-        Command::RemoveMember { node, .. } | Command::UpdateMember { node, .. } => {
-            named(node).into_iter().collect()
-        }
+        Command::BeginLeave { node }
+        | Command::CancelLeave { node, .. }
+        | Command::ReleaseMember { node, .. }
+        | Command::RemoveMember { node, .. }
+        | Command::UpdateMember { node, .. } => named(node).into_iter().collect(),
         Command::RotateSecrets { sealed, .. } => {
             sealed.iter().filter_map(|(node, _)| named(node)).collect()
         }

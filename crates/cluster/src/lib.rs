@@ -13,9 +13,9 @@
 //!
 //! openraft implements Raft. We add the rest: `log`, `storage`, `state_machine` and `snapshot` are its disk; `network`,
 //! `handler` and `convert` its network; `elections` its clock; `startup_check` checks a disk before it votes; `proposals`
-//! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes;
-//! `distance` measures round trips and `delays` slow machines; `keepalive` covers a write; `runtime` leaves the time-outs
-//! to us.
+//! and `proposer` bring entries to the leader; `reads` makes reads current; `voter_selection` says who votes,
+//! and `departure` who may leave; `distance` measures round trips and `delays` slow machines; `keepalive` covers a write;
+//! `runtime` leaves the time-outs to us.
 
 #![forbid(unsafe_code)]
 
@@ -24,6 +24,7 @@ mod backup;
 mod contacts;
 mod convert;
 mod delays;
+mod departure;
 pub mod disk;
 mod distance;
 mod elections;
@@ -56,6 +57,7 @@ mod storage;
 mod transport;
 mod voter_selection;
 
+pub use departure::{DEPARTURE_TIMEOUT, RemainingMember, RemovalObstacle, check_remaining};
 pub use error::Error;
 pub use node::{Node, NodeCounters};
 pub use options::{

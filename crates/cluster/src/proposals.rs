@@ -104,6 +104,11 @@ impl ProposalQueue {
         lock(&self.waiting).own.remove(&counter);
     }
 
+    /// Whether a local proposal has no answer yet.
+    pub(crate) fn is_pending(&self, counter: u64) -> bool {
+        lock(&self.waiting).own.contains_key(&counter)
+    }
+
     /// Queues forwarded proposals, skipping duplicates. Returns whether there was room.
     pub(crate) fn hand(&self, proposals: Vec<RemoteProposal>) -> bool {
         let mut waiting = lock(&self.waiting);

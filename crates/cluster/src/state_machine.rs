@@ -54,7 +54,10 @@ impl StateMachine {
                 EntryPayload::Normal(payload) => self.apply_batch(&payload, &mut left).await?,
                 EntryPayload::Membership(membership) => {
                     let is_in = |of: &Membership| of.get_node(&self.shared.node).is_some();
-                    if is_in(self.members.membership()) && !is_in(&membership) {
+                    // The HSM destroys its secrets, so the state must agree. A witness has none.
+                    let is_listed =
+                        self.shared.state.read().member(NodeId(self.shared.node)).is_some();
+                    if is_in(self.members.membership()) && !is_in(&membership) && !is_listed {
                         self.shared.end(ExitReason::Removed);
                     }
                     self.members = StoredMembership::new(Some(entry.log_id), membership);

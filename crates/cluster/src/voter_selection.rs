@@ -1,8 +1,8 @@
 //! The leader's choice of voters.
 //!
 //! The vault's state lists the members. This makes Raft's membership follow, one change at a time: it adds learners,
-//! promotes them when they have caught up, demotes long-absent voters, spreads the votes over zones, and drops removed
-//! members.
+//! promotes them when they have caught up, demotes long-absent and leaving voters, spreads the votes over zones, and
+//! drops removed members.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
-use strongroom_vault::Member;
+use strongroom_vault::{Member, NodeId};
 use strongroom_wire::PORT_PEERS;
 use strongroom_wire::peer::{PeerOperation, PeerResult, TimeoutNow};
 use tokio::time::Instant;
 
 use crate::convert::{to_wire_log_id, to_wire_vote};
+use crate::departure::{PendingDeparture, RemainingMember, check_remaining};
 use crate::raft::{ENTRIES_SENT_MAX, Metrics, Raft};
 use crate::shared::{NodeShared, is_witness, voters};
 use crate::storage::DiskJob;
@@ -55,6 +56,7 @@ struct VoterCandidate {
 /// Runs until the node ends.
 pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft, log_entries_kept: u64) {
     let witnesses = WitnessSnapshots::default();
+    let mut departure = None;
     loop {
         tokio::time::sleep(PERIOD).await;
         let metrics = raft.metrics().borrow().clone();
@@ -67,9 +69,16 @@ pub(crate) async fn run(shared: Arc<NodeShared>, raft: Raft, log_entries_kept: u
         {
             continue;
         }
-        if let Err(error) = reconcile(&shared, &raft, &metrics).await {
+        departure = PendingDeparture::follow(departure, &shared, &metrics);
+        if let Err(error) = reconcile(&shared, &raft, &metrics, departure.as_ref()).await {
             // The next check comes soon.
             tracing::debug!(%error, "cannot update the Raft membership yet; will retry");
+        }
+        if let Some(departure) = &mut departure {
+            let metrics = raft.metrics().borrow().clone();
+            if metrics.state == ServerState::Leader {
+                departure.decide(&shared, &metrics);
+            }
         }
         witnesses.relieve(&shared, &metrics, log_entries_kept);
     }
@@ -113,7 +122,12 @@ impl WitnessSnapshots {
     }
 }
 
-async fn reconcile(shared: &NodeShared, raft: &Raft, metrics: &Metrics) -> Result<(), Error> {
+async fn reconcile(
+    shared: &NodeShared,
+    raft: &Raft,
+    metrics: &Metrics,
+    departure: Option<&PendingDeparture>,
+) -> Result<(), Error> {
     let membership = metrics.membership_config.membership();
     if membership.get_joint_config().len() > 1 {
         // Finish a change that an earlier leader began.
@@ -125,11 +139,53 @@ async fn reconcile(shared: &NodeShared, raft: &Raft, metrics: &Metrics) -> Resul
     if let Some(change) = follow_the_vault(shared, metrics) {
         return change_members(raft, change, false).await;
     }
+    // Until a new leader has applied an entry of its own, it may not know who is leaving.
+    let is_current =
+        metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
+    if !is_current || departure.is_some_and(|departure| departure.is_decided(shared)) {
+        return Ok(());
+    }
     let candidates = candidates(shared, metrics);
-    match choose(&candidates) {
+    let chosen = if has_departing_voter(shared, metrics) {
+        let goal = departure.map_or(0, |departure| departure.last_log);
+        choose_without_departing(&candidates, |node| matched(metrics, node) >= Some(goal))
+    } else {
+        choose(&candidates)
+    };
+    match chosen {
         Some(chosen) => set_voters(raft, chosen).await,
         None => Ok(()),
     }
+}
+
+fn is_departing(shared: &NodeShared, node: u64) -> bool {
+    shared.state.read().departure(NodeId(node)).is_some()
+}
+
+fn has_departing_voter(shared: &NodeShared, metrics: &Metrics) -> bool {
+    voters(metrics).into_iter().any(|voter| is_departing(shared, voter))
+}
+
+/// The last index that a member has acknowledged to this leader.
+fn matched(metrics: &Metrics, node: u64) -> Option<u64> {
+    Some(metrics.replication.as_ref()?.get(&node)?.as_ref()?.index)
+}
+
+/// The voters among the members that stay, with a learner in the leaver's place if there is one. `None` if they have no
+/// majority or no keys.
+fn choose_without_departing(
+    staying: &[VoterCandidate],
+    has_acknowledged: impl Fn(u64) -> bool,
+) -> Option<BTreeSet<u64>> {
+    let present = || staying.iter().filter(|member| member.voter).map(|member| member.node);
+    let chosen = choose(staying).unwrap_or_else(|| present().collect());
+    let remaining = staying.iter().map(|member| RemainingMember {
+        name: member.node.to_string(),
+        voter: chosen.contains(&member.node),
+        witness: member.witness,
+        available: member.this || (member.fit && has_acknowledged(member.node)),
+    });
+    check_remaining(&remaining.collect::<Vec<_>>()).is_ok().then_some(chosen)
 }
 
 /// Whether the voters are changing, or will once the live learners catch up. Until then, losing one HSM may lose the
@@ -138,7 +194,9 @@ pub(crate) fn is_changing(shared: &NodeShared, metrics: &Metrics) -> bool {
     let joint = metrics.membership_config.membership().get_joint_config().len() > 1;
     let will_change =
         || follow_the_vault(shared, metrics).is_some() || will_vote(&candidates(shared, metrics));
-    joint || (metrics.state == ServerState::Leader && will_change())
+    joint
+        || has_departing_voter(shared, metrics)
+        || (metrics.state == ServerState::Leader && will_change())
 }
 
 /// Whether the voters will change once the live learners catch up.
@@ -154,13 +212,12 @@ fn joint_target(metrics: &Metrics) -> BTreeSet<u64> {
     metrics.membership_config.membership().get_joint_config().last().cloned().unwrap_or_default()
 }
 
-/// A witness hands over, and so does a leader whose clock is wrong or that was removed.
+/// A witness hands over, and so does a leader whose clock is wrong, or that is leaving or was removed.
 fn gives_up(shared: &NodeShared, metrics: &Metrics) -> bool {
     let witness = is_witness(metrics, shared.node);
     let removed = {
         let state = shared.state.read();
-        state.members().next().is_some()
-            && state.member(strongroom_vault::NodeId(shared.node)).is_none()
+        state.members().next().is_some() && !state.is_staying(NodeId(shared.node))
     };
     let others = voters(metrics).len() > 1;
     others && (witness || removed || !shared.clock_is_right(metrics))
@@ -218,15 +275,15 @@ pub(crate) fn peer_of(member: &Member) -> Peer {
     }
 }
 
+/// The members that may have a vote: all but those that are leaving or released.
 fn candidates(shared: &NodeShared, metrics: &Metrics) -> Vec<VoterCandidate> {
     let voters = voters(metrics);
     let last = metrics.last_log_index.unwrap_or(0);
     let candidate = |(node, peer): (&u64, &Peer)| {
         let this = *node == shared.node;
         let silence = shared.contacts.silence(*node);
-        let matched = metrics.replication.as_ref().and_then(|all| all.get(node)).copied().flatten();
         let lag_max = if shared.distances.of(*node).is_zero() { LAG_MAX } else { DISTANT_LAG_MAX };
-        let caught_up = matched.is_some_and(|id| id.index + lag_max >= last);
+        let caught_up = matched(metrics, *node).is_some_and(|index| index + lag_max >= last);
         VoterCandidate {
             node: *node,
             voter: voters.contains(node),
@@ -237,7 +294,8 @@ fn candidates(shared: &NodeShared, metrics: &Metrics) -> Vec<VoterCandidate> {
             zone: peer.zone.clone(),
         }
     };
-    metrics.membership_config.membership().nodes().map(candidate).collect()
+    let nodes = metrics.membership_config.membership().nodes();
+    nodes.filter(|(node, _)| !is_departing(shared, **node)).map(candidate).collect()
 }
 
 /// How many HSMs vote, and whether a witness does: 1, 2 with a witness if there is one, 3, 3, 5.
@@ -398,10 +456,11 @@ async fn try_transfer(shared: &NodeShared, raft: &Raft) -> Result<(), Error> {
 /// The nearest voter, and of those the one that has most of the log; no witness.
 fn successor(shared: &NodeShared, metrics: &Metrics) -> Option<u64> {
     let replication = metrics.replication.as_ref()?;
+    let candidates = candidates(shared, metrics);
     let state = shared.state.read();
     // One whose audit log is full would only hand over again.
     let has_room = |node| !state.audit_heads().any(|(known, head)| known.0 == node && head.full);
-    candidates(shared, metrics)
+    candidates
         .into_iter()
         .filter(|member| member.voter && !member.this && !member.witness && member.fit)
         .max_by_key(|member| {
@@ -481,6 +540,16 @@ mod tests {
         assert!(!will_vote(&members));
         members[2] = member(3, "", true);
         assert!(!will_vote(&members));
+    }
+
+    #[test]
+    fn departing_voter_keeps_its_vote_while_the_others_need_it() {
+        let silent = VoterCandidate { fit: false, ..member(2, "", true) };
+        let mut staying = vec![member(1, "", true), silent];
+        assert_eq!(choose_without_departing(&staying, |_| true), None);
+        staying.push(member(4, "", false));
+        assert_eq!(choose_without_departing(&staying, |_| true), Some([1, 2, 4].into()));
+        assert_eq!(choose_without_departing(&staying, |node| node != 4), None);
     }
 
     #[test]

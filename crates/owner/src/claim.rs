@@ -175,7 +175,8 @@ pub(crate) fn describe(
     location: &ServerLocation,
     address: IpAddr,
 ) -> HsmDescription {
-    let server = Some(ServerDescription { location: location.clone(), has_joined: false });
+    let server =
+        Some(ServerDescription { location: location.clone(), has_joined: false, replaces: None });
     HsmDescription { server, ..HsmDescription::new(hsm_id, address, location.port_offset, "") }
 }
 

@@ -175,7 +175,7 @@ fn adopt_members(
     members: &[MemberStatus],
     known: &[ServerLocation],
 ) {
-    description.hsms.retain(|hsm| {
+    description.retain_hsms(|hsm| {
         members.iter().any(|member| member.hsm_id == hsm.hsm_id)
             || hsm.leaving.is_some()
             || hsm.server.as_ref().is_some_and(|server| !server.has_joined)

@@ -5,7 +5,7 @@ use strongroom_pki::calendar;
 use strongroom_provisioner::admin::impairment;
 use strongroom_provisioner::certificates::resign;
 use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, Region, ServerLocation,
+    ClusterDescription, HsmDescription, PendingRemoval, Region, ServerLocation,
 };
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerConnection, ServerIdentity};
@@ -29,16 +29,17 @@ pub fn add(
     let mut description = region.description()?;
     claim::check_locations(locations.iter())?;
     for location in locations {
-        enrol(region, &mut description, location, prompts, progress)?;
+        enrol(region, &mut description, location, None, prompts, progress)?;
     }
     finish(region, &mut description, prompts, progress)
 }
 
-/// Replaces the server `old`, a name or an HSM's id, by `new`, or by a new machine of the same name.
+/// Replaces the server `old`, a name or an HSM's id, by `new`, or by a new machine of the same name. With `force`, the
+/// cluster takes no receipt from it and gets a new key.
 pub fn replace(
     region: &Region,
-    old: &str,
-    new: Option<&ServerLocation>,
+    (old, new): (&str, Option<&ServerLocation>),
+    force: bool,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
@@ -47,35 +48,67 @@ pub fn replace(
         return finish_replacement(region, old, new, prompts, progress);
     };
     let new = new.or(old.location()).ok_or_else(|| Error::unknown_hsm(&old.hsm_id))?.clone();
-    let is_same_machine = ServerConnection::open(region, &new)?.identity
-        == ServerIdentity::Claimed(old.hsm_id.clone());
-    let is_healthy = old.leaving.is_none() && is_healthy(region, &old);
-    if is_same_machine && is_healthy {
+    let identity = ServerConnection::open(region, &new)?.identity;
+    let is_same_machine = identity == ServerIdentity::Claimed(old.hsm_id.clone());
+    if !is_same_machine {
+        check_is_no_member(region, &description, &old, &identity)?;
+    }
+    let is_distrusted = force || old.leaving.as_ref().is_some_and(|leaving| leaving.distrusted);
+    let is_healthy = !is_distrusted && is_healthy(region, &old);
+    if is_same_machine && is_healthy && old.leaving.is_none() {
         progress.step(format_args!("{new} runs {} and is healthy, so it stays", old.hsm_id));
         return add(region, &[new], prompts, progress);
     }
-    if is_healthy {
+    let enrol_new = |description: &mut ClusterDescription| {
+        enrol(region, description, &new, Some(&old.hsm_id), prompts, progress)?;
+        finish(region, description, prompts, progress)
+    };
+    if is_healthy && !is_same_machine {
         // It can give a receipt for its secrets, and the cluster is never short of a member.
-        add(region, &[new], prompts, progress)?;
-        return remove::leave(region, &old.hsm_id, progress);
+        enrol_new(&mut description)?;
+        return remove::leave(region, &old.hsm_id, false, progress);
     }
-    let others: Vec<_> =
-        description.hsms.iter().filter(|hsm| hsm.hsm_id != old.hsm_id).cloned().collect();
-    if others.is_empty() {
+    if description.hsms.len() == 1 {
         bail!(
-            "{} is the only server, so only a backup has its keys: use `strongroom restore`",
+            "{} is the only server. If it works, add another with `strongroom add` first. If it is lost, only a \
+             backup has its keys: use `strongroom restore`",
             old.whereabouts()
         );
     }
-    members::connect_to_leader(region, &others)?;
-    description.mark_for_removal(&old.hsm_id, true, None);
+    let leaving = PendingRemoval { force: true, distrusted: force, successor: None };
+    description.mark_for_removal(&old.hsm_id, leaving);
     if is_same_machine {
         // It takes a token again only once it is erased.
         region.save_description(&description)?;
         finish(region, &mut description, prompts, progress)?;
+    } else {
+        // Fail before the new server is claimed.
+        members::connect_to_leader(region, &description.staying())?;
     }
-    enrol(region, &mut description, &new, prompts, progress)?;
-    finish(region, &mut description, prompts, progress)
+    enrol_new(&mut description)
+}
+
+/// Replacing a server by another member would only shrink the cluster. An interrupted `replace` may have added it, though.
+fn check_is_no_member(
+    region: &Region,
+    description: &ClusterDescription,
+    old: &HsmDescription,
+    new: &ServerIdentity,
+) -> Result {
+    let ServerIdentity::Claimed(hsm_id) = new else { return Ok(()) };
+    let server = description.hsm(hsm_id).ok().and_then(|hsm| hsm.server.as_ref());
+    match server {
+        Some(server) if server.has_joined && server.replaces.as_ref() != Some(&old.hsm_id) => {
+            bail!(
+                "{} is a member already, so it can't replace {name}. Name an empty server, or shrink the cluster with \
+             `strongroom leave {name}{}`",
+                server.location,
+                region.dir_option(),
+                name = old.name(),
+            )
+        }
+        _ => Ok(()),
+    }
 }
 
 /// `old` is not in the description: an interrupted `replace` or a `recover` may have removed it.
@@ -88,10 +121,14 @@ fn finish_replacement(
 ) -> Result {
     let unknown = || {
         usage!(
-            "the cluster has no server {old}; `strongroom status{}` lists them",
-            region.dir_option()
+            "the cluster has no server {old}. `strongroom status{option}` lists them, and `strongroom add \
+             SERVER{option}` adds one",
+            option = region.dir_option()
         )
     };
+    if !region.description()?.has_departed(old) {
+        return Err(unknown());
+    }
     let named = old
         .parse::<ServerLocation>()
         .ok()
@@ -115,11 +152,12 @@ fn is_healthy(region: &Region, hsm: &HsmDescription) -> bool {
     }
 }
 
-/// Puts a server into the description, and claims it.
+/// Puts a server into the description, and claims it. `replaces` is the id of the HSM whose place it takes.
 fn enrol(
     region: &Region,
     description: &mut ClusterDescription,
     location: &ServerLocation,
+    replaces: Option<&String>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
@@ -131,6 +169,11 @@ fn enrol(
     let is_this = |hsm: &HsmDescription| Some(&hsm.hsm_id) == claimed_for.as_ref();
     let has_joined =
         |hsm: &HsmDescription| hsm.server.as_ref().is_some_and(|server| server.has_joined);
+    let note_predecessor = |hsm: &mut HsmDescription| {
+        if let (Some(server), Some(old)) = (&mut hsm.server, replaces) {
+            server.replaces = Some(old.clone());
+        }
+    };
     // An interrupted command may have left an HSM here that never joined.
     description.hsms.retain(|hsm| is_this(hsm) || has_joined(hsm) || !hsm.is_on(location));
     let staying = description.staying();
@@ -147,6 +190,7 @@ fn enrol(
 
     if let Some(known) = description.hsms.iter_mut().find(|hsm| is_this(hsm)) {
         connection.call(&ServerRequest::Rename(location.name.clone()))?;
+        note_predecessor(known);
         if let Some(server) = known.server.as_mut().filter(|server| server.location != *location) {
             progress.step(format_args!(
                 "{} has moved from {} to {location}",
@@ -163,7 +207,8 @@ fn enrol(
     }
     let server = VerifiedServer::verify(region, location, prompts)?;
     server.confirm(prompts)?;
-    let hsm = server.new_hsm()?;
+    let mut hsm = server.new_hsm()?;
+    note_predecessor(&mut hsm);
     description.hsms.push(hsm.clone());
     region.save_description(description)?;
     server.claim(region, description, &hsm.hsm_id, progress)
@@ -182,7 +227,7 @@ pub(crate) fn reconcile(
             (Some(failure), Some(server)) if !server.has_joined => {
                 let (location, option) = (&server.location, region.dir_option());
                 bail!(
-                    "{failure}\nIt is yet to join. Repeat this command, or give it up: `strongroom leave {location}{option}`"
+                    "{failure}\nIt is yet to join. Repeat this command, or give it up: `strongroom leave {location} --force{option}`"
                 )
             }
             (Some(failure), _) => progress.step(format_args!("! {failure}")),
@@ -202,27 +247,6 @@ fn finish(
     gateways::reconcile(region, description, None, prompts, progress)
 }
 
-/// Removes a server cleanly, by its name or its HSM's id. One that never joined is only given up.
-pub fn leave(region: &Region, server: &str, progress: &Progress) -> Result {
-    let mut description = region.description()?;
-    let hsm = description.find_hsm(server).cloned().ok_or_else(|| Error::unknown_hsm(server))?;
-    let has_joined = hsm.server.as_ref().is_some_and(|server| server.has_joined);
-    if has_joined && hsm.leaving.is_none() && driver::connect(region, &hsm).is_ok() {
-        return remove::leave(region, &hsm.hsm_id, progress);
-    }
-    let is_lost = has_joined && hsm.leaving.is_none();
-    if is_lost && region.kit().is_none() {
-        bail!(
-            "{} does not respond, so it can't destroy its secrets. If it is lost, add --force: the recovery kit then \
-             signs a new key for the cluster",
-            hsm.whereabouts()
-        );
-    }
-    description.mark_for_removal(&hsm.hsm_id, region.kit().is_some(), None);
-    region.save_description(&description)?;
-    reconcile(region, &mut description, progress)
-}
-
 /// After `recover`: forgets all servers but the survivors, and signs the cluster's new key.
 pub fn keep_survivors(
     region: &Region,
@@ -231,7 +255,7 @@ pub fn keep_survivors(
     progress: &Progress,
 ) -> Result {
     let mut description = region.description()?;
-    description.hsms.retain(|hsm| survivors.contains(&hsm.hsm_id));
+    description.retain_hsms(|hsm| survivors.contains(&hsm.hsm_id));
     region.save_description(&description)?;
     finish(region, &mut description, prompts, progress)
 }

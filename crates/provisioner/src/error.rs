@@ -103,6 +103,17 @@ impl Error {
         }
     }
 
+    /// Whether an HSM could not be reached, or its connection broke.
+    pub(crate) fn is_connection_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::NotRunning(_)
+                | Self::Unreachable { .. }
+                | Self::ServerUnreachable { .. }
+                | Self::Server { .. }
+        )
+    }
+
     /// For `map_err`: another crate's error.
     pub fn other(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Other(Box::new(error))

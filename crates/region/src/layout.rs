@@ -40,8 +40,7 @@ pub(crate) fn resize(
     let staying = |hsm: &&mut HsmDescription| !hsm.witness && stays(hsm);
     let present = description.hsms.iter_mut().filter(staying).count();
     for hsm in description.hsms.iter_mut().filter(staying).skip(count) {
-        let force = hsm.leaving.as_ref().is_some_and(|leaving| leaving.force);
-        hsm.leaving = Some(PendingRemoval { force, successor: None });
+        hsm.leaving.get_or_insert_default().successor = None;
     }
     let (first, port_offset) = match description.hsms.first() {
         Some(first) => (first.address, first.port_offset),
@@ -66,7 +65,7 @@ pub(crate) fn resize(
     if count != 2 {
         let witness = description.hsms.iter_mut().filter(|hsm| hsm.witness && stays(hsm));
         // A witness never had secrets, so it needs no receipt.
-        witness.for_each(|hsm| hsm.leaving = Some(PendingRemoval { force: true, successor: None }));
+        witness.for_each(|hsm| hsm.leaving = Some(PendingRemoval::forced(None)));
     }
     Ok(())
 }
@@ -224,10 +223,10 @@ mod tests {
         };
         let mut three = resized(&empty, 3);
         let successor = Some("hsm-new".to_owned());
-        three.hsms[1].leaving = Some(PendingRemoval { force: true, successor });
+        three.hsms[1].leaving = Some(PendingRemoval::forced(successor));
         assert_eq!(resized(&three, 3), three);
         let one = resized(&three, 1);
-        assert_eq!(one.hsms[1].leaving, Some(PendingRemoval { force: true, successor: None }));
+        assert_eq!(one.hsms[1].leaving, Some(PendingRemoval::forced(None)));
     }
 
     #[test]

@@ -22,13 +22,24 @@ pub enum RemovalKind {
     Replace,
 }
 
-/// Removes an HSM of any cluster of the region.
-pub fn run(region: &Region, hsm_id: &str, removal: RemovalKind, progress: &Progress) -> Result {
+/// Removes an HSM of any cluster of the region. With `force`, the cluster gets a new key.
+pub fn run(
+    region: &Region,
+    hsm_id: &str,
+    removal: RemovalKind,
+    force: bool,
+    progress: &Progress,
+) -> Result {
     let cluster = clusters::of_hsm(region, hsm_id)?;
     match removal {
+        _ if clusters::is_api_managed(&cluster) && force => bail!(
+            "the control plane runs {hsm_id}, and removes it by force only when it is lost. If you distrust it, run \
+             `strongroom zeroise {hsm_id}{}`: it is then replaced, and the cluster gets a new key",
+            region.dir_option()
+        ),
         _ if clusters::is_api_managed(&cluster) => through_api(&cluster, hsm_id, removal, progress),
-        RemovalKind::Leave => remove::leave(&cluster, hsm_id, progress),
-        RemovalKind::Replace => remove::replace(&cluster, hsm_id, progress),
+        RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, progress),
+        RemovalKind::Replace => remove::replace(&cluster, hsm_id, force, progress),
     }
 }
 
@@ -38,10 +49,13 @@ fn through_api(
     removal: RemovalKind,
     progress: &Progress,
 ) -> Result {
-    if cluster.description()?.serving().len() < 2 {
-        bail!(
-            "{hsm_id} is the only HSM with the keys; add another with `aws cloudhsmv2 create-hsm` first"
-        );
+    let description = cluster.description()?;
+    if description.has_departed(hsm_id) {
+        progress.step(format_args!("{hsm_id} has left the cluster already"));
+        return Ok(());
+    }
+    if description.serving().iter().all(|other| other.hsm_id == hsm_id) {
+        bail!("{hsm_id} is the only HSM with the keys. {}", clusters::how_to_add(cluster));
     }
     let cluster_id = clusters::id(cluster)?;
     control::running_api(cluster)?.as_owner_of(&cluster_id, |call| {

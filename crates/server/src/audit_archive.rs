@@ -52,10 +52,21 @@ impl AuditSchedule {
             false => self.last_run.elapsed() >= server.settings.audit_interval,
         };
         if is_due {
-            let result = self.archive(server, &claimed, prune);
-            self.has_failed = server.record(ServerTask::AuditArchive, result).is_err();
-            self.last_run = Instant::now();
+            // The server's health has the error.
+            let _ = self.run(server, &claimed, prune);
         }
+    }
+
+    /// Archives now.
+    pub(crate) fn run(
+        &mut self,
+        server: &ServerSupervisor,
+        claimed: &ClaimedServer,
+        prune: bool,
+    ) -> Result {
+        let result = server.record(ServerTask::AuditArchive, self.archive(server, claimed, prune));
+        (self.has_failed, self.last_run) = (result.is_err(), Instant::now());
+        result
     }
 
     fn archive(

@@ -15,7 +15,6 @@ use strongroom_provisioner::kit::protect_memory;
 use strongroom_provisioner::{Error, Result, bail, certificates};
 use strongroom_wire::PORT_SUPERVISOR;
 
-use crate::audit_archive::AuditSchedule;
 use crate::backups::{self, BackupSchedule};
 use crate::destination_check::DestinationCheck;
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
@@ -98,9 +97,9 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
     for mut check in DestinationCheck::both(&server.settings) {
         repeat(server, "destination", SAMPLE_INTERVAL, move |server| check.run_if_due(server))?;
     }
-    let (mut backups, mut audit) = (BackupSchedule::default(), AuditSchedule::new());
+    let mut backups = BackupSchedule::default();
     repeat(server, "backups", SAMPLE_INTERVAL, move |server| backups.run_if_due(server))?;
-    repeat(server, "audit", SAMPLE_INTERVAL, move |server| audit.run_if_due(server))
+    repeat(server, "audit", SAMPLE_INTERVAL, |server| crate::lock(&server.audit).run_if_due(server))
 }
 
 fn repeat(

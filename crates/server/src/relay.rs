@@ -51,6 +51,7 @@ fn required_role(operation: &AdminOperation) -> Option<CallerRole> {
         Op::RemoveHsm(remove) if !remove.force => Some(CallerRole::Operator),
         Op::GiveBackupPart(part) if !part.restore => Some(CallerRole::Operator),
         Op::Leave(_)
+        | Op::PrepareLeave(_)
         | Op::UpdateAddress(_)
         | Op::TransferLeadership(_)
         | Op::RaiseLevel(_)

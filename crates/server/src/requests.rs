@@ -73,6 +73,7 @@ pub(crate) fn handle<'a>(
             return Ok((ServerReply::Report(server.driver(&hsm).report()?), follow_up));
         }
         ServerRequest::Relay => follow_up = FollowUp::Relay(Box::new(server.connect(claimed)?)),
+        ServerRequest::ArchiveAudit => lock(&server.audit).run(server, claimed, false)?,
         ServerRequest::CreateBackup => {
             let stored = server.record(ServerTask::Backup, backups::create(server, claimed))?;
             return Ok((ServerReply::Backups(vec![stored]), follow_up));
@@ -114,6 +115,7 @@ fn required_role(request: &ServerRequest) -> CallerRole {
         | ServerRequest::Restart
         | ServerRequest::LockUpgrade
         | ServerRequest::Erase { force: false }
+        | ServerRequest::ArchiveAudit
         | ServerRequest::CreateBackup
         | ServerRequest::FetchBackup(_) => CallerRole::Operator,
         ServerRequest::Claim(_)

@@ -12,6 +12,7 @@ use strongroom_provisioner::directory::{HsmDescription, Region};
 use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Result, usage};
 
+use crate::audit_archive::AuditSchedule;
 use crate::backup_store::BackupStore;
 use crate::child::SupervisedChild;
 use crate::claim::{ClaimRecord, ClaimState, ClaimedServer};
@@ -38,6 +39,7 @@ pub(crate) struct ServerSupervisor {
     pub upgrade_turn: Mutex<()>,
     /// Held while a backup is made.
     pub backup_turn: Mutex<()>,
+    pub audit: Mutex<AuditSchedule>,
     pub hsm_process: Mutex<SupervisedChild>,
     /// In the order of [`GatewayKind::ALL`].
     pub gateway_processes: [Mutex<SupervisedChild>; 2],
@@ -56,6 +58,7 @@ impl ServerSupervisor {
             backup_store: BackupStore::new(&settings.backup_destination()),
             upgrade_turn: Mutex::default(),
             backup_turn: Mutex::default(),
+            audit: Mutex::new(AuditSchedule::new()),
             hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
             gateway_processes: GatewayKind::ALL
                 .map(|kind| Mutex::new(SupervisedChild::new(kind.title()))),

@@ -229,7 +229,30 @@ pub enum Command {
         /// The fingerprint of the HSM's device key.
         fingerprint: Fingerprint,
     },
-    /// A member goes (`System`). Its device key is revoked for ever.
+    /// Marks a member as leaving (`System`).
+    BeginLeave {
+        /// The member.
+        node: NodeId,
+    },
+    /// Withdraws that mark (`System`).
+    CancelLeave {
+        /// The member.
+        node: NodeId,
+        /// As in [`crate::Departure::Leaving`].
+        since: LogIndex,
+    },
+    /// An HSM that stays confirms that it has the keys, so that a leaving member may destroy its secrets (`System`).
+    ReleaseMember {
+        /// The leaving member.
+        node: NodeId,
+        /// As in [`crate::Departure::Leaving`].
+        since: LogIndex,
+        /// The proposer.
+        holder: NodeId,
+        /// The epoch of the secrets that the proposer has stored.
+        secrets_epoch: u64,
+    },
+    /// A member goes (`System`). Its device key is revoked for ever. From level 3 on, it must have been released.
     RemoveMember {
         /// The member.
         node: NodeId,

@@ -59,7 +59,7 @@ pub use authorise::{Action, Principal};
 pub use command::{Actor, Command, Entry, NewObject, Outcome, StateChange};
 pub use ids::{ClientId, Handle, LogIndex, LoginId, NodeId, ObjectId, UserId};
 pub use level::LEVEL;
-pub use member::{Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member};
+pub use member::{Departure, Endorsement, Fingerprint, JoinPolicy, JoinRequest, Member};
 pub use object::{AttributeFlags, Object, ObjectMetadata};
 pub use quota::Quota;
 pub use refusal::Refusal;

@@ -9,7 +9,7 @@ use crate::limits::{
     ADDRESS_CHARS_MAX, DEVICE_KEY_BYTES_MAX, HSM_ID_CHARS_MAX, MEMBER_NAME_CHARS_MAX,
     PORT_OFFSET_MAX, SEALING_KEY_BYTES_MAX, ZONE_CHARS_MAX,
 };
-use crate::{NodeId, UserId};
+use crate::{LogIndex, NodeId, UserId};
 
 /// A device key's name: SHA-256 of its SubjectPublicKeyInfo. Port 2225 pins it, admins compare it.
 pub type Fingerprint = [u8; 32];
@@ -95,6 +95,18 @@ fn is_address(text: &str) -> bool {
 fn is_name(text: &str) -> bool {
     text.len() <= MEMBER_NAME_CHARS_MAX
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte))
+}
+
+/// How far a member has come in leaving its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// The leader moves its vote to the others, and then releases it. If that would lose the majority, it cancels.
+    Leaving {
+        /// The entry that began it.
+        since: LogIndex,
+    },
+    /// It may destroy its secrets. It gets no vote again, and never counts as a holder of the keys.
+    Released,
 }
 
 /// The approval that an HSM needs to join.

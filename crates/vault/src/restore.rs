@@ -57,6 +57,7 @@ impl State {
             topology.version = self.progress.applied;
             topology.secrets_epoch = secrets_epoch;
             topology.fence = 0;
+            topology.departures.clear();
             topology.serial_number = serial_number.unwrap_or_default();
             // No older HSM has ever been in this cluster.
             topology.level = topology.level.max(level);

@@ -25,7 +25,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -93,6 +93,9 @@ pub enum AdminOperation {
     /// To a server's HSM: decrypt the password of the KMS gateway beside it.
     #[prost(message, tag = "35")]
     OpenGatewayPassword(OpenGatewayPassword),
+    /// To a member, from level 3 on: get the cluster's release and stop serving clients, but destroy nothing yet.
+    #[prost(message, tag = "36")]
+    PrepareLeave(Leave),
     /// Read the audit log's management records.
     #[prost(message, tag = "170")]
     ManagementLog(ManagementLog),
@@ -274,7 +277,8 @@ pub struct RemoveHsm {
     /// owner has to sign.
     #[prost(bool, tag = "2")]
     pub force: bool,
-    /// The leaver's receipt, if the provisioner has it already; else the leaver is asked for it. May be empty.
+    /// The leaver's receipt, if the provisioner has it already; else the leaver is asked for it. May be empty. With
+    /// `force`, an invalid one removes the member without asking it, so the cluster always makes a new key.
     #[prost(bytes = "vec", tag = "3")]
     pub receipt: Vec<u8>,
 }
@@ -304,6 +308,9 @@ pub struct Zeroise {
     /// The HSM that is meant: `hsm-…`. Another one refuses.
     #[prost(string, tag = "1")]
     pub hsm_id: String,
+    /// Refuse unless another HSM that has all keys responds now.
+    #[prost(bool, tag = "2")]
+    pub unless_last: bool,
 }
 
 /// A member's new address. Each HSM finds its own address by itself; it is told others' when many move at once and none

@@ -217,4 +217,7 @@ pub struct MemberStatus {
     /// Its server's DNS name or IP address; empty if it is not a server's HSM.
     #[prost(string, tag = "12")]
     pub name: String,
+    /// The cluster has agreed that it leaves. That is final.
+    #[prost(bool, tag = "13")]
+    pub is_released: bool,
 }

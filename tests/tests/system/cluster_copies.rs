@@ -47,7 +47,7 @@ fn after_an_accepted_loss_the_newer_hsm_keeps_its_changes_and_the_owner_can_go_b
     region.wait_until("the others are fenced", |hsms| {
         hsms[1..].iter().all(|hsm| hsm["condition"] == "retired")
     });
-    let one_left = region.strongroom("replace").arg(&ids[1]).fails();
+    let one_left = region.strongroom("replace").arg(&ids[1]).text();
     assert!(one_left.contains(&format!("replace {}", ids[2])), "{one_left}");
     region.strongroom("replace").arg(&ids[2]).ok();
     region.wait_until_equal();

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use strongroom_tests::{Load, Region, command_line, logged_in, program, spawn};
+use strongroom_tests::{Load, Region, command_line, kill_hard, logged_in, program, spawn};
 
 /// `strongroom`'s exit status after it has destroyed its secrets.
 const ZEROISED: i32 = 3;
@@ -92,6 +92,33 @@ fn of_two_hsms_one_leaves_while_applications_use_both() {
         load.everybody_goes_on();
     });
     report.assert_nobody_noticed();
+}
+
+#[test]
+fn healthy_hsm_stays_while_the_others_need_it() {
+    let mut region = Region::cluster("needed", 3);
+    region.wait_until_equal();
+    let (healthy, down) = (region.id_of(2), region.id_of(0));
+    kill_hard(region.process_of(0));
+    for command in ["leave", "replace"] {
+        let refused = region.strongroom(command).arg(&healthy).fails();
+        assert!(refused.contains(&format!("lose its majority, because {down}")), "{refused}");
+    }
+    region.start();
+    region.wait_until_equal();
+    assert_eq!(region.id_of(2), healthy, "the refused removal is not finished later");
+
+    region.strongroom("up").args(["--hsms", "2", "--witness"]).ok();
+    kill_hard(region.process_of(0));
+    let last = region.id_of(1);
+    let refused = region.strongroom("leave").arg(&last).fails();
+    assert!(refused.contains(&format!("only HSM with the keys, because {down}")), "{refused}");
+    assert!(region.strongroom("zeroise").arg(&last).fails().contains("--force"));
+    for _ in 0..2 {
+        region.strongroom("leave").arg(&down).arg("--force").ok();
+    }
+    assert_eq!(region.status()["generation"], 2);
+    assert!(region.strongroom("up").text().contains("Verified OK"));
 }
 
 /// Does something with another provisioner's key than the HSMs were started with.

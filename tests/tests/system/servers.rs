@@ -53,6 +53,20 @@ fn init_add_replace_and_restore_finish_after_being_killed() {
 }
 
 #[test]
+fn removals_keep_the_keys_and_the_majority() {
+    run("removals");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn removals_keep_the_keys_and_the_majority_before_the_level_is_raised() {
+    let scratch = Scratch::new("removals-released");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    run_with("removals", |script| script.env("FOUNDER", &old));
+    run_with("removals", |script| script.env("FOUNDER", &old).env("SERVER_PROGRAM", &old));
+}
+
+#[test]
 fn servers_restart_back_up_archive_and_serve_kms_and_kmip() {
     run_with("duties", |script| script.env("S3", moto_server()));
 }

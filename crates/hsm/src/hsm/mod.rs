@@ -23,6 +23,7 @@ use strongroom_vault::Replicator;
 use strongroom_wire::health::Problem;
 use tokio::runtime::Handle;
 
+use crate::cluster::removal::RemovalFlag;
 use crate::data_dir::membership::{Membership, peer_of};
 use crate::data_dir::zeroise::Zeroiser;
 use crate::hsm::device::Device;
@@ -105,6 +106,7 @@ pub(crate) struct Member {
     pub(crate) service: Option<ClientComponents>,
     /// Names further HSMs whose member list it accepts.
     pub(crate) invitation: Mutex<Option<Arc<Invitation>>>,
+    pub(crate) removing: RemovalFlag,
 }
 
 /// The components that serve clients.
@@ -369,7 +371,13 @@ impl Hsm {
             membership.taking_part().save(&self.path)?;
         }
         let service = if membership.witness { None } else { Some(self.service(&node)?) };
-        Ok(Member { membership, node, service, invitation: Mutex::default() })
+        Ok(Member {
+            membership,
+            node,
+            service,
+            invitation: Mutex::default(),
+            removing: RemovalFlag::default(),
+        })
     }
 
     /// This HSM as Raft knows it; a local one has no address.

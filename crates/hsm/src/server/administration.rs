@@ -105,8 +105,15 @@ impl AdminService {
                 check_addressee(hsm, &request.hsm_id)?;
                 reply.removed = Some(removal::leave_by_itself(hsm, &*member()?)?);
             }
+            AdminOperation::PrepareLeave(request) => {
+                check_addressee(hsm, &request.hsm_id)?;
+                removal::prepare(hsm, &*member()?)?;
+            }
             AdminOperation::Zeroise(request) => {
                 check_addressee(hsm, &request.hsm_id)?;
+                if request.unless_last {
+                    removal::check_zeroisation(hsm)?;
+                }
                 // There is no reply. The closed connection and the record in the folder confirm it.
                 hsm.zeroiser().zeroise("its provisioner says so")
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use strongroom_cluster::{ExitReason, NodeStatus};
-use strongroom_vault::{JoinPolicy, LEVEL, MajorityContact, Phase, Replicator, State};
+use strongroom_vault::{Departure, JoinPolicy, LEVEL, MajorityContact, Phase, Replicator, State};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use strongroom_wire::health::UNSIGNED_KEY_WARNING;
 use strongroom_wire::message::{
@@ -183,6 +183,7 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
             version: version.unwrap_or_default(),
             fingerprint: peer.device_key.to_vec(),
             name: record.map(|record| record.name.clone()).unwrap_or_default(),
+            is_released: state.departure(member.node) == Some(Departure::Released),
         }
     });
     let known = |member: &&strongroom_vault::Member| {
@@ -229,6 +230,13 @@ fn warnings(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<String> {
         ),
         false => warning,
     }));
+    for member in state.members() {
+        if state.departure(member.node) == Some(Departure::Released) {
+            let id = &member.hsm_id;
+            warnings
+                .push(format!("the removal of {id} is not finished: run `strongroom leave {id}`"));
+        }
+    }
     if state.rotation_due() {
         warnings.push("the cluster's secrets are being rotated after a removal".to_owned());
     }

@@ -150,21 +150,28 @@ impl AdminClient {
 
     /// Asks a member to remove another one.
     pub fn remove(&mut self, hsm_id: &str, force: bool) -> Result<RemovalReply> {
-        let remove = RemoveHsm { hsm_id: hsm_id.to_owned(), force, receipt: Vec::new() };
+        self.send_removal(RemoveHsm { hsm_id: hsm_id.to_owned(), force, receipt: Vec::new() })
+    }
+
+    /// The same without asking it for a receipt, so that the cluster makes a new key.
+    pub(crate) fn remove_without_receipt(&mut self, hsm_id: &str) -> Result<RemovalReply> {
+        // An invalid receipt has that effect in every version.
+        self.send_removal(RemoveHsm { hsm_id: hsm_id.to_owned(), force: true, receipt: vec![0] })
+    }
+
+    fn send_removal(&mut self, remove: RemoveHsm) -> Result<RemovalReply> {
         let reply = self.call(AdminOperation::RemoveHsm(remove))?;
         reply.removed.ok_or_else(|| self.incomplete_reply())
     }
 
-    /// Tells the HSM to leave its cluster.
-    pub fn leave(&mut self) -> Result<RemovalReply> {
-        let leave = Leave { hsm_id: self.hsm.hsm_id.clone() };
-        let reply = self.call(AdminOperation::Leave(leave))?;
-        reply.removed.ok_or_else(|| self.incomplete_reply())
+    /// Tells the HSM to get its cluster's release, and to send its clients away.
+    pub(crate) fn prepare_leave(&mut self) -> Result {
+        self.call(AdminOperation::PrepareLeave(Leave { hsm_id: self.hsm.hsm_id.clone() })).map(drop)
     }
 
     /// Tells the HSM to destroy its secrets. There is no reply: its `record` confirms it.
-    pub fn zeroise(&mut self, record: &Path) -> Result {
-        let zeroise = Zeroise { hsm_id: self.hsm.hsm_id.clone() };
+    pub fn zeroise(&mut self, record: &Path, unless_last: bool) -> Result {
+        let zeroise = Zeroise { hsm_id: self.hsm.hsm_id.clone(), unless_last };
         match self.call(AdminOperation::Zeroise(zeroise)) {
             Err(Error::Unreachable { .. }) if record.exists() => Ok(()),
             Ok(_) => Err(self.incomplete_reply()),

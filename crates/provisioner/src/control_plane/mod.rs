@@ -301,7 +301,7 @@ impl Provisioner for ProcessProvisioner {
             let stays = hsm.address == new.address;
             let successor = stays.then(|| new.hsm_id.clone());
             // A lost HSM can't give a receipt.
-            hsm.leaving = Some(PendingRemoval { force: true, successor });
+            hsm.leaving = Some(PendingRemoval::forced(successor));
             if !stays && is_new {
                 description.hsms.push(self.new_hsm(new, true)?);
             }
@@ -350,7 +350,7 @@ impl Provisioner for ProcessProvisioner {
                 Err(_) => true,
             },
         };
-        hsm.leaving = Some(PendingRemoval { force, successor: None });
+        hsm.leaving = Some(PendingRemoval { force, ..PendingRemoval::default() });
         region.save_description(&description)?;
         stop_point("remove-hsm:described");
         self.reconcile(&region, &mut description)?;

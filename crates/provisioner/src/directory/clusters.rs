@@ -36,9 +36,10 @@ pub fn default(region: &Region) -> Result<Region> {
     }
 }
 
-/// The cluster that has this HSM.
+/// The cluster that has this HSM, or had it.
 pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region> {
-    let found = all(region)?.into_iter().find(|(_, it)| it.hsm(hsm_id).is_ok());
+    let found =
+        all(region)?.into_iter().find(|(_, it)| it.hsm(hsm_id).is_ok() || it.has_departed(hsm_id));
     found.map(|(folder, _)| folder).ok_or_else(|| Error::unknown_hsm(hsm_id))
 }
 
@@ -63,6 +64,17 @@ pub(crate) fn how_to_replace(folder: &Region, hsm_id: &str) -> String {
         format!("`strongroom replace OLD NEW{}` replaces a lost server", folder.dir_option())
     } else {
         format!("`strongroom replace {hsm_id}{}` replaces a lost HSM", folder.dir_option())
+    }
+}
+
+/// Tells the operator how to get a second HSM.
+pub fn how_to_add(folder: &Region) -> String {
+    if is_api_managed(folder) {
+        "Add another with `aws cloudhsmv2 create-hsm` first".to_owned()
+    } else if folder.has_servers() {
+        format!("Add another with `strongroom add SERVER{}` first", folder.dir_option())
+    } else {
+        format!("Run `strongroom up --hsms 2{}` first", folder.dir_option())
     }
 }
 

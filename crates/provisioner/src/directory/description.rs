@@ -13,6 +13,9 @@ use crate::{Error, Result};
 
 use super::GatewayKind;
 
+/// The length of [`ClusterDescription::departed`].
+const DEPARTED_MAX: usize = 128;
+
 /// `region.json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 pub struct ClusterDescription {
@@ -53,6 +56,9 @@ pub struct ClusterDescription {
     /// In a container: the console's address in the browser. It and the APIs then listen on all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub published_console: Option<String>,
+    /// The ids and server names of the HSMs that were removed last. They tell a repeated command from a mistyped one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub departed: Vec<String>,
 }
 
 /// The KMS or KMIP gateways of a cluster of servers.
@@ -73,6 +79,9 @@ pub struct ServerDescription {
     /// Whether the cluster has ever listed it. If not, it is yet to join.
     #[serde(default)]
     pub has_joined: bool,
+    /// The id of the HSM that `replace` has added it for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
 }
 
 /// One HSM of `region.json`.
@@ -109,13 +118,23 @@ pub struct HsmDescription {
 }
 
 /// How an HSM leaves.
-#[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
 pub struct PendingRemoval {
     /// Remove it even without a receipt for its secrets.
     pub force: bool,
+    /// Take no receipt even if it would give one, so that the cluster gets a new key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub distrusted: bool,
     /// `hsm-…` that takes its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<String>,
+}
+
+impl PendingRemoval {
+    /// For an HSM that may be lost.
+    pub fn forced(successor: Option<String>) -> Self {
+        Self { force: true, distrusted: false, successor }
+    }
 }
 
 impl ClusterDescription {
@@ -158,10 +177,29 @@ impl ClusterDescription {
     }
 
     /// Marks an HSM for removal.
-    pub fn mark_for_removal(&mut self, hsm_id: &str, force: bool, successor: Option<String>) {
+    pub fn mark_for_removal(&mut self, hsm_id: &str, leaving: PendingRemoval) {
         if let Some(hsm) = self.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) {
-            hsm.leaving = Some(PendingRemoval { force, successor });
+            // An interrupted `leave --force` must still end with a new key.
+            let distrusted = leaving.distrusted
+                || hsm.leaving.as_ref().is_some_and(|earlier| earlier.distrusted);
+            hsm.leaving =
+                Some(PendingRemoval { force: leaving.force || distrusted, distrusted, ..leaving });
         }
+    }
+
+    /// Drops the other HSMs, and remembers their ids and names.
+    pub fn retain_hsms(&mut self, keep: impl Fn(&HsmDescription) -> bool) {
+        for hsm in self.hsms.extract_if(.., |hsm| !keep(hsm)) {
+            self.departed.extend(hsm.location().map(|server| server.name.clone()));
+            self.departed.push(hsm.hsm_id);
+        }
+        self.departed.drain(..self.departed.len().saturating_sub(DEPARTED_MAX));
+    }
+
+    /// Whether an HSM with this id, or on the server of this name, was removed.
+    pub fn has_departed(&self, id_or_name: &str) -> bool {
+        let named = id_or_name.parse::<ServerLocation>().ok().map(|server| server.name);
+        self.departed.iter().any(|it| it == id_or_name || Some(it) == named.as_ref())
     }
 
     /// The HSMs that are not leaving.
@@ -200,6 +238,11 @@ impl HsmDescription {
     /// Whether it runs on the server of this name.
     pub fn is_on(&self, server: &ServerLocation) -> bool {
         self.location().is_some_and(|own| own.name == server.name)
+    }
+
+    /// As commands take it: its server's name, or else its id.
+    pub fn name(&self) -> String {
+        self.location().map_or_else(|| self.hsm_id.clone(), |server| server.name.clone())
     }
 
     /// For people: its server's name, or else the address of its port 2223.

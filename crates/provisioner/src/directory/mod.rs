@@ -354,7 +354,7 @@ mod tests {
                 witness: true,
                 host: None,
                 server: None,
-                leaving: Some(PendingRemoval { force: true, successor: None }),
+                leaving: Some(PendingRemoval::forced(None)),
             }],
             ..ClusterDescription::default()
         };

@@ -106,7 +106,9 @@ impl ServerConnection {
     pub fn call(&mut self, request: &ServerRequest) -> Result<ServerReply> {
         let timeout = match request {
             ServerRequest::Describe | ServerRequest::Report | ServerRequest::Relay => QUERY_TIMEOUT,
-            ServerRequest::CreateBackup | ServerRequest::FetchBackup(_) => BACKUP_TIMEOUT,
+            ServerRequest::ArchiveAudit
+            | ServerRequest::CreateBackup
+            | ServerRequest::FetchBackup(_) => BACKUP_TIMEOUT,
             _ => PROCESS_TIMEOUT,
         };
         let mut exchange = || {

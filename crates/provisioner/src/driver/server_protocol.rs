@@ -73,6 +73,8 @@ pub enum ServerRequest {
     Report,
     /// After the reply, pass the frames of port 2224 between the caller and the HSM.
     Relay,
+    /// Archive the audit log now.
+    ArchiveAudit,
     /// Make a backup now.
     CreateBackup,
     /// List the cluster's backups at your destination.

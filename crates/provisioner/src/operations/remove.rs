@@ -1,71 +1,99 @@
 //! Takes one HSM out of its cluster. If a later step fails, the next `up` finishes it.
 
 use strongroom_hsm::new_hsm_id;
-use strongroom_wire::admin::HsmState;
+use strongroom_wire::admin::{HsmState, StatusReply};
 
-use crate::directory::{ClusterDescription, Region, clusters};
+use crate::admin::impairment;
+use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region, clusters};
 use crate::driver::ServerClient;
 use crate::driver::server_protocol::ServerRequest;
-use crate::reconcile::{Reconciler, members};
+use crate::reconcile::{Reconciler, removal};
 use crate::{Error, Progress, Result, bail, driver};
 
-/// Has an HSM destroy its secrets, and removes it. If it refuses, it stays.
-pub fn leave(region: &Region, hsm_id: &str, progress: &Progress) -> Result {
-    let before = region.description()?;
-    let mut admin = driver::connect(region, before.hsm(hsm_id)?)?;
-    let mut description = before.clone();
-    description.mark_for_removal(hsm_id, false, None);
-    region.save_description(&description)?;
-    match admin.leave() {
-        Ok(_) => progress.step(format_args!("{hsm_id} has destroyed its secrets")),
-        Err(e @ Error::Refused(_)) => return region.save_description(&before).and(Err(e)),
-        Err(e) => return Err(e),
+/// Removes an HSM, by its id or its server's name. With `force`, the cluster takes no receipt and gets a new key.
+/// Other HSMs that are down stay so, and are only reported.
+pub fn leave(region: &Region, hsm: &str, force: bool, progress: &Progress) -> Result {
+    let mut description = region.description()?;
+    match description.find_hsm(hsm).map(|hsm| hsm.hsm_id.clone()) {
+        Some(hsm_id) => {
+            let leaving = PendingRemoval { force, distrusted: force, successor: None };
+            description.mark_for_removal(&hsm_id, leaving);
+            region.save_description(&description)?;
+            removal::run(region, &mut description, progress)?;
+        }
+        None if description.has_departed(hsm) => {
+            progress.step(format_args!("{hsm} has left the cluster already"));
+        }
+        None => return Err(Error::unknown_hsm(hsm)),
     }
-    drop(admin);
-    reconcile(region, description, progress)
+    Reconciler::new(region, progress, false).finish_removal(&mut description)
 }
 
 /// Replaces an HSM with a new one at the same address. The keys come from the others, who need a majority.
-pub fn replace(region: &Region, hsm_id: &str, progress: &Progress) -> Result {
+pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) -> Result {
     let mut description = region.description()?;
+    let mut reconciler = Reconciler::new(region, progress, false);
+    if description.has_departed(hsm_id) {
+        progress.step(format_args!("{hsm_id} has left the cluster already"));
+        // An interrupted command may not have started its successor.
+        reconciler.start(&description)?;
+        reconciler.reconcile(&mut description)?;
+        return reconciler.check();
+    }
     let hsm = description.hsm(hsm_id)?;
-    let others: Vec<_> =
-        description.hsms.iter().filter(|hsm| hsm.hsm_id != hsm_id).cloned().collect();
-    if others.iter().all(|other| other.witness) && !hsm.witness {
+    if !hsm.witness && description.hsms.iter().all(|other| other.witness || other == hsm) {
         bail!(
-            "{hsm_id} is the only HSM, so replacing it would lose the keys. Run `strongroom up --hsms 2{}` first",
-            region.dir_option()
+            "{hsm_id} is the only HSM, so replacing it would lose the keys. {}",
+            clusters::how_to_add(region)
         );
     }
-    let (_, status) = members::connect_to_leader(region, &others)?;
+    // A working HSM gives a receipt for its secrets.
     let serves =
         driver::status(region, hsm).is_ok_and(|status| status.state() == HsmState::Serving);
-    if status.members.iter().all(|member| member.hsm_id != hsm_id) {
-        progress.step(format_args!("{hsm_id} is no longer a member of the cluster"));
-    }
-    // A working HSM gives a receipt for its secrets.
-    description.mark_for_removal(hsm_id, !serves, Some(new_hsm_id()?));
+    let successor = new_hsm_id()?;
+    let leaving = PendingRemoval {
+        force: force || !serves,
+        distrusted: force,
+        successor: Some(successor.clone()),
+    };
+    description.mark_for_removal(hsm_id, leaving);
     region.save_description(&description)?;
-    reconcile(region, description, progress)
+    reconciler.reconcile(&mut description)?;
+    if let Some(failure) = reconciler.failure(&successor) {
+        bail!("{failure}");
+    }
+    reconciler.report_failures();
+    Ok(())
 }
 
-/// Has an HSM destroy its secrets at once. The last one with the keys needs `force`.
+/// Has an HSM destroy its secrets at once. Unless another one with all keys responds now, that needs `force`.
 pub fn zeroise(region: &Region, hsm_id: &str, force: bool, progress: &Progress) -> Result {
     let description = region.description()?;
     let hsm = description.hsm(hsm_id)?;
-    let is_last = description.serving().iter().all(|other| other.hsm_id == hsm_id);
-    if is_last && !hsm.witness && !force {
-        bail!("{hsm_id} is the only HSM with the keys: add --force to destroy them for ever");
-    }
+    let needs_force = |problem: &str| {
+        format!(
+            "cannot zeroise {hsm_id}: {problem}. Add --force to destroy its keys anyway, perhaps for ever"
+        )
+    };
     let record = region.zeroised_record(hsm);
-    let result = driver::connect(region, hsm)?.zeroise(&record);
+    let result = driver::connect(region, hsm).and_then(|mut admin| {
+        if !force && !is_expendable(region, &description, hsm, &admin.status()?) {
+            bail!("{}", needs_force("it is the only HSM that responds and has all keys"));
+        }
+        admin.zeroise(&record, !force)
+    });
     // A server's HSM leaves its record there.
-    let fetched = ServerClient::of(region, hsm).map(|server| server.call(&ServerRequest::Describe));
+    if let Some(server) = ServerClient::of(region, hsm) {
+        let _ = server.call(&ServerRequest::Describe);
+    }
     // So does an HSM on a host.
-    let refreshed =
-        hsm.host.as_ref().map(|host| driver::AgentClient { region, hsm, host }.refresh());
-    if (fetched.is_none() && refreshed.is_none()) || !record.exists() {
-        result?;
+    if let Some(host) = &hsm.host {
+        let _ = driver::AgentClient { region, hsm, host }.refresh();
+    }
+    match result {
+        _ if record.exists() => {}
+        Err(Error::Refused(reason)) if !force => bail!("{}", needs_force(&reason)),
+        result => result?,
     }
     progress.line(format_args!(
         "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n{}",
@@ -75,8 +103,25 @@ pub fn zeroise(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
     Ok(())
 }
 
-fn reconcile(region: &Region, mut description: ClusterDescription, progress: &Progress) -> Result {
-    let mut reconciler = Reconciler::new(region, progress, false);
-    reconciler.reconcile(&mut description)?;
-    reconciler.check()
+/// Whether an HSM has no keys, or another one responds that has applied all that it has.
+fn is_expendable(
+    region: &Region,
+    description: &ClusterDescription,
+    hsm: &HsmDescription,
+    status: &StatusReply,
+) -> bool {
+    if hsm.witness || status.state() == HsmState::Waiting {
+        return true;
+    }
+    let others: Vec<_> = description.serving().into_iter().filter(|other| other != hsm).collect();
+    let has_all_keys = |other: &StatusReply| {
+        let is_current = match other.state() {
+            // The HSM checks the exact position itself.
+            HsmState::Serving => true,
+            HsmState::CutOff => other.log_index >= status.log_index.max(1),
+            HsmState::Waiting | HsmState::CatchingUp | HsmState::Retired => false,
+        };
+        is_current && status.ahead_by == 0 && impairment(region, other).is_none()
+    };
+    driver::statuses(region, &others).iter().flatten().any(has_all_keys)
 }

@@ -1,4 +1,4 @@
-//! Adds a region's HSMs to its cluster, and removes them.
+//! Adds a region's HSMs to its cluster, and waits until they are ready.
 //!
 //! The cluster is the source of truth. `region.json` holds only the desired state, so each step first checks whether it
 //! is done.
@@ -11,20 +11,16 @@ use strongroom_wire::admin::{Admission, HsmState, StatusReply};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
 use crate::admin::{AdminClient, impairment, state_text};
-use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region};
+use crate::directory::{ClusterDescription, HsmDescription, Region};
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a cluster to find a leader, or an HSM to be let in.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for an HSM to catch up: with a million keys it has half a gigabyte to write.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The time for an election, if nothing else can come: the other HSMs don't run, or wait for a person.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The time for a removed HSM to lose its vote.
-const VOTE_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time for a cluster to agree on a removal: it may just have lost its leader.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Connects to the leader, else to a member that knows it. A witness won't do: it has none of the state.
 ///
@@ -55,9 +51,12 @@ pub fn connect_to_leader(
         let knows = |status: &StatusReply| !status.leader.is_empty() && status.cut_off_ms == 0;
         let leader = found.iter().find(|(_, status)| leads(status) && knows(status));
         if let Some((hsm, _)) = leader.or_else(|| found.iter().find(|(_, status)| knows(status))) {
-            let mut admin = driver::connect(region, hsm)?;
-            let status = admin.status()?;
-            return Ok((admin, status));
+            match driver::connect(region, hsm).and_then(|mut it| Ok((it.status()?, it))) {
+                Ok((status, admin)) => return Ok((admin, status)),
+                // It may just have left.
+                Err(e) if e.is_connection_failure() && started.elapsed() < timeout => {}
+                Err(e) => return Err(e),
+            }
         }
         if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
@@ -79,7 +78,7 @@ pub fn connect_to_leader(
     }
 }
 
-fn is_member(status: &StatusReply) -> bool {
+pub(super) fn is_member(status: &StatusReply) -> bool {
     !matches!(status.state(), HsmState::Waiting | HsmState::Retired)
 }
 
@@ -214,6 +213,15 @@ pub(crate) fn wait_until_ready(
     }
 }
 
+/// Waits until no change of the voters is in progress.
+pub(super) fn wait_for_stable_voters(region: &Region, hsms: &[HsmDescription]) -> Result {
+    let deadline = Instant::now() + LEADER_TIMEOUT;
+    while connect_to_leader(region, hsms)?.1.changing && Instant::now() < deadline {
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
 /// Members that know none of the current voters. They were away while all others were replaced, so they admit no
 /// caller.
 fn with_outdated_membership<'a>(
@@ -292,88 +300,4 @@ pub(crate) fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Resu
         }
     }
     Ok(())
-}
-
-/// Removes the HSMs that are marked to leave. Their successors enter the description, but do not run yet.
-///
-/// # Errors
-/// If one does not leave. Those before it have left.
-pub fn leave(region: &Region, description: &mut ClusterDescription, progress: &Progress) -> Result {
-    while let Some((at, hsm, leaving)) = next_to_leave(description) {
-        let others: Vec<_> =
-            description.hsms.iter().filter(|other| other.hsm_id != hsm.hsm_id).cloned().collect();
-        let (mut leader, status) = connect_to_leader(region, &others)?;
-        if lists(&status, &hsm) {
-            let how = remove(&mut leader, &hsm, leaving.force)?;
-            // As long as its vote counts it may be needed, to take that very vote away.
-            if !wait_until_removed(&mut leader, &hsm, LEADER_TIMEOUT)? {
-                let problem = format!("{} is still a voting member of the cluster", hsm.hsm_id);
-                return Err(Error::Program { program: "the removal", problem });
-            }
-            progress.step(format_args!("{} {how}", hsm.hsm_id));
-        }
-        driver::of(region, &hsm).force_stop()?;
-        // Remove it from the description first, or it would be restarted.
-        match leaving.successor {
-            Some(hsm_id) => {
-                let successor =
-                    HsmDescription { hsm_id, joins: true, leaving: None, ..hsm.clone() };
-                description.hsms[at] = successor;
-            }
-            None => drop(description.hsms.remove(at)),
-        }
-        region.save_description(description)?;
-        driver::of(region, &hsm).erase()?;
-    }
-    Ok(())
-}
-
-/// Removes an HSM, and describes the result.
-fn remove(leader: &mut AdminClient, hsm: &HsmDescription, force: bool) -> Result<&'static str> {
-    let deadline = Instant::now() + REMOVAL_TIMEOUT;
-    loop {
-        match leader.remove(&hsm.hsm_id, force) {
-            Ok(reply) if reply.receipt.is_empty() => {
-                return Ok("removed without a receipt that its secrets are destroyed");
-            }
-            Ok(_) => return Ok("has left the cluster and destroyed its secrets"),
-            // It was removed before, or just now without an answer in time: it may only still have a
-            // vote.
-            Err(Error::Refused(_)) if wait_until_removed(leader, hsm, VOTE_LOSS_TIMEOUT)? => {
-                return Ok("has left the cluster");
-            }
-            Err(Error::Refused(_)) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
-            Err(e) => return Err(e),
-        }
-    }
-}
-
-fn lists(status: &StatusReply, hsm: &HsmDescription) -> bool {
-    status.members.iter().any(|member| member.hsm_id == hsm.hsm_id)
-}
-
-/// Waits until neither the state nor Raft's voters and learners have the HSM. Returns whether that happened.
-fn wait_until_removed(
-    leader: &mut AdminClient,
-    hsm: &HsmDescription,
-    timeout: Duration,
-) -> Result<bool> {
-    let deadline = Instant::now() + timeout;
-    while lists(&leader.status()?, hsm) {
-        if Instant::now() > deadline {
-            return Ok(false);
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
-    Ok(true)
-}
-
-/// The last of the HSMs that must leave.
-fn next_to_leave(
-    description: &ClusterDescription,
-) -> Option<(usize, HsmDescription, PendingRemoval)> {
-    let at = description.hsms.iter().rposition(|hsm| hsm.leaving.is_some())?;
-    let hsm = description.hsms[at].clone();
-    let leaving = hsm.leaving.clone()?;
-    Some((at, hsm, leaving))
 }

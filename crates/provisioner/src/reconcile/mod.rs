@@ -5,6 +5,7 @@
 
 pub mod client_config;
 pub mod members;
+pub mod removal;
 pub mod servers;
 pub mod users;
 
@@ -15,7 +16,7 @@ use strongroom_hsm::LogDestination;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
-use crate::admin::impairment;
+use crate::admin::{impairment, state_text};
 use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
 use crate::driver::{StartOutcome, crashes, supervisor};
 use crate::{Error, Progress, Result, certificates, driver};
@@ -119,6 +120,11 @@ impl<'a> Reconciler<'a> {
         self.failures.get(hsm_id).map(String::as_str)
     }
 
+    /// Prints a warning for each HSM that takes no part.
+    pub(crate) fn report_failures(&self) {
+        self.failures.values().for_each(|failure| self.progress.step(format_args!("! {failure}")));
+    }
+
     /// Whether all HSMs have started.
     ///
     /// # Errors
@@ -159,6 +165,29 @@ impl<'a> Reconciler<'a> {
         let Self { region, progress, .. } = *self;
         initialise(region, description, progress)?;
         self.reconcile_members(description)?;
+        self.configure_clients(description)
+    }
+
+    /// After a removal: waits for the voters, reports the members that don't serve, and updates the clients' configuration.
+    pub(crate) fn finish_removal(&self, description: &mut ClusterDescription) -> Result {
+        let Self { region, progress, .. } = *self;
+        members::wait_for_stable_voters(region, &description.hsms)?;
+        let hsms = &description.hsms;
+        for (hsm, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
+            match status.map(|status| status.state()) {
+                Ok(HsmState::Serving) => {}
+                Ok(state) => {
+                    progress.step(format_args!("! {} is {}", hsm.name(), state_text(state)))
+                }
+                Err(e) => progress.step(format_args!("! {e}")),
+            }
+        }
+        self.configure_clients(description)
+    }
+
+    /// Gets the cluster's newest key signed, and writes what clients need.
+    fn configure_clients(&self, description: &mut ClusterDescription) -> Result {
+        let Self { region, progress, .. } = *self;
         if description.has_servers() {
             // Their users' passwords are the owner's to choose.
             return servers::complete(region, description, progress);
@@ -183,7 +212,7 @@ impl<'a> Reconciler<'a> {
             description.hsms.iter().map(|hsm| hsm.hsm_id.clone()).collect()
         };
         let before = ids(description);
-        members::leave(region, description, progress)?;
+        removal::run(region, description, progress)?;
         if ids(description).iter().any(|id| !before.contains(id)) {
             self.start(description)?;
         }

@@ -142,7 +142,14 @@ pub fn certify_newest_key(
     let pin = certificates::key_of(&certificate)?;
     // Before any HSM shows the key, so that running programs with this file accept it.
     edit_pins(region, |pins| pins.push(pin))?;
-    leader.initialize(certificate, kit.customer_ca().pem())?;
+    if let Err(error) = leader.initialize(certificate, kit.customer_ca().pem()) {
+        // Another command may have signed the same key meanwhile.
+        let present = leader.status()?.cluster_certificate;
+        let present = verify_cluster_certificate(region, &description.cluster_id, &present);
+        if !present.is_ok_and(|present| present.public_key == key) {
+            return Err(error);
+        }
+    }
     progress.step("the cluster's new key signed with the recovery kit");
     if let Ok(ConnectTarget::Cluster(cluster)) =
         client_config::read(region).map(|config| config.target)

@@ -106,6 +106,13 @@ impl ClusterOptions {
         self.kit.open(self.region.region(), false, &self.prompts())
     }
 
+    /// Waits for other commands that change the members. Take it before the directory is read.
+    pub(crate) fn lock_for_changes(&self) -> Result<Option<std::fs::File>> {
+        let region = self.region.region();
+        // A lost directory is yet to be rebuilt from the kit.
+        region.dir().is_dir().then(|| region.lock_for_changes(&super::progress())).transpose()
+    }
+
     /// For a command that needs the kit of a cluster of servers.
     pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Region> {
         self.kit.open(self.region.region(), true, prompts)

@@ -8,6 +8,7 @@ use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
 use strongroom_owner::members;
 use strongroom_owner::restore::{self, RestoreSettings};
 use strongroom_provisioner::directory::{GatewayKind, Region, ServerLocation, shell_quote, volume};
+use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
@@ -114,6 +115,9 @@ pub(crate) struct ReplaceOptions {
     cluster: ClusterOptions,
     #[command(flatten)]
     claim: ClaimOptions,
+    /// Don't trust OLD, even if it responds. The cluster gets a new key, and the gateways new passwords
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Args)]
@@ -123,7 +127,7 @@ pub(crate) struct LeaveOptions {
     hsm: String,
     #[command(flatten)]
     cluster: ClusterOptions,
-    /// Remove a server that is lost. The recovery kit then signs a new key for the cluster
+    /// Remove an HSM that is lost or suspect. The cluster gets a new key, and the gateways new passwords
     #[arg(long)]
     force: bool,
 }
@@ -204,6 +208,7 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
 }
 
 pub(crate) fn add(options: &AddOptions) -> Result {
+    let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&options.claim);
     let region = options.cluster.open_as_owner(&prompts)?;
     if !region.has_servers() {
@@ -217,21 +222,29 @@ pub(crate) fn add(options: &AddOptions) -> Result {
 }
 
 pub(crate) fn replace(options: &ReplaceOptions) -> Result {
+    let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&options.claim);
     let region = options.cluster.open_as_owner(&prompts)?;
     match &options.new {
-        new if region.has_servers() => {
-            members::replace(&region, &options.old, new.as_ref(), &prompts, &progress())
-        }
+        new if region.has_servers() => members::replace(
+            &region,
+            (&options.old, new.as_ref()),
+            options.force,
+            &prompts,
+            &progress(),
+        ),
         Some(new) => bail!(
             "{} is not the directory of a cluster of servers, so leave {new} out",
             region.dir().display()
         ),
-        None => removal::run(&region, &options.old, RemovalKind::Replace, &progress()),
+        None => {
+            removal::run(&region, &options.old, RemovalKind::Replace, options.force, &progress())
+        }
     }
 }
 
 pub(crate) fn leave(options: &LeaveOptions) -> Result {
+    let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&ClaimOptions::default());
     let region = if options.force {
         options.cluster.open_as_owner(&prompts)?
@@ -240,9 +253,9 @@ pub(crate) fn leave(options: &LeaveOptions) -> Result {
     };
     let progress = progress();
     if !region.has_servers() {
-        return removal::run(&region, &options.hsm, RemovalKind::Leave, &progress);
+        return removal::run(&region, &options.hsm, RemovalKind::Leave, options.force, &progress);
     }
-    members::leave(&region, &options.hsm, &progress)?;
+    remove::leave(&region, &options.hsm, options.force, &progress)?;
     if region.kit().is_some() {
         members::update_gateways(&region, &prompts, &progress)
     } else {

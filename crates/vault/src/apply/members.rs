@@ -119,6 +119,7 @@ impl State {
         if !member.witness && self.members.hsms().count() == 1 {
             return Err(prohibited("the last HSM cannot be removed: the keys would be lost"));
         }
+        self.check_released(node)?;
         self.expel(node, receipt);
         self.changed_members();
         Ok(Outcome::Done)
@@ -160,6 +161,8 @@ impl State {
         }
         if let Some(topology) = &mut self.topology {
             topology.fence = fence;
+            // A released member may be the only survivor.
+            topology.departures.clear();
         }
         self.changed_members();
         if self.level() >= ALLOWS_FOR_LOST_ENTRIES {
@@ -286,7 +289,7 @@ impl State {
         Ok(())
     }
 
-    fn present(&self, node: NodeId) -> Result<&Member, Refusal> {
+    pub(super) fn present(&self, node: NodeId) -> Result<&Member, Refusal> {
         self.member(node).ok_or_else(|| bad(format!("no HSM of the cluster has node id {node}")))
     }
 
@@ -308,6 +311,9 @@ impl State {
     fn forget_member(&mut self, node: NodeId) -> Vec<(u64, Vec<u8>)> {
         if self.members.present.remove(&node).is_some() {
             self.changes.delete(RecordKey::Member(node));
+        }
+        if let Some(topology) = &mut self.topology {
+            topology.departures.remove(&node);
         }
         let sealed = self.members.sealed.extract_if(.., |(_, to), _| *to == node);
         let sealed: Vec<_> = sealed.map(|((epoch, _), sealed)| (epoch, sealed)).collect();

@@ -6,6 +6,7 @@
 mod audit;
 mod clock;
 mod cluster;
+mod departures;
 mod logins;
 mod members;
 mod mtls;
@@ -193,6 +194,11 @@ impl State {
             }
             Command::RequestJoin { member } => self.request_join(&who, member),
             Command::ApproveJoin { fingerprint } => self.approve_join(&who, &fingerprint),
+            Command::BeginLeave { node } => self.begin_leave(&who, node),
+            Command::CancelLeave { node, since } => self.cancel_leave(&who, node, since),
+            Command::ReleaseMember { node, since, holder, secrets_epoch } => {
+                self.release_member(&who, (node, since), holder, secrets_epoch)
+            }
             Command::RemoveMember { node, receipt } => self.remove_member(&who, node, receipt),
             Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name } => {
                 let move_it = |member| Member {

@@ -118,6 +118,9 @@ impl State {
             | Command::AddMember { .. }
             | Command::RequestJoin { .. }
             | Command::ApproveJoin { .. }
+            | Command::BeginLeave { .. }
+            | Command::CancelLeave { .. }
+            | Command::ReleaseMember { .. }
             | Command::RemoveMember { .. }
             | Command::UpdateMember { .. }
             | Command::RaiseLevel { .. }

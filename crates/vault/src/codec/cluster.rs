@@ -1,6 +1,6 @@
 //! Members and policies: commands that name them, and their records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;
 
 use super::cluster_messages as messages;
@@ -10,8 +10,8 @@ use crate::limits::{
 };
 use crate::rules::Network;
 use crate::{
-    Command, Endorsement, Fingerprint, Handle, JoinPolicy, JoinRequest, LogIndex, Member, NodeId,
-    ObjectId, Quota, UserId,
+    Command, Departure, Endorsement, Fingerprint, Handle, JoinPolicy, JoinRequest, LogIndex,
+    Member, NodeId, ObjectId, Quota, UserId,
 };
 
 /// Settings that apply to all members.
@@ -38,6 +38,8 @@ pub(crate) struct TopologyRecord {
     pub(crate) level: u32,
     /// The token's serial number; empty below level 1.
     pub(crate) serial_number: String,
+    /// Empty below level 3.
+    pub(crate) departures: BTreeMap<NodeId, Departure>,
 }
 
 pub(super) fn add_member_to(
@@ -218,6 +220,7 @@ pub(crate) fn encode_topology(topology: &TopologyRecord) -> Vec<u8> {
         quota: Some(quota_to(topology.quota)),
         level: topology.level,
         serial_number: topology.serial_number.clone(),
+        departures: topology.departures.iter().map(departure_to).collect(),
     })
 }
 
@@ -247,7 +250,24 @@ pub(super) fn topology_from(value: &[u8]) -> Result<TopologyRecord, Error> {
         quota: quota_from(message.quota.unwrap_or_default()),
         level: message.level,
         serial_number: message.serial_number,
+        departures: message.departures.into_iter().map(departure_from).collect(),
     })
+}
+
+fn departure_to((node, departure): (&NodeId, &Departure)) -> messages::Departure {
+    let since = match departure {
+        Departure::Leaving { since } => since.0,
+        Departure::Released => 0,
+    };
+    messages::Departure { node: node.0, since }
+}
+
+fn departure_from(message: messages::Departure) -> (NodeId, Departure) {
+    let departure = match message.since {
+        0 => Departure::Released,
+        since => Departure::Leaving { since: LogIndex(since) },
+    };
+    (NodeId(message.node), departure)
 }
 
 pub(crate) fn encode_member(member: &Member) -> Vec<u8> {

@@ -60,6 +60,27 @@ pub(super) struct BytesMessage {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct Departure {
+    #[prost(uint64, tag = "1")]
+    pub(super) node: u64,
+    /// In the topology record, 0 means released.
+    #[prost(uint64, tag = "2")]
+    pub(super) since: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct ReleaseMember {
+    #[prost(uint64, tag = "1")]
+    pub(super) node: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) since: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) holder: u64,
+    #[prost(uint64, tag = "4")]
+    pub(super) secrets_epoch: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct RemoveMember {
     #[prost(uint64, tag = "1")]
     pub(super) node: u64,
@@ -187,6 +208,8 @@ pub(super) struct Topology {
     pub(super) level: u32,
     #[prost(string, tag = "13")]
     pub(super) serial_number: String,
+    #[prost(message, repeated, tag = "14")]
+    pub(super) departures: Vec<Departure>,
 }
 
 /// 0: no limit of its own.

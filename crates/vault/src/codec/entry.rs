@@ -143,6 +143,18 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::ApproveJoin { fingerprint } => {
             To::ApproveJoin(cluster_messages::BytesMessage { bytes: fingerprint.to_vec() })
         }
+        Command::BeginLeave { node } => To::BeginLeave(node.0),
+        Command::CancelLeave { node, since } => {
+            To::CancelLeave(cluster_messages::Departure { node: node.0, since: since.0 })
+        }
+        Command::ReleaseMember { node, since, holder, secrets_epoch } => {
+            To::ReleaseMember(cluster_messages::ReleaseMember {
+                node: node.0,
+                since: since.0,
+                holder: holder.0,
+                secrets_epoch: *secrets_epoch,
+            })
+        }
         Command::RemoveMember { node, receipt } => {
             To::RemoveMember(cluster_messages::RemoveMember { node: node.0, receipt: *receipt })
         }
@@ -347,6 +359,16 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         From::ApproveJoin(approve) => {
             Command::ApproveJoin { fingerprint: cluster::fingerprint_from(&approve.bytes)? }
         }
+        From::BeginLeave(node) => Command::BeginLeave { node: NodeId(node) },
+        From::CancelLeave(cancel) => {
+            Command::CancelLeave { node: NodeId(cancel.node), since: LogIndex(cancel.since) }
+        }
+        From::ReleaseMember(release) => Command::ReleaseMember {
+            node: NodeId(release.node),
+            since: LogIndex(release.since),
+            holder: NodeId(release.holder),
+            secrets_epoch: release.secrets_epoch,
+        },
         From::RemoveMember(remove) => {
             Command::RemoveMember { node: NodeId(remove.node), receipt: remove.receipt }
         }

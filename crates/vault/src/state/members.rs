@@ -7,7 +7,7 @@ use super::State;
 use crate::codec::TopologyRecord;
 use crate::limits::{CUT_OFF_SECONDS_DEFAULT, HSMS_MAX, JOIN_REQUESTS_MAX, WITNESSES_MAX};
 use crate::rules::Network;
-use crate::{Fingerprint, JoinPolicy, JoinRequest, LogIndex, Member, NodeId, Role};
+use crate::{Departure, Fingerprint, JoinPolicy, JoinRequest, LogIndex, Member, NodeId, Role};
 
 /// Members, and what is kept of their keys.
 #[derive(Default)]
@@ -43,6 +43,7 @@ impl MemberTable {
                     && !self.revoked.contains(fingerprint)
                     && !fingerprints.contains(fingerprint)
             })
+            && topology.departures.keys().all(|node| self.present.contains_key(node))
             && self.sealed.keys().all(|(epoch, node)| *epoch <= topology.secrets_epoch && hsm(node))
     }
 }
@@ -75,6 +76,7 @@ impl Default for TopologyRecord {
             quota: crate::Quota::default(),
             level: 0,
             serial_number: String::new(),
+            departures: BTreeMap::new(),
         }
     }
 }
@@ -95,6 +97,27 @@ impl State {
     #[must_use]
     pub fn member_by_key(&self, fingerprint: &Fingerprint) -> Option<&Member> {
         self.members().find(|member| member.fingerprint() == *fingerprint)
+    }
+
+    /// How far a member has come in leaving; `None` if it has not begun.
+    #[must_use]
+    pub fn departure(&self, node: NodeId) -> Option<Departure> {
+        self.topology.as_ref()?.departures.get(&node).copied()
+    }
+
+    /// Whether it is a member that is neither leaving nor released.
+    #[must_use]
+    pub fn is_staying(&self, node: NodeId) -> bool {
+        self.member(node).is_some() && self.departure(node).is_none()
+    }
+
+    /// The member that waits for its release, with the entry that began its departure.
+    #[must_use]
+    pub fn leaving_member(&self) -> Option<(&Member, LogIndex)> {
+        self.members().find_map(|member| match self.departure(member.node)? {
+            Departure::Leaving { since } => Some((member, since)),
+            Departure::Released => None,
+        })
     }
 
     /// The number that the next member gets.

@@ -212,6 +212,14 @@ fn cluster_command() -> impl Strategy<Value = Command> {
         }),
         2 => (node(), any::<bool>())
             .prop_map(|(node, receipt)| Command::RemoveMember { node, receipt }),
+        2 => (node(), 0..40_u64, node(), 0..3_u64).prop_flat_map(|(node, since, holder, secrets_epoch)| {
+            let since = crate::LogIndex(since);
+            prop_oneof![
+                Just(Command::BeginLeave { node }),
+                Just(Command::CancelLeave { node, since }),
+                Just(Command::ReleaseMember { node, since, holder, secrets_epoch }),
+            ]
+        }),
         2 => (node(), device()).prop_map(|(node, member)| {
             let Member { address, address_v6, port_offset, zone, level, name, .. } = member;
             Command::UpdateMember { node, address, address_v6, port_offset, zone, level, name }

@@ -56,6 +56,9 @@ fn of_the_cluster(command: &Command) -> bool {
         command,
         Command::AddMember { .. }
             | Command::RequestJoin { .. }
+            | Command::BeginLeave { .. }
+            | Command::CancelLeave { .. }
+            | Command::ReleaseMember { .. }
             | Command::RemoveMember { .. }
             | Command::UpdateMember { .. }
             | Command::SetQuota { .. }

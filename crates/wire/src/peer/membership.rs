@@ -81,6 +81,9 @@ pub struct LogPositionReply {
     /// Its time without a majority; 0 if it has one.
     #[prost(uint64, tag = "5")]
     pub cut_off_ms: u64,
+    /// The member whose removal or zeroisation it has begun, which may be itself; 0 if none.
+    #[prost(uint64, tag = "6")]
+    pub removing: u64,
 }
 
 /// The request of an HSM whose disk is damaged, rolled back, or from before a recovery. Its device key proves which

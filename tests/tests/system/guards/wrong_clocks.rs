@@ -41,7 +41,7 @@ fn a_stuck_cluster_of_0_2_0_recovers_through_the_upgrade() {
     region.strongroom("upgrade").ok();
     has(&region.warnings(), "time is stuck");
     has(&use_key(&region).fails(), "as often as its policy allows");
-    has(&region.strongroom("upgrade").arg("--raise").text(), "the log is at level 2");
+    has(&region.strongroom("upgrade").arg("--raise").text(), "the log is at level 3");
     region.wait_until("the key's next period", |_| use_key(&region).output().status.success());
     assert!(!region.warnings().contains("stuck"), "{}", region.warnings());
     region.make_key("afterwards").ok();

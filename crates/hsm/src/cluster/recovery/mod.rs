@@ -52,6 +52,7 @@ pub(crate) fn survey(member: &Member) -> LogPositionReply {
         applied_ms: state.time_ms(),
         seen,
         cut_off_ms: cut_off_ms(&status),
+        removing: member.removing.get().unwrap_or_default().0,
     }
 }
 

@@ -1,0 +1,358 @@
+//! Removes the HSMs that the description marks as leaving.
+//!
+//! The cluster decides whether a member may go (`strongroom_hsm`'s `cluster::removal`). The check here comes first, to
+//! fail early with a cure, and because HSMs of 0.3.0 check too little.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use strongroom_hsm::{RemainingMember, RemovalObstacle, check_remaining};
+use strongroom_vault::level::AGREES_ON_DEPARTURES;
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::message::MemberRole;
+
+use super::members::{LEADER_TIMEOUT, POLL_INTERVAL, connect_to_leader, is_member};
+use crate::admin::{AdminClient, impairment};
+use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region, clusters};
+use crate::driver::ServerClient;
+use crate::driver::server_protocol::ServerRequest;
+use crate::{Error, Progress, Result, driver};
+
+/// The time for a removed HSM to lose its vote.
+const VOTE_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for a cluster to agree on a removal. It may be electing a leader, finishing another removal, or waiting to
+/// give a lost voter's vote to a learner.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time for a member that is in the way to respond and catch up.
+const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const RECONNECTS_MAX: u32 = 3;
+/// HSMs of 0.3.0 can't order simultaneous removals. So each waits this long for every member listed before it.
+const LEGACY_REMOVAL_SLOT: Duration = Duration::from_secs(2);
+
+/// Removes the HSMs that are marked to leave. Their successors enter the description, but do not run yet.
+///
+/// # Errors
+/// If one does not leave. Those before it have left. After [`Error::RemovalRefused`], it and all others that respond
+/// are no longer marked.
+pub fn run(region: &Region, description: &mut ClusterDescription, progress: &Progress) -> Result {
+    let mut reconnects = 0;
+    while let Some(removal) = Removal::next(region, description, progress) {
+        match removal.remove_from_cluster() {
+            Ok(()) => {}
+            // The HSM that was asked may have failed, or have been removed by another command.
+            Err(error) if error.is_connection_failure() && reconnects < RECONNECTS_MAX => {
+                reconnects += 1;
+                continue;
+            }
+            Err(error) => {
+                removal.withdraw_marks(description, &error)?;
+                return Err(error);
+            }
+        }
+        let Removal { hsm, leaving, .. } = removal;
+        driver::of(region, &hsm).force_stop()?;
+        // Remove it from the description first, or it would be restarted.
+        if let Some(hsm_id) = leaving.successor {
+            let at = description.hsms.iter().position(|other| other.hsm_id == hsm.hsm_id);
+            let successor = HsmDescription { hsm_id, joins: true, leaving: None, ..hsm.clone() };
+            description.hsms.insert(at.unwrap_or_default(), successor);
+        }
+        description.retain_hsms(|other| other.hsm_id != hsm.hsm_id);
+        region.save_description(description)?;
+        driver::of(region, &hsm).erase()?;
+    }
+    Ok(())
+}
+
+/// The removal of one HSM.
+struct Removal<'a> {
+    region: &'a Region,
+    progress: &'a Progress,
+    hsm: HsmDescription,
+    leaving: PendingRemoval,
+    /// All HSMs of the description.
+    hsms: Vec<HsmDescription>,
+    /// The first status of those that responded as members.
+    statuses: Vec<StatusReply>,
+}
+
+impl<'a> Removal<'a> {
+    /// Takes a marked HSM that is down first, since that helps the majority. Otherwise it takes the last one.
+    fn next(
+        region: &'a Region,
+        description: &ClusterDescription,
+        progress: &'a Progress,
+    ) -> Option<Self> {
+        let hsms = description.hsms.clone();
+        hsms.iter().find(|hsm| hsm.leaving.is_some())?;
+        let statuses = member_statuses(region, &hsms);
+        let marked = hsms.iter().filter(|hsm| hsm.leaving.is_some());
+        let hsm = marked.max_by_key(|hsm| status_of(&statuses, &hsm.hsm_id).is_none())?.clone();
+        let leaving = hsm.leaving.clone()?;
+        Some(Self { region, progress, hsm, leaving, hsms, statuses })
+    }
+
+    fn own_status(&self) -> Option<&StatusReply> {
+        status_of(&self.statuses, &self.hsm.hsm_id)
+    }
+
+    /// The HSM's entry in a member list.
+    fn listed<'s>(&self, status: &'s StatusReply) -> Option<&'s MemberStatus> {
+        status.members.iter().find(|member| member.hsm_id == self.hsm.hsm_id)
+    }
+
+    fn remove_from_cluster(&self) -> Result {
+        let (mut coordinator, status) = self.connect_to_coordinator()?;
+        if status.level_known < AGREES_ON_DEPARTURES {
+            let before = status.members.iter().take_while(|it| it.hsm_id != self.hsm.hsm_id);
+            thread::sleep(
+                self.listed(&status)
+                    .map_or(Duration::ZERO, |_| before.map(|_| LEGACY_REMOVAL_SLOT).sum()),
+            );
+        }
+        if !self.wait_until_removable(&mut coordinator)? {
+            return Ok(());
+        }
+        self.archive_audit_log(&mut coordinator)?;
+        if status.hsm_id == self.hsm.hsm_id {
+            // The others have come back in the meantime, and this one is about to end.
+            let others: Vec<_> = self.others().cloned().collect();
+            coordinator = connect_to_leader(self.region, &others)?.0;
+        }
+        let result = self.remove(&mut coordinator)?;
+        // As long as its vote counts it may be needed, to take that very vote away.
+        if !self.wait_until_removed(&mut coordinator, LEADER_TIMEOUT)? {
+            let problem = format!("{} is still a voting member of the cluster", self.hsm.hsm_id);
+            return Err(Error::Program { program: "the removal", problem });
+        }
+        self.progress.step(format_args!("{} {result}", self.hsm.hsm_id));
+        Ok(())
+    }
+
+    fn others(&self) -> impl Iterator<Item = &HsmDescription> {
+        self.hsms.iter().filter(|other| other.hsm_id != self.hsm.hsm_id)
+    }
+
+    /// Connects to another HSM that serves, preferably one that checks removals itself. Without one, any member will do
+    /// for finding the obstacle.
+    fn connect_to_coordinator(&self) -> Result<(AdminClient, StatusReply)> {
+        let serving = |level: u32| -> Vec<HsmDescription> {
+            let serves = |status: &StatusReply| {
+                status.state() == HsmState::Serving
+                    && !status.witness
+                    && status.level_known >= level
+            };
+            let is_serving =
+                |hsm: &&HsmDescription| status_of(&self.statuses, &hsm.hsm_id).is_some_and(serves);
+            self.others().filter(is_serving).cloned().collect()
+        };
+        let candidates =
+            [AGREES_ON_DEPARTURES, 0].map(serving).into_iter().find(|it| !it.is_empty());
+        connect_to_leader(self.region, candidates.as_ref().unwrap_or(&self.hsms))
+    }
+
+    /// Waits until the cluster can do without the HSM. Returns whether it is still listed.
+    fn wait_until_removable(&self, coordinator: &mut AdminClient) -> Result<bool> {
+        let started = Instant::now();
+        // Under load the log never stands still, so the goal is fixed.
+        let goal = coordinator.status()?.committed;
+        loop {
+            let statuses = member_statuses(self.region, &self.hsms);
+            let status = coordinator.status()?;
+            if self.listed(&status).is_none() {
+                return Ok(false);
+            }
+            let remaining = self.remaining_members(&status, &statuses, goal);
+            let responds = status_of(&statuses, &self.hsm.hsm_id)
+                .is_some_and(|own| own.state() != HsmState::CutOff);
+            let problem = match check_remaining(&remaining) {
+                Ok(()) if responds || self.leaving.force => return Ok(true),
+                Ok(()) => self.no_receipt(),
+                Err(obstacle @ RemovalObstacle::LastHsm) => {
+                    return Err(self.refusal(&self.with_cure(&obstacle)));
+                }
+                Err(obstacle) => self.with_cure(&obstacle),
+            };
+            let has_spare = remaining.iter().any(|it| it.available && !it.voter && !it.witness);
+            if started.elapsed() > if has_spare { REMOVAL_TIMEOUT } else { OBSTACLE_TIMEOUT } {
+                return Err(self.refusal(&problem));
+            }
+            thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    fn remaining_members(
+        &self,
+        view: &StatusReply,
+        statuses: &[StatusReply],
+        goal: u64,
+    ) -> Vec<RemainingMember> {
+        let is_available = |status: &StatusReply| {
+            status.state() == HsmState::Serving
+                && (status.witness || status.applied >= goal)
+                && impairment(self.region, status).is_none()
+        };
+        let stays =
+            |member: &&MemberStatus| member.hsm_id != self.hsm.hsm_id && !member.is_released;
+        let remaining = view.members.iter().filter(stays).map(|member| RemainingMember {
+            name: if member.name.is_empty() { &member.hsm_id } else { &member.name }.clone(),
+            voter: member.role() != MemberRole::Learner,
+            witness: member.witness,
+            available: status_of(statuses, &member.hsm_id).is_some_and(is_available),
+        });
+        remaining.collect()
+    }
+
+    /// Has a server archive its audit log, which is erased with its HSM. The second round, after it has sent its clients
+    /// away, gets the records that came during the first.
+    fn archive_audit_log(&self, coordinator: &mut AdminClient) -> Result {
+        let (Some(server), Some(status)) =
+            (ServerClient::of(self.region, &self.hsm), self.own_status())
+        else {
+            return Ok(());
+        };
+        let name = server.location();
+        if status.level_known < AGREES_ON_DEPARTURES {
+            self.progress.step(format_args!(
+                "! {name} runs {}, which can't archive its newest audit records before it leaves",
+                status.version
+            ));
+            return Ok(());
+        }
+        let archive = || {
+            match server.call(&ServerRequest::ArchiveAudit) {
+            Ok(_) => Ok(()),
+            Err(e) if self.leaving.force => {
+                self.progress.step(format_args!("! its newest audit records are not archived: {e}"));
+                Ok(())
+            }
+            Err(e) => Err(self.refusal(&format!(
+                "its audit log could not be archived: {e}\nFix that and repeat this command, or give up its newest \
+                 records with `strongroom leave {name} --force{}`",
+                self.region.dir_option()
+            ))),
+        }
+        };
+        archive()?;
+        if status.level < AGREES_ON_DEPARTURES || self.leaving.force {
+            return Ok(());
+        }
+        let mut leaver = driver::connect(self.region, &self.hsm)?;
+        if self.retry(coordinator, |_| leaver.prepare_leave())?.is_some() {
+            archive()?;
+        }
+        Ok(())
+    }
+
+    /// Removes the HSM, and describes the result.
+    fn remove(&self, coordinator: &mut AdminClient) -> Result<&'static str> {
+        let request = |coordinator: &mut AdminClient| {
+            if self.leaving.distrusted {
+                coordinator.remove_without_receipt(&self.hsm.hsm_id)
+            } else {
+                coordinator.remove(&self.hsm.hsm_id, self.leaving.force)
+            }
+        };
+        Ok(match self.retry(coordinator, request)? {
+            Some(reply) if reply.receipt.is_empty() => {
+                "removed without a receipt that its secrets are destroyed"
+            }
+            Some(_) => "has left the cluster and destroyed its secrets",
+            None => "has left the cluster",
+        })
+    }
+
+    /// Repeats a request that an HSM refuses, as long as the removal is safe. `None` if the HSM is gone meanwhile.
+    fn retry<T>(
+        &self,
+        coordinator: &mut AdminClient,
+        mut request: impl FnMut(&mut AdminClient) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let deadline = Instant::now() + REMOVAL_TIMEOUT;
+        loop {
+            let reason = match request(coordinator) {
+                Err(Error::Refused(reason)) => reason,
+                result => return result.map(Some),
+            };
+            // It may have been removed without an answer in time, and only still have a vote.
+            if self.wait_until_removed(coordinator, VOTE_LOSS_TIMEOUT)?
+                || !self.wait_until_removable(coordinator)?
+            {
+                return Ok(None);
+            }
+            if Instant::now() > deadline {
+                return Err(Error::RemovalRefused(reason));
+            }
+        }
+    }
+
+    /// Waits until neither the state nor Raft's voters and learners have the HSM. Returns whether that happened.
+    fn wait_until_removed(&self, coordinator: &mut AdminClient, timeout: Duration) -> Result<bool> {
+        let deadline = Instant::now() + timeout;
+        while self.listed(&coordinator.status()?).is_some() {
+            if Instant::now() > deadline {
+                return Ok(false);
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(true)
+    }
+
+    /// A removal that was refused must not happen later as a side effect of another command.
+    fn withdraw_marks(&self, description: &mut ClusterDescription, error: &Error) -> Result {
+        let is_refused = matches!(error, Error::RemovalRefused(_));
+        if !is_refused && !matches!(error, Error::NoLeader(_)) {
+            return Ok(());
+        }
+        for hsm in &mut description.hsms {
+            let responds = status_of(&self.statuses, &hsm.hsm_id).is_some();
+            if responds || hsm.hsm_id == self.hsm.hsm_id {
+                hsm.leaving = None;
+            }
+        }
+        self.region.save_description(description)
+    }
+
+    fn refusal(&self, problem: &str) -> Error {
+        Error::RemovalRefused(format!("cannot remove {}: {problem}", self.hsm.name()))
+    }
+
+    fn no_receipt(&self) -> String {
+        let (name, option) = (self.hsm.name(), self.region.dir_option());
+        let problem = "it is down, cut off or yet to join, so it can't confirm that it has destroyed its secrets";
+        if clusters::is_api_managed(self.region) {
+            return problem.to_owned();
+        }
+        format!(
+            "{problem}. If it is lost, run `strongroom leave {name} --force{option}`: the cluster then gets a new key"
+        )
+    }
+
+    fn with_cure(&self, obstacle: &RemovalObstacle) -> String {
+        let option = self.region.dir_option();
+        let cure = match obstacle {
+            RemovalObstacle::LastHsm => clusters::how_to_add(self.region),
+            RemovalObstacle::NoVotingHolder => "Repeat this command in a moment".to_owned(),
+            _ if clusters::is_api_managed(self.region) => {
+                "Repeat this when the control plane has restarted or replaced it".to_owned()
+            }
+            RemovalObstacle::NoHolder(names) | RemovalObstacle::NoMajority(names) => {
+                let name = names.first().map_or("HSM", String::as_str);
+                format!(
+                    "Bring it back first. If it is lost, remove it first: `strongroom leave {name} --force{option}`"
+                )
+            }
+        };
+        format!("{obstacle}. {cure}")
+    }
+}
+
+/// The statuses of those HSMs that respond as members.
+fn member_statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<StatusReply> {
+    driver::statuses(region, hsms).into_iter().flatten().filter(is_member).collect()
+}
+
+fn status_of<'a>(statuses: &'a [StatusReply], hsm_id: &str) -> Option<&'a StatusReply> {
+    statuses.iter().find(|status| status.hsm_id == hsm_id)
+}
