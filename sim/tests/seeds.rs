@@ -71,6 +71,8 @@ fn nothing_is_lost_when_hsms_come_and_go() {
 fn simultaneous_departures_keep_the_keys_and_the_majority() {
     // In the first, most voters that an HSM knows leave while it is down.
     holds("departures", 2..8);
+    // Only a learner is left of them.
+    holds("departures", 23..24);
 }
 
 #[test]

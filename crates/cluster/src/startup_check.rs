@@ -69,6 +69,7 @@ pub(crate) fn older_than(
 pub(crate) struct StartupCheck {
     shared: Arc<NodeShared>,
     log: RaftLog,
+    started: Instant,
     next_question: Instant,
     /// This node as the members list it, if that is at another address.
     listed_elsewhere: Option<Peer>,
@@ -81,6 +82,7 @@ impl StartupCheck {
         Self {
             shared,
             log,
+            started: Instant::now(),
             next_question: Instant::now(),
             listed_elsewhere: None,
             elsewhere_since: None,
@@ -202,6 +204,11 @@ impl StartupCheck {
         let own = self.listed(metrics).map(|(_, own)| own.device_key);
         let mut peers = self.shared.contacts.introduced();
         peers.extend(known_voters(metrics));
+        if self.started.elapsed() > NEWS {
+            // The voters may all have left, and a learner may lead by now.
+            let members = metrics.membership_config.membership().nodes();
+            peers.extend(members.map(|(node, peer)| (*node, peer.clone())));
+        }
         peers.retain(|_, peer| Some(peer.device_key) != own);
         peers
     }
