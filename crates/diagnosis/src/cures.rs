@@ -19,6 +19,7 @@ pub(crate) const ADD_HSM: &str = "add another HSM: `strongroom add SERVER`, `aws
 
 const LOCKED_ADMINS: &str = "failed logins have locked the admin ";
 const LOCKED_AUDITORS: &str = "failed logins have locked the auditor ";
+const UNFINISHED_REMOVAL: &str = "the removal of hsm-";
 const EXPORT_AUDIT: &str = "run `strongroom audit export --archive DIR --prune`";
 /// Commands that lack only `--dir`.
 const COMMANDS: [&str; 8] = [
@@ -71,6 +72,11 @@ pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, message: &str) -
         && let Some((cause, _)) = message.split_once("; ")
     {
         return vec![fit(region, &format!("{cause}; `strongroom up` signs the new key"))];
+    }
+    if let Some(command) =
+        message.strip_suffix('`').filter(|_| message.starts_with(UNFINISHED_REMOVAL))
+    {
+        return vec![format!("{command}{}`", region.dir_option())];
     }
     if is_in_kubernetes(status) {
         let chart = "give the chart backup.s3.url or backup.existingClaim";

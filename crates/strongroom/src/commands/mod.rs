@@ -232,7 +232,13 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Upgrade { region, no_restart: true, .. } => {
             upgrade::raise_without_restart(&region.open()?, progress)
         }
-        Command::Upgrade { region, raise, .. } => upgrade::run(&region.open()?, raise, progress),
+        Command::Upgrade { region, raise, .. } => {
+            let region = region.open()?;
+            // A restart beside a removal could cost the majority.
+            let _lock =
+                region.has_servers().then(|| region.lock_for_changes(progress)).transpose()?;
+            upgrade::run(&region, raise, progress)
+        }
         Command::Replace(options) => servers::replace(&options),
         Command::Leave(options) => servers::leave(&options),
         Command::Zeroise { hsm_id, region, force } => {

@@ -29,6 +29,7 @@ pub(crate) struct RecoverOptions {
 }
 
 pub(crate) fn run(options: &RecoverOptions) -> Result {
+    let _lock = options.region.lock_for_changes()?;
     let mut prompts = options.region.prompts();
     prompts.claim.yes = options.yes;
     let (region, progress) = (options.region.open_as_owner(&prompts)?, progress());

@@ -33,6 +33,7 @@ pub(crate) struct RenewOptions {
 }
 
 pub(crate) fn run(options: &RenewOptions) -> Result {
+    let _lock = options.region.lock_for_changes()?;
     let mut prompts = options.region.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
     let region = options.region.open_as_owner(&prompts)?;
