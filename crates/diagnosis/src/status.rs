@@ -51,7 +51,7 @@ pub struct StatusReport {
     pub json: Value,
     /// Every HSM answers, and nothing has an outage.
     pub is_well: bool,
-    /// Besides, the cluster is active and has a leader, and every HSM serves.
+    /// Besides, the cluster is active and has a leader, every HSM serves, and none is leaving.
     pub is_ready: bool,
 }
 
@@ -76,6 +76,7 @@ pub fn report(
     };
     let is_ready = is_well
         && cluster.leader().is_some()
+        && description.hsms.iter().all(|hsm| hsm.leaving.is_none())
         && found.iter().all(|found| found.status.as_ref().is_ok_and(serves));
     StatusReport { json: cluster.to_json(region, description), is_well, is_ready }
 }
@@ -130,7 +131,10 @@ impl<'a> ClusterStatus<'a> {
 
     /// The HSM that leads, if one that leads was found.
     fn leader(&self) -> Option<&str> {
-        self.best.filter(|best| leads(best)).map(|best| best.hsm_id.as_str())
+        // A leader that has lost its majority still names itself.
+        self.best
+            .filter(|best| leads(best) && best.cut_off_ms == 0)
+            .map(|best| best.hsm_id.as_str())
     }
 
     fn member(&self, hsm_id: &str) -> Option<&MemberStatus> {

@@ -31,7 +31,15 @@ pub fn add(
     for location in locations {
         enrol(region, &mut description, location, None, prompts, progress)?;
     }
-    finish(region, &mut description, prompts, progress)
+    finish(region, &mut description, prompts, progress)?;
+    // Other members that are down are only reported, but these were asked for.
+    for hsm in description.hsms.iter().filter(|hsm| locations.iter().any(|it| hsm.is_on(it))) {
+        if let Err(error) = driver::status(region, hsm) {
+            let (name, option) = (hsm.name(), region.dir_option());
+            bail!("{error}\nIf its data is lost, run `strongroom replace {name}{option}`");
+        }
+    }
+    Ok(())
 }
 
 /// Replaces the server `old`, a name or an HSM's id, by `new`, or by a new machine of the same name. With `force`, the

@@ -131,7 +131,9 @@ fn survivors(
     for (hsm, status) in hsms.iter().zip(statuses) {
         let is_named = named.contains(&hsm.hsm_id);
         let has_keys = |status: &StatusReply| {
-            !hsm.witness && status.older_by.is_none() && status.state() != HsmState::Waiting
+            !hsm.witness
+                && status.older_by.is_none()
+                && !matches!(status.state(), HsmState::Waiting | HsmState::Retired)
         };
         match status {
             Ok(status) if is_named || (named.is_empty() && has_keys(&status)) => {

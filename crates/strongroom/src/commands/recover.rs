@@ -26,12 +26,17 @@ pub(crate) struct RecoverOptions {
     /// For a cluster of servers: sign with the recovery kit without asking
     #[arg(long)]
     yes: bool,
+    /// For a cluster of servers: a file whose first line is the password of `admin`, who unlocks a gateway's user
+    /// [default: ask, if it is needed]
+    #[arg(long, value_name = "FILE")]
+    admin_password_file: Option<PathBuf>,
 }
 
 pub(crate) fn run(options: &RecoverOptions) -> Result {
     let _lock = options.region.lock_for_changes()?;
     let mut prompts = options.region.prompts();
     prompts.claim.yes = options.yes;
+    prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
     let (region, progress) = (options.region.open_as_owner(&prompts)?, progress());
     let description = region.find()?.unwrap_or_default();
     let id = |named: &String| description.find_hsm(named).map_or(named, |hsm| &hsm.hsm_id).clone();

@@ -130,6 +130,10 @@ pub(crate) struct LeaveOptions {
     /// Remove an HSM that is lost or suspect. The cluster gets a new key, and the gateways new passwords
     #[arg(long)]
     force: bool,
+    /// For a cluster of servers: a file whose first line is the password of `admin`, who unlocks a gateway's user
+    /// [default: ask, if it is needed]
+    #[arg(long, value_name = "FILE")]
+    admin_password_file: Option<PathBuf>,
 }
 
 impl NewClusterOptions {
@@ -245,7 +249,8 @@ pub(crate) fn replace(options: &ReplaceOptions) -> Result {
 
 pub(crate) fn leave(options: &LeaveOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
-    let prompts = options.cluster.kit.prompts(&ClaimOptions::default());
+    let mut prompts = options.cluster.prompts();
+    prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
     let region = if options.force {
         options.cluster.open_as_owner(&prompts)?
     } else {
