@@ -199,6 +199,9 @@ fn adopt_members(
         for hsm in description.hsms.iter_mut().filter(|hsm| hsm.hsm_id == member.hsm_id) {
             (hsm.address, hsm.zone) = (address, member.zone.clone());
             hsm.server.iter_mut().for_each(|server| server.has_joined = true);
+            if member.is_released {
+                hsm.leaving.get_or_insert_default();
+            }
         }
     }
 }

@@ -13,7 +13,7 @@ use strongroom_provisioner::kit::certificates::CLUSTER_DAYS;
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::reconcile::servers::{self, required_kit};
 use strongroom_provisioner::reconcile::{Reconciler, members};
-use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_wire::admin::HsmState;
 
 use crate::claim::{self, VerifiedServer};
@@ -53,7 +53,7 @@ pub fn replace(
 ) -> Result {
     let mut description = region.description()?;
     let Some(old) = description.find_hsm(old).cloned() else {
-        return finish_replacement(region, old, new, prompts, progress);
+        return finish_replacement(region, (old, new), force, prompts, progress);
     };
     let new = new.or(old.location()).ok_or_else(|| Error::unknown_hsm(&old.hsm_id))?.clone();
     let identity = ServerConnection::open(region, &new)?.identity;
@@ -122,27 +122,22 @@ fn check_is_no_member(
 /// `old` is not in the description: an interrupted `replace` or a `recover` may have removed it.
 fn finish_replacement(
     region: &Region,
-    old: &str,
-    new: Option<&ServerLocation>,
+    (old, new): (&str, Option<&ServerLocation>),
+    force: bool,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let unknown = || {
-        usage!(
+    let description = region.description()?;
+    let departed = description.find_departed(old);
+    let Some((departed, new)) = departed.and_then(|hsm| Some((hsm, new.or(hsm.location())?)))
+    else {
+        bail!(
             "the cluster has no server {old}. `strongroom status{option}` lists them, and `strongroom add \
              SERVER{option}` adds one",
             option = region.dir_option()
-        )
+        );
     };
-    if !region.description()?.has_departed(old) {
-        return Err(unknown());
-    }
-    let named = old
-        .parse::<ServerLocation>()
-        .ok()
-        .filter(|_| !old.starts_with("hsm-") || old.contains('.'));
-    let new = new.or(named.as_ref()).ok_or_else(unknown)?;
-    progress.step(format_args!("{old} is not a member, so nothing is removed"));
+    remove::report_departed(region, departed, force, progress)?;
     add(region, std::slice::from_ref(new), prompts, progress)
 }
 
@@ -197,6 +192,12 @@ fn enrol(
     claim::check_locations(others.chain([location]))?;
 
     if let Some(known) = description.hsms.iter_mut().find(|hsm| is_this(hsm)) {
+        if known.leaving.is_some() {
+            bail!(
+                "the removal of {location} is not finished. Run `strongroom leave {location}{}`, and then add it again",
+                region.dir_option()
+            );
+        }
         connection.call(&ServerRequest::Rename(location.name.clone()))?;
         note_predecessor(known);
         if let Some(server) = known.server.as_mut().filter(|server| server.location != *location) {
@@ -264,6 +265,10 @@ pub fn keep_survivors(
 ) -> Result {
     let mut description = region.description()?;
     description.retain_hsms(|hsm| survivors.contains(&hsm.hsm_id));
+    for hsm in &mut description.hsms {
+        // The recovery has cancelled all departures. A suspect must still go.
+        hsm.leaving.take_if(|leaving| !leaving.distrusted);
+    }
     region.save_description(&description)?;
     finish(region, &mut description, prompts, progress)
 }

@@ -50,35 +50,40 @@ fn through_api(
     progress: &Progress,
 ) -> Result {
     let description = cluster.description()?;
-    if description.has_departed(hsm_id) {
-        progress.step(format_args!("{hsm_id} has left the cluster already"));
-        return Ok(());
-    }
-    if description.serving().iter().all(|other| other.hsm_id == hsm_id) {
+    let departed = description.find_departed(hsm_id);
+    if departed.is_none() && description.serving().iter().all(|other| other.hsm_id == hsm_id) {
         bail!("{hsm_id} is the only HSM with the keys. {}", clusters::how_to_add(cluster));
     }
     let cluster_id = clusters::id(cluster)?;
     control::running_api(cluster)?.as_owner_of(&cluster_id, |call| {
-        let describe = |id: &str| {
+        let find = |member: &str, value: &str| {
             let found =
                 call("DescribeClusters", json!({ "Filters": { "clusterIds": [cluster_id] } }))?;
             let mut hsms = found["Clusters"][0]["Hsms"].as_array().into_iter().flatten();
-            Ok(hsms.find(|hsm| hsm["HsmId"] == id).cloned().unwrap_or_default())
+            Ok(hsms.find(|hsm| hsm[member] == value).cloned().unwrap_or_default())
         };
-        let old: Value = describe(hsm_id)?;
-        call("DeleteHsm", json!({ "ClusterId": cluster_id, "HsmId": hsm_id }))?;
-        let kept = wait(|| describe(hsm_id), |hsm| hsm["State"] != "DELETE_IN_PROGRESS")?;
+        let old = departed.map_or_else(|| description.hsm(hsm_id), Ok)?;
+        if departed.is_none() {
+            call("DeleteHsm", json!({ "ClusterId": cluster_id, "HsmId": hsm_id }))?;
+        } else if !old.leaves_cleanly() {
+            progress.step(format_args!("the control plane has removed {hsm_id} already"));
+            return Ok(());
+        }
+        let kept = wait(|| find("HsmId", hsm_id), |hsm| hsm["State"] != "DELETE_IN_PROGRESS")?;
         if !kept.is_null() {
             bail!("{hsm_id} stays. {}", kept["StateMessage"].as_str().unwrap_or_default());
         }
         progress.step(format_args!("{hsm_id} has left"));
         if removal == RemovalKind::Replace {
-            let (zone, address) = (&old["AvailabilityZone"], &old["EniIp"]);
-            let place =
-                json!({ "ClusterId": cluster_id, "AvailabilityZone": zone, "IpAddress": address });
-            let new = call("CreateHsm", place)?;
-            let new = new["Hsm"]["HsmId"].as_str().unwrap_or_default();
-            wait(|| describe(new), |hsm| hsm["State"] == "ACTIVE")?;
+            let (zone, address) = (&old.zone, old.address.to_string());
+            // An earlier run of this command may have created it.
+            if find("EniIp", &address)?.is_null() {
+                let place =
+                    json!({ "ClusterId": cluster_id, "AvailabilityZone": zone, "IpAddress": address });
+                call("CreateHsm", place)?;
+            }
+            let new = wait(|| find("EniIp", &address), |hsm| hsm["State"] == "ACTIVE")?;
+            let new = new["HsmId"].as_str().unwrap_or_default();
             progress.step(format_args!("{new} has taken its place"));
         }
         Ok(())

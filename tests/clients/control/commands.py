@@ -81,6 +81,7 @@ def service():
 
     old, *_ = states(api, cluster)
     strongroom("replace", old, "--dir", SERVICE)
+    strongroom("replace", old, "--dir", SERVICE)
     last, *others = states(api, cluster)
     assert len(others) == 2 and old not in [last, *others]
     for hsm in others:

@@ -88,8 +88,17 @@ leaver = hsm_id(third)
 strongroom("leave", third, *DIR)
 assert PROGRAM != STRONGROOM or any(path.is_file() and leaver in str(path) for path in Path("archive").rglob("*"))
 assert "already" in strongroom("leave", third, *DIR)
+refused("has left with a receipt", "leave", third, "--force", *DIR, *KIT)
 assert status("prod")["generation"] == generation + 1
 strongroom("add", third, *JOIN)
+check(servers)
+
+# An interrupted removal fails `status --ready`, and `replace` finishes it.
+leaver = hsm_id(third)
+refused("", "leave", third, *DIR, env={"LD_PRELOAD": os.environ["KILL_LIBRARY"], "KILL_AT_TEXT": "has left"})
+assert attempt("status", "--ready", *DIR).returncode == 1
+strongroom("replace", leaver, *JOIN)
+assert "already" in strongroom("replace", leaver, *JOIN)
 check(servers)
 
 # All leave at once.

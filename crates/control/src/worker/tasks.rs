@@ -214,7 +214,14 @@ impl WorkerState {
         {
             self.back_up_last_hsm(cluster, &hsm)?;
         }
-        let removed = match self.provisioner.remove_hsm(&cluster.id, &hsm.id) {
+        let removed = self.provisioner.remove_hsm(&cluster.id, &hsm.id);
+        // Also after a refusal: the API does not list the successor, so it must not get the keys.
+        if let (Some(successor), Ok(_) | Err(ProvisionError::Refused(_))) =
+            (&task.successor, &removed)
+        {
+            self.provisioner.remove_hsm(&cluster.id, successor)?;
+        }
+        let removed = match removed {
             Err(ProvisionError::Refused(reason)) => {
                 tracing::warn!(cluster = cluster.id, hsm = hsm.id, "{DELETION_REFUSED}{reason}");
                 let message = Some(state_message(&format!("{DELETION_REFUSED}{reason}")));
@@ -223,9 +230,6 @@ impl WorkerState {
             }
             removed => removed?,
         };
-        if let Some(successor) = &task.successor {
-            self.provisioner.remove_hsm(&cluster.id, successor)?;
-        }
         stop_point("delete-hsm:removed");
         self.end(task, |state| {
             if removed == RemovalOutcome::Parked {

@@ -38,8 +38,9 @@ pub fn default(region: &Region) -> Result<Region> {
 
 /// The cluster that has this HSM, or had it.
 pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region> {
-    let found =
-        all(region)?.into_iter().find(|(_, it)| it.hsm(hsm_id).is_ok() || it.has_departed(hsm_id));
+    let found = all(region)?
+        .into_iter()
+        .find(|(_, it)| it.hsm(hsm_id).is_ok() || it.find_departed(hsm_id).is_some());
     found.map(|(folder, _)| folder).ok_or_else(|| Error::unknown_hsm(hsm_id))
 }
 

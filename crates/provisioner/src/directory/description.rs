@@ -14,7 +14,7 @@ use crate::{Error, Result};
 use super::GatewayKind;
 
 /// The length of [`ClusterDescription::departed`].
-const DEPARTED_MAX: usize = 128;
+const DEPARTED_MAX: usize = 28;
 
 /// `region.json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq, Eq)]
@@ -56,9 +56,9 @@ pub struct ClusterDescription {
     /// In a container: the console's address in the browser. It and the APIs then listen on all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub published_console: Option<String>,
-    /// The ids and server names of the HSMs that were removed last. They tell a repeated command from a mistyped one.
+    /// The HSMs that were removed last. They tell a repeated command from a mistyped one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub departed: Vec<String>,
+    pub departed: Vec<HsmDescription>,
 }
 
 /// The KMS or KMIP gateways of a cluster of servers.
@@ -170,10 +170,7 @@ impl ClusterDescription {
 
     /// The HSM with this id, or the first on the server of this name.
     pub fn find_hsm(&self, id_or_name: &str) -> Option<&HsmDescription> {
-        let named = id_or_name.parse::<ServerLocation>().ok();
-        self.hsms.iter().find(|hsm| {
-            hsm.hsm_id == id_or_name || named.as_ref().is_some_and(|named| hsm.is_on(named))
-        })
+        self.hsms.iter().find(|hsm| hsm.is_named(id_or_name))
     }
 
     /// Marks an HSM for removal.
@@ -187,19 +184,15 @@ impl ClusterDescription {
         }
     }
 
-    /// Drops the other HSMs, and remembers their ids and names.
+    /// Moves the other HSMs to [`Self::departed`].
     pub fn retain_hsms(&mut self, keep: impl Fn(&HsmDescription) -> bool) {
-        for hsm in self.hsms.extract_if(.., |hsm| !keep(hsm)) {
-            self.departed.extend(hsm.location().map(|server| server.name.clone()));
-            self.departed.push(hsm.hsm_id);
-        }
+        self.departed.extend(self.hsms.extract_if(.., |hsm| !keep(hsm)));
         self.departed.drain(..self.departed.len().saturating_sub(DEPARTED_MAX));
     }
 
-    /// Whether an HSM with this id, or on the server of this name, was removed.
-    pub fn has_departed(&self, id_or_name: &str) -> bool {
-        let named = id_or_name.parse::<ServerLocation>().ok().map(|server| server.name);
-        self.departed.iter().any(|it| it == id_or_name || Some(it) == named.as_ref())
+    /// The removed HSM with this id, or the last one on the server of this name.
+    pub fn find_departed(&self, id_or_name: &str) -> Option<&HsmDescription> {
+        self.departed.iter().rfind(|hsm| hsm.is_named(id_or_name))
     }
 
     /// The HSMs that are not leaving.
@@ -238,6 +231,15 @@ impl HsmDescription {
     /// Whether it runs on the server of this name.
     pub fn is_on(&self, server: &ServerLocation) -> bool {
         self.location().is_some_and(|own| own.name == server.name)
+    }
+
+    fn is_named(&self, id_or_name: &str) -> bool {
+        self.hsm_id == id_or_name || id_or_name.parse().is_ok_and(|server| self.is_on(&server))
+    }
+
+    /// Whether it is leaving, or has left, only with a receipt for its secrets.
+    pub fn leaves_cleanly(&self) -> bool {
+        self.leaving.as_ref().is_some_and(|leaving| !leaving.force)
     }
 
     /// As commands take it: its server's name, or else its id.

@@ -21,10 +21,10 @@ pub fn leave(region: &Region, hsm: &str, force: bool, progress: &Progress) -> Re
             region.save_description(&description)?;
             removal::run(region, &mut description, progress)?;
         }
-        None if description.has_departed(hsm) => {
-            progress.step(format_args!("{hsm} has left the cluster already"));
+        None => {
+            let departed = description.find_departed(hsm).ok_or_else(|| Error::unknown_hsm(hsm))?;
+            report_departed(region, departed, force, progress)?;
         }
-        None => return Err(Error::unknown_hsm(hsm)),
     }
     Reconciler::new(region, progress, false).finish_removal(&mut description)
 }
@@ -33,8 +33,14 @@ pub fn leave(region: &Region, hsm: &str, force: bool, progress: &Progress) -> Re
 pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) -> Result {
     let mut description = region.description()?;
     let mut reconciler = Reconciler::new(region, progress, false);
-    if description.has_departed(hsm_id) {
-        progress.step(format_args!("{hsm_id} has left the cluster already"));
+    if let Some(departed) = description.find_departed(hsm_id) {
+        report_departed(region, departed, force, progress)?;
+        if departed.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_none()) {
+            let (count, option) = (description.serving().len() + 1, region.dir_option());
+            bail!(
+                "{hsm_id} has left without a successor: `strongroom up --hsms {count}{option}` adds one"
+            );
+        }
         // An interrupted command may not have started its successor.
         reconciler.start(&description)?;
         reconciler.reconcile(&mut description)?;
@@ -63,6 +69,25 @@ pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
         bail!("{failure}");
     }
     reconciler.report_failures();
+    Ok(())
+}
+
+/// For a repeated command. `force` comes too late for an HSM that has given a receipt.
+pub fn report_departed(
+    region: &Region,
+    hsm: &HsmDescription,
+    force: bool,
+    progress: &Progress,
+) -> Result {
+    let name = hsm.name();
+    if force && hsm.leaves_cleanly() {
+        bail!(
+            "{name} has left with a receipt for its secrets, so the cluster has kept its key. For a new key, run \
+             `strongroom replace HSM --force{}` on any member",
+            region.dir_option()
+        );
+    }
+    progress.step(format_args!("{name} has left the cluster already"));
     Ok(())
 }
 

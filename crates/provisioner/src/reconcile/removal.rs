@@ -45,10 +45,7 @@ pub fn run(region: &Region, description: &mut ClusterDescription, progress: &Pro
                 reconnects += 1;
                 continue;
             }
-            Err(error) => {
-                removal.withdraw_marks(description, &error)?;
-                return Err(error);
-            }
+            Err(error) => return Err(removal.withdraw_marks(description, error)?),
         }
         let Removal { hsm, leaving, .. } = removal;
         driver::of(region, &hsm).force_stop()?;
@@ -299,11 +296,17 @@ impl<'a> Removal<'a> {
         Ok(true)
     }
 
-    /// A removal that was refused must not happen later as a side effect of another command.
-    fn withdraw_marks(&self, description: &mut ClusterDescription, error: &Error) -> Result {
-        let is_refused = matches!(error, Error::RemovalRefused(_));
-        if !is_refused && !matches!(error, Error::NoLeader(_)) {
-            return Ok(());
+    /// A removal that was refused must not happen later as a side effect of another command. Returns the error to report.
+    fn withdraw_marks(&self, description: &mut ClusterDescription, error: Error) -> Result<Error> {
+        if !matches!(error, Error::RemovalRefused(_) | Error::NoLeader(_)) {
+            return Ok(error);
+        }
+        let responding =
+            self.hsms.iter().filter(|hsm| status_of(&self.statuses, &hsm.hsm_id).is_some());
+        let statuses = member_statuses(self.region, &responding.cloned().collect::<Vec<_>>());
+        if statuses.iter().filter_map(|status| self.listed(status)).any(|it| it.is_released) {
+            // A release is final, so this is unfinished work and no refusal.
+            return Ok(Error::Usage(error.to_string()));
         }
         for hsm in &mut description.hsms {
             let responds = status_of(&self.statuses, &hsm.hsm_id).is_some();
@@ -311,7 +314,7 @@ impl<'a> Removal<'a> {
                 hsm.leaving = None;
             }
         }
-        self.region.save_description(description)
+        self.region.save_description(description).map(|()| error)
     }
 
     fn refusal(&self, problem: &str) -> Error {
