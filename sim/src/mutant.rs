@@ -85,7 +85,7 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::NoFence, "recovery", 5),
     (Mutant::NoNotes, "copies", 10),
     (Mutant::NoAddress, "copies", 10),
-    (Mutant::OldMembers, "repairs", 20),
+    (Mutant::OldMembers, "departures", 5),
     (Mutant::NoComparison, "loss", 40),
     (Mutant::TrustedClock, "clocks", 5),
     (Mutant::NoTick, "clocks", 5),

@@ -72,8 +72,8 @@ try:
     newest = max(made, key=lambda backup: backup["CreateTimestamp"])["BackupId"]
 
     # The control plane's disk is lost but for its state: a new cluster begins from the bucket's backup.
-    shutil.rmtree(os.path.join(DIR, "east", "control", "backups"))
     control.kill()
+    shutil.rmtree(os.path.join(DIR, "east", "control", "backups"))
     control = Control(site="east")
     new = east.create_cluster(
         HsmType="hsm2m.medium", SubnetIds=SUBNET_IDS, SourceBackupId=newest)["Cluster"]["ClusterId"]

@@ -96,7 +96,7 @@ fn of_two_hsms_one_leaves_while_applications_use_both() {
 
 #[test]
 fn healthy_hsm_stays_while_the_others_need_it() {
-    let mut region = Region::cluster("needed", 3);
+    let region = Region::cluster("needed", 3);
     region.wait_until_equal();
     let (healthy, down) = (region.id_of(2), region.id_of(0));
     kill_hard(region.process_of(0));
