@@ -3,6 +3,7 @@
 Environment, beside that of harness.py: RELEASED, the directory with each release's stored data.
 """
 
+import glob
 import json
 import os
 import subprocess
@@ -40,7 +41,8 @@ refused("--admin-password-file sets none", *move, "--ca", old / "customerCA.crt"
 Path("admin-password").write_text(old_users["admin"]["password"])
 assert "were restored from" in strongroom(*move, "--ca", old / "customerCA.crt")
 assert labels("old", old_users["pin"]) >= {"example-p-256", "first aes"}
-wait_for("its audit log is archived under the new CA", lambda: any(first.dir.glob("backups/audit/*/*.audit")))
+# Path.glob fails if a directory vanishes, as that of the server's write check does.
+wait_for("its audit log is archived under the new CA", lambda: glob.glob(f"{first.dir}/backups/audit/*/*.audit"))
 
 # A stranger's backup is not this kit's, whatever key opens it.
 refused("under another owner", "restore", backup, second, "--dir", "new", "--kit", "old/recovery-kit", *OWNER,
