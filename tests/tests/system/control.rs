@@ -89,6 +89,7 @@ fn boto3_finds_every_operation_and_each_error_that_it_declares_as_the_model_has_
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn every_reader_takes_a_file_in_each_form_that_people_save() {
     assert!(run("files").contains("files: done"));
 }
@@ -188,7 +189,7 @@ fn backups_lie_in_s3_and_come_from_there_where_the_disk_has_lost_them() {
 }
 
 #[test]
-#[ignore = "needs a system daemon: cargo xtask test --system"]
+#[ignore = "a long form that needs a system daemon: cargo xtask test --full --system"]
 fn the_same_tests_pass_with_the_state_in_postgresql() {
     let also = if full() {
         "operations cli lifecycle kills owner records backups keeping copies clones"

@@ -21,7 +21,7 @@ pub(crate) fn pages_with(python: &Path, scratch: &Scratch) -> Program {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn wallet_libraries_accept_the_addresses_and_transactions_of_the_page_on_wallets() {
     let libraries = ["embit==0.8.0", "eth-account==0.14.0", "solders==0.29.0", "PyKCS11==1.5.20"];
     pages_with(&python_with(&kept("wallet-libraries"), &libraries), &Scratch::new("pages"))
@@ -54,13 +54,13 @@ fn the_commands_of_the_page_on_programs_work() {
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn the_commands_of_the_page_on_importing_work() {
     pages(&Scratch::new("pages")).arg("import").ok();
 }
 
 #[test]
-#[ignore = "needs root for namespaces: cargo xtask test --system"]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn another_token_seals_hsms_and_key_holders_recover_from_its_loss() {
     pages(&Scratch::new("pages")).arg("seal").ok();
 }

@@ -5,17 +5,21 @@ use strongroom_tests::{
     run_tests_under, skip,
 };
 
-/// Tests that cover `up`, servers, both local tokens, and each library.
-const SAMPLE: [&str; 9] = [
+/// Tests that cover `up`, both local tokens, PKCS#11 and OpenSSL.
+const SAMPLE: [&str; 6] = [
     "cluster_copies::a_lone_hsm_on_an_older_disk_waits_for_a_person",
-    "cluster_repairs::hsms_that_are_repaired_one_after_the_other_end_equal",
     "fork::parent_and_children_sign_at_once_over_tls",
-    "jce::the_examples_do_what_they_say",
     "local::a_killed_hsm_is_started_again_with_all_keys",
     "openssl_provider::openssls_commands_work_with_keys_in_the_hsm",
     "salvage::a_damaged_key_costs_a_token_that_key_alone",
-    "servers::servers_restart_back_up_archive_and_serve_kms_and_kmip",
     "softhsm2_tokens::slots_configuration_and_softhsm2_util",
+];
+
+/// Longer ones, for a cluster's repairs, Java and servers.
+const LONG_SAMPLE: [&str; 3] = [
+    "cluster_repairs::hsms_that_are_repaired_one_after_the_other_end_equal",
+    "jce::the_examples_do_what_they_say",
+    "servers::servers_restart_back_up_archive_and_serve_kms_and_kmip",
 ];
 
 /// The newest version of Landlock that the sandbox uses.
@@ -68,9 +72,19 @@ fn a_local_hsm_holds_no_descriptor_of_its_starter_without_close_range() {
 
 #[test]
 fn sample_of_tests_passes_with_the_calls_of_linux_4_18() {
+    run_with_the_calls_of_linux_4_18(&SAMPLE);
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn long_sample_of_tests_passes_with_the_calls_of_linux_4_18() {
+    run_with_the_calls_of_linux_4_18(&LONG_SAMPLE);
+}
+
+fn run_with_the_calls_of_linux_4_18(tests: &[&str]) {
     let scratch = Scratch::new("linux-4-18");
     let filter = compile("without_system_calls", &scratch);
-    run_tests_under(program_at(&filter).args(["ENOSYS", "after-4.18"]), &SAMPLE);
+    run_tests_under(program_at(&filter).args(["ENOSYS", "after-4.18"]), tests);
 }
 
 #[test]

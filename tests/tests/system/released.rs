@@ -85,6 +85,7 @@ fn hsms_of_0_1_0_and_of_today_are_one_cluster_both_ways() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn hsms_of_0_2_0_and_of_today_are_one_cluster_both_ways() {
     let scratch = Scratch::new("released-programs");
     let Some(old) = released_program("0.2.0", &scratch) else { return };
