@@ -209,7 +209,11 @@ impl BackupStore {
         }
         // The folder comes last, so that its copy shows that the bucket has it.
         self.bucket.as_ref().map_or(Ok(()), |bucket| bucket.write(&name, &bytes, &[]))?;
-        DirBuilder::new().recursive(true).mode(0o700).create(self.folder.join(RECORDS))?;
+        // Not its parents: a missing folder may be a volume that is not mounted.
+        match DirBuilder::new().mode(0o700).create(self.folder.join(RECORDS)) {
+            Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
+            created => created?,
+        }
         strongroom_seal::write_atomically(&self.folder.join(name), &bytes).map_err(io::Error::other)
     }
 
