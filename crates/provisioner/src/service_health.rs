@@ -120,6 +120,16 @@ pub struct HttpAnswer {
     pub text: String,
 }
 
+impl HttpAnswer {
+    /// `None` if the header is incomplete.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let answer = String::from_utf8_lossy(bytes);
+        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let text = body.lines().next().unwrap_or_default().to_owned();
+        Some(Self { is_ok: head.starts_with("HTTP/1.1 200"), text })
+    }
+}
+
 /// Sends a GET in plain HTTP to a process on this machine, past any proxy.
 pub fn http_get(address: SocketAddr, path: &str) -> io::Result<HttpAnswer> {
     let mut stream = TcpStream::connect_timeout(&address, HTTP_TIMEOUT)?;
@@ -131,10 +141,7 @@ pub fn http_get(address: SocketAddr, path: &str) -> io::Result<HttpAnswer> {
         io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
         _ => e,
     })?;
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-    let text = body.lines().next().unwrap_or_default().to_owned();
-    Ok(HttpAnswer { is_ok: head.starts_with("HTTP/1.1 200"), text })
+    HttpAnswer::parse(&answer).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
 #[cfg(test)]

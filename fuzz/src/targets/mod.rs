@@ -93,6 +93,7 @@ targets! {
     "hsm-newcomer", 5_000: hsm::newcomer, hsm::newcomer_seeds;
     "hsm-backup", 10_000: hsm::backup, hsm::backup_seeds;
     "server-authentication", 3_000: server::before_authentication, server::before_authentication_seeds;
+    "server-health-answer", 5_000: server::health_answer, server::health_answer_seeds;
     "client-chain", 5_000: client::chain, client::chain_seeds;
     "client-anchor", 5_000: client::anchor_file, client::anchor_file_seeds;
     "client-config", 5_000: client::config, client::config_seeds;

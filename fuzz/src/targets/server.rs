@@ -1,4 +1,4 @@
-//! Port 2226 before authentication: a caller's certificate, a token's proof, and the line that a server greets with.
+//! What a server reads: on port 2226 before authentication, and from its gateways' health checks.
 
 use std::sync::OnceLock;
 
@@ -7,6 +7,7 @@ use strongroom_provisioner::driver::server_protocol::{
 };
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::service_health::HttpAnswer;
 use strongroom_server::authenticate_for_fuzzing;
 
 use crate::certificates::{Signer, signed_part};
@@ -53,6 +54,16 @@ pub(super) fn before_authentication_seeds() -> Vec<Vec<u8>> {
         (2, &greeting),
     ];
     seeds.map(|(kind, bytes)| [&[kind], bytes].concat()).into()
+}
+
+/// The answer on a gateway's port, which any local program may have taken.
+pub(super) fn health_answer(data: &[u8]) -> bool {
+    HttpAnswer::parse(data).inspect(|answer| assert!(!answer.text.contains('\n'))).is_some()
+}
+
+pub(super) fn health_answer_seeds() -> Vec<Vec<u8>> {
+    let answers = ["200 OK\r\n\r\nhealthy\n", "503 Service Unavailable\r\n\r\nno HSM answers\n"];
+    answers.map(|rest| format!("HTTP/1.1 {rest}").into_bytes()).into()
 }
 
 fn proof() -> [u8; 32] {
