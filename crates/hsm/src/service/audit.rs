@@ -1,6 +1,7 @@
 //! This HSM's audit log: records key uses, signs the log, commits its head, and handles a full log.
 
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use strongroom_audit::SigningKey;
@@ -20,6 +21,8 @@ use crate::{Error, lock};
 
 /// How often a grown log's head is signed and committed.
 const PERIOD_MS: u64 = 10_000;
+/// Longer than a removal takes after its last archiving.
+const PAUSE: Duration = Duration::from_secs(120);
 /// Records pruned in one step: 16 MiB if they are full blocks of uses.
 const PRUNE_RECORDS_MAX: u64 = 256;
 
@@ -40,6 +43,8 @@ struct LastCheckpoint {
     at_ms: u64,
     /// The committed head, and whether the log was full then.
     committed: Option<(u64, bool)>,
+    /// See [`AuditLog::pause_commits`].
+    paused_at: Option<Instant>,
     /// Cached until the cluster's certificate changes.
     certificate: Option<AuditCertificateChain>,
 }
@@ -125,6 +130,12 @@ impl AuditLog {
         }
     }
 
+    /// Commits no head for a while. The HSM is about to leave, and a head behind its last archive would name records
+    /// that nobody has.
+    pub(crate) fn pause_commits(&self) {
+        lock(&self.last_checkpoint).paused_at = Some(Instant::now());
+    }
+
     /// Call once a second. Signs the log and commits its head when due. A leader with a full log hands over to one with
     /// room.
     ///
@@ -143,8 +154,12 @@ impl AuditLog {
         }
         let signed = self.sign()?;
         let is_member = self.node.state().read().member(node).is_some();
+        // Read after signing, so that an export after the pause's start has every committed record.
+        let is_paused =
+            lock(&self.last_checkpoint).paused_at.is_some_and(|at| at.elapsed() < PAUSE);
         if let Some(checkpoint) = signed
             && is_member
+            && !is_paused
             && self.node.contact() == MajorityContact::Connected
         {
             self.commit(node, &checkpoint, full)?;

@@ -232,7 +232,7 @@ impl<'a> Removal<'a> {
         }
         };
         archive()?;
-        if status.level < AGREES_ON_DEPARTURES || self.leaving.force {
+        if self.leaving.force {
             return Ok(());
         }
         let mut leaver = driver::connect(self.region, &self.hsm)?;

@@ -151,15 +151,21 @@ fn agree<'a>(
     }
 }
 
-/// Gets this HSM's release and sends its clients to the others, so that its audit log is complete and can be archived.
+/// Completes the audit log for its last archiving. From level 3 on, this HSM gets its release first, and sends its clients
+/// to the others.
 ///
 /// # Errors
 /// Why it may not leave.
 pub(crate) fn prepare(hsm: &Hsm, member: &Member) -> Result<(), String> {
-    member.node.state().read().require_level(AGREES_ON_DEPARTURES).map_err(|e| e.message)?;
-    agree(hsm, member, member.membership.node(), Requirement::Removal)
-        .map_err(|error| format!("cannot remove {}: {error}", hsm.secrets.hsm_id))?;
-    hand_over(hsm);
+    let has_releases = member.node.state().read().level() >= AGREES_ON_DEPARTURES;
+    if has_releases {
+        agree(hsm, member, member.membership.node(), Requirement::Removal)
+            .map_err(|error| format!("cannot remove {}: {error}", hsm.secrets.hsm_id))?;
+        hand_over(hsm);
+    }
+    if let Some(service) = &member.service {
+        service.audit.pause_commits();
+    }
     Ok(())
 }
 
