@@ -15,7 +15,7 @@ use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::driver::crashes::logged_errors;
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::kit::certificates::CallerRole;
-use strongroom_provisioner::reconcile::client_config;
+use strongroom_provisioner::reconcile::{client_config, mismatches};
 use strongroom_provisioner::service_health::failed_gateway;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::{control, gateway};
@@ -79,18 +79,27 @@ pub(crate) fn of_gateway_set_up(
 }
 
 /// What to do about an HSM that is no working member, if its error does not say. `role` is the one that the leader lists:
-/// all these commands need a leader.
+/// all these commands need a leader. `level` is the cluster's.
 pub(crate) fn member_cure(
     region: &Region,
     hsm: &HsmDescription,
     status: &Result<StatusReply>,
     role: Option<MemberRole>,
+    level: u32,
 ) -> Option<String> {
     let state = status.as_ref().ok().map(StatusReply::state);
     // A member's first role is that of a learner, before it has any data.
     let is_joining =
         state == Some(HsmState::Waiting) && role.is_none_or(|it| it == MemberRole::Learner);
     if let Some(server) = &hsm.server {
+        if server.has_joined && role.is_none() && hsm.leaving.is_none() {
+            return Some(mismatches::unlisted_server(region, hsm));
+        }
+        if let Some(problem) =
+            status.as_ref().ok().and_then(|it| mismatches::too_old(region, hsm, it, level))
+        {
+            return Some(problem);
+        }
         return server_cure(region, hsm, status, is_joining || !server.has_joined);
     }
     let (id, option) = (&hsm.hsm_id, region.dir_option());

@@ -8,6 +8,7 @@ use strongroom_hsm::mode_name;
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region};
 use strongroom_provisioner::driver::in_parallel;
+use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
@@ -179,11 +180,12 @@ impl<'a> ClusterStatus<'a> {
             .collect()
     }
 
-    /// Why an HSM does not respond. `replace` needs a leader, so without one that cure is left out.
-    fn describe_error(&self, region: &Region, error: &Error) -> String {
+    /// Why an HSM does not respond. `replace` cures only a member, and needs a leader.
+    fn describe_error(&self, region: &Region, hsm: &HsmDescription, error: &Error) -> String {
         let message = error.to_string();
+        let is_replaceable = self.leader().is_some() && self.member(&hsm.hsm_id).is_some();
         match message.split_once(": run `strongroom replace") {
-            Some((cause, _)) if self.leader().is_none() => cause.to_owned(),
+            Some((cause, _)) if !is_replaceable => cause.to_owned(),
             _ => cures::fit(region, &message),
         }
     }
@@ -194,10 +196,30 @@ impl<'a> ClusterStatus<'a> {
         // That is one HSM's view. The cluster's follows below.
         warnings.retain(|warning| !warning.starts_with(NO_LEADER));
         let is_active = self.best.is_some_and(|best| best.phase() == ClusterPhase::Active);
+        let hsms: Vec<_> = self.found.iter().map(|found| found.hsm.clone()).collect();
+        let outdated = match self.best {
+            _ if !region.has_servers() => None,
+            Some(best) => mismatches::unknown_servers(region, &hsms, best),
+            None => Some(format!(
+                "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…` brings a backup onto \
+                 empty servers. {}",
+                mismatches::replaced_servers_cure(region)
+            )),
+        };
+        // The other cures need a current directory.
+        let is_current = outdated.is_none();
+        warnings.extend(outdated);
         for found in self.found {
-            if is_active && self.leader().is_some() {
+            if is_active && is_current && self.leader().is_some() {
                 let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
-                warnings.extend(health::member_cure(region, &found.hsm, &found.status, role));
+                let level = self.best.map_or(0, |best| best.level);
+                warnings.extend(health::member_cure(
+                    region,
+                    &found.hsm,
+                    &found.status,
+                    role,
+                    level,
+                ));
             }
             warnings.extend(found.client.warnings.iter().cloned());
             match &found.status {
@@ -209,7 +231,7 @@ impl<'a> ClusterStatus<'a> {
                         );
                     }
                 }
-                Err(e) => drop(warnings.insert(self.describe_error(region, e))),
+                Err(e) => drop(warnings.insert(self.describe_error(region, &found.hsm, e))),
             }
         }
         if let Some(best) = self.best {
@@ -232,7 +254,7 @@ impl<'a> ClusterStatus<'a> {
                     region.dir_option()
                 ));
             }
-            if self.leader().is_none() && !best.members.is_empty() {
+            if self.leader().is_none() && is_current && !best.members.is_empty() {
                 warnings.insert(format!(
                     "{NO_LEADER}, so it accepts no changes: start the stopped HSMs, and check that they reach one \
                      another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
@@ -367,7 +389,7 @@ impl<'a> ClusterStatus<'a> {
             Err(e) => output.line(format_args!(
                 "  {}: {}",
                 place.trim_end(),
-                self.describe_error(region, e)
+                self.describe_error(region, &found.hsm, e)
             )),
             Ok(status) => {
                 let lag = self

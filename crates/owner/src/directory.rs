@@ -13,6 +13,7 @@ use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerClient, ServerConnection, ServerIdentity};
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
+use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::reconcile::servers::{self, required_kit};
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::write_atomically;
@@ -57,21 +58,45 @@ pub(crate) fn write_certificates(region: &Region, renew: bool) -> Result {
     Ok(write_atomically(&region.customer_ca().certificate, kit.customer_ca().pem().as_bytes())?)
 }
 
+/// The result of [`refresh`].
+pub enum Freshness {
+    /// Most of the directory's servers agree on the members.
+    Confirmed,
+    /// Too few of them respond.
+    Unconfirmed,
+    /// Besides, one of them lists servers that the directory lacks. The text names the cure.
+    Outdated(String),
+}
+
 /// Updates the description from the cluster: another copy of this directory may have changed the members.
-pub fn refresh(region: &Region) -> Result {
+pub fn refresh(region: &Region) -> Result<Freshness> {
     let found = region.description()?;
     let joined =
         found.hsms.iter().filter_map(|hsm| hsm.server.as_ref()).filter(|server| server.has_joined);
     let locations: Vec<_> = joined.map(|server| server.location.clone()).collect();
-    let Some(members) = majority_members(&member_statuses(region, &locations)) else {
-        return Ok(());
+    let statuses = member_statuses(region, &locations);
+    let Some(members) = majority_members(&statuses) else {
+        let mut responses = statuses.iter().flatten();
+        let problem = responses.find_map(|it| mismatches::unknown_servers(region, &found.hsms, it));
+        return Ok(problem.map_or(Freshness::Unconfirmed, Freshness::Outdated));
     };
     let mut description = found.clone();
     adopt_members(&mut description, &members, &locations);
-    if description == found {
-        return Ok(());
+    if description != found {
+        region.save_description(&description)?;
     }
-    region.save_description(&description)
+    Ok(Freshness::Confirmed)
+}
+
+/// Updates the description from the servers that the owner names, if its own can't confirm the members.
+fn refresh_from(region: &Region, named: &[ServerLocation]) -> Result<ClusterDescription> {
+    let is_confirmed = matches!(refresh(region)?, Freshness::Confirmed);
+    let mut description = region.description()?;
+    if !is_confirmed && let Some(members) = majority_members(&member_statuses(region, named)) {
+        adopt_members(&mut description, &members, named);
+        region.save_description(&description)?;
+    }
+    Ok(description)
 }
 
 /// Makes the directory anew from the kit and the running servers. Without `named`, it asks those that the kit names.
@@ -244,6 +269,8 @@ pub(crate) fn earlier_attempt(
     if !kit_file.exists() && !region.customer_ca().certificate.exists() {
         return Ok(None);
     }
+    // Even under known names, the HSMs may be new ones.
+    let found = refresh_from(region, locations)?;
     if let Some(other) =
         locations.iter().find(|location| !found.hsms.iter().any(|hsm| hsm.is_on(location)))
     {

@@ -12,9 +12,9 @@ use strongroom_provisioner::driver::{self, ServerConnection, ServerIdentity};
 use strongroom_provisioner::kit::certificates::CLUSTER_DAYS;
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::reconcile::servers::{self, required_kit};
-use strongroom_provisioner::reconcile::{Reconciler, members};
-use strongroom_provisioner::{Error, Progress, Result, bail};
-use strongroom_wire::admin::HsmState;
+use strongroom_provisioner::reconcile::{Reconciler, members, mismatches};
+use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_wire::admin::{HsmState, StatusReply};
 
 use crate::claim::{self, VerifiedServer};
 use crate::{OwnerPrompts, directory, gateways};
@@ -89,9 +89,6 @@ pub fn replace(
         // It takes a token again only once it is erased.
         region.save_description(&description)?;
         finish(region, &mut description, prompts, progress)?;
-    } else {
-        // Fail before the new server is claimed.
-        members::connect_to_leader(region, &description.staying())?;
     }
     enrol_new(&mut description)
 }
@@ -211,9 +208,19 @@ fn enrol(
     }
     if let Some(hsm_id) = claimed_for {
         // A removed server's certificate admits it to nothing: it must prove a token like any other.
-        connection.call(&ServerRequest::Erase { force: false })?;
+        connection.call(&ServerRequest::Erase { force: false }).map_err(|error| {
+            let is_member = |status: &StatusReply| status.state() == HsmState::Serving;
+            let own = driver::statuses(region, &description.hsms);
+            if own.iter().flatten().any(is_member) {
+                return error;
+            }
+            let cure = mismatches::replaced_servers_cure(region);
+            usage!("{location} runs {hsm_id}, which this directory does not know. {cure}")
+        })?;
         progress.step(format_args!("{location} erased: its {hsm_id} is no longer a member"));
     }
+    // Without a majority it could not join, and a claimed server can't take a backup either.
+    members::connect_to_leader(region, &description.staying())?;
     let server = VerifiedServer::verify(region, location, prompts)?;
     server.confirm(prompts)?;
     let mut hsm = server.new_hsm()?;
@@ -264,11 +271,15 @@ pub fn keep_survivors(
     progress: &Progress,
 ) -> Result {
     let mut description = region.description()?;
-    description.retain_hsms(|hsm| survivors.contains(&hsm.hsm_id));
     for hsm in &mut description.hsms {
-        // The recovery has cancelled all departures. A suspect must still go.
-        hsm.leaving.take_if(|leaving| !leaving.distrusted);
+        if survivors.contains(&hsm.hsm_id) {
+            // The recovery has cancelled all departures. A suspect must still go.
+            hsm.leaving.take_if(|leaving| !leaving.distrusted);
+        } else {
+            hsm.leaving.get_or_insert_default().force = true;
+        }
     }
+    description.retain_hsms(|hsm| survivors.contains(&hsm.hsm_id));
     region.save_description(&description)?;
     finish(region, &mut description, prompts, progress)
 }

@@ -7,6 +7,7 @@ use strongroom_provisioner::directory::Region;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
 use strongroom_provisioner::{Error, Progress, Result, bail, driver, usage};
+use strongroom_wire::admin::{HsmState, StatusReply};
 
 use crate::{control, gateway};
 
@@ -50,6 +51,14 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
                 bail!(
                     "no server was restarted, because all must respond first. `strongroom status{}` names the \
                      cure{failures}",
+                    cluster.dir_option()
+                );
+            }
+            let is_waiting = |status: &&StatusReply| status.state() == HsmState::Waiting;
+            if let Some(waiting) = statuses.iter().flatten().find(is_waiting) {
+                bail!(
+                    "no server was restarted, because {} is yet to join. `strongroom status{}` names the cure",
+                    description.hsm(&waiting.hsm_id)?.name(),
                     cluster.dir_option()
                 );
             }

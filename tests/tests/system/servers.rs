@@ -67,6 +67,12 @@ fn removals_keep_the_keys_and_the_majority_before_the_level_is_raised() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn outdated_copy_of_the_directory_is_refused_and_updated() {
+    run("outdated_copies");
+}
+
+#[test]
 fn servers_restart_back_up_archive_and_serve_kms_and_kmip() {
     run_with("duties", |script| script.env("S3", moto_server()));
 }

@@ -40,7 +40,7 @@ pub fn default(region: &Region) -> Result<Region> {
 pub fn of_hsm(region: &Region, hsm_id: &str) -> Result<Region> {
     let found = all(region)?
         .into_iter()
-        .find(|(_, it)| it.hsm(hsm_id).is_ok() || it.find_departed(hsm_id).is_some());
+        .find(|(_, it)| it.find_hsm(hsm_id).is_some() || it.find_departed(hsm_id).is_some());
     found.map(|(folder, _)| folder).ok_or_else(|| Error::unknown_hsm(hsm_id))
 }
 

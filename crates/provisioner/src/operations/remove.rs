@@ -80,21 +80,33 @@ pub fn report_departed(
     progress: &Progress,
 ) -> Result {
     let name = hsm.name();
-    if force && hsm.leaves_cleanly() {
+    let problem = match &hsm.leaving {
+        None => {
+            Some("through another copy of this directory, so the cluster may have kept its key")
+        }
+        Some(leaving) if leaving.force => None,
+        Some(_) => Some("with a receipt for its secrets, so the cluster has kept its key"),
+    };
+    if force && let Some(problem) = problem {
         bail!(
-            "{name} has left with a receipt for its secrets, so the cluster has kept its key. For a new key, run \
-             `strongroom replace HSM --force{}` on any member",
+            "{name} has left {problem}. For a new key, run `strongroom replace HSM --force{}` on any member",
             region.dir_option()
         );
     }
     progress.step(format_args!("{name} has left the cluster already"));
+    if ServerClient::of(region, hsm).is_some_and(|server| server.open().is_ok()) {
+        progress.step(format_args!(
+            "! {name} is not erased, and may have old keys. If nobody needs them, stop the server and empty its --dir"
+        ));
+    }
     Ok(())
 }
 
 /// Has an HSM destroy its secrets at once. Unless another one with all keys responds now, that needs `force`.
-pub fn zeroise(region: &Region, hsm_id: &str, force: bool, progress: &Progress) -> Result {
+pub fn zeroise(region: &Region, id_or_name: &str, force: bool, progress: &Progress) -> Result {
     let description = region.description()?;
-    let hsm = description.hsm(hsm_id)?;
+    let hsm = description.find_hsm(id_or_name).ok_or_else(|| Error::unknown_hsm(id_or_name))?;
+    let hsm_id = &hsm.hsm_id;
     let needs_force = |problem: &str| {
         format!(
             "cannot zeroise {hsm_id}: {problem}. Add --force to destroy its keys anyway, perhaps for ever"

@@ -152,6 +152,16 @@ pub fn raise_level(
         let statuses = statuses.into_iter().collect::<Result<Vec<_>, _>>()?;
         let level = statuses.iter().map(|status| status.level).max().unwrap_or_default();
         let known = statuses.iter().map(|status| status.level_known).min().unwrap_or_default();
+        if raise && statuses.iter().any(|status| status.level_known > known) {
+            let older = with_keys.iter().zip(&statuses).filter(|(_, it)| it.level_known == known);
+            let older: Vec<_> =
+                older.map(|(hsm, it)| format!("{} ({})", hsm.name(), it.release())).collect();
+            bail!(
+                "the log stays at level {level}, because these run an older version than the others: {}. Install the \
+                 new one there, and repeat this command",
+                older.join(", ")
+            );
+        }
         if known <= level {
             progress.step(format_args!(
                 "the log is at level {level}, the highest that all HSMs support"

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use strongroom_wire::admin::{Admission, HsmState, StatusReply};
 use strongroom_wire::message::{JoinPolicy, MemberRole};
 
+use super::mismatches;
 use crate::admin::{AdminClient, impairment, state_text};
 use crate::directory::{ClusterDescription, HsmDescription, Region};
 use crate::{Error, Progress, Result, certificates, driver};
@@ -107,6 +108,9 @@ pub fn join(region: &Region, description: &ClusterDescription, progress: &Progre
     let mut approvals = Vec::new();
     for hsm in &waiting {
         let mut newcomer = driver::connect(region, hsm)?;
+        if let Some(problem) = mismatches::too_old(region, hsm, &newcomer.status()?, status.level) {
+            return Err(Error::Usage(problem));
+        }
         let certificate = certificates::read_certificate(&region.device_certificate(hsm))?;
         let known = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
         if let Some(known) = known

@@ -5,6 +5,7 @@
 
 pub mod client_config;
 pub mod members;
+pub mod mismatches;
 pub mod removal;
 pub mod servers;
 pub mod users;

@@ -17,7 +17,7 @@ use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::backup::BackupContents;
 use strongroom_wire::message::Personality;
 
-use super::{client_config, members};
+use super::{client_config, members, mismatches};
 use crate::admin::AdminClient;
 use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
 use crate::kit::RecoveryKit;
@@ -168,13 +168,15 @@ fn majority_request(
 ) -> Result<(Vec<u8>, String)> {
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     loop {
-        let requests = driver::in_parallel(members, |hsm| {
+        let answers = driver::in_parallel(members, |hsm| {
             let mut admin = driver::connect(region, hsm)?;
-            let is_current = admin.status()?.generation >= generation;
-            is_current.then(|| admin.cluster_request()).transpose()
+            let status = admin.status()?;
+            let request = (status.generation >= generation).then(|| admin.cluster_request());
+            Ok((status, request.transpose()?))
         });
+        let (statuses, requests): (Vec<_>, Vec<_>) = answers.into_iter().flatten().unzip();
         let mut votes = BTreeMap::<Vec<u8>, usize>::new();
-        for request in requests.into_iter().flatten().flatten() {
+        for request in requests.into_iter().flatten() {
             let Ok(parsed) = ClusterRequest::from_pem(&request) else { continue };
             let key = rcgen::PublicKeyData::subject_public_key_info(&parsed.key);
             let count = votes.entry(key.clone()).or_default();
@@ -182,6 +184,16 @@ fn majority_request(
             if *count * 2 > members.len() {
                 return Ok((key, request));
             }
+        }
+        let is_unlisted = |hsm: &&HsmDescription| {
+            statuses.iter().flat_map(|it| &it.members).all(|member| member.hsm_id != hsm.hsm_id)
+        };
+        let departed: Vec<_> = members.iter().filter(is_unlisted).collect();
+        // Too few remain to prove that, so the owner must confirm it.
+        if departed.len() * 2 >= members.len() && statuses.iter().any(members::is_member) {
+            let cures: Vec<_> =
+                departed.iter().map(|hsm| mismatches::unlisted_server(region, hsm)).collect();
+            bail!("the cluster's key was not signed: {}", cures.join("\n"));
         }
         if Instant::now() > deadline {
             bail!(

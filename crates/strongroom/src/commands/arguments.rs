@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::text;
-use strongroom_owner::directory;
+use strongroom_owner::directory::{self, Freshness};
 use strongroom_provisioner::directory::{Region, copies, read_file};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
@@ -74,6 +74,15 @@ impl KitOptions {
         is_needed: bool,
         prompts: &TerminalPrompts,
     ) -> Result<Region> {
+        Ok(self.open_and_refresh(region, is_needed, prompts)?.0)
+    }
+
+    fn open_and_refresh(
+        &self,
+        region: Region,
+        is_needed: bool,
+        prompts: &TerminalPrompts,
+    ) -> Result<(Region, Freshness)> {
         let file = self.file(&region);
         if (self.kit.is_some() || file.exists()) && region.find()?.is_none() {
             let region = directory::open_kit(&region, &file, prompts)?;
@@ -81,13 +90,14 @@ impl KitOptions {
             let progress = Progress::new(|line| {
                 eprintln!("{}", strongroom_files::escape::lines(&line.to_string()))
             });
-            return directory::rebuild(&region, &[], &progress).map(|()| region);
+            return directory::rebuild(&region, &[], &progress)
+                .map(|()| (region, Freshness::Confirmed));
         }
         if !region.has_servers() {
-            return copies::check(&region).map(|()| region);
+            return copies::check(&region).map(|()| (region, Freshness::Confirmed));
         }
         let region = if is_needed { directory::open_kit(&region, &file, prompts)? } else { region };
-        directory::refresh(&region).map(|()| region)
+        directory::refresh(&region).map(|freshness| (region, freshness))
     }
 }
 
@@ -116,6 +126,18 @@ impl ClusterOptions {
     /// For a command that needs the kit of a cluster of servers.
     pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Region> {
         self.kit.open(self.region.region(), true, prompts)
+    }
+
+    /// For a command that changes or restarts the members, and so must know them all.
+    pub(crate) fn open_for_changes(
+        &self,
+        needs_kit: bool,
+        prompts: &TerminalPrompts,
+    ) -> Result<Region> {
+        match self.kit.open_and_refresh(self.region.region(), needs_kit, prompts)? {
+            (_, Freshness::Outdated(problem)) => Err(Error::Usage(problem)),
+            (region, _) => Ok(region),
+        }
     }
 
     /// The prompts of a command that claims no server.

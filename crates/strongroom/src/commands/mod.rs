@@ -123,7 +123,7 @@ pub(crate) enum Command {
     Leave(servers::LeaveOptions),
     /// Destroy one HSM's secrets at once, as a tamper switch does
     Zeroise {
-        /// The HSM to zeroise
+        /// The HSM to zeroise, or its server's name
         #[arg(value_name = "hsm-…")]
         hsm_id: String,
         #[command(flatten)]
@@ -233,7 +233,7 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
             upgrade::raise_without_restart(&region.open()?, progress)
         }
         Command::Upgrade { region, raise, .. } => {
-            let region = region.open()?;
+            let region = region.open_for_changes(false, &region.prompts())?;
             // A restart beside a removal could cost the majority.
             let _lock =
                 region.has_servers().then(|| region.lock_for_changes(progress)).transpose()?;

@@ -36,7 +36,7 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
     let _lock = options.region.lock_for_changes()?;
     let mut prompts = options.region.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
-    let region = options.region.open_as_owner(&prompts)?;
+    let region = options.region.open_for_changes(true, &prompts)?;
     match (region.has_servers(), options.key.is_some() || !options.certificate.is_empty()) {
         (true, false) => {
             let progress = progress();

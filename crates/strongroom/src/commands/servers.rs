@@ -214,7 +214,7 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
 pub(crate) fn add(options: &AddOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&options.claim);
-    let region = options.cluster.open_as_owner(&prompts)?;
+    let region = options.cluster.open_for_changes(true, &prompts)?;
     if !region.has_servers() {
         region.description()?;
         bail!(
@@ -228,7 +228,7 @@ pub(crate) fn add(options: &AddOptions) -> Result {
 pub(crate) fn replace(options: &ReplaceOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&options.claim);
-    let region = options.cluster.open_as_owner(&prompts)?;
+    let region = options.cluster.open_for_changes(true, &prompts)?;
     match &options.new {
         new if region.has_servers() => members::replace(
             &region,
@@ -251,11 +251,7 @@ pub(crate) fn leave(options: &LeaveOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
     let mut prompts = options.cluster.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
-    let region = if options.force {
-        options.cluster.open_as_owner(&prompts)?
-    } else {
-        options.cluster.open()?
-    };
+    let region = options.cluster.open_for_changes(options.force, &prompts)?;
     let progress = progress();
     if !region.has_servers() {
         return removal::run(&region, &options.hsm, RemovalKind::Leave, options.force, &progress);
