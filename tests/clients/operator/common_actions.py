@@ -43,7 +43,7 @@ def zeroise(deployment, random):
     hsm = random.choice(deployment.members)
     others = [other for other in deployment.members if other is not hsm and other.may_have_keys() and deployment.is_reachable(other)]
     is_last = not others and hsm.may_have_keys() and not any(fault.may_stop_changes for fault in deployment.faults)
-    return Command(["zeroise", hsm.id], targets=[hsm], is_tamper_switch=True, after=after, is_valid=bool(others),
+    return Command(["zeroise", random.choice([hsm.name, hsm.id])], targets=[hsm], is_tamper_switch=True, after=after, is_valid=bool(others),
                    must_fail="no other holder of the keys answers" if is_last else "",
                    undone=lambda: hsm.has_secrets() and f"{hsm} still has its secrets")
 

@@ -47,7 +47,9 @@ class Hsm:
         return self.membership().get("witness", False)
 
     def may_have_keys(self):
-        return self.has_secrets() and self.membership().get("took-part") and not self.is_witness() and not self.is_removed
+        # A recovery clears the flag for a moment.
+        took_part = self.membership().get("took-part") or any(self.directory.glob("members-before-recovery-*"))
+        return self.has_secrets() and took_part and not self.is_witness() and not self.is_removed
 
 
 @dataclass(eq=False)

@@ -4,6 +4,7 @@ python key_user.py PIN run             makes and uses keys until it is killed
 python key_user.py PIN probe SECONDS   tries for so long to make one key, then prints each key's ciphertext as JSON
 """
 
+import functools
 import json
 import os
 import random
@@ -13,11 +14,18 @@ import time
 import PyKCS11
 
 pin, mode = sys.argv[1:3]
-library = PyKCS11.PyKCS11Lib()
-library.load(os.environ["MODULE"])
+
+
+@functools.cache
+def load_library():
+    """Fails while no HSM answers."""
+    library = PyKCS11.PyKCS11Lib()
+    library.load(os.environ["MODULE"])
+    return library
 
 
 def log_in():
+    library = load_library()
     slots = library.getSlotList(tokenPresent=True)
     if not slots:
         raise PyKCS11.PyKCS11Error(PyKCS11.CKR_TOKEN_NOT_PRESENT)

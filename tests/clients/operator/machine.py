@@ -10,6 +10,7 @@ from harness import Server, wait_for
 from processes import processes, send, shell
 
 LAPTOP = "10.0.0.254"
+RELEASED = os.environ.get("RELEASED_PROGRAM")
 
 
 def create_switch():

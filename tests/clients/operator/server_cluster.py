@@ -2,7 +2,6 @@
 
 import functools
 import json
-import os
 import shutil
 import time
 from pathlib import Path
@@ -13,12 +12,12 @@ from command import execute
 from deployment import Deployment, Hsm
 from gateways import GatewayClients
 from harness import INIT, KIT, STRONGROOM, strongroom
-from machine import LAPTOP, Machine, create_switch
+from machine import LAPTOP, RELEASED, Machine, create_switch
 from name_server import NameServer
 from report import log, require
 
-RELEASED = os.environ.get("RELEASED_PROGRAM")
-ANSWERS = [KIT, ["--token-file", "token"], ["--admin-password-file", "admin-password"], ["--yes"]]
+ANSWERS = [KIT, ["--token-file", "token"], ["--admin-password-file", "admin-password"],
+           ["--user-password-file", "user-password"], ["--yes"]]
 
 
 @functools.cache
@@ -44,6 +43,9 @@ class ServerCluster(Deployment):
         self.backup = self.restored_backup = None
         size = random.choice([1, 2, 2, 3, 3, 3, 3, 3, 4])
         first = [self.new_machine(random) for _ in range(size)]
+        # The first server's version decides the cluster's level.
+        first.sort(key=lambda machine: machine.program == STRONGROOM)
+        self.is_mixed = first[0].program != STRONGROOM
         log("servers: " + ", ".join(f"{it}{' (released)' if it.program != STRONGROOM else ''}" for it in first))
         strongroom("init", *first, "--dir", self.directory, *INIT, "--kms", "--kmip")
         for file in ["recovery-kit", "kms-ca.crt"]:
@@ -118,21 +120,14 @@ class ServerCluster(Deployment):
                 machine.snapshot = (hsm, machine.copy_disk("snapshot"))
 
     def follow_other_copies(self):
-        """A directory learns of changes from most of the servers that it knows. If those are gone, the kit rebuilds it."""
+        """If all servers that the directory knows are gone, only the owner can name the new ones."""
         if self.faults or not self.update_members():
             return
         known = {hsm["hsm_id"] for hsm in json.loads(Path(self.directory, "region.json").read_text())["hsms"]}
-        remaining = [hsm for hsm in self.members if hsm.id in known]
-        has_changed = known != {hsm.id for hsm in self.members}
-        if has_changed and 2 * len(remaining) <= len(known) and any(self.hsms[it].is_removed for it in known & set(self.hsms)):
+        if not any(hsm.id in known and hsm.may_have_keys() for hsm in self.members):
             answering = [hsm for hsm in self.members if hsm.may_have_keys()]
-            shutil.rmtree("rebuilt", ignore_errors=True)
-            result = execute(["init", *answering, "--kit", "recovery-kit", "--dir", "rebuilt", *INIT], 60)
-            log(f"    the directory is outdated; init {' '.join(map(str, answering))} --kit: {result}")
-            if Path("rebuilt/client.json").exists():
-                shutil.rmtree(self.directory)
-                shutil.copy("recovery-kit", "rebuilt")
-                os.rename("rebuilt", self.directory)
+            result = execute(["init", *answering, "--dir", self.directory, *INIT], 60)
+            log(f"    the directory is outdated; init {' '.join(map(str, answering))}: {result}")
 
     def finish(self):
         """The servers' archive verifies, once the members' last records are in it."""

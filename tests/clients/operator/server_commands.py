@@ -9,8 +9,11 @@ from command import Command, run
 from common_actions import removal
 from deployment import Fault
 from harness import STRONGROOM
+from machine import RELEASED
 from processes import drop_packets
 from report import log, require
+
+RELEASED_LEVEL = 2
 
 
 class Spare:
@@ -88,6 +91,17 @@ def add(cluster, random):
 def add_a_member(cluster, random):
     machine = cluster.machine_of(random.choice(cluster.members))
     return Command(["add", machine], undone=lambda: not_serving(cluster, machine))
+
+
+def add_an_old_server(cluster, random):
+    def before():
+        command.arguments.append(cluster.new_machine(random, program=RELEASED))
+
+    def after(result):
+        cluster.needs_cure = True
+
+    command = Command(["add"], must_fail="the server's version is too old", before=before, after=after, runs_alone=True)
+    return RELEASED and cluster.report and (cluster.report["level"] or 0) > RELEASED_LEVEL and command
 
 
 def leave(cluster, random):
@@ -206,7 +220,7 @@ def restore_onto_members(cluster, random):
 
 
 COMMANDS = [
-    (14, add), (2, add_a_member),
+    (14, add), (2, add_a_member), (2, add_an_old_server),
     (20, leave), (7, leave_by_force), (2, common_actions.leave_again),
     (11, replace), (5, replace_in_place), (2, replace_by_a_member),
     (7, upgrade), (4, renew), (4, backup), (4, common_actions.drill),

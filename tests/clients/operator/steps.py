@@ -162,13 +162,18 @@ def check_health(deployment):
             return (failing := deployment.failing_services()) and f"succeeds, but: {failing}"
         return deployment.is_calm() and f"fails, but nothing is wrong: {deployment.report and deployment.report['warnings']}"
 
+    def is_any_down():
+        deployment.update_members()
+        return not all(map(deployment.is_reachable, deployment.members))
+
     if "4" not in ENFORCED:
         deployment.status()
         return
     require_soon("4", contradiction, "`status --ready` ")
-    if not all(map(deployment.is_reachable, deployment.members)) and deployment.has_copies:
+    if deployment.has_copies and is_any_down():
         doctor = execute(["doctor", "--dir", deployment.directory], 8)
-        require("4", doctor.code != 0, f"`doctor` succeeds while a server is down:\n{doctor.output}")
+        # An interrupted command may have removed that server meanwhile.
+        require("4", doctor.code != 0 or not is_any_down(), f"`doctor` succeeds while a server is down:\n{doctor.output}")
 
 
 def check(deployment, is_protected=False):
