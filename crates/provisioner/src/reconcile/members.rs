@@ -190,12 +190,18 @@ pub(crate) fn wait_until_ready(
                 progress.step(format_args!("{} received the current member list", hsm.hsm_id));
             }
         }
+        // Another copy of the directory may have removed a server meanwhile.
+        let has_left = |hsm: &HsmDescription| {
+            hsm.server.as_ref().is_some_and(|server| server.has_joined)
+                && leader
+                    .is_some_and(|it| it.members.iter().all(|member| member.hsm_id != hsm.hsm_id))
+        };
         let behind: Vec<String> = hsms
             .iter()
-            .zip(statuses)
+            .zip(&statuses)
             .filter_map(|(hsm, status)| match status {
                 Ok(status) => match status.state() {
-                    HsmState::Serving if !has_all(&status) => {
+                    HsmState::Serving if !has_all(status) => {
                         Some(format!("{} has not caught up", hsm.hsm_id))
                     }
                     HsmState::Serving if !status.changing => None,
@@ -204,6 +210,7 @@ pub(crate) fn wait_until_ready(
                     }
                     state => Some(format!("{} is not ready: {}", hsm.hsm_id, state_text(state))),
                 },
+                Err(_) if has_left(hsm) => None,
                 Err(e) => Some(e.to_string()),
             })
             .collect();
