@@ -54,13 +54,17 @@ pub fn run(
     let mut missing = Vec::new();
     for finding in &found {
         match finding {
-            Finding::TailMissing { .. } => missing.push(finding.to_string()),
-            Finding::NoFile { hsm_id, .. } if is_archive && !allow_missing.contains(hsm_id) => {
+            Finding::NoFile { .. } if !is_archive => progress.line(finding),
+            Finding::NoFile { hsm_id, .. } | Finding::TailMissing { hsm_id, .. }
+                if allow_missing.contains(hsm_id) =>
+            {
+                progress.line(finding)
+            }
+            Finding::NoFile { hsm_id, .. } | Finding::TailMissing { hsm_id, .. } => {
                 missing.push(format!(
                     "{finding}: add its files, or if they are lost, --allow-missing {hsm_id}"
                 ));
             }
-            Finding::NoFile { .. } => progress.line(finding),
             // Already reported with its file.
             _ => {}
         }

@@ -182,7 +182,8 @@ fn what_a_lost_hsm_takes_with_it_is_missed() {
         assert!(output.contains(&format!("{id} has a log of ")), "{output}");
     }
     let all: Vec<PathBuf> = others.iter().chain([&kept]).cloned().collect();
-    for output in [verify(&region, &all).fails(), independent(&region, &all).fails()] {
+    let allowed = verify(&region, &all).args(["--allow-missing", &id]).text();
+    for output in [verify(&region, &all).fails(), independent(&region, &all).fails(), allowed] {
         assert!(
             output.contains(&format!("{id}: records ")) && output.contains("missing"),
             "{output}"

@@ -94,7 +94,7 @@ pub(crate) struct TrustOptions {
 pub(crate) struct VerifyOptions {
     #[command(flatten)]
     pub(crate) trust: TrustOptions,
-    /// An HSM of which you have no file, because it was lost before its log was exported. Repeat it for more
+    /// An HSM that was lost before its log, or the end of it, was exported. Repeat it for more
     #[arg(long, value_name = "hsm-…")]
     pub(crate) allow_missing: Vec<String>,
     /// Exported logs, or directories of them. Together they show which records of a lost HSM are missing
