@@ -1,7 +1,6 @@
 """The commands and faults that all kinds of deployment share."""
 
 import os
-from pathlib import Path
 
 from command import Command, execute
 from processes import services
@@ -50,8 +49,8 @@ def zeroise(deployment, random):
 
 def drill(deployment, random):
     def leftovers():
-        directories = [path for parent in [os.environ["XDG_RUNTIME_DIR"], "."] for path in Path(parent).rglob("drill*/")]
-        keys = [str(key) for directory in directories for key in directory.rglob("seal.key")]
+        # Unlike `rglob`, this tolerates a directory that is being removed. The runtime directory is below this one.
+        keys = [f"{path}/seal.key" for path, _, files in os.walk(".") if "/drill" in path and "seal.key" in files]
         return keys + [f"the process {pid}" for pid, arguments in services("hsm").items() if "drill" in " ".join(arguments)]
 
     def after(result):
