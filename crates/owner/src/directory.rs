@@ -59,7 +59,7 @@ pub(crate) fn write_certificates(region: &Region, renew: bool) -> Result {
 }
 
 /// The result of [`refresh`].
-pub enum Freshness {
+pub enum RefreshOutcome {
     /// Most of the directory's servers agree on the members.
     Confirmed,
     /// Too few of them respond.
@@ -69,7 +69,7 @@ pub enum Freshness {
 }
 
 /// Updates the description from the cluster: another copy of this directory may have changed the members.
-pub fn refresh(region: &Region) -> Result<Freshness> {
+pub fn refresh(region: &Region) -> Result<RefreshOutcome> {
     let found = region.description()?;
     let joined =
         found.hsms.iter().filter_map(|hsm| hsm.server.as_ref()).filter(|server| server.has_joined);
@@ -78,19 +78,19 @@ pub fn refresh(region: &Region) -> Result<Freshness> {
     let Some(members) = majority_members(&statuses) else {
         let mut responses = statuses.iter().flatten();
         let problem = responses.find_map(|it| mismatches::unknown_servers(region, &found.hsms, it));
-        return Ok(problem.map_or(Freshness::Unconfirmed, Freshness::Outdated));
+        return Ok(problem.map_or(RefreshOutcome::Unconfirmed, RefreshOutcome::Outdated));
     };
     let mut description = found.clone();
     adopt_members(&mut description, &members, &locations);
     if description != found {
         region.save_description(&description)?;
     }
-    Ok(Freshness::Confirmed)
+    Ok(RefreshOutcome::Confirmed)
 }
 
 /// Updates the description from the servers that the owner names, if its own can't confirm the members.
 fn refresh_from(region: &Region, named: &[ServerLocation]) -> Result<ClusterDescription> {
-    let is_confirmed = matches!(refresh(region)?, Freshness::Confirmed);
+    let is_confirmed = matches!(refresh(region)?, RefreshOutcome::Confirmed);
     let mut description = region.description()?;
     if !is_confirmed && let Some(members) = majority_members(&member_statuses(region, named)) {
         adopt_members(&mut description, &members, named);
@@ -209,15 +209,13 @@ fn adopt_members(
     for member in members.iter().filter(|member| !member.name.is_empty()) {
         let address = member.address.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         if description.hsm(&member.hsm_id).is_err() {
-            let (name, port_offset) =
-                (member.name.clone(), u16::try_from(member.port_offset).unwrap_or_default());
             let via = known
                 .iter()
-                .find(|location| location.name == name)
+                .find(|location| location.name == member.name)
                 .and_then(|location| location.via.clone());
             description.hsms.push(claim::describe(
                 member.hsm_id.clone(),
-                &ServerLocation { name, port_offset, via },
+                &ServerLocation { via, ..ServerLocation::of_member(member) },
                 address,
             ));
         }

@@ -209,9 +209,9 @@ fn enrol(
     if let Some(hsm_id) = claimed_for {
         // A removed server's certificate admits it to nothing: it must prove a token like any other.
         connection.call(&ServerRequest::Erase { force: false }).map_err(|error| {
-            let is_member = |status: &StatusReply| status.state() == HsmState::Serving;
+            let is_serving = |status: &StatusReply| status.state() == HsmState::Serving;
             let own = driver::statuses(region, &description.hsms);
-            if own.iter().flatten().any(is_member) {
+            if own.iter().flatten().any(is_serving) {
                 return error;
             }
             let cure = mismatches::replaced_servers_cure(region);

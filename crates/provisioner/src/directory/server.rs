@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use strongroom_wire::PORT_SUPERVISOR;
+use strongroom_wire::admin::MemberStatus;
 
 /// RFC 1035, section 2.3.4.
 const NAME_CHARS_MAX: usize = 253;
@@ -26,6 +27,12 @@ pub struct ServerLocation {
 }
 
 impl ServerLocation {
+    /// A member's server, as the cluster names it.
+    pub fn of_member(member: &MemberStatus) -> Self {
+        let port_offset = u16::try_from(member.port_offset).unwrap_or_default();
+        Self { name: member.name.clone(), port_offset, via: None }
+    }
+
     /// The host that this machine connects to.
     pub fn host(&self) -> &str {
         self.via.as_deref().unwrap_or(&self.name)

@@ -26,11 +26,7 @@ pub fn unknown_servers(
     if status.leader.is_empty() || status.cut_off_ms > 0 || !named().any(is_unknown) {
         return None;
     }
-    let location = |member: &MemberStatus| {
-        let port_offset = u16::try_from(member.port_offset).unwrap_or_default();
-        let location = ServerLocation { name: member.name.clone(), port_offset, via: None };
-        shell_quote(&location.to_string())
-    };
+    let location = |member| shell_quote(&ServerLocation::of_member(member).to_string());
     Some(format!(
         "this directory is out of date: too few of its servers are left to confirm the cluster's new ones. If these are \
          your servers, run `strongroom init {}{}`",

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::text;
-use strongroom_owner::directory::{self, Freshness};
+use strongroom_owner::directory::{self, RefreshOutcome};
 use strongroom_provisioner::directory::{Region, copies, read_file};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
@@ -82,7 +82,7 @@ impl KitOptions {
         region: Region,
         is_needed: bool,
         prompts: &TerminalPrompts,
-    ) -> Result<(Region, Freshness)> {
+    ) -> Result<(Region, RefreshOutcome)> {
         let file = self.file(&region);
         if (self.kit.is_some() || file.exists()) && region.find()?.is_none() {
             let region = directory::open_kit(&region, &file, prompts)?;
@@ -91,13 +91,13 @@ impl KitOptions {
                 eprintln!("{}", strongroom_files::escape::lines(&line.to_string()))
             });
             return directory::rebuild(&region, &[], &progress)
-                .map(|()| (region, Freshness::Confirmed));
+                .map(|()| (region, RefreshOutcome::Confirmed));
         }
         if !region.has_servers() {
-            return copies::check(&region).map(|()| (region, Freshness::Confirmed));
+            return copies::check(&region).map(|()| (region, RefreshOutcome::Confirmed));
         }
         let region = if is_needed { directory::open_kit(&region, &file, prompts)? } else { region };
-        directory::refresh(&region).map(|freshness| (region, freshness))
+        directory::refresh(&region).map(|outcome| (region, outcome))
     }
 }
 
@@ -135,7 +135,7 @@ impl ClusterOptions {
         prompts: &TerminalPrompts,
     ) -> Result<Region> {
         match self.kit.open_and_refresh(self.region.region(), needs_kit, prompts)? {
-            (_, Freshness::Outdated(problem)) => Err(Error::Usage(problem)),
+            (_, RefreshOutcome::Outdated(problem)) => Err(Error::Usage(problem)),
             (region, _) => Ok(region),
         }
     }
