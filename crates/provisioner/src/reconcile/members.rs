@@ -109,7 +109,8 @@ pub fn join(region: &Region, description: &ClusterDescription, progress: &Progre
     for hsm in &waiting {
         let mut newcomer = driver::connect(region, hsm)?;
         if let Some(problem) = mismatches::too_old(region, hsm, &newcomer.status()?, status.level) {
-            return Err(Error::Usage(problem));
+            let unfinished = "If this command is `init` or `restore`, repeat it instead of `add`";
+            return Err(Error::Multiple(vec![problem, unfinished.to_owned()]));
         }
         let certificate = certificates::read_certificate(&region.device_certificate(hsm))?;
         let known = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
