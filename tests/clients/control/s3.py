@@ -64,6 +64,8 @@ try:
     control = Control(site="east")
     east = client(region=EAST)
     cluster = begin_cluster(east)
+    # A backup that is ordered while the activation's is under way joins that one.
+    until_backups(east, cluster, 1)
     make_key("one")
     east.create_hsm(ClusterId=cluster, AvailabilityZone=EAST + "b")
     made = until_backups(east, cluster, 2)
