@@ -23,18 +23,18 @@ const IGNORE_OPTIONS: [&str; 3] = ["--full", "--system", "--full --system"];
 
 /// Crates at a C border, the only ones that may hold unsafe code.
 const MAY_BE_UNSAFE: &[&str] = &[
-    "crates/crypto",
-    "crates/ffi-support",
-    "crates/softhsm2",
-    "crates/jce",
-    "crates/ksp",
-    "crates/ossl",
-    "crates/pkcs11",
+    "crates/common/crypto",
+    "crates/clients/ffi-support",
+    "crates/clients/softhsm2",
+    "crates/clients/jce",
+    "crates/clients/ksp",
+    "crates/clients/ossl",
+    "crates/clients/pkcs11",
     "fips",
     "tests",
 ];
 
-/// The switch of the guards against the known attacks (`crates/vault/src/guard.rs`), for tests alone.
+/// The switch of the guards against the known attacks (`crates/core/vault/src/guard.rs`), for tests alone.
 const GUARD_SWITCH: (&str, &str) = ("without(", "AttackGuard::");
 
 /// Words that mark a type as holding a secret.
@@ -57,6 +57,7 @@ pub(crate) fn check() -> Result {
         if let Some(package) =
             name.strip_prefix("crates/").and_then(|rest| rest.strip_suffix("/Cargo.toml"))
         {
+            let package = package.rsplit_once('/').map_or(package, |(_group, name)| name);
             manifests.insert(package.to_owned(), text.clone());
         }
         if name.ends_with(".rs") {
@@ -113,7 +114,7 @@ fn check_rust(name: &str, text: &str, findings: &mut Vec<String>) {
         fences.next();
     }
     let (first, second) = GUARD_SWITCH;
-    let of_tests = name.contains("/tests/") || name == "crates/vault/src/guard.rs";
+    let of_tests = name.contains("/tests/") || name == "crates/core/vault/src/guard.rs";
     if !of_tests && text.contains(&format!("{first}{second}")) {
         findings
             .push(format!("{name}: takes a guard against a known attack away outside of tests"));

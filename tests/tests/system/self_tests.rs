@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use cryptoki_sys::*;
 use strongroom_tests::{LocalToken, Module, USER_PIN, attribute, bytes, code, plain, release};
 
-/// SP 800-38B, appendix D.1, example 2, as `crates/crypto/src/self_test.rs` has it.
+/// SP 800-38B, appendix D.1, example 2, as `crates/common/crypto/src/self_test.rs` has it.
 const ANSWER: [u8; 16] = [
     0x07, 0x0a, 0x16, 0xb4, 0x6b, 0x4d, 0x41, 0x44, 0xf7, 0x9b, 0xdd, 0x9d, 0xd0, 0x4a, 0x28, 0x7c,
 ];

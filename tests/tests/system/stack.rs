@@ -3,7 +3,7 @@
 use cryptoki_sys::CKM_SLH_DSA;
 use strongroom_crypto::{Params, Scheme, SlhDsaSet, generate_scheme, mechanism, sign, verify};
 
-/// A connection's thread has 512 KiB (`crates/hsm/src/server/listener.rs`), of which this leaves a quarter to the callers.
+/// A connection's thread has 512 KiB (`crates/core/hsm/src/server/listener.rs`), of which this leaves a quarter to the callers.
 #[test]
 fn the_largest_signature_fits_a_connections_stack() {
     let work = || {

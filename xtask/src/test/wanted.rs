@@ -99,7 +99,11 @@ impl Wanted {
     /// Whether a test is among them.
     pub(crate) fn has(&self, package: &str, test: &str) -> bool {
         let package = package.strip_prefix("strongroom-").unwrap_or(package);
-        let package_named = |word: &str| root().join("crates").join(word).is_dir();
+        let package_named = |word: &str| {
+            let groups = fs::read_dir(root().join("crates")).into_iter().flatten().flatten();
+            word == "strongroom"
+                || groups.into_iter().any(|it| it.path().join(word).join("Cargo.toml").exists())
+        };
         self.words.is_empty()
             || self.words.iter().any(|word| {
                 if package_named(word) { word == package } else { test.contains(word.as_str()) }
@@ -121,7 +125,9 @@ impl TestTarget {
     fn of(file: &Path) -> Option<Self> {
         let words: Vec<&str> = file.iter().filter_map(|part| part.to_str()).collect();
         let (package, rest) = match words.as_slice() {
-            ["crates", package, rest @ ..] => (*package, rest),
+            ["crates", package @ "strongroom", rest @ ..] | ["crates", _, package, rest @ ..] => {
+                (*package, rest)
+            }
             [package @ ("bench" | "fuzz" | "sim" | "tests" | "xtask"), rest @ ..] => {
                 (*package, rest)
             }
@@ -196,9 +202,15 @@ mod tests {
             Some((package.to_owned(), module.to_owned(), target.to_owned()))
         };
         let cases = [
-            ("crates/vault/src/state/mod.rs", expected("strongroom-vault", "state::", "--lib")),
+            (
+                "crates/core/vault/src/state/mod.rs",
+                expected("strongroom-vault", "state::", "--lib"),
+            ),
             ("crates/strongroom/src/up.rs", expected("strongroom", "up::", "--bins")),
-            ("crates/vault/tests/memory.rs", expected("strongroom-vault", "", "--test memory")),
+            (
+                "crates/core/vault/tests/memory.rs",
+                expected("strongroom-vault", "", "--test memory"),
+            ),
             (
                 "tests/tests/system/auth/mfa.rs",
                 expected("strongroom-tests", "auth::mfa::", "--test system"),

@@ -5,7 +5,7 @@
 //! Batches and losses follow from a seed, which a failure names. The store's own keys do not, so that
 //! the same seed may write its pages in another order.
 
-#[path = "../../../../crates/store/tests/store/common/mod.rs"]
+#[path = "../../../../crates/core/store/tests/store/common/mod.rs"]
 mod common;
 mod disk;
 mod vfs;

@@ -1,7 +1,7 @@
 package strongroom.jce;
 
 /**
- * The native half, {@code crates/jce}: one method for each sort of request. A cluster is a number that
+ * The native half, {@code crates/clients/jce}: one method for each sort of request. A cluster is a number that
  * {@code open} gave; a key is its handle; a mechanism is its number, then the numbers and the byte strings of
  * its parameter (null for none); attributes are their numbers and their values. Each throws
  * {@link HsmException}.
