@@ -17,7 +17,7 @@
 extern "C" {
 #endif
 
-/* BIP-32 and SLIP-10, with Thales Luna's names and numbers. See docs/manual/wallets.md. */
+/* BIP-32 and SLIP-10, with Thales Luna's names and numbers. See docs/manual/use/wallets.md. */
 #ifndef CKM_BIP32_MASTER_DERIVE
 #define CKM_BIP32_MASTER_DERIVE 0x80000E00UL
 #define CKM_BIP32_CHILD_DERIVE 0x80000E01UL
@@ -74,7 +74,7 @@ typedef struct CK_STRONGROOM_TAPROOT_PARAMS {
 
 /*
  * Find the functions below with dlsym(). They take the sessions, mechanisms and keys of C_SignInit, and leave the
- * session's other operations alone. See docs/manual/batches.md.
+ * session's other operations alone. See docs/manual/use/batches.md.
  */
 
 /* The arguments and the result of one C_Sign. */

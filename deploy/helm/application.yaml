@@ -1,4 +1,4 @@
-# A pod that signs through Strongroom. docs/manual/kubernetes.md makes its ConfigMap and its Secret.
+# A pod that signs through Strongroom. docs/manual/operate/kubernetes.md makes its ConfigMap and its Secret.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. They fit servers and control planes alike; name the scrape job "strongroom".
-# docs/manual/monitoring.md describes the metrics.
+# docs/manual/operate/monitoring.md describes the metrics.
 groups:
   - name: strongroom
     rules:

@@ -100,7 +100,7 @@ pub trait Token {
     /// # Panics
     /// If there is none.
     fn manual(&self, language: &str, phrase: &str) -> String {
-        let blocks = manual_blocks("clients.md", language);
+        let blocks = manual_blocks("use/clients.md", language);
         let block = blocks.iter().find(|block| block.contains(phrase)).expect(phrase);
         block
             .replace("/usr/lib/strongroom", &release().display().to_string())

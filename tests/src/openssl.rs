@@ -25,7 +25,7 @@ pub fn manual_blocks(page: &str, language: &str) -> Vec<String> {
 /// If it can't be written.
 #[must_use]
 pub fn provider_configuration(folder: &Path) -> PathBuf {
-    let text = &manual_blocks("openssl.md", "ini")[0];
+    let text = &manual_blocks("use/openssl.md", "ini")[0];
     let path = folder.join("cloudhsm.cnf");
     let text = text.replace("/path/to", &release().display().to_string());
     std::fs::write(&path, text).expect("a configuration");

@@ -1,4 +1,4 @@
-# docs/manual/kubernetes.md is the guide.
+# docs/manual/operate/kubernetes.md is the guide.
 
 image:
   # Required: where you have pushed the image.

@@ -89,7 +89,7 @@ def check_real_metrics():
     exported = set(re.findall(r"^(strongroom_\w+){", text, re.M))
     named = set(re.findall(r"strongroom_\w+", RULES.read_text() + DASHBOARD.read_text()))
     assert named - exported == OF_SERVERS, named - exported
-    manual = (SHIPPED / "../../docs/manual/monitoring.md").read_text()
+    manual = (SHIPPED / "../../docs/manual/operate/monitoring.md").read_text()
     families = re.findall(r"^# TYPE strongroom_hsm_(\w+)", text, re.M)
     assert [name for name in families if f"`{name}`" not in manual] == []
 

@@ -49,7 +49,7 @@ control_plane.start()
 version = os.environ["VERSION"]
 assert re.findall(r"^(?:version|appVersion): (.*)", (CHART / "Chart.yaml").read_text(), re.M) == [version, version]
 assert f"strongroom:{version}\n" in (CHART.parent / "application.yaml").read_text()
-manual = (REPOSITORY / "docs/manual/kubernetes.md").read_text()
+manual = (REPOSITORY / "docs/manual/operate/kubernetes.md").read_text()
 for value in json.loads((CHART / "values.schema.json").read_text())["required"]:
     assert f"`{value}" in manual, f"the manual lacks {value}"
 run("helm", "lint", "--strict", CHART, *IMAGE)

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/manual/kubernetes.md and of the chart's notes, with pods that `kubelet` starts.
+"""Runs the commands of docs/manual/operate/kubernetes.md and of the chart's notes, with pods that `kubelet` starts.
 
 Environment, beside that of control_plane.py: STRONGROOM, S3 (moto's server), and CoreDNS on the PATH.
 """
@@ -22,7 +22,7 @@ sys.path.append(str(REPOSITORY / "tests/clients/manual"))
 
 import pages  # noqa: E402
 
-PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/kubernetes.md") for it in pages.commands(block)]
+PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/operate/kubernetes.md") for it in pages.commands(block)]
 UNUSED = set(PRINTED)
 SERVERS = {f"strongroom-{number}" for number in range(3)}
 KIT = "--passphrase-file passphrase"

@@ -1,4 +1,4 @@
-"""The Helm chart on a real kubelet and containerd, by docs/manual/kubernetes.md: three servers, `init`, and the example.
+"""The Helm chart on a real kubelet and containerd, by docs/manual/operate/kubernetes.md: three servers, `init`, and the example.
 
 The guest is the only node, and the control plane runs on this machine. Environment, beside that of control_plane.py:
 IMAGE (the archive of `cargo xtask dist --image`), and a PATH with `strongroom`, the kubelet and CoreDNS.
@@ -25,7 +25,7 @@ import control_plane  # noqa: E402
 import pages  # noqa: E402
 from control_plane import api, create, pods, run  # noqa: E402
 
-PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/kubernetes.md") for it in pages.commands(block)]
+PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/operate/kubernetes.md") for it in pages.commands(block)]
 # containerd's name for images that were imported without a registry.
 REGISTRY = "docker.io/library"
 LIBGCC = "/lib/x86_64-linux-gnu/libgcc_s.so.1"

@@ -48,7 +48,7 @@ ACCESS_KEY = {"id": "AKIATEST000000000000", "secret": secrets.token_hex(20), "us
 
 def printed(page, words):
     """The page's first command with these words."""
-    blocks = pages.blocks(REPOSITORY / f"docs/manual/{page}.md")
+    blocks = pages.blocks(next(REPOSITORY.glob(f"docs/manual/**/{page}.md")))
     return next(it for block in blocks for it in pages.commands(block) if words in it)
 
 
@@ -268,7 +268,7 @@ def restore_onto_sealed_server():
     newest = guest.run("ls /srv/backups/cluster-*/*.backup").split()[-1]
     Path("newest.backup").write_bytes(base64.b64decode(guest.run(f"base64 {newest}")))
     guest.run("systemctl stop strongroom-server; rm -r /var/lib/strongroom-server")
-    sealing = next(it for it in pages.blocks(REPOSITORY / "docs/manual/install.md") if "systemd-creds" in it)
+    sealing = next(it for it in pages.blocks(REPOSITORY / "docs/manual/start/install.md") if "systemd-creds" in it)
     guest.run(sealing.replace("strongroom-host", "strongroom-server"))
     guest.run("sed -i 's/--token-file/--seal passphrase &/' /etc/default/strongroom-server; systemctl start strongroom-server")
     wait_until_server_listens()
@@ -288,7 +288,7 @@ def hosted_hsm_listens():
 def start_control_plane_and_host():
     subnet = {"id": "subnet-0123456789abcdef0", "zone": "sr-central-1a", "addresses": "10.88.254.0/24"}
     account = {"id": "111122223333", "access_keys": [ACCESS_KEY], "vpcs": [{"id": "vpc-0123456789abcdef0", "subnets": [subnet]}]}
-    example = json.loads(re.search(r"```json\n(.*?)```", (REPOSITORY / "docs/manual/control.md").read_text(), re.S)[1])
+    example = json.loads(re.search(r"```json\n(.*?)```", (REPOSITORY / "docs/manual/control-plane/control.md").read_text(), re.S)[1])
     del example["backups"]
     guest.write("/etc/strongroom/region.json", json.dumps({**example, "accounts": [account], "hosts": []}), 0o600, "strongroom")
     guest.write("/etc/default/strongroom-control", 'CONTROL_OPTIONS="--listen 127.0.0.2:8550"\n')

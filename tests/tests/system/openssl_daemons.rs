@@ -33,7 +33,7 @@ fn servers_with_debians_configuration_have_their_keys_in_the_hsm() {
 /// The manual's lines for a server, with this test's files and port.
 fn lines(site: &Site, server: &str) -> String {
     let folder = site.folder.path().display().to_string();
-    manual_blocks("openssl.md", server).concat().replace("/etc/ssl", &folder)
+    manual_blocks("use/openssl.md", server).concat().replace("/etc/ssl", &folder)
 }
 
 /// Logins of the crypto user that the HSM has recorded.

@@ -19,7 +19,7 @@ const KINDS: [(&str, &str); 4] = [
 fn the_manuals_commands_lead_from_the_installation_to_a_certificate() {
     let region = Region::up("ossl-manual");
     let _ = provider_configuration(region.scratch.path());
-    let blocks = manual_blocks("openssl.md", "sh");
+    let blocks = manual_blocks("use/openssl.md", "sh");
     let mine = blocks.iter().filter(|block| !block.contains("server.example"));
     let script: Vec<String> =
         mine.map(|block| block.replace("strongroom env", "strongroom env --dir region")).collect();
@@ -191,7 +191,7 @@ fn shake_hands_by_rsa(region: &Region) {
 fn a_program_encrypts_by_aes_gcm_in_the_hsm() {
     let region = Region::up("ossl-gcm");
     let folder = region.scratch.path();
-    let source = manual_blocks("openssl.md", "c").concat();
+    let source = manual_blocks("use/openssl.md", "c").concat();
     region.scratch.write("gcm.c", source);
     program("cc")
         .dir(folder)
@@ -256,7 +256,7 @@ fn a_local_token_agrees_on_secrets_and_is_named_by_uris() {
 #[test]
 fn random_numbers_are_the_hsms_where_the_configuration_says_so() {
     let region = Region::up("ossl-random");
-    let blocks = manual_blocks("openssl.md", "ini");
+    let blocks = manual_blocks("use/openssl.md", "ini");
     let text = blocks.iter().find(|block| block.contains("random =")).expect("a block");
     let configuration =
         region.scratch.write("random.cnf", format!(".include cloudhsm.cnf\n{text}"));

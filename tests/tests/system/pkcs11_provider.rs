@@ -23,7 +23,7 @@ fn a_server_has_its_key_and_its_key_schedule_in_a_token() {
 fn serves_tls(token: &dyn Token, variants: &[&[&str]]) {
     let (root, scratch) = (debian_13(), token.scratch());
     let libraries = root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH));
-    let blocks = manual_blocks("openssl.md", "ini");
+    let blocks = manual_blocks("use/openssl.md", "ini");
     let block = blocks
         .iter()
         .find(|block| block.contains("pkcs11-module-path"))

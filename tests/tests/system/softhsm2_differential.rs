@@ -14,7 +14,7 @@ fn compare(seeds: std::ops::Range<u32>, steps: u32) {
         .arg(tests.join("clients/differential/main.py"))
         .arg(debian_file("/usr/lib/softhsm/libsofthsm2.so"))
         .arg(release().join("libstrongroom_softhsm2.so"))
-        .arg(tests.join("../docs/manual/softhsm2-differences.md"))
+        .arg(tests.join("../docs/manual/develop/softhsm2-differences.md"))
         .args([seeds.start, seeds.end, steps].map(|number| number.to_string()))
         .dir(scratch.path())
         .ok();

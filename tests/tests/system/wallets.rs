@@ -280,7 +280,7 @@ fn the_command_line_signs_and_verifies_under_a_tweak() {
 on_every_token!(the_manuals_c_code_signs_and_errors_are_lunas);
 
 fn the_manuals_c_code_signs_and_errors_are_lunas(token: &dyn Token) {
-    token.scratch().write("manual.h", manual_blocks("wallets.md", "c").concat());
+    token.scratch().write("manual.h", manual_blocks("use/wallets.md", "c").concat());
     let program = compile("wallets", token.scratch());
     token.program(program.to_str().unwrap()).env("CLOUDHSM_PIN", token.pin()).ok();
 }

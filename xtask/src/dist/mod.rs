@@ -271,7 +271,7 @@ fn pack_for_windows(folder: &Path) -> Result {
         let from = build::windows_release().join(file);
         run(Command::new("x86_64-w64-mingw32-strip").arg("-o").arg(tree.join(file)).arg(from))?;
     }
-    run(Command::new("cp").arg(root().join("docs/manual/cng.md")).arg(&tree))?;
+    run(Command::new("cp").arg(root().join("docs/manual/use/cng.md")).arg(&tree))?;
     let packages = ["--package", "strongroom-ksp", "--target", WINDOWS].map(str::to_owned);
     write(&tree.join("copyright"), &licences::text(&packages)?)?;
     write(&tree.join(sbom::FILE), &sbom::text(&packages)?)?;

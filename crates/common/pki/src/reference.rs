@@ -2,7 +2,7 @@
 //!
 //! `cloudhsm-cli key generate-file` writes them, the OpenSSL provider reads them. A reference is a PKCS#8 key (RFC
 //! 5958) whose public part is real, and whose private number names the key. Its layout is documented in
-//! `docs/manual/cloudhsm-cli.md`.
+//! `docs/manual/use/cloudhsm-cli.md`.
 //!
 //! The input may be any private key file that a program opens. Nothing is copied unless it is a reference.
 

@@ -1,6 +1,6 @@
 //! The region file, which describes a region. An operator writes it, or `strongroom up` does.
 //!
-//! `docs/manual/control.md` shows one. It holds the secrets of access keys, so it must be closed to
+//! `docs/manual/control-plane/control.md` shows one. It holds the secrets of access keys, so it must be closed to
 //! other users.
 
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //!
 //! An attack that is refused proves little: it may be written wrong. So each test runs the published
 //! attack twice, against the product and against one without the guard, where it must succeed
-//! (`docs/manual/attacks.md`). [`without`] takes a guard away from the thread that calls it, while one
+//! (`docs/manual/reference/attacks.md`). [`without`] takes a guard away from the thread that calls it, while one
 //! closure runs. Nothing that ships calls it: `cargo xtask verify` refuses a mention of it outside of
 //! tests, and no message, file, argument or variable leads here.
 

@@ -1,4 +1,4 @@
-//! `docs/manual/attributes.md` must match the table of attributes.
+//! `docs/manual/reference/attributes.md` must match the table of attributes.
 //!
 //! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-vault` writes it again after a
 //! change.
@@ -21,7 +21,7 @@ This page lists the attributes, the objects that have them, and who may set and 
 Objects are named by letters: **ec** and **EC** are EC private and public keys, **rsa** and **RSA** RSA
 private and public keys, **pq** and **PQ** private and public keys of ML-DSA and ML-KEM, **a** AES keys,
 **g** generic secrets, **c** certificates, **d** data objects. Keys of Edwards and Montgomery curves are as
-EC keys. Only [keys of wallets](wallets.md) have the attributes from CKA_BIP32_CHAIN_CODE on.
+EC keys. Only [keys of wallets](../use/wallets.md) have the attributes from CKA_BIP32_CHAIN_CODE on.
 
 ## What they are
 
@@ -68,7 +68,7 @@ const SOFTHSM2: &str = "
 ### Personality `softhsm2`, where it differs from `token`
 
 C_SetAttributeValue must not name CKA_TOKEN, CKA_PRIVATE, CKA_MODIFIABLE or CKA_DESTROYABLE; a copy may have the last two
-either way. [Differences from SoftHSM2](softhsm2-differences.md) has the other rules.
+either way. [Differences from SoftHSM2](../develop/softhsm2-differences.md) has the other rules.
 
 ";
 
@@ -105,12 +105,16 @@ fn the_attributes_page_equals_the_table() {
     for row in TABLE.iter().filter(|row| letters(&row.softhsm2) != letters(&row.token)) {
         uses(&mut text, row.name, &row.softhsm2);
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/manual/attributes.md");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/manual/reference/attributes.md");
     if std::env::var_os("STRONGROOM_BLESS").is_some() {
         std::fs::write(&path, &text).expect("a writable file");
     }
-    let kept = std::fs::read_to_string(&path).expect("docs/manual/attributes.md");
-    assert!(kept == text, "docs/manual/attributes.md is old: run the test with STRONGROOM_BLESS=1");
+    let kept = std::fs::read_to_string(&path).expect("docs/manual/reference/attributes.md");
+    assert!(
+        kept == text,
+        "docs/manual/reference/attributes.md is old: run the test with STRONGROOM_BLESS=1"
+    );
 }
 
 fn uses(text: &mut String, name: &str, uses: &AttributeSources) {

@@ -99,7 +99,8 @@ mod tests {
         for name in GROUPS.iter().flat_map(|(_, names)| names.iter()) {
             describe(root.find_subcommand_mut(name).unwrap(), "##", &mut page);
         }
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/commands.md");
+        let path =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/reference/commands.md");
         if std::env::var_os("STRONGROOM_BLESS").is_some() {
             std::fs::write(&path, &page).unwrap();
         }

@@ -28,7 +28,7 @@ impl Typed {
         let read = |path: &str| {
             std::fs::read_to_string(folder.join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
         };
-        let page = read(&format!("../docs/manual/{page}"));
+        let page = read(&format!("../docs/manual/reference/{page}"));
         let commands: BTreeSet<&str> =
             page.lines().filter_map(|line| line.strip_prefix(mark)).collect();
         assert!(commands.len() > 20, "{commands:?}");

@@ -17,7 +17,7 @@ const CLI_HEAD: &str = "\
 <!-- Written by crates/clients/cli/src/tests/manual.rs out of the grammar. -->
 
 Each command of `cloudhsm-cli`, in both modes: `cloudhsm-cli COMMAND …`, or `COMMAND …` in an interactive
-session. [cloudhsm-cli.md](cloudhsm-cli.md) describes output, logins, filters and attributes. Options in square brackets
+session. [cloudhsm-cli.md](../use/cloudhsm-cli.md) describes output, logins, filters and attributes. Options in square brackets
 are optional; `…` takes several values. Every command takes `--cluster-id CLUSTER_ID` and `--help`.
 
 ";
@@ -210,12 +210,16 @@ fn legacy<T>(head: &str, commands: &[table::Command<T>]) -> String {
 
 fn check(name: &str, text: &str) {
     let text = format!("{}\n", text.trim_end());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/manual").join(name);
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/manual/reference").join(name);
     if std::env::var_os("STRONGROOM_BLESS").is_some() {
         std::fs::write(&path, &text).expect("a writable file");
     }
     let kept = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(kept == text, "docs/manual/{name} is old: run the test with STRONGROOM_BLESS=1");
+    assert!(
+        kept == text,
+        "docs/manual/reference/{name} is old: run the test with STRONGROOM_BLESS=1"
+    );
 }
 
 #[test]

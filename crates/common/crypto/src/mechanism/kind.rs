@@ -360,7 +360,7 @@ impl MechanismKind {
                 "CKM_STRONGROOM_SCHNORR signs the message itself by BIP-340, with a key on secp256k1. With \
                  CK_STRONGROOM_TAPROOT_PARAMS it uses the key as BIP-341 tweaks it."),
             Self::Bip32Master => facts(MechanismFamily::Wallets, SEED, ParameterForm::Bip32, Whole,
-                "CKM_BIP32_MASTER_DERIVE and CKM_BIP32_CHILD_DERIVE have Thales Luna's numbers and structures: see [wallets](wallets.md)."),
+                "CKM_BIP32_MASTER_DERIVE and CKM_BIP32_CHILD_DERIVE have Thales Luna's numbers and structures: see [wallets](../use/wallets.md)."),
             Self::Bip32Child => facts(MechanismFamily::Wallets, BIP32, ParameterForm::Bip32, Whole, ""),
             Self::GenerateEdwards => facts(MechanismFamily::Generation, EDWARDS, ParameterForm::None, Whole,
                 "CKM_EC_EDWARDS_KEY_PAIR_GEN: CKA_EC_PARAMS names Ed25519, by object identifier or as `edwards25519`. \

@@ -1,4 +1,4 @@
-//! `docs/manual/mechanisms.md` must match the table of mechanisms.
+//! `docs/manual/reference/mechanisms.md` must match the table of mechanisms.
 //!
 //! The page is derived from the table. `STRONGROOM_BLESS=1 cargo test -p strongroom-crypto` writes it again after a
 //! change.
@@ -24,7 +24,7 @@ C_GetMechanismInfo: bits for RSA, EC, ChaCha20 and the generation of generic sec
   128, 192 and 256 bits; generic secrets of 1 to 800 bytes (personalities `token` and `softhsm2`: to 8,192).
 - Brainpool curves use aws-lc's generic code: Montgomery arithmetic, and a fixed window whose table it reads in full. That is
   written to be constant-time, but we have not measured it. FIPS mode and the FIPS build don't have these curves.
-- [Wallets](wallets.md) describes BIP-32 and Schnorr signatures. ECDSA signatures on secp256k1 have a low S.
+- [Wallets](../use/wallets.md) describes BIP-32 and Schnorr signatures. ECDSA signatures on secp256k1 have a low S.
 - C_SignInit and its like also ask the key: its CKA_SIGN, CKA_WRAP, … and CKA_ALLOWED_MECHANISMS.
 - Data of RSA, ECDSA and HashML-DSA and HashSLH-DSA signatures with a hash is hashed in the library, so it may be of any size.
   Everything else goes to the HSM, up to 1 MiB for one operation; but ciphers without a tag (AES-XTS
@@ -101,12 +101,16 @@ fn the_mechanisms_page_equals_the_table() {
         }
     }
     text.push_str(FOOT);
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/manual/mechanisms.md");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/manual/reference/mechanisms.md");
     if std::env::var_os("STRONGROOM_BLESS").is_some() {
         std::fs::write(&path, &text).expect("a writable file");
     }
-    let kept = std::fs::read_to_string(&path).expect("docs/manual/mechanisms.md");
-    assert!(kept == text, "docs/manual/mechanisms.md is old: run the test with STRONGROOM_BLESS=1");
+    let kept = std::fs::read_to_string(&path).expect("docs/manual/reference/mechanisms.md");
+    assert!(
+        kept == text,
+        "docs/manual/reference/mechanisms.md is old: run the test with STRONGROOM_BLESS=1"
+    );
 }
 
 #[test]

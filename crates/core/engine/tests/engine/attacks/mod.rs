@@ -2,7 +2,7 @@
 //! one without the guard, where the attack must succeed, or the test would prove nothing.
 //!
 //! `strongroom_vault::guard` switches off a vault guard. If a guard is in the backend's arithmetic, the test itself
-//! plays the HSM that lacks it, using the product's results. `docs/manual/attacks.md` lists the attacks and an
+//! plays the HSM that lacks it, using the product's results. `docs/manual/reference/attacks.md` lists the attacks and an
 //! application's duties.
 
 mod curves;
