@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. They fit servers and control planes alike; name the scrape job "strongroom".
-# docs/manual/operate/monitoring.md describes the metrics.
+# docs/manual/operate/monitoring.md describes the metrics, and how to point the runbook's links at your own copy.
 groups:
   - name: strongroom
     rules:
@@ -11,6 +11,7 @@ groups:
         annotations:
           summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
           cure: 'Start the server or control plane there, and check that Prometheus may reach its port.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#server-unreachable'
 
       - alert: StrongroomHsmDown
         expr: strongroom_hsm_up == 0
@@ -20,6 +21,7 @@ groups:
         annotations:
           summary: '{{ $labels.hsm_id }} does not respond.'
           cure: 'Run `strongroom status`, and read the HSM''s log. If its machine is lost, replace it.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#hsm-down'
 
       - alert: StrongroomHsmNotServing
         expr: strongroom_hsm_serving == 0
@@ -29,6 +31,7 @@ groups:
         annotations:
           summary: '{{ $labels.hsm_id }} runs, but serves no client.'
           cure: 'Run `strongroom status`, which names the cause and the command.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#hsm-not-serving'
 
       - alert: StrongroomGatewayDown
         expr: strongroom_gateway_up == 0
@@ -38,6 +41,7 @@ groups:
         annotations:
           summary: 'The {{ $labels.gateway }} gateway on {{ $labels.instance }} serves no client.'
           cure: 'Run `strongroom status --ready`, which names the cause and the command. For a gateway that you start yourself, read its log.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#gateway-down'
 
       - alert: StrongroomNoMajority
         expr: strongroom_hsm_has_majority == 0
@@ -47,6 +51,7 @@ groups:
         annotations:
           summary: '{{ $labels.hsm_id }} is cut off from the majority, so changes through it fail.'
           cure: 'Open port 2225 between all HSMs, and start the stopped ones. If most are lost for good, run `strongroom recover`.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#no-leader'
 
       - alert: StrongroomMemberUnreachable
         expr: strongroom_hsm_members_unreachable > 0
@@ -56,6 +61,7 @@ groups:
         annotations:
           summary: 'The leader of {{ $labels.cluster_id }} does not hear all members, so the next failure may stop changes.'
           cure: 'Run `strongroom status` to see which. Start it, open its port 2225, or replace it.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#member-unreachable'
 
       - alert: StrongroomMemberLagging
         expr: strongroom_hsm_member_lag_entries > 1000
@@ -65,6 +71,7 @@ groups:
         annotations:
           summary: '{{ $labels.member_id }} is more than 1,000 log entries behind.'
           cure: 'Check its disk, and the network between it and the leader.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#member-lagging'
 
       - alert: StrongroomFrequentElections
         expr: changes(strongroom_hsm_term[30m]) > 5
@@ -73,6 +80,7 @@ groups:
         annotations:
           summary: '{{ $labels.hsm_id }} has seen more than five elections in 30 minutes.'
           cure: 'Look for a slow disk, an overloaded machine or packet loss on port 2225.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#frequent-elections'
 
       - alert: StrongroomClusterKeyUnsigned
         expr: max by (cluster_id) (strongroom_hsm_cluster_key_unsigned) == 1
@@ -82,6 +90,7 @@ groups:
         annotations:
           summary: '{{ $labels.cluster_id }} has lost an HSM that may still hold its key, and the new key is not signed.'
           cure: 'On servers, run `strongroom renew`. Otherwise sign the new request with customerCA, as the manual''s page on clusters says.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#cluster-key-unsigned'
 
       - alert: StrongroomNoBackup
         expr: max by (cluster_id) (strongroom_hsm_last_backup_timestamp_seconds) == 0 and max by (cluster_id) (strongroom_hsm_cluster_active) == 1
@@ -91,6 +100,7 @@ groups:
         annotations:
           summary: '{{ $labels.cluster_id }} has no backup.'
           cure: 'Run `strongroom backup create`, and fix the error that it reports. For a schedule, a control plane needs `backups` in its region file.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#backup-failing'
 
       - alert: StrongroomBackupTooOld
         expr: time() - (max by (cluster_id) (strongroom_hsm_last_backup_timestamp_seconds) > 0) > 26 * 3600
@@ -100,6 +110,7 @@ groups:
         annotations:
           summary: 'The newest backup of {{ $labels.cluster_id }} is older than 26 hours.'
           cure: 'Run `strongroom backup create`, and fix the error that it reports.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#backup-failing'
 
       - alert: StrongroomDiskAlmostFull
         expr: strongroom_hsm_disk_free_bytes / strongroom_hsm_disk_bytes < 0.1
@@ -109,6 +120,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.hsm_id }} is more than 90 % full.'
           cure: 'Free space or enlarge the disk. On a full disk the HSM takes no part in changes.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#disk-full'
 
       - alert: StrongroomDiskSlow
         expr: strongroom_hsm_disk_write_seconds >= 0.05
@@ -118,6 +130,7 @@ groups:
         annotations:
           summary: 'A write to the disk of {{ $labels.hsm_id }} takes 50 ms or more.'
           cure: 'Move the data directory to a faster disk, or stop other programs that load this one. Logins and changes wait for it.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#disk-slow'
 
       - alert: StrongroomAuditLogAlmostFull
         expr: strongroom_hsm_audit_log_bytes / strongroom_hsm_audit_log_bytes_max > 0.7
@@ -127,6 +140,7 @@ groups:
         annotations:
           summary: 'The audit log of {{ $labels.hsm_id }} is more than 70 % full. At 100 % it refuses all key operations.'
           cure: 'On a server, fix the archive''s error in its log. Otherwise run `strongroom audit export --archive DIR --prune`.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#audit-log-full'
 
       - alert: StrongroomUserLocked
         expr: max by (cluster_id) (strongroom_hsm_locked_users) > 0
@@ -135,6 +149,7 @@ groups:
         annotations:
           summary: 'Failed logins have locked a user of {{ $labels.cluster_id }}.'
           cure: 'Stop the program with the wrong password. Then run `strongroom status`, which names the user and the command. A gateway whose user is locked stays down after its next restart.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#crypto-user-locked'
 
       - alert: StrongroomCertificateExpiring
         expr: min by (cluster_id, certificate) (strongroom_hsm_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
@@ -144,6 +159,7 @@ groups:
         annotations:
           summary: 'The certificate "{{ $labels.certificate }}" of {{ $labels.cluster_id }} expires within 30 days.'
           cure: 'Run `strongroom status`, which names the command for this certificate.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#certificate-expiring'
 
       - alert: StrongroomServerUnclaimed
         expr: strongroom_server_claimed == 0
@@ -153,6 +169,7 @@ groups:
         annotations:
           summary: 'The server {{ $labels.instance }} belongs to no cluster.'
           cure: 'Run `strongroom init` or `strongroom add`. If it has lost its disk, run `strongroom replace`.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#server-unclaimed'
 
       - alert: StrongroomHsmRestarting
         expr: increase(strongroom_server_hsm_restarts_total[30m]) > 3
@@ -161,6 +178,7 @@ groups:
         annotations:
           summary: 'The server {{ $labels.instance }} keeps restarting its HSM.'
           cure: 'Read the HSM''s log, and check the machine''s memory.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#hsm-restarting'
 
       - alert: StrongroomServerTaskFailing
         expr: strongroom_server_task_failing == 1
@@ -170,3 +188,4 @@ groups:
         annotations:
           summary: 'The task "{{ $labels.task }}" fails on {{ $labels.instance }}.'
           cure: 'Read the server''s log. For a backup or an archive, check the destination, its credentials and its space.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#server-task-failing'
