@@ -1,0 +1,1 @@
+means '--dir prod' '--dir region'
