@@ -1,7 +1,8 @@
-"""Runs every command that pages of docs/ print, in the page's order, in one shell where `strongroom env` was evaluated.
+"""Runs every command that pages of docs/ print, in the page's order, in one shell.
 
-Usage: pages.py FOLDER PAGE…, or pages.py FOLDER --but PAGE… for all other pages. Needs root. Each page gets a region of
-one HSM, and namespaces of its own: no network, and a read-only root file system but for its folder and /tmp.
+Usage: pages.py FOLDER PAGE…, or pages.py FOLDER --but PAGE… for all other pages. Needs root. Each page gets namespaces
+of its own: no network, and a read-only root file system but for its folder and /tmp. It also gets a region of one HSM, with
+`strongroom env` evaluated, unless its preparation calls `on_servers`.
 
 Commands are the blocks marked `sh`, `console`, `bat` or `powershell`, and unmarked ones; mark anything else, as `text` for
 example. In a block with prompts, only the lines after a prompt count.
@@ -74,7 +75,8 @@ def script(page):
         steps += [(block, whole)] if whole else [(it, hook("@", it) or "run") for it in commands(block)]
     assert not unused, f"{notes} names commands that {page} does not print: {[it[1] for it in unused]}"
     lines = [f"begin {shlex.quote(printed)}\n{body}\nend" for printed, body in steps]
-    return "\n".join(['. "$ROOT/tests/clients/manual/shell.sh"', preparation, *lines]) if steps else None
+    region = "" if re.search("^on_servers", preparation, re.M) else "on_region"
+    return "\n".join(['. "$ROOT/tests/clients/manual/shell.sh"', region, preparation, *lines]) if steps else None
 
 
 def passes(page, folder):

@@ -104,11 +104,42 @@ restore() {
 }
 await_clone() { await "strongroom status --dir $STRONGROOM_DIR/control/clusters/$CLONE | grep ACTIVE"; }
 
-strongroom up --hsms 1 --test-credentials --dir region > up.log
-eval "$(strongroom env --dir region)"
-SUBNET=$(jq -r '.accounts[0].vpcs[0].subnets[0].id' region/control/region.json)
-means subnet-… $SUBNET
-means ' DIR/' " $STRONGROOM_DIR/"
+on_region() {
+    strongroom up --hsms 1 --test-credentials --dir region > up.log
+    eval "$(strongroom env --dir region)"
+    SUBNET=$(jq -r '.accounts[0].vpcs[0].subnets[0].id' region/control/region.json)
+    means subnet-… $SUBNET
+    means ' DIR/' " $STRONGROOM_DIR/"
+    cp region/customerCA.{crt,key} .
+}
+
+# on_servers [COUNT]: the cluster `prod` of production.md, on hsm1.example and the next servers.
+on_servers() {
+    local numbers=$(seq "${1:-3}")
+    { echo 127.0.0.1 localhost; for number in {1..9}; do echo 127.0.5.$number hsm$number.example; done; } > hosts
+    mount --bind hosts /etc/hosts
+    head -c 32 /dev/urandom | base64 > token
+    echo correct horse battery > passphrase
+    echo test-password > password
+    for number in $numbers; do start_server $number; done
+    strongroom init $(printf 'hsm%s.example ' $numbers) --dir prod --token-file token $KIT \
+        --admin-password-file password --user-password-file password > init.log
+    export STRONGROOM_CONFIG=$HOME/prod/client.json CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:test-password
+}
+
+# start_server NUMBER [OPTION…] and stop_server NUMBER. The server's directory is hsmNUMBER.
+start_server() {
+    strongroom server --dir hsm$1 --listen 127.0.5.$1 --token-file token --backup-to "$HOME/backups" "${@:2}" 2>> hsm$1.log &
+    SERVERS[$1]=$!
+    await "ss -Hltn | grep 127.0.5.$1:2226"
+}
+stop_server() { kill ${SERVERS[$1]}; wait ${SERVERS[$1]} || true; }
+add_server() { start_server $1; strongroom add hsm$1.example --dir prod --token-file token $KIT --yes; }
+server_hsm() { strongroom status --json --dir prod | jq -er ".hsms[] | select(.server == \"hsm$1.example\")[\"hsm-id\"]"; }
+
+# run_with OPTION…: runs the command with options that answer its questions, such as $KIT and --yes.
+run_with() { COMMAND="${COMMAND%% #*} $*" run; }
+KIT="--passphrase-file $HOME/passphrase"
+
 means /path/to "$ROOT/target/release"
-cp region/customerCA.{crt,key} .
 echo something > file

@@ -232,9 +232,9 @@ prepare_laptop()
 laptop(printed("> token"))
 site = {name: Machine(f"{name}.example", f"10.0.0.{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
 print(laptop(printed("strongroom init")))
-laptop("printf first-password > user-password; printf admin-password > admin-password; mkdir offline; cp prod/recovery-kit offline")
+laptop("mkdir offline; cp prod/recovery-kit offline")
 laptop(f"{printed('export STRONGROOM_CONFIG')}; declare -p STRONGROOM_CONFIG > .profile")
-laptop(printed("generate-symmetric"))
+laptop(f"{printed('password of crypto_user')}; {printed('generate-symmetric')}")
 application = Application()
 application.goes_on("the start")
 for words in ["status --dir prod", "doctor", "backup list", "backup drill"]:
@@ -283,7 +283,7 @@ wait_for("a stranger is turned away", lambda: int(shell(probe, *extra.inside)) =
 extra.lose()
 application.goes_on("add and leave")
 
-laptop(printed("change-password"))
+laptop(f"{printed('password of admin')}; {printed('change-password')}")
 assert stored_keys("second-password") and stored_keys("first-password")
 application.goes_on("a new password")
 

@@ -166,7 +166,7 @@ def set_up_cluster():
     output = laptop(f"{printed('production', 'strongroom init')} {KIT} --admin-password-file admin-password --user-password-file user-password",
                     Path(RELEASED_PROGRAM).parent if RELEASED_PROGRAM else PROGRAMS)
     assert "the signature is verified" in output, output
-    laptop(printed("production", "generate-symmetric"))
+    laptop(f"{printed('production', 'password of crypto_user')} <<< user-password; {printed('production', 'generate-symmetric')}")
     step("`init` has signed")
 
 

@@ -6,8 +6,9 @@ use strongroom_tests::{Program, Scratch, conda, kept, program, python_with};
 
 use crate::control::python;
 
-const ON_THE_API: [&str; 4] = ["backups", "control", "events", "hosts"];
-const ON_CLUSTERS: [&str; 3] = ["audit", "cluster", "recovery"];
+const ON_THE_API: [&str; 4] = ["control", "events", "hosts", "region-backups"];
+const ON_CLUSTERS: [&str; 7] =
+    ["audit", "backups", "cluster", "ownership", "recovery", "seal", "up"];
 
 /// The runner; its further arguments name the pages.
 pub(crate) fn pages(scratch: &Scratch) -> Program {
@@ -62,7 +63,7 @@ fn the_commands_of_the_page_on_importing_work() {
 #[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn another_token_seals_hsms_and_key_holders_recover_from_its_loss() {
-    pages(&Scratch::new("pages")).arg("seal").ok();
+    pages(&Scratch::new("pages")).arg("region-seal").ok();
 }
 
 #[test]
@@ -79,7 +80,7 @@ fn the_commands_of_all_other_pages_work() {
         .args([
             "--but",
             "clients",
-            "seal",
+            "region-seal",
             "report",
             "import",
             "install",

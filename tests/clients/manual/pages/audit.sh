@@ -1,13 +1,14 @@
-means hsm-….audit region/audit/$(hsm 0).audit
+on_servers
+export CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:test-password
+means hsm-….audit $(server_hsm 1).audit
 @ --follow
 run > followed &
 await 'test -s followed'
 @ old/hsm-lost.audit
-strongroom up --hsms 3
-strongroom audit export --out old
-lost=$(hsm 2)
+strongroom audit export --dir prod --out old
+lost=$(server_hsm 3)
 mv old/$lost.audit old/hsm-lost.audit
-aes_key later
-await 'strongroom audit export --out audit && rm audit/$lost.audit && { run 2>&1 || true; } | grep "are missing"'
+add_user later
+await 'strongroom audit export --dir prod --out audit && rm audit/$lost.audit && { run 2>&1 || true; } | grep "are missing"'
 @ --role auditor
 as_admin run

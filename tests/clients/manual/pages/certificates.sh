@@ -1,1 +1,3 @@
-cluster certificate csr --path cluster.csr
+on_servers
+@ renew
+run_with $KIT

@@ -1,3 +1,5 @@
-@ cluster.csr
-CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:test-password cloudhsm-cli cluster certificate csr --path cluster.csr
-grep "cluster key fingerprint $(run | cut -d ' ' -f 1)$" region/hsms/*/hsm.log
+on_servers
+@ strongroom console
+run > link &
+await 'grep -o "http://[^ ]*" link'
+curl -sfL --cookie-jar cookies "$(grep -o 'http://[^ ]*' link | tail -1)" > /dev/null

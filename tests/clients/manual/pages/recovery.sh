@@ -1,17 +1,17 @@
-@ key replicate
+on_servers
 aes_key payroll
-restore $(strongroom backup create)
-key delete --filter attr.label=payroll
-await_clone
-cp $STRONGROOM_CONFIG one-cluster.json
-configure-cli add-cluster --cluster-id $CLONE --hsm-ca-cert customerCA.crt
-run
-cp one-cluster.json $STRONGROOM_CONFIG
-key list | grep payroll
+@ says what would be lost
+stop_server 2
+stop_server 3
+await "run_with $KIT --yes"
+add_server 4
+add_server 5
 @ recovery-keys set
-strongroom up --hsms 3
 key_pairs a b c
 as_admin run
-@ writes recovery.statement
-kill -9 $(hsm 1 process-id) $(hsm 2 process-id)
-await '{ run || true; } && cp region/recovery.statement .'
+stop_server 4
+stop_server 5
+await "{ strongroom recover --dir prod $KIT --yes 2>&1 || true; } | grep '0 of the 2 required signatures'"
+@ --signature
+run_with $KIT
+key list | grep payroll

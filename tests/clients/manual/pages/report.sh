@@ -1,3 +1,6 @@
+on_servers 1
+export STRONGROOM_DIR=$HOME/prod
+cp prod/customerCA.crt .
 "$S3" -H 127.0.0.1 -p 9000 > s3.log 2>&1 &
 means 2027-01-01 $(date -u +%F -d yesterday)
 means 2027-03-31 $(date -u +%F -d tomorrow)
@@ -19,11 +22,13 @@ sign
 sign
 CLOUDHSM_PIN=alice:test-password sign
 # From here on, a client may repeat a slow request at another HSM, so counts are not exact.
-strongroom up --hsms 3
+add_server 2
+add_server 3
 for _ in $(seq 7); do CLOUDHSM_PIN=alice:wrong-password fails . key list; done
+export CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:test-password
 @ --archive archive
 run
-key delete --filter attr.label=bulk-1
+CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:test-password key delete --filter attr.label=bulk-1
 run
 run
 @ audit verify
@@ -71,7 +76,7 @@ run
 holds gaps '. == []'
 for section in $(jq -r '.sections[:-1][].id' report.json); do holds $section 'all(.record // .records[0] | test("^L[0-9]+:[0-9]+$"))'; done
 holds hsms 'map(.seal) == ["file", "file", "file"]'
-holds duties 'length == 9 and all(.in_place | not)'
+holds duties 'length == 9 and (map(select(.in_place).control | test("add an HSM alone")) == [true])'
 holds users 'any(.user == "alice" and .shared_keys == 1 and .last_login and (.can_log_in | not))'
 holds keys 'any(.label == "signer" and .algorithm == "secp256k1" and .shared_with == ["alice"] and .made_inside)'
 holds algorithms 'any(.algorithm == "AES-192" and .keys == 69)'

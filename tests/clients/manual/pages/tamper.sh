@@ -1,6 +1,10 @@
+on_servers
+@ zeroise
+run_with $KIT
+test -e hsm3/hsms/*/zeroised
 @ --tamper-input
 echo 0 > switch
-means … '--dir guarded --listen 127.0.9.10 --provisioner region/provisioner.crt'
+means … '--dir guarded --listen 127.0.9.10 --provisioner hsm1/provisioner.crt'
 means /sys/class/gpio/gpio17/value $PWD/switch
 run &
 await 'ss -Hltn | grep 127.0.9.10:2224'

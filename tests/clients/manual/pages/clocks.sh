@@ -1,0 +1,3 @@
+on_servers
+@ confirm-clock
+run_with $KIT
