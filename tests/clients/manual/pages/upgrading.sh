@@ -1,1 +1,1 @@
-means '--dir prod' '--dir region'
+on_servers
