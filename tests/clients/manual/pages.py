@@ -32,14 +32,12 @@ LIMIT_SECONDS = "3600" if os.environ.get("STRONGROOM_FULL") == "1" else "600"
 PASSED_ON = ["CARGO_HOME", "COMPOSE", "JARS", "JAVA_HOME", "JSIGN", "PROVIDERS", "RUSTUP_HOME", "S3", "STRONGROOM_FULL",
              "WINDOWS_PROGRAM"]
 
-
 def blocks(page):
     for language, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```", page.read_text(), re.S | re.M):
         text = textwrap.dedent(text)
         is_synopsis = not language and page.stem in REFERENCES and not PROMPT.search(text)
         if language in ["", "sh", "bash", "shell", "console", "bat", "powershell"] and not is_synopsis:
             yield text
-
 
 def commands(block):
     if PROMPT.search(block):
@@ -54,7 +52,6 @@ def commands(block):
             yield command.strip()
             command = ""
     assert not command.strip(), f"not a command: {command}"
-
 
 def script(page):
     """The shell script for a page; None if it prints no command."""
@@ -78,7 +75,6 @@ def script(page):
     region = "" if re.search("^on_servers", preparation, re.M) else "on_region"
     return "\n".join(['. "$ROOT/tests/clients/manual/shell.sh"', region, preparation, *lines]) if steps else None
 
-
 def passes(page, folder):
     text = script(page)
     if text is None:
@@ -99,9 +95,9 @@ def passes(page, folder):
     print(f"{page.name}: {done.count('ran')} ran", *(it for it in done if it != "ran"), sep="\n  ", flush=True)
     return True
 
-
 if __name__ == "__main__":
     base, *names = sys.argv[1:]
-    pages = [page for page in sorted(ROOT.glob("docs/**/*.md")) if (page.stem in names) != ("--but" in names)]
+    every_page = sorted([ROOT / "README.md", *ROOT.glob("docs/**/*.md")])
+    pages = [page for page in every_page if (page.stem in names) != ("--but" in names)]
     assert pages, names
     sys.exit(not all([passes(page, Path(base) / f"{page.parent.name}-{page.stem}") for page in pages]))

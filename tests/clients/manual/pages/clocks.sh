@@ -1,3 +1,3 @@
 on_servers
 @ confirm-clock
-run_with $KIT
+run_with "$KIT"

@@ -7,13 +7,13 @@ rm region/customerCA.key
 strongroom up --hsms 4
 cp customerCA.key region
 strongroom up --hsms 3
-@ --cluster-key $OLD
-OLD=$(grep -oE '[0-9a-f]{64}' $STRONGROOM_CONFIG)
+@ OLD is what it pins
+export OLD; OLD=$(grep -oE '[0-9a-f]{64}' "$STRONGROOM_CONFIG")
 run
 @ cloudhsm-cli cluster
 as_admin run
 @ strongroom recover
-kill -9 $(hsm 1 process-id) $(hsm 2 process-id)
+kill -9 "$(hsm 1 process-id)" "$(hsm 2 process-id)"
 await run
 @ renew --key
 cluster certificate csr --path cluster.csr

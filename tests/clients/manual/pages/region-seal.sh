@@ -4,18 +4,19 @@ new_token() { rm -rf tokens; mkdir tokens; softhsm2-util --init-token --free --l
 new_token
 printf '1234\r\n' > seal.pin
 MODULE=/usr/lib/softhsm/libsofthsm2.so
-SEAL="pkcs11:token=root;object=seal?module-path=$MODULE&pin-source=$HOME/seal.pin"
+export SEAL="pkcs11:token=root;object=seal?module-path=$MODULE&pin-source=$HOME/seal.pin"
 pkcs11-tool --module $MODULE --login --pin 1234 --keypairgen --key-type rsa:2048 --label seal --usage-decrypt
 for name in a b; do openssl genrsa -out $name.key 2048; openssl rsa -in $name.key -pubout -out $name.pem; done
 cluster security-domain create --key-holder a.pem b.pem --threshold 2
 aes_key payroll
 strongroom down
 rm -r region/fleet region/remembered/has-backup-key
-cat <<< "$(jq 'del(.backups.fleet)' region/control/region.json)" > region/control/region.json
+jq 'del(.backups.fleet)' region/control/region.json > without-fleet
+cat without-fleet > region/control/region.json
 strongroom up --hsms 3
 test ! -e region/fleet
 backup=$(strongroom backup create)
-strongroom backup show $backup > shown
+strongroom backup show "$backup" > shown
 test "$(grep -o 'opened by.*' shown)" = 'opened by: 2 of 2 key holders'
 
 # Strongroom as the token: the cluster seals a local HSM that had a passphrase, and refuses to seal itself.
@@ -34,11 +35,11 @@ strongroom salvage --dir local --seal "$own" | grep intact
 fails 'never start again' strongroom up --seal "$own"
 
 # A wrong PIN, tried again and again as a service would, does not lock the token.
-card() { env -u STRONGROOM_CONFIG -u STRONGROOM_CLUSTER STRONGROOM_DIR=$HOME/card STRONGROOM_PERSONALITY=token pkcs11-tool --module $STRONGROOM_PKCS11 "$@"; }
+card() { env -u STRONGROOM_CONFIG -u STRONGROOM_CLUSTER STRONGROOM_DIR="$HOME"/card STRONGROOM_PERSONALITY=token pkcs11-tool --module "$STRONGROOM_PKCS11" "$@"; }
 card --init-token --label card --so-pin 87654321
 card --login --login-type so --so-pin 87654321 --init-pin --new-pin 12345678
 uri="${own%%x-env*}x-env=STRONGROOM_DIR=$HOME/card&x-env=STRONGROOM_PERSONALITY=token"
-await '{ touch own.pin; strongroom up --seal "$uri" 2>&1 || true; } | grep "one try left"'
+await "{ touch own.pin; strongroom up --seal '$uri' 2>&1 || true; } | grep 'one try left'"
 card --login --pin 12345678 --list-objects
 @ up --seal
 fails 'matches 0' strongroom up --seal "${SEAL/object=seal/object=typo}"
@@ -78,15 +79,15 @@ fails 'cannot unseal this HSM' strongroom up
 run
 @ strongroom control
 run
-await 'curl -s $AWS_ENDPOINT_URL_CLOUDHSM_V2'
-restore $backup
-clone=$STRONGROOM_DIR/control/clusters/$CLONE
-strongroom backup show $backup --shares shares
-await "strongroom backup share --dir $clone > hsm.pem"
-O="-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
-share() { openssl pkeyutl -decrypt -inkey $1.key -in shares/share-$2.sealed $O | openssl pkeyutl -encrypt -pubin -inkey hsm.pem $O; }
-strongroom backup share <(share a 1) <(share b 2) --dir $clone
+await "curl -s $AWS_ENDPOINT_URL_CLOUDHSM_V2"
+restore "$backup"
+restored=$STRONGROOM_DIR/control/clusters/$CLONE
+strongroom backup show "$backup" --shares shares
+await "strongroom backup share --dir $restored > hsm.pem"
+O=(-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256)
+share() { openssl pkeyutl -decrypt -inkey "$1".key -in shares/share-"$2".sealed "${O[@]}" | openssl pkeyutl -encrypt -pubin -inkey hsm.pem "${O[@]}"; }
+strongroom backup share <(share a 1) <(share b 2) --dir "$restored"
 await_clone
-strongroom status --json --dir $clone | jq -e '.hsms[0].seal == "pkcs11"'
+strongroom status --json --dir "$restored" | jq -e '.hsms[0].seal == "pkcs11"'
 await "configure-cli add-cluster --cluster-id $CLONE --hsm-ca-cert customerCA.crt"
-key list --cluster-id $CLONE | grep payroll
+key list --cluster-id "$CLONE" | grep payroll

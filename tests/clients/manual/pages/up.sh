@@ -6,22 +6,22 @@ strongroom down --dir fips
 strongroom up --hsms 1
 @ strongroom leave
 strongroom up --hsms 4
-means hsm-… $(hsm 3)
+means hsm-… "$(hsm 3)"
 run
 @ strongroom replace
-means hsm-… $(hsm 2)
+means hsm-… "$(hsm 2)"
 run
 @ strongroom zeroise
 lost=$(hsm 2)
-means hsm-… $lost
+means hsm-… "$lost"
 run
-await 'strongroom replace $lost'
+await "strongroom replace $lost"
 @ audit export
 (unset CLOUDHSM_ROLE CLOUDHSM_PIN; run)
 @ salvage
 means '--dir DIR' "--dir $STRONGROOM_DIR"
 last=$(hsm 0)
 strongroom down
-python3 -c 'import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript("DELETE FROM audit WHERE seq = 2")' region/hsms/$last/store.db
+python3 -c 'import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript("DELETE FROM audit WHERE seq = 2")' region/hsms/"$last"/store.db
 run
 strongroom up
