@@ -1,11 +1,16 @@
-//! ARCHITECTURE.md's table of crates must list the dependencies that each `Cargo.toml` has.
+//! ARCHITECTURE.md's tables of crates must list the dependencies that each `Cargo.toml` has, and servers must not depend
+//! on the control plane.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Compares the table with the manifests, given by crate. A row lists exactly the direct dependencies, or says `all`.
+const SERVER_CRATES: [&str; 2] = ["server", "owner"];
+const CONTROL_PLANE_CRATES: [&str; 4] = ["control", "console", "host-agent", "region"];
+
+/// Compares the tables with the manifests, given by crate. A row lists exactly the direct dependencies, or says `all`.
 pub(crate) fn check(architecture: &str, manifests: &BTreeMap<String, String>) -> Vec<String> {
-    let table = architecture.lines().skip_while(|line| !line.starts_with("| crate |")).skip(2);
-    let rows: BTreeMap<&str, BTreeSet<&str>> = table.map_while(row).collect();
+    let tables = architecture.split("| crate |").skip(1);
+    let rows: BTreeMap<&str, BTreeSet<&str>> =
+        tables.flat_map(|table| table.lines().skip(2).map_while(row)).collect();
     let gone = rows.keys().filter(|name| !manifests.contains_key(**name));
     let mut findings: Vec<_> =
         gone.map(|name| format!("ARCHITECTURE.md: there is no crate `{name}`")).collect();
@@ -16,6 +21,24 @@ pub(crate) fn check(architecture: &str, manifests: &BTreeMap<String, String>) ->
             let used = Vec::from_iter(used).join(", ");
             findings.push(format!("ARCHITECTURE.md: the row of `{name}` must list: {used}"));
         }
+    }
+    findings.extend(forbidden_dependencies(manifests));
+    findings
+}
+
+fn forbidden_dependencies(manifests: &BTreeMap<String, String>) -> Vec<String> {
+    let mut findings = Vec::new();
+    for start in SERVER_CRATES {
+        let (mut reached, mut next) = (BTreeSet::new(), vec![start]);
+        while let Some(name) = next.pop() {
+            if reached.insert(name) {
+                next.extend(manifests.get(name).into_iter().flat_map(|it| dependencies(it)));
+            }
+        }
+        let forbidden = CONTROL_PLANE_CRATES.into_iter().filter(|name| reached.contains(name));
+        findings.extend(
+            forbidden.map(|name| format!("`{start}` must not depend on `{name}`, directly or not")),
+        );
     }
     findings
 }
@@ -39,6 +62,23 @@ fn dependencies(manifest: &str) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn indirect_dependency_on_the_control_plane_is_found() {
+        let manifest = |name: &str, used: &str| {
+            (
+                name.to_owned(),
+                format!("[package]\n[dependencies]\nstrongroom-{used}.workspace = true"),
+            )
+        };
+        let findings = |used| {
+            forbidden_dependencies(
+                &[manifest("server", "provisioner"), manifest("provisioner", used)].into(),
+            )
+        };
+        assert!(findings("wire").is_empty());
+        assert_eq!(findings("console"), ["`server` must not depend on `console`, directly or not"]);
+    }
 
     #[test]
     fn the_map_must_list_exactly_the_dependencies() {

@@ -93,7 +93,8 @@ pub enum AdminOperation {
     /// To a server's HSM: decrypt the password of the KMS gateway beside it.
     #[prost(message, tag = "35")]
     OpenGatewayPassword(OpenGatewayPassword),
-    /// To a member, from level 3 on: get the cluster's release and stop serving clients, but destroy nothing yet.
+    /// To a member: get the cluster's release and stop serving clients, but destroy nothing yet. Below level 3 there is no
+    /// release, and the member only stops committing its audit log's head.
     #[prost(message, tag = "36")]
     PrepareLeave(Leave),
     /// Read the audit log's management records.

@@ -1,11 +1,7 @@
 //! The one form in which HSMs, gateways and the control plane report what is wrong. `status`, `doctor`, the console and
-//! a gateway's `/ping` all judge by it.
+//! a gateway's `/ping` all judge by it. They decide by a problem's kind and severity; its message is only shown.
 
 use prost::{Enumeration, Message};
-
-/// How an HSM's warning begins while the cluster's new key waits for the owner's signature. Released HSMs send the
-/// same words.
-pub const UNSIGNED_KEY_WARNING: &str = "the cluster's certificate must be renewed";
 
 /// Something that an operator should know.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -16,6 +12,9 @@ pub struct Problem {
     /// What is wrong, and what to do.
     #[prost(string, tag = "2")]
     pub message: String,
+    /// What it is about. Version 0.3.0 leaves it out.
+    #[prost(enumeration = "ProblemKind", tag = "3")]
+    pub kind: i32,
 }
 
 /// How bad a problem is, from least to worst.
@@ -30,16 +29,203 @@ pub enum Severity {
     Outage = 2,
 }
 
+/// What a problem is about. Each kind has an entry in the manual's runbook. The numbers have no gaps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+pub enum ProblemKind {
+    /// A kind that this version does not know.
+    Other = 0,
+    /// A server's supervisor does not respond.
+    ServerUnreachable = 1,
+    /// No HSM of a cluster of servers responds.
+    NoServerResponds = 2,
+    /// An HSM's process does not run, does not start or does not respond.
+    HsmDown = 3,
+    /// An HSM runs, but waits, catches up, is cut off or has retired.
+    HsmNotServing = 4,
+    /// A thread of an HSM has panicked.
+    HsmPanic = 5,
+    /// An HSM has lost its data, is zeroised, or is no longer a member.
+    HsmDataLost = 6,
+    /// The cluster has no leader.
+    NoLeader = 7,
+    /// The leader does not hear from a member.
+    MemberUnreachable = 8,
+    /// An HSM runs on an older copy of its disk.
+    OlderDisk = 9,
+    /// An HSM has acknowledged changes that the cluster lacks.
+    AheadOfCluster = 10,
+    /// Two processes run as one HSM.
+    DuplicateHsm = 11,
+    /// A new HSM has not joined yet.
+    JoinUnfinished = 12,
+    /// A new HSM waits for the approval of admins.
+    JoinApproval = 13,
+    /// A removal has begun and not ended.
+    RemovalUnfinished = 14,
+    /// The cluster replaces its secrets after a removal.
+    SecretsRotating = 15,
+    /// The owner's directory and the cluster list different servers.
+    DirectoryOutdated = 16,
+    /// A new server's software is too old for the cluster.
+    VersionTooOld = 17,
+    /// All HSMs support a higher level than the log has.
+    UpgradePending = 18,
+    /// An HSM's disk is full.
+    DiskFull = 19,
+    /// An HSM's disk is slow.
+    DiskSlow = 20,
+    /// An HSM's audit log is near its limit, or at it.
+    AuditLogFull = 21,
+    /// A server cannot archive its audit log.
+    AuditArchiveFailing = 22,
+    /// A server cannot make or store backups.
+    BackupFailing = 23,
+    /// A server has no destination for backups but its own disk.
+    BackupsOnOwnDisk = 24,
+    /// Failed logins have locked an admin.
+    AdminLocked = 25,
+    /// Failed logins have locked a crypto user.
+    CryptoUserLocked = 26,
+    /// Failed logins have locked an auditor.
+    AuditorLocked = 27,
+    /// The cluster's new key waits for the owner's signature.
+    ClusterKeyUnsigned = 28,
+    /// A certificate expires soon, has expired, or cannot be renewed.
+    CertificateExpiring = 29,
+    /// A client on the operator's machine refuses an HSM, or cannot use it.
+    ClientConnection = 30,
+    /// A gateway serves no client.
+    GatewayDown = 31,
+    /// A gateway has a password that a lost server knew.
+    GatewayPasswordOutdated = 32,
+    /// A stored KMS policy is invalid in this version.
+    KmsPolicyInvalid = 33,
+    /// An HSM's clock differs from the operator's.
+    ClockOffset = 34,
+    /// The cluster's time is ahead, and cannot go back at this level.
+    ClusterTimeStuck = 35,
+    /// A scheduled deletion waits because the clock has jumped.
+    DestructionHeld = 36,
+    /// A process with secrets could not lock its memory.
+    MemoryUnlocked = 37,
+    /// An HSM's seal is a file beside its data.
+    FileSeal = 38,
+    /// The operator can add an HSM without the owner.
+    AutomaticJoin = 39,
+    /// The region's own key opens the cluster's backups.
+    RegionOpensBackups = 40,
+    /// The cluster has one HSM.
+    SingleHsm = 41,
+    /// The KMS API accepts any credentials.
+    KmsEmulator = 42,
+    /// The control plane's process has failed.
+    ControlPlaneFailed = 43,
+    /// A task of the control plane, such as a backup, has failed.
+    ControlTaskFailed = 44,
+    /// The control plane keeps expired backups because the clock has jumped.
+    BackupExpiryHeld = 45,
+}
+
 impl Problem {
-    /// A problem of this severity.
+    /// A problem with its kind's usual severity.
     #[must_use]
-    pub fn new(severity: Severity, message: impl Into<String>) -> Self {
-        Self { severity: severity.into(), message: message.into() }
+    pub fn new(kind: ProblemKind, message: impl Into<String>) -> Self {
+        Self { severity: kind.severity().into(), message: message.into(), kind: kind.into() }
+    }
+
+    /// The same problem with another severity.
+    #[must_use]
+    pub fn with_severity(self, severity: Severity) -> Self {
+        Self { severity: severity.into(), ..self }
+    }
+
+    /// The same problem in other words.
+    #[must_use]
+    pub fn with_message(&self, message: impl Into<String>) -> Self {
+        Self { severity: self.severity, message: message.into(), kind: self.kind }
     }
 
     /// Whether it stops the use of keys.
     #[must_use]
     pub fn is_outage(&self) -> bool {
         self.severity() == Severity::Outage
+    }
+}
+
+impl ProblemKind {
+    /// Every kind.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..).map_while(|number| Self::try_from(number).ok())
+    }
+
+    /// Whether it is a choice of the set-up rather than a fault.
+    #[must_use]
+    pub fn is_setup_choice(self) -> bool {
+        matches!(
+            self,
+            Self::FileSeal
+                | Self::AutomaticJoin
+                | Self::RegionOpensBackups
+                | Self::SingleHsm
+                | Self::KmsEmulator
+        )
+    }
+
+    fn severity(self) -> Severity {
+        if self.is_setup_choice() { Severity::Notice } else { Severity::Warning }
+    }
+
+    /// Its name in `strongroom status`, and its heading in the runbook.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Other => "other",
+            Self::ServerUnreachable => "server-unreachable",
+            Self::NoServerResponds => "no-server-responds",
+            Self::HsmDown => "hsm-down",
+            Self::HsmNotServing => "hsm-not-serving",
+            Self::HsmPanic => "hsm-panic",
+            Self::HsmDataLost => "hsm-data-lost",
+            Self::NoLeader => "no-leader",
+            Self::MemberUnreachable => "member-unreachable",
+            Self::OlderDisk => "older-disk",
+            Self::AheadOfCluster => "ahead-of-cluster",
+            Self::DuplicateHsm => "duplicate-hsm",
+            Self::JoinUnfinished => "join-unfinished",
+            Self::JoinApproval => "join-approval",
+            Self::RemovalUnfinished => "removal-unfinished",
+            Self::SecretsRotating => "secrets-rotating",
+            Self::DirectoryOutdated => "directory-outdated",
+            Self::VersionTooOld => "version-too-old",
+            Self::UpgradePending => "upgrade-pending",
+            Self::DiskFull => "disk-full",
+            Self::DiskSlow => "disk-slow",
+            Self::AuditLogFull => "audit-log-full",
+            Self::AuditArchiveFailing => "audit-archive-failing",
+            Self::BackupFailing => "backup-failing",
+            Self::BackupsOnOwnDisk => "backups-on-own-disk",
+            Self::AdminLocked => "admin-locked",
+            Self::CryptoUserLocked => "crypto-user-locked",
+            Self::AuditorLocked => "auditor-locked",
+            Self::ClusterKeyUnsigned => "cluster-key-unsigned",
+            Self::CertificateExpiring => "certificate-expiring",
+            Self::ClientConnection => "client-connection",
+            Self::GatewayDown => "gateway-down",
+            Self::GatewayPasswordOutdated => "gateway-password-outdated",
+            Self::KmsPolicyInvalid => "kms-policy-invalid",
+            Self::ClockOffset => "clock-offset",
+            Self::ClusterTimeStuck => "cluster-time-stuck",
+            Self::DestructionHeld => "destruction-held",
+            Self::MemoryUnlocked => "memory-unlocked",
+            Self::FileSeal => "file-seal",
+            Self::AutomaticJoin => "automatic-join",
+            Self::RegionOpensBackups => "region-opens-backups",
+            Self::SingleHsm => "single-hsm",
+            Self::KmsEmulator => "kms-emulator",
+            Self::ControlPlaneFailed => "control-plane-failed",
+            Self::ControlTaskFailed => "control-task-failed",
+            Self::BackupExpiryHeld => "backup-expiry-held",
+        }
     }
 }

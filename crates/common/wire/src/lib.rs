@@ -38,6 +38,7 @@ pub mod recent_handles;
 mod release;
 pub mod spin;
 mod status;
+mod status_problems;
 pub mod supervision;
 pub mod vendor;
 pub mod wipe;

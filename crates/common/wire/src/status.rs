@@ -2,7 +2,7 @@
 
 use prost::{Enumeration, Message};
 
-use crate::health::Problem;
+use crate::health::{Problem, ProblemKind};
 use crate::message::{JoinRequestInfo, MemberRole, SetJoinPolicy};
 use crate::overrides::LockedAdmin;
 use crate::position::DiskPosition;
@@ -154,6 +154,9 @@ pub struct StatusReply {
     /// Problems beyond `warnings`, each with its severity.
     #[prost(message, repeated, tag = "47")]
     pub problems: Vec<Problem>,
+    /// The kind of each of `warnings`. Version 0.3.0 leaves it empty.
+    #[prost(enumeration = "ProblemKind", repeated, tag = "190")]
+    pub warning_kinds: Vec<i32>,
     /// The admins that failed logins have locked.
     #[prost(message, repeated, tag = "48")]
     pub locked_admins: Vec<LockedAdmin>,

@@ -311,7 +311,10 @@ mod tests {
             let mut health = ClusterView { nodes: "Lvv".chars().map(node).collect(), best: None };
             for node in &mut health.nodes {
                 let sample = Arc::get_mut(node.reading.sample.as_mut().unwrap()).unwrap();
-                sample.problems.push(Problem::new(severity, "the cause"));
+                sample.problems.push(
+                    Problem::new(strongroom_wire::health::ProblemKind::Other, "the cause")
+                        .with_severity(severity),
+                );
             }
             assert_eq!(health.summary().headline, headline);
             assert_eq!(health.warnings().len(), 1);

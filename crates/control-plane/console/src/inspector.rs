@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use strongroom_monitoring::{DrillResult, HostReport};
 use strongroom_wire::admin::{LoadReply, StatusReply};
 use strongroom_wire::health::Problem;
 
@@ -96,19 +96,6 @@ pub enum StatusLevel {
     Bad,
 }
 
-/// An HSM's disk and log, as its host sees them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HostReport {
-    /// The size of the file system with the HSM's data.
-    pub disk_bytes: u64,
-    /// How much of it the HSM can still use.
-    pub disk_free_bytes: u64,
-    /// The log's path on the host, quoted for a shell.
-    pub log_file: String,
-    /// The log's last lines; empty if the HSM logs elsewhere.
-    pub log_tail: String,
-}
-
 /// A cluster's files on the console's machine.
 #[derive(Debug)]
 pub struct ClusterFolder {
@@ -135,15 +122,6 @@ pub enum ClusterManager {
     Up,
     /// The owner of a cluster of servers, with `strongroom add` and `replace`.
     Owner,
-}
-
-/// The outcome of a trial restore.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct DrillResult {
-    /// When it ended, in seconds since 1970.
-    pub time: u64,
-    /// Why it failed, if it did.
-    pub failure: Option<String>,
 }
 
 /// A file from `strongroom audit export`.

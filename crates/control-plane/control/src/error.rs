@@ -59,3 +59,9 @@ impl From<Error> for crate::api_error::ApiError {
         Self::internal("Internal error in the control plane. See its log.")
     }
 }
+
+impl From<Error> for strongroom_provisioner::Error {
+    fn from(error: Error) -> Self {
+        Self::other(error)
+    }
+}

@@ -14,8 +14,8 @@ use rcgen::{
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
-use crate::csr::ClusterRequest;
 use crate::error::Error;
+use strongroom_provisioner::certificates::csr::ClusterRequest;
 
 const FIRST_YEAR: i32 = 2020;
 const LAST_YEAR: i32 = 2049;

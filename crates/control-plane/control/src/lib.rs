@@ -17,7 +17,8 @@
 //! - `poller`: polls the HSMs through `observer`, and trims the history.
 //! - `metrics`: the HSMs' metrics and their export.
 //! - `trail`: an event for each call, and the files that events are delivered in.
-//! - `identity`, [`csr`]: the region's hardware certificates, and a cluster's signing request.
+//! - `process_provisioner`: carries out the worker's orders with `strongroom_provisioner`.
+//! - `identity`: the region's hardware certificates.
 //! - `ids`, `error`, `api_error`, `named_enum`, `stop_points`: used by all.
 
 #![forbid(unsafe_code)]
@@ -31,7 +32,6 @@ mod api;
 mod api_error;
 mod backups;
 mod control_plane;
-pub mod csr;
 mod error;
 mod history;
 mod identity;
@@ -41,6 +41,7 @@ mod observer;
 mod outbound;
 mod placement;
 mod poller;
+mod process_provisioner;
 mod provisioner;
 mod query;
 mod region_file;
@@ -60,13 +61,13 @@ pub use backups::{BackupMetadata, BackupOperations};
 pub use control_plane::{Config, ControlPlane};
 pub use error::Error;
 pub use ids::{is_account, is_region};
-pub use metrics::{DiskSpace, HsmMetricsInput, hsm_metrics};
 pub use observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 pub use outbound::outbound_variables;
+pub use process_provisioner::ProcessProvisioner;
 pub use provisioner::{
-    ClusterHealth, ClusterProblems, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement,
-    HsmSettings, OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError,
-    Provisioner, RemovalOutcome,
+    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings,
+    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
+    RemovalOutcome,
 };
 pub use region_file::{JoinPolicy, check_region_file};
 pub use retention::{confirm_clock, held_backups};

@@ -1,9 +1,9 @@
 //! The control plane's view into HSMs: management records and load. It never sees a key or an individual key use.
 
 use strongroom_audit::records::ChangeRecord;
+use strongroom_monitoring::DiskSpace;
 use strongroom_wire::admin::{LoadReply, StatusReply};
 
-use crate::metrics::DiskSpace;
 use crate::provisioner::ProvisionError;
 
 /// Asks HSMs.

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
+pub(crate) use strongroom_provisioner::directory::clusters::ClusterProblems;
 
 use crate::backups::BackupOperations;
 use crate::observer::HsmObserver;
@@ -229,16 +230,6 @@ pub struct ClusterHealth {
     pub active: bool,
     /// The cluster's certificate as its leader has it, DER.
     pub certificate: Option<Vec<u8>>,
-}
-
-/// What the control plane has failed to do for a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ClusterProblems {
-    /// Why the last backup failed.
-    pub backup: Option<String>,
-    /// A line for each deletion of an HSM that waits, or was refused.
-    pub deletions: Vec<String>,
 }
 
 /// An HSM's health.

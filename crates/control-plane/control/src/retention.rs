@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use strongroom_seal::write_atomically;
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind};
 
 use crate::error::Error;
 use crate::lock;
@@ -127,7 +127,7 @@ pub fn held_backups(folder: &Path) -> Option<Problem> {
         "the expiry or deletion of {names} is held back, because the clock has jumped or the control plane was \
          down. If the clock is right, run `strongroom confirm-clock`"
     );
-    Some(Problem::new(Severity::Warning, message))
+    Some(Problem::new(ProblemKind::BackupExpiryHeld, message))
 }
 
 fn load(folder: &Path) -> Option<ClockReadings> {

@@ -22,7 +22,7 @@ use strongroom_provisioner::directory::{ClusterDescription, Region, clusters, cr
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind};
 use zeroize::Zeroizing;
 
 use crate::api::RegionApi;
@@ -159,7 +159,10 @@ pub fn start(
 /// The fatal errors of a control plane of `up` that does not run.
 pub fn crash(region: &Region) -> Option<Problem> {
     let errors = strongroom_hsm::final_errors(&log_file(region)).filter(|_| !is_running(region))?;
-    Some(Problem::new(Severity::Warning, format!("the region's API has failed: {errors}")))
+    Some(Problem::new(
+        ProblemKind::ControlPlaneFailed,
+        format!("the region's API has failed: {errors}"),
+    ))
 }
 
 /// The backups and deletions that the control plane has failed to make for a cluster.
@@ -171,7 +174,7 @@ pub fn failed_tasks(folder: &Region) -> Vec<Problem> {
         format!("{failure}. Fix that, then run `strongroom backup create {id}{option}`")
     });
     let messages = backup.into_iter().chain(problems.deletions);
-    messages.map(|message| Problem::new(Severity::Warning, message)).collect()
+    messages.map(|message| Problem::new(ProblemKind::ControlTaskFailed, message)).collect()
 }
 
 fn log_file(region: &Region) -> PathBuf {

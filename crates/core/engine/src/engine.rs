@@ -92,9 +92,10 @@ impl Engine {
         use_log: Arc<dyn UseLog>,
         options: Options,
     ) -> Arc<Self> {
-        let Options { clock, monotonic_clock, password_cost, host, local_counters } = options;
+        let Options { clock, monotonic_clock, password_cost, host, local_counters, low_priority } =
+            options;
         let first_handle = first_session_handle(clock());
-        let passwords = PasswordHasher::new(password_cost, identity.fips_mode);
+        let passwords = PasswordHasher::new(password_cost, identity.fips_mode, low_priority);
         Arc::new(Self {
             replicator,
             identity,
@@ -105,7 +106,7 @@ impl Engine {
             object_sealer: SessionObjectSealer::new(secrets),
             passwords,
             verified_passwords: PasswordCache::default(),
-            slow_work: SlowWorkQueue::new(),
+            slow_work: SlowWorkQueue::new(low_priority),
             contents: ContentCache::default(),
             leases: UseLeases::default(),
             clients: ClientTable::new(first_handle),

@@ -4,7 +4,8 @@
 //! them: the caller (tickets, logins), whether the vault allows it, the key, the mechanism, and the record of its use.
 //! Changes go through a [`strongroom_vault::Replicator`].
 //!
-//! A connection belongs to one thread and everything runs inline on it. Once a key has been used on
+//! A connection belongs to one thread and everything runs inline on it; only slow work goes through the process's
+//! [`LowPriority`]. Once a key has been used on
 //! a connection, using it again takes no lock that another connection holds.
 //!
 //! Never: I/O, a thread of its own, a clock other than the one it is given, key material outside
@@ -50,6 +51,7 @@ pub use cluster::host::{EngineEnvironment, LocalCounters, LocalFailures, RaftSta
 pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};
 pub use engine::{Engine, HsmIdentity};
+pub use low_priority::LowPriority;
 pub use masking::backup_check::MaskedObjectChecker;
 pub use masking::secrets::{EngineSecrets, EpochSecrets};
 pub use options::{Clock, Options, PasswordCost};

@@ -1,30 +1,38 @@
 //! Runs slow work at a low priority and in a bounded number, so that it does not delay signatures.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use strongroom_vault::WaitCondition;
 
 use crate::connection::Connection;
 
-/// The nice value of slow work, relative to signatures. Under full load it gets about a tenth of a signing thread's time:
-/// it costs the others little, and still ends.
-const NICE: i32 = 10;
+/// How the process runs slow work. The default runs it on the caller's thread, without a limit.
+#[derive(Clone, Copy)]
+pub struct LowPriority {
+    /// Calls the function once at a low priority, and returns when it has ended. The text names the work.
+    pub run: fn(&str, &(dyn Fn() + Sync)),
+    /// How many RSA key generations and SLH-DSA operations may run at once.
+    pub concurrency: usize,
+}
 
-/// Runs `work` on a thread of its own, because a priority that was given away does not come back.
-pub(crate) fn run<T: Send>(name: &str, work: impl Fn() -> T + Sync) -> T {
-    let at_low_priority = || {
-        // If that fails, it runs at normal priority.
-        let _ = rustix::process::nice(NICE);
-        work()
-    };
-    std::thread::scope(|scope| {
-        match std::thread::Builder::new().name(name.to_owned()).spawn_scoped(scope, at_low_priority)
-        {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            Err(_) => work(),
-        }
-    })
+impl Default for LowPriority {
+    fn default() -> Self {
+        Self { run: |_, work| work(), concurrency: usize::MAX }
+    }
+}
+
+impl LowPriority {
+    pub(crate) fn call<T: Send>(self, name: &str, work: impl Fn() -> T + Sync) -> T {
+        let result = Mutex::new(None);
+        (self.run)(name, &|| {
+            let value = work();
+            *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+        });
+        let result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
+        result.expect("`run` returns only after the work has ended")
+    }
 }
 
 /// Bounds how many threads do something at once.
@@ -57,21 +65,22 @@ impl Drop for SemaphorePermit<'_> {
 }
 
 /// The queue of RSA key generation and SLH-DSA.
-pub(crate) struct SlowWorkQueue(Semaphore);
+pub(crate) struct SlowWorkQueue {
+    places: Semaphore,
+    priority: LowPriority,
+}
 
 impl SlowWorkQueue {
     /// Work that has waited this long runs without a place: a client waits only a minute for its answer.
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// It leaves one core to other requests, if there are several.
-    pub(crate) fn new() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Self(Semaphore::new((cores - 1).max(1)))
+    pub(crate) fn new(priority: LowPriority) -> Self {
+        Self { places: Semaphore::new(priority.concurrency), priority }
     }
 
     pub(crate) fn run<T: Send>(&self, work: impl Fn() -> T + Sync) -> T {
-        let _permit = self.0.acquire(Self::TIMEOUT);
-        run("slow-work", work)
+        let _permit = self.places.acquire(Self::TIMEOUT);
+        self.priority.call("slow-work", work)
     }
 }
 
@@ -85,14 +94,6 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn work_runs_at_a_lower_priority_and_the_caller_keeps_its_own() {
-        let niceness = || rustix::process::getpriority_process(None).unwrap();
-        let before = niceness();
-        assert_eq!(run("test", niceness), (before + NICE).min(19));
-        assert_eq!(niceness(), before);
-    }
 
     #[test]
     fn a_permit_is_free_again_when_dropped() {

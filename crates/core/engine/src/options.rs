@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::cluster::host::{EngineEnvironment, LocalCounters, StandaloneEnvironment};
+use crate::low_priority::LowPriority;
 
 /// Milliseconds since 1970.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// An engine's options. The defaults are those of a real HSM.
+/// An engine's options. The defaults are those of a real HSM that is alone.
 #[derive(Clone)]
 pub struct Options {
     /// The time of entries and of use records.
@@ -21,6 +22,8 @@ pub struct Options {
     pub host: Arc<dyn EngineEnvironment>,
     /// Counts failed logins while the HSM is cut off. Without it nobody logs in then.
     pub local_counters: Option<Arc<dyn LocalCounters>>,
+    /// Runs password hashes and other slow work.
+    pub low_priority: LowPriority,
 }
 
 impl Default for Options {
@@ -34,6 +37,7 @@ impl Default for Options {
             password_cost: PasswordCost::default(),
             host: Arc::new(StandaloneEnvironment),
             local_counters: None,
+            low_priority: LowPriority::default(),
         }
     }
 }

@@ -73,7 +73,6 @@ pub use process::local::start_local;
 pub use process::run;
 pub use process::salvage::examine_store;
 pub use server::health::unlocked_memory;
-pub use server::status::SETUP_WARNINGS;
 pub use softhsm2::{TokenDirectoryOptions, serve_token_directory, start_token_directory};
 pub use strongroom_cluster::{RemainingMember, RemovalObstacle, check_remaining};
 pub use strongroom_store::DiskReserve;

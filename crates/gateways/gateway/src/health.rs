@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use cryptoki_sys::CKR_PIN_INCORRECT;
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use crate::{Attempt, Cluster, Monitor, Protocol, RecordSource};
 
@@ -88,7 +88,7 @@ fn outage(protocol: &str, refusal: Option<u64>) -> Problem {
         ),
         None => format!("the {protocol} gateway cannot use any HSM: see its log for the cause"),
     };
-    Problem::new(Severity::Outage, message)
+    Problem::new(ProblemKind::GatewayDown, message).with_severity(Severity::Outage)
 }
 
 fn log_changes(before: &[Problem], now: &[Problem]) {

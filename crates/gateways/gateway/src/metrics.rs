@@ -1,11 +1,12 @@
 //! Counters for Prometheus. They name operations and errors, never a key or a caller.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Display};
 use std::time::Duration;
 
+use strongroom_monitoring::{MetricType, PrometheusText};
+
 /// The external key store must answer within 0.25 s.
-const BOUNDS_SECONDS: [f64; 7] = [0.0005, 0.001, 0.005, 0.025, 0.25, 1.0, f64::INFINITY];
+const BOUNDS_SECONDS: [f64; 6] = [0.0005, 0.001, 0.005, 0.025, 0.25, 1.0];
 
 #[derive(Default)]
 pub(crate) struct Metrics {
@@ -22,6 +23,7 @@ pub(crate) struct Metrics {
 struct Histogram {
     within: [u64; BOUNDS_SECONDS.len()],
     seconds: f64,
+    count: u64,
 }
 
 impl Metrics {
@@ -31,31 +33,34 @@ impl Metrics {
 
     pub(crate) fn count(&mut self, labels: [&'static str; 3], took: Duration) {
         let histogram = self.requests.entry(labels).or_default();
+        histogram.count += 1;
         histogram.seconds += took.as_secs_f64();
         for (count, bound) in histogram.within.iter_mut().zip(BOUNDS_SECONDS) {
             *count += u64::from(took.as_secs_f64() <= bound);
         }
     }
-}
 
-impl Display for Metrics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = format!("strongroom_{}_request_seconds", self.protocol);
-        writeln!(f, "# HELP {name} Time to answer a request.\n# TYPE {name} histogram")?;
-        for ([front, operation, result], Histogram { within, seconds }) in &self.requests {
-            let labels = format!(r#"front="{front}",operation="{operation}",result="{result}""#);
-            for (count, bound) in within.iter().zip(BOUNDS_SECONDS) {
-                let bound = bound.to_string().replace("inf", "+Inf");
-                writeln!(f, r#"{name}_bucket{{{labels},le="{bound}"}} {count}"#)?;
-            }
-            let [.., all] = within;
-            writeln!(f, "{name}_sum{{{labels}}} {seconds}\n{name}_count{{{labels}}} {all}")?;
+    /// The body of a scrape.
+    pub(crate) fn to_text(&self) -> String {
+        let (mut text, protocol) = (PrometheusText::default(), self.protocol.as_str());
+        text.family(
+            &format!("strongroom_{protocol}_request_seconds"),
+            MetricType::Histogram,
+            "Time to answer a request.",
+        );
+        for (&[front, operation, result], Histogram { within, seconds, count }) in &self.requests {
+            let labels = [("front", front), ("operation", operation), ("result", result)];
+            text.histogram(&labels, BOUNDS_SECONDS.into_iter().zip(*within), *seconds, *count);
         }
-        let name = format!("strongroom_{}_events_lost_total", self.protocol);
-        writeln!(f, "# HELP {name} Events that could not be written.\n# TYPE {name} counter")?;
-        writeln!(f, "{name} {}", self.events_lost)?;
-        let name = "strongroom_gateway_up";
-        writeln!(f, "# HELP {name} Whether the gateway can use an HSM.\n# TYPE {name} gauge")?;
-        writeln!(f, r#"{name}{{gateway="{}"}} {}"#, self.protocol, u8::from(!self.has_outage))
+        let lost = format!("strongroom_{protocol}_events_lost_total");
+        text.family(&lost, MetricType::Counter, "Events that could not be written.")
+            .sample(&[], self.events_lost);
+        text.family(
+            "strongroom_gateway_up",
+            MetricType::Gauge,
+            "Whether the gateway can use an HSM.",
+        )
+        .sample(&[("gateway", protocol)], u8::from(!self.has_outage));
+        text.finish()
     }
 }

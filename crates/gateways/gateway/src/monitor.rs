@@ -57,7 +57,7 @@ impl Monitor {
             (Some("/metrics"), outage) => {
                 let mut metrics = lock(&self.metrics);
                 metrics.has_outage = outage.is_some();
-                text_response(200, metrics.to_string())
+                text_response(200, metrics.to_text())
             }
             _ => text_response(404, "not found: this port serves only /metrics and /ping\n"),
         }

@@ -1,7 +1,7 @@
 //! Looks through all keys for what an older gateway has stored: policies that need their owner's attention, and
 //! disabled keys that the HSMs don't know as such.
 
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind};
 
 use crate::account::Account;
 use crate::cluster::{Attempt, Cluster, Record, RecordFilter, RecordSource};
@@ -61,7 +61,7 @@ pub(crate) fn problem(findings: &[PolicyFinding]) -> Option<Problem> {
          kms check-policies`",
         first.key_arn
     );
-    Some(Problem::new(Severity::Warning, message))
+    Some(Problem::new(ProblemKind::KmsPolicyInvalid, message))
 }
 
 /// Has the HSMs enforce the state of keys that were disabled by an older gateway, or at an older level of the log.

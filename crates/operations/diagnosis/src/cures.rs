@@ -9,7 +9,7 @@ use strongroom_provisioner::service_health::{
 };
 use strongroom_region::gateway::LocalGateway;
 use strongroom_wire::admin::StatusReply;
-use strongroom_wire::health::UNSIGNED_KEY_WARNING;
+use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::message::JoinPolicy;
 
 /// `doctor`'s cures where it does not know the cluster's directory.
@@ -19,7 +19,6 @@ pub(crate) const ADD_HSM: &str = "add another HSM: `strongroom add SERVER`, `aws
 
 const LOCKED_ADMINS: &str = "failed logins have locked the admin ";
 const LOCKED_AUDITORS: &str = "failed logins have locked the auditor ";
-const UNFINISHED_REMOVAL: &str = "the removal of hsm-";
 const EXPORT_AUDIT: &str = "run `strongroom audit export --archive DIR --prune`";
 /// Commands that lack only `--dir`.
 const COMMANDS: [&str; 8] = [
@@ -47,15 +46,16 @@ pub(crate) fn fit(region: &Region, message: &str) -> String {
 }
 
 /// The same for a message of an HSM. One about locked users becomes a message for each of them.
-pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, message: &str) -> Vec<String> {
-    if message.starts_with(LOCKED_CRYPTO_USERS) {
+pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, problem: &Problem) -> Vec<String> {
+    let (kind, message) = (problem.kind(), problem.message.as_str());
+    if kind == ProblemKind::CryptoUserLocked {
         let describe = |user: String| match gateway_of(region, &user) {
             Some(kind) => gateway_lock_out(region, kind),
             None => format!("{LOCKED_CRYPTO_USERS}{user}: {}", new_password(&user, "crypto-user")),
         };
         return locked_crypto_users(region, status).into_iter().map(describe).collect();
     }
-    if message.starts_with(LOCKED_ADMINS) && !status.locked_admins.is_empty() {
+    if kind == ProblemKind::AdminLocked && !status.locked_admins.is_empty() {
         let names = status.locked_admins.iter().map(|admin| &admin.name);
         return names
             .map(|name| format!("{LOCKED_ADMINS}{name}: {}", unlock(region, status, name)))
@@ -66,7 +66,7 @@ pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, message: &str) -
         let describe = |name| format!("{LOCKED_AUDITORS}{name}: {}", new_password(name, "auditor"));
         return names.split(", ").map(describe).collect();
     }
-    if message.starts_with(UNSIGNED_KEY_WARNING)
+    if kind == ProblemKind::ClusterKeyUnsigned
         && is_of_up(region)
         && region.customer_ca().key.exists()
         && let Some((cause, _)) = message.split_once("; ")
@@ -74,7 +74,7 @@ pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, message: &str) -
         return vec![fit(region, &format!("{cause}; `strongroom up` signs the new key"))];
     }
     if let Some(command) =
-        message.strip_suffix('`').filter(|_| message.starts_with(UNFINISHED_REMOVAL))
+        message.strip_suffix('`').filter(|_| kind == ProblemKind::RemovalUnfinished)
     {
         return vec![format!("{command}{}`", region.dir_option())];
     }
@@ -171,7 +171,6 @@ fn is_in_kubernetes(status: &StatusReply) -> bool {
 #[cfg(test)]
 mod tests {
     use strongroom_wire::admin::MemberStatus;
-    use strongroom_wire::health::{Problem, Severity};
 
     use super::*;
 
@@ -186,9 +185,9 @@ mod tests {
     #[test]
     fn each_locked_user_gets_a_complete_command() {
         let message = format!("{LOCKED_CRYPTO_USERS}alice, bob: have an admin set a new password");
-        let problems = vec![Problem::new(Severity::Warning, &message)];
+        let problems = vec![Problem::new(ProblemKind::CryptoUserLocked, message)];
         let status = StatusReply { problems, ..StatusReply::default() };
-        let fitted = fit_to_hsm(&Region::at("/region".as_ref()), &status, &message);
+        let fitted = fit_to_hsm(&Region::at("/region".as_ref()), &status, &status.problems[0]);
         assert_eq!(fitted.len(), 2);
         assert!(fitted[1].ends_with("change-password --username bob --role crypto-user`"));
     }
@@ -198,8 +197,11 @@ mod tests {
         let name = "strongroom-0.strongroom.hsm.svc.cluster.local".to_owned();
         let members = vec![MemberStatus { name, ..MemberStatus::default() }];
         let status = StatusReply { members, ..StatusReply::default() };
-        let fitted =
-            fit_to_hsm(&Region::at("/region".as_ref()), &status, "start it with --backup-to");
+        let fitted = fit_to_hsm(
+            &Region::at("/region".as_ref()),
+            &status,
+            &Problem::new(ProblemKind::BackupsOnOwnDisk, "start it with --backup-to"),
+        );
         assert!(fitted[0].contains("backup.s3.url"));
     }
 }

@@ -2,10 +2,9 @@
 //! [`ClientView`] adds what takes a client's connection: whether it accepts the HSM, and when the certificates expire.
 
 use strongroom_client::config::{Config, ConnectTarget};
-use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_pki::calendar;
 use strongroom_provisioner::admin::{
-    CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment_warning, state_text,
+    CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment_problem, state_text,
 };
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{
@@ -16,11 +15,11 @@ use strongroom_provisioner::driver::crashes::logged_errors;
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::reconcile::{client_config, mismatches};
-use strongroom_provisioner::service_health::failed_gateway;
 use strongroom_provisioner::{Error, Result};
+use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway};
 use strongroom_wire::admin::{HsmState, StatusReply};
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::{ClusterPhase, MemberRole};
 
 use crate::cures;
@@ -29,26 +28,38 @@ const PROGRAM: &str = concat!("strongroom status ", env!("CARGO_PKG_VERSION"));
 
 /// The problems of an HSM that has reported `status`, without those of [`of_server_gateways`].
 pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
-    let warning = |message: String| match SETUP_WARNINGS.contains(&message.as_str()) {
-        true => Problem::new(Severity::Notice, message),
-        false => Problem::new(Severity::Warning, message),
-    };
-    let is_serving = status.state() == HsmState::Serving;
-    let state =
-        (!is_serving).then(|| format!("{} is {}", status.hsm_id, state_text(status.state())));
-    let warnings = status.warnings.iter().cloned().chain(impairment_warning(region, status));
-    let own = status.problems.iter().filter(|problem| failed_gateway(&problem.message).is_none());
+    let state = (status.state() != HsmState::Serving).then(|| {
+        let message = format!("{} is {}", status.hsm_id, state_text(status.state()));
+        Problem::new(ProblemKind::HsmNotServing, message)
+    });
+    let reported = status.all_problems().filter(|it| it.kind() != ProblemKind::GatewayDown);
     let fitted = |problem: Problem| {
-        let messages = cures::fit_to_hsm(region, status, &problem.message).into_iter();
-        messages.map(move |message| Problem { severity: problem.severity, message })
+        let messages = cures::fit_to_hsm(region, status, &problem).into_iter();
+        messages.map(move |message| problem.with_message(message))
     };
-    warnings.chain(state).map(warning).chain(own.cloned()).flat_map(fitted).collect()
+    impairment_problem(region, status)
+        .into_iter()
+        .chain(state)
+        .chain(reported)
+        .flat_map(fitted)
+        .collect()
 }
 
 /// The failed gateways of the server whose HSM has reported `status`.
 pub(crate) fn of_server_gateways(region: &Region, status: &StatusReply) -> Vec<Problem> {
-    let failed = status.problems.iter().filter(|it| failed_gateway(&it.message).is_some());
-    failed.map(|it| Problem::new(Severity::Outage, cures::fit(region, &it.message))).collect()
+    let outage = |it: Problem| {
+        it.with_message(cures::fit(region, &it.message)).with_severity(Severity::Outage)
+    };
+    status.problems_of(ProblemKind::GatewayDown).map(outage).collect()
+}
+
+/// The kind of problem of an HSM whose status could not be fetched.
+pub(crate) fn kind_of_error(error: &Error) -> ProblemKind {
+    match error {
+        Error::ServerUnreachable { .. } => ProblemKind::ServerUnreachable,
+        Error::ServerEmpty { .. } => ProblemKind::HsmDataLost,
+        _ => ProblemKind::HsmDown,
+    }
 }
 
 /// The gateways that a server lacks, or whose password is due to change: it was down, or a command was interrupted.
@@ -65,15 +76,19 @@ pub(crate) fn of_gateway_set_up(
         return Vec::new();
     };
     let problem = |kind: GatewayKind| {
-        let (severity, what) = match info.gateways.iter().find(|gateway| gateway.kind == kind) {
-            None => (Severity::Outage, "is not set up"),
-            Some(it) if it.generation < status.generation => {
-                (Severity::Warning, "has a password that a lost server knew")
-            }
-            Some(_) => return None,
-        };
+        let (problem_kind, severity, what) =
+            match info.gateways.iter().find(|gateway| gateway.kind == kind) {
+                None => (ProblemKind::GatewayDown, Severity::Outage, "is not set up"),
+                Some(it) if it.generation < status.generation => (
+                    ProblemKind::GatewayPasswordOutdated,
+                    Severity::Warning,
+                    "has a password that a lost server knew",
+                ),
+                Some(_) => return None,
+            };
         let (server, gateway, cure) = (hsm.whereabouts(), kind.title(), cures::renew(region));
-        Some(Problem::new(severity, format!("the server {server}: {gateway} {what}: {cure}")))
+        let message = format!("the server {server}: {gateway} {what}: {cure}");
+        Some(Problem::new(problem_kind, message).with_severity(severity))
     };
     description.gateway_kinds().filter_map(problem).collect()
 }
@@ -86,19 +101,22 @@ pub(crate) fn member_cure(
     status: &Result<StatusReply>,
     role: Option<MemberRole>,
     level: u32,
-) -> Option<String> {
+) -> Option<Problem> {
     let state = status.as_ref().ok().map(StatusReply::state);
     // A member's first role is that of a learner, before it has any data.
     let is_joining =
         state == Some(HsmState::Waiting) && role.is_none_or(|it| it == MemberRole::Learner);
     if let Some(server) = &hsm.server {
         if server.has_joined && role.is_none() && hsm.leaving.is_none() {
-            return Some(mismatches::unlisted_server(region, hsm));
+            return Some(Problem::new(
+                ProblemKind::DirectoryOutdated,
+                mismatches::unlisted_server(region, hsm),
+            ));
         }
-        if let Some(problem) =
+        if let Some(message) =
             status.as_ref().ok().and_then(|it| mismatches::too_old(region, hsm, it, level))
         {
-            return Some(problem);
+            return Some(Problem::new(ProblemKind::VersionTooOld, message));
         }
         return server_cure(region, hsm, status, is_joining || !server.has_joined);
     }
@@ -107,14 +125,25 @@ pub(crate) fn member_cure(
         // The control plane needs no command.
         _ if clusters::is_api_managed(region) => return None,
         _ if is_joining || hsm.leaving.is_some() => {
-            return Some(format!("{id} is yet to join or leave: run `strongroom up{option}`"));
+            let kind = if is_joining {
+                ProblemKind::JoinUnfinished
+            } else {
+                ProblemKind::RemovalUnfinished
+            };
+            return Some(Problem::new(
+                kind,
+                format!("{id} is yet to join or leave: run `strongroom up{option}`"),
+            ));
         }
         Some(HsmState::Waiting) => "has lost its data",
         Some(HsmState::Retired) if role.is_none() => "is not a member",
         None if region.zeroised_record(hsm).exists() => "is zeroised",
         _ => return None,
     };
-    Some(format!("{id} {cause}: run `strongroom replace {id}{option}`"))
+    Some(Problem::new(
+        ProblemKind::HsmDataLost,
+        format!("{id} {cause}: run `strongroom replace {id}{option}`"),
+    ))
 }
 
 fn server_cure(
@@ -122,34 +151,51 @@ fn server_cure(
     hsm: &HsmDescription,
     status: &Result<StatusReply>,
     is_joining: bool,
-) -> Option<String> {
+) -> Option<Problem> {
     let name = hsm.location()?;
     let command = |verb| {
         format!("`strongroom {verb} {}{}`", shell_quote(&name.to_string()), region.dir_option())
     };
     let (add, leave, replace) = (command("add"), command("leave"), command("replace"));
-    Some(match status {
-        _ if hsm.leaving.is_some() => format!("the removal of {name} is not finished: run {leave}"),
-        _ if is_joining => format!("{name} has not joined the cluster yet: run {add}"),
-        Ok(status) if status.state() == HsmState::Waiting => {
-            format!("the HSM of {name} has lost its data: run {replace}")
-        }
-        Err(error) if error.to_string().contains("`strongroom replace") => return None,
-        Err(Error::ServerUnreachable { .. }) => {
+    let (kind, message) = match status {
+        _ if hsm.leaving.is_some() => (
+            ProblemKind::RemovalUnfinished,
+            format!("the removal of {name} is not finished: run {leave}"),
+        ),
+        _ if is_joining => (
+            ProblemKind::JoinUnfinished,
+            format!("{name} has not joined the cluster yet: run {add}"),
+        ),
+        Ok(status) if status.state() == HsmState::Waiting => (
+            ProblemKind::HsmDataLost,
+            format!("the HSM of {name} has lost its data: run {replace}"),
+        ),
+        Err(Error::ServerUnreachable { .. }) => (
+            ProblemKind::ServerUnreachable,
             format!(
                 "if {name} is lost for good, set up a new server under that name, and run {replace}"
+            ),
+        ),
+        // Port 2226 carries a refusal as text, which may name the cure already.
+        Err(Error::Server { problem, .. })
+            if problem.starts_with("its HSM does not start")
+                && !problem.contains("`strongroom replace") =>
+        {
+            (
+                ProblemKind::HsmDown,
+                format!("if the HSM of {name} is zeroised or its data is damaged, run {replace}"),
             )
         }
-        Err(Error::Server { problem, .. }) if problem.starts_with("its HSM does not start") => {
-            format!("if the HSM of {name} is zeroised or its data is damaged, run {replace}")
-        }
         _ => return None,
-    })
+    };
+    Some(Problem::new(kind, message))
 }
 
 /// The problems of an HSM that does not respond.
 pub(crate) fn of_silent_hsm(region: &Region, hsm: &HsmDescription) -> Vec<Problem> {
-    Vec::from_iter(logged_errors(region, hsm).map(|errors| Problem::new(Severity::Warning, errors)))
+    Vec::from_iter(
+        logged_errors(region, hsm).map(|errors| Problem::new(ProblemKind::HsmDown, errors)),
+    )
 }
 
 /// The problems of the KMS gateway and the control plane that belong to a cluster's directory.
@@ -162,11 +208,26 @@ pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
     let expiring =
         operator.iter().filter_map(|certificate| expiry::warning("operator.crt", certificate));
     let cure = |what| format!("{what}: {}", cures::renew(region));
-    problems.extend(expiring.map(|what| Problem::new(Severity::Warning, cure(what))));
+    problems
+        .extend(expiring.map(|what| Problem::new(ProblemKind::CertificateExpiring, cure(what))));
     for problem in &mut problems {
         problem.message = cures::fit(region, &problem.message);
     }
     problems
+}
+
+/// A notice if the cluster's next backup is also sealed to its region's key.
+pub(crate) fn of_backup_key(region: &Region) -> Option<Problem> {
+    let dir = region.find().ok()??.backup_key_dir?;
+    // The cluster of `up` keeps its key even if the region file names none.
+    if clusters::is_api_managed(region) {
+        RegionApi::of(region).ok()??.access().ok()?.backup_key_dir()?;
+    }
+    let message = format!(
+        "the region's backup key opens this cluster's backups: anyone who can read {} and a backup can read the keys",
+        dir.display()
+    );
+    Some(Problem::new(ProblemKind::RegionOpensBackups, message))
 }
 
 /// One HSM as a client on this machine sees it.
@@ -174,7 +235,7 @@ pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
 pub(crate) struct ClientView {
     /// Clients do not trust the HSM.
     pub refused: bool,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) problems: Vec<Problem>,
 }
 
 impl ClientView {
@@ -185,33 +246,31 @@ impl ClientView {
         if let Some(time) =
             status.time_seconds.filter(|time| time.abs_diff(now) > CLOCK_SKEW_SECONDS_MAX)
         {
-            view.warnings.push(clock_offset(id, time));
+            view.problems.push(Problem::new(ProblemKind::ClockOffset, clock_offset(id, time)));
         }
         let expiring = expiry::owner_certificates(region, status)
             .filter_map(|(name, certificate)| expiry::warning(name, &certificate));
         let cure = |what| format!("{what}: {}", cures::renew(region));
-        view.warnings.extend(expiring.map(cure));
-        view.warnings.extend(
-            expiry::admission_warnings(region, status)
-                .map(|(what, cure)| format!("{what}: {cure}")),
-        );
+        let admission = expiry::admission_warnings(region, status)
+            .map(|(what, cure)| format!("{what}: {cure}"));
+        let messages = expiring.map(cure).chain(admission);
+        view.problems.extend(messages.map(|it| Problem::new(ProblemKind::CertificateExpiring, it)));
 
         let serves = matches!(status.state(), HsmState::Serving | HsmState::CutOff)
             && matches!(status.phase(), ClusterPhase::Initialized | ClusterPhase::Active);
         if hsm.witness || !serves {
             return view;
         }
-        match connect(region, hsm) {
-            Ok(()) => {}
+        let message = match connect(region, hsm) {
+            Ok(()) => return view,
             Err(strongroom_client::Error::Trust(why)) => {
                 view.refused = true;
-                view.warnings.push(format!("clients refuse {id}: {why}"));
+                format!("clients refuse {id}: {why}")
             }
             // The security group may keep this machine out on purpose.
-            Err(why) => {
-                view.warnings.push(format!("a client on this machine can't use {id}: {why}"))
-            }
-        }
+            Err(why) => format!("a client on this machine can't use {id}: {why}"),
+        };
+        view.problems.push(Problem::new(ProblemKind::ClientConnection, message));
         view
     }
 }

@@ -9,4 +9,6 @@ mod cures;
 pub mod doctor;
 mod health;
 pub mod inspector;
+#[cfg(test)]
+mod runbook_tests;
 pub mod status;

@@ -12,22 +12,19 @@ use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
-use strongroom_wire::health::Problem;
+use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
 use crate::health::ClientView;
 use crate::{cures, health};
 
-/// HSMs begin their own warning with the same words.
-const NO_LEADER: &str = "the cluster has no leader";
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
 const FILE_SEAL: &str =
     "the seal is a file: anyone who can read the region's directory can read the keys";
 const SERVER_FILE_SEAL: &str =
     "a server's seal is a file: anyone who can read its directory can read the keys";
-const OTHER_SEAL: &str =
-    "the directory alone does not reveal the keys; root on a running HSM's host can read them";
+const OTHER_SEAL: &str = "the HSM's own directory alone does not reveal the keys; root on a running HSM's host can read them";
 
 /// One HSM's status.
 struct HsmStatus {
@@ -190,84 +187,112 @@ impl<'a> ClusterStatus<'a> {
         }
     }
 
-    /// Warnings for the operator.
-    fn warnings(&self, region: &Region) -> Vec<String> {
-        let mut warnings: BTreeSet<_> = self.problems().map(|it| it.message.clone()).collect();
-        // That is one HSM's view. The cluster's follows below.
-        warnings.retain(|warning| !warning.starts_with(NO_LEADER));
-        let is_active = self.best.is_some_and(|best| best.phase() == ClusterPhase::Active);
-        let hsms: Vec<_> = self.found.iter().map(|found| found.hsm.clone()).collect();
-        let outdated = match self.best {
-            _ if !region.has_servers() => None,
-            Some(best) => mismatches::unknown_servers(region, &hsms, best),
-            None => Some(format!(
+    /// All that the operator should know, each message once, in the order of the messages.
+    fn all_problems(&self, region: &Region) -> Vec<Problem> {
+        // That is one HSM's view. The cluster's is in `cluster_problems`.
+        let reported = self.problems().filter(|it| it.kind() != ProblemKind::NoLeader);
+        let mut problems: Vec<_> = reported.cloned().collect();
+        let outdated = self.directory_problem(region);
+        // The other cures need a current directory.
+        let is_current = outdated.is_none();
+        problems.extend(outdated);
+        for found in self.found {
+            problems.extend(self.member_problems(region, found, is_current));
+        }
+        problems.extend(self.cluster_problems(region, is_current));
+        problems.extend(health::of_backup_key(region));
+        problems.sort_by(|a, b| a.message.cmp(&b.message));
+        problems.dedup_by(|a, b| a.message == b.message);
+        problems
+    }
+
+    /// Whether the directory's servers are no longer the cluster's, or may not be.
+    fn directory_problem(&self, region: &Region) -> Option<Problem> {
+        if !region.has_servers() {
+            return None;
+        }
+        let Some(best) = self.best else {
+            let message = format!(
                 "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…` brings a backup onto \
                  empty servers. {}",
                 mismatches::replaced_servers_cure(region)
-            )),
+            );
+            return Some(Problem::new(ProblemKind::NoServerResponds, message));
         };
-        // The other cures need a current directory.
-        let is_current = outdated.is_none();
-        warnings.extend(outdated);
-        for found in self.found {
-            if is_active && is_current && self.leader().is_some() {
-                let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
-                let level = self.best.map_or(0, |best| best.level);
-                warnings.extend(health::member_cure(
-                    region,
-                    &found.hsm,
-                    &found.status,
-                    role,
-                    level,
-                ));
-            }
-            warnings.extend(found.client.warnings.iter().cloned());
-            match &found.status {
-                Ok(status) => {
-                    if status.seal == "file" {
-                        let is_server = found.hsm.server.is_some();
-                        warnings.insert(
-                            if is_server { SERVER_FILE_SEAL } else { FILE_SEAL }.to_owned(),
-                        );
-                    }
-                }
-                Err(e) => drop(warnings.insert(self.describe_error(region, &found.hsm, e))),
-            }
+        let hsms: Vec<_> = self.found.iter().map(|found| found.hsm.clone()).collect();
+        mismatches::unknown_servers(region, &hsms, best)
+            .map(|it| Problem::new(ProblemKind::DirectoryOutdated, it))
+    }
+
+    fn member_problems(
+        &self,
+        region: &Region,
+        found: &HsmStatus,
+        is_current: bool,
+    ) -> Vec<Problem> {
+        let mut problems = found.client.problems.clone();
+        let active = self.best.filter(|best| best.phase() == ClusterPhase::Active);
+        if let Some(best) = active.filter(|_| is_current && self.leader().is_some()) {
+            let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
+            problems.extend(health::member_cure(
+                region,
+                &found.hsm,
+                &found.status,
+                role,
+                best.level,
+            ));
         }
-        if let Some(best) = self.best {
-            for request in &best.waiting {
-                warnings.insert(format!(
-                    "{} is waiting for admins to approve its fingerprint {}",
-                    request.hsm_id,
-                    hex(&request.fingerprint)
-                ));
+        match &found.status {
+            Ok(status) if status.seal == "file" => {
+                let message = if found.hsm.server.is_some() { SERVER_FILE_SEAL } else { FILE_SEAL };
+                problems.push(Problem::new(ProblemKind::FileSeal, message));
             }
-            let known = self.found.iter().filter_map(|found| found.status.as_ref().ok());
-            let known = known.filter(|status| !status.witness).map(|status| status.level_known);
-            if let Some(known) = known.min().filter(|known| *known > best.level) {
-                // Kubernetes restarts its servers itself, and all of them run the new version already.
-                let restart = if region.has_servers() { " --no-restart" } else { "" };
-                warnings.insert(format!(
-                    "the cluster's log is at level {}, and all HSMs support level {known}: `strongroom upgrade \
-                     --raise{restart}{}` switches to it",
-                    best.level,
-                    region.dir_option()
-                ));
-            }
-            if self.leader().is_none() && is_current && !best.members.is_empty() {
-                warnings.insert(format!(
-                    "{NO_LEADER}, so it accepts no changes: start the stopped HSMs, and check that they reach one \
-                     another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
-                    region.dir_option()
-                ));
-            }
+            Ok(_) => {}
+            Err(e) => problems.push(Problem::new(
+                health::kind_of_error(e),
+                self.describe_error(region, &found.hsm, e),
+            )),
         }
-        warnings.into_iter().collect()
+        problems
+    }
+
+    fn cluster_problems(&self, region: &Region, is_current: bool) -> Vec<Problem> {
+        let Some(best) = self.best else { return Vec::new() };
+        let mut problems = Vec::new();
+        for request in &best.waiting {
+            let (id, fingerprint) = (&request.hsm_id, hex(&request.fingerprint));
+            let message =
+                format!("{id} is waiting for admins to approve its fingerprint {fingerprint}");
+            problems.push(Problem::new(ProblemKind::JoinApproval, message));
+        }
+        let known = self.found.iter().filter_map(|found| found.status.as_ref().ok());
+        let known = known.filter(|status| !status.witness).map(|status| status.level_known);
+        if let Some(known) = known.min().filter(|known| *known > best.level) {
+            // Kubernetes restarts its servers itself, and all of them run the new version already.
+            let restart = if region.has_servers() { " --no-restart" } else { "" };
+            let message = format!(
+                "the cluster's log is at level {}, and all HSMs support level {known}: `strongroom upgrade \
+                 --raise{restart}{}` switches to it",
+                best.level,
+                region.dir_option()
+            );
+            problems.push(Problem::new(ProblemKind::UpgradePending, message));
+        }
+        if self.leader().is_none() && is_current && !best.members.is_empty() {
+            let message = format!(
+                "the cluster has no leader, so it accepts no changes: start the stopped HSMs, and check that they reach \
+                 one another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
+                region.dir_option()
+            );
+            problems.push(Problem::new(ProblemKind::NoLeader, message));
+        }
+        problems
     }
 
     fn to_json(&self, region: &Region, description: &ClusterDescription) -> Value {
         let best = self.best;
         let waiting = best.map(|best| &best.waiting).into_iter().flatten();
+        let problems = self.all_problems(region);
         json!({
             "region": region.dir(),
             "cluster-id": description.cluster_id,
@@ -284,7 +309,12 @@ impl<'a> ClusterStatus<'a> {
                 "approved-by": request.approved_by,
             })).collect::<Vec<_>>(),
             "hsms": self.found.iter().map(|found| self.hsm_to_json(found)).collect::<Vec<_>>(),
-            "warnings": self.warnings(region),
+            "warnings": problems.iter().map(|it| &it.message).collect::<Vec<_>>(),
+            "problems": problems.iter().map(|it| json!({
+                "kind": it.kind().name(),
+                "severity": severity_name(it.severity()),
+                "message": it.message,
+            })).collect::<Vec<_>>(),
             "mode": mode_name(description.fips),
             "protection": SOFTWARE,
         })
@@ -369,8 +399,14 @@ impl<'a> ClusterStatus<'a> {
             self.modules()
         ));
         output.line(format_args!("  {SOFTWARE}"));
-        for warning in self.warnings(region) {
-            output.line(format_args!("  ! {warning}"));
+        let problems = self.all_problems(region);
+        for problem in &problems {
+            output.line(format_args!("  ! {}", problem.message));
+        }
+        let kinds: BTreeSet<_> = problems.iter().map(Problem::kind).collect();
+        if !kinds.is_empty() {
+            let names: Vec<_> = kinds.into_iter().map(ProblemKind::name).collect();
+            output.line(format_args!("  runbook: {}", names.join(", ")));
         }
     }
 
@@ -440,6 +476,14 @@ fn condition(state: HsmState) -> &'static str {
     }
 }
 
+fn severity_name(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Notice => "notice",
+        Severity::Warning => "warning",
+        Severity::Outage => "outage",
+    }
+}
+
 fn policy(policy: SetJoinPolicy) -> String {
     match policy.policy() {
         JoinPolicy::Automatic => "automatic".to_owned(),
@@ -457,6 +501,12 @@ mod tests {
     use std::net::IpAddr;
 
     use super::*;
+
+    impl ClusterStatus<'_> {
+        fn warnings(&self, region: &Region) -> Vec<String> {
+            self.all_problems(region).into_iter().map(|it| it.message).collect()
+        }
+    }
 
     fn found(number: u8, status: Option<StatusReply>) -> HsmStatus {
         let hsm_id = format!("hsm-{number}");
@@ -573,6 +623,9 @@ mod tests {
             ..ClusterDescription::default()
         };
         let json = cluster.to_json(&region, &description);
+        let kinds: Vec<_> =
+            json["problems"].as_array().unwrap().iter().map(|it| &it["kind"]).collect();
+        assert_eq!(kinds, ["hsm-down", "single-hsm", "file-seal"]);
         assert_eq!(json["join-policy"], "automatic");
         assert_eq!(json["hsms"][1]["lag"], 7);
         assert_eq!(json["hsms"][2]["running"], false);

@@ -4,9 +4,8 @@
 //! generation, also changes the password that it knew.
 
 use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
-use strongroom_client::{Call as _, Client};
+use strongroom_client::{Call as _, Client, Config};
 use strongroom_files::pem;
-use strongroom_kms::AccountOwner;
 use strongroom_pki::{Certificate, calendar};
 use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Login, Region};
 use strongroom_provisioner::driver::server_protocol::{
@@ -37,6 +36,37 @@ pub struct KmsAccount {
     pub region: String,
 }
 
+/// Reads and creates the KMS account, as the gateways' user with this `user:password`. Its records are the gateway's
+/// business, so the caller provides this.
+pub trait KmsAccountStore {
+    /// Creates the account, unless the cluster has one.
+    fn create(&self, config: Config, pin: Zeroizing<String>, account: &KmsAccount) -> Result;
+
+    /// The cluster's account.
+    fn read(&self, config: Config, pin: Zeroizing<String>) -> Result<KmsAccount>;
+}
+
+/// The KMS account that the owner asks `init` for.
+pub struct KmsAccountSettings {
+    /// Its id, if the owner has named one.
+    pub id: Option<String>,
+    /// The same for its region.
+    pub region: Option<String>,
+    /// What a new account gets otherwise.
+    pub default: KmsAccount,
+    /// Where it is kept.
+    pub store: Box<dyn KmsAccountStore>,
+}
+
+impl KmsAccountSettings {
+    fn new_account(&self) -> KmsAccount {
+        KmsAccount {
+            id: self.id.clone().unwrap_or_else(|| self.default.id.clone()),
+            region: self.region.clone().unwrap_or_else(|| self.default.region.clone()),
+        }
+    }
+}
+
 /// The `user:password` of one kind of gateways, for their owner's commands.
 pub fn current_pin(region: &Region, kind: GatewayKind) -> Result<Zeroizing<String>> {
     let mut description = region.description()?;
@@ -58,7 +88,7 @@ pub fn current_pin(region: &Region, kind: GatewayKind) -> Result<Zeroizing<Strin
 pub(crate) fn reconcile(
     region: &Region,
     description: &mut ClusterDescription,
-    account: Option<&KmsAccount>,
+    account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
@@ -100,7 +130,7 @@ fn reconcile_kind(
     region: &Region,
     description: &mut ClusterDescription,
     kind: GatewayKind,
-    account: Option<&KmsAccount>,
+    account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
@@ -112,10 +142,12 @@ fn reconcile_kind(
     if is_reset && gateways.generation > 0 {
         progress.step(format_args!("{} is unlocked, and has the gateways' password", kind.user()));
     }
-    if let Some(KmsAccount { id, region: name }) = account {
-        AccountOwner::open(client_config::read(region)?, pin(kit, kind, generation))?
-            .init(id, name)
-            .map_err(Error::other)?;
+    if let Some(account) = account {
+        account.store.create(
+            client_config::read(region)?,
+            pin(kit, kind, generation),
+            &account.new_account(),
+        )?;
     }
     for server in ServerClient::all(region, description) {
         // A server that is down is reported elsewhere, and `status` shows its outdated password when it is back.

@@ -26,7 +26,7 @@ use strongroom_wire::message::{
     Attribute, ClusterPhase, GenerateKeyPair, Mechanism, Role, Sign, Template,
 };
 
-use crate::gateways::KmsAccount;
+use crate::gateways::KmsAccountSettings;
 use crate::{
     OwnerPrompts, OwnerSecret, PROGRAM, backups, claim, directory, gateways, members, options,
 };
@@ -54,12 +54,8 @@ pub struct NewClusterSettings {
 pub struct InitSettings {
     /// Whether the cluster is in FIPS mode; `None` for no.
     pub fips: Option<bool>,
-    /// The KMS account's id, if the owner has named one.
-    pub kms_account: Option<String>,
-    /// The same for its region.
-    pub kms_region: Option<String>,
-    /// What a new KMS account gets otherwise.
-    pub default_account: KmsAccount,
+    /// The account of its KMS gateways.
+    pub kms_account: KmsAccountSettings,
 }
 
 /// Sets a cluster up, or finishes that. With a kit and no directory, it rebuilds the directory instead.
@@ -92,11 +88,11 @@ pub fn run(
             &region,
             &mut description,
             cluster,
-            Some(&settings.new_account()),
+            Some(&settings.kms_account),
             prompts,
             progress,
         )?;
-        options::check_kms_account(&region, settings)?;
+        options::check_kms_account(&region, &settings.kms_account)?;
         sign_and_verify(&region, prompts)
     };
     finish().map_err(|error| with_crashes(&region, &description.hsms, error))?;
@@ -126,12 +122,12 @@ fn rebuild(
             &region,
             &mut description,
             cluster,
-            Some(&settings.new_account()),
+            Some(&settings.kms_account),
             prompts,
             progress,
         )?;
     }
-    options::check_kms_account(&region, settings)
+    options::check_kms_account(&region, &settings.kms_account)
 }
 
 /// Whether [`mark_done`] was called. Repeating [`run`] later would need the kit, and try a password that may have changed.
@@ -210,7 +206,7 @@ pub(crate) fn complete(
     region: &Region,
     description: &mut ClusterDescription,
     cluster: &NewClusterSettings,
-    account: Option<&KmsAccount>,
+    account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
@@ -238,7 +234,7 @@ fn set_up_gateways(
     region: &Region,
     description: &mut ClusterDescription,
     cluster: &NewClusterSettings,
-    account: Option<&KmsAccount>,
+    account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
@@ -252,15 +248,6 @@ fn set_up_gateways(
     gateways::reconcile(region, description, account.filter(|_| is_first), prompts, progress)?;
     // Or the next `renew` would go back to the former names.
     region.save_description(description)
-}
-
-impl InitSettings {
-    fn new_account(&self) -> KmsAccount {
-        KmsAccount {
-            id: self.kms_account.clone().unwrap_or_else(|| self.default_account.id.clone()),
-            region: self.kms_region.clone().unwrap_or_else(|| self.default_account.region.clone()),
-        }
-    }
 }
 
 impl NewClusterSettings {

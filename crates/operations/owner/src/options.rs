@@ -4,7 +4,6 @@
 use strongroom_client::Client;
 use strongroom_client::config::ConnectTarget;
 use strongroom_hsm::mode_name;
-use strongroom_kms::AccountOwner;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayKind, Region, ServerLocation, StoredSecret,
 };
@@ -14,6 +13,7 @@ use strongroom_provisioner::reconcile::users::{ADMIN, CRYPTO_USER};
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_wire::message::Role;
 
+use crate::gateways::{KmsAccount, KmsAccountSettings};
 use crate::init::{InitSettings, NewClusterSettings};
 use crate::{OwnerPrompts, OwnerSecret, PROGRAM, gateways};
 
@@ -78,15 +78,14 @@ pub(crate) fn check_passwords(region: &Region, prompts: &dyn OwnerPrompts) -> Re
     Ok(())
 }
 
-pub(crate) fn check_kms_account(region: &Region, settings: &InitSettings) -> Result {
-    if settings.kms_account.is_none() && settings.kms_region.is_none() {
+pub(crate) fn check_kms_account(region: &Region, settings: &KmsAccountSettings) -> Result {
+    if settings.id.is_none() && settings.region.is_none() {
         return Ok(());
     }
     let pin = gateways::current_pin(region, GatewayKind::Kms)?;
-    let owner = AccountOwner::open(client_config::read(region)?, pin)?;
-    let (id, name) = owner.identity().map_err(Error::other)?;
+    let KmsAccount { id, region: name } = settings.store.read(client_config::read(region)?, pin)?;
     for (option, wanted, is) in
-        [("--kms-account", &settings.kms_account, id), ("--kms-region", &settings.kms_region, name)]
+        [("--kms-account", &settings.id, id), ("--kms-region", &settings.region, name)]
     {
         if let Some(wanted) = wanted.as_ref().filter(|wanted| **wanted != is) {
             bail!(

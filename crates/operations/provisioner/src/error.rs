@@ -22,9 +22,6 @@ pub enum Error {
     /// The HSM process.
     #[error(transparent)]
     Hsm(#[from] strongroom_hsm::Error),
-    /// The control plane's process.
-    #[error(transparent)]
-    Control(#[from] strongroom_control::Error),
     /// The cluster refuses a gateway's PIN.
     #[error("the gateway user's login: {0}")]
     GatewayPin(strongroom_client::Error),
@@ -62,6 +59,9 @@ pub enum Error {
     /// A server's supervisor does not answer, or is not the expected one.
     #[error("cannot reach the server {server}: {problem}")]
     ServerUnreachable { server: String, problem: String },
+    /// A member's server answers as an unclaimed one, so its HSM is lost.
+    #[error("cannot reach the server {server}: {problem}")]
+    ServerEmpty { server: String, problem: String },
     /// A server's supervisor refused or failed a request.
     #[error("the server {server}: {problem}")]
     Server { server: String, problem: String },
@@ -110,6 +110,7 @@ impl Error {
             Self::NotRunning(_)
                 | Self::Unreachable { .. }
                 | Self::ServerUnreachable { .. }
+                | Self::ServerEmpty { .. }
                 | Self::Server { .. }
         )
     }

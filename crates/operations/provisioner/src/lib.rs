@@ -14,13 +14,11 @@
 //! 6. [`reconcile`]: makes a cluster match its description.
 //! 7. [`service_health`]: whether the gateways beside the HSMs work.
 //! 8. [`operations`]: what else an operator does to a cluster.
-//! 9. [`control_plane`]: carries out the tasks of AWS's API.
 
 #![forbid(unsafe_code)]
 
 pub mod admin;
 pub mod certificates;
-pub mod control_plane;
 pub mod directory;
 pub mod driver;
 mod error;

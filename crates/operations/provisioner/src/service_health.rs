@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_client::{Call as _, Client};
 use strongroom_wire::admin::StatusReply;
+use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::Role;
 
 use crate::directory::{ClusterDescription, GatewayKind, Region};
@@ -99,10 +100,12 @@ pub fn wait_for_gateways(region: &Region, description: &ClusterDescription) -> R
         let locked =
             description.gateway_kinds().filter(|kind| locked.iter().any(|it| it == kind.user()));
         Error::if_any(locked.map(|kind| gateway_lock_out(region, kind)).collect())?;
-        let problems = statuses.iter().flatten().flat_map(|status| &status.problems);
+        let problems = statuses
+            .iter()
+            .flatten()
+            .flat_map(|status| status.problems_of(ProblemKind::GatewayDown));
         let cure = format!("run `strongroom renew{}`", region.dir_option());
         let failures: Vec<_> = problems
-            .filter(|problem| failed_gateway(&problem.message).is_some())
             .map(|problem| with_gateway_cure(&problem.message).replace(RENEW_CURE, &cure))
             .collect();
         if failures.is_empty() || Instant::now() > deadline {

@@ -8,6 +8,7 @@ use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::service_health::{gateway_failure_prefix, with_gateway_cure};
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
+use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
 
 /// An HSM that has not answered for this long counts as down, even if it has a process.
@@ -45,6 +46,16 @@ impl ServerTask {
             Self::KmipGateway => "kmip",
             Self::Backup => "backup",
             Self::AuditArchive => "audit-archive",
+        }
+    }
+
+    /// The kind of its failures.
+    pub(crate) fn problem_kind(self) -> ProblemKind {
+        match self {
+            Self::Hsm => ProblemKind::HsmDown,
+            Self::KmsGateway | Self::KmipGateway => ProblemKind::GatewayDown,
+            Self::Backup => ProblemKind::BackupFailing,
+            Self::AuditArchive => ProblemKind::AuditArchiveFailing,
         }
     }
 

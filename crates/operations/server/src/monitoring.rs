@@ -1,6 +1,5 @@
 //! `/live`, `/ready` and `/metrics`, in plain HTTP and without authentication. They show no key and no user.
 
-use std::fmt::Write as _;
 use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -11,11 +10,11 @@ use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 use strongroom_aws::http::HttpServer;
-use strongroom_control::{DiskSpace, HsmMetricsInput, hsm_metrics};
+use strongroom_monitoring::{DiskSpace, HsmMetricsInput, MetricType, PrometheusText, hsm_metrics};
 use strongroom_provisioner::admin::state_text;
-use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_wire::PORT_CLIENTS;
+use strongroom_wire::admin::HsmState;
 
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
@@ -94,46 +93,36 @@ fn why_not_ready(server: &ServerSupervisor) -> Option<String> {
     if sample.status.problems.iter().any(|problem| problem.is_outage()) {
         return Some("the HSM refuses key operations; see `strongroom status`".to_owned());
     }
-    (!sample.is_ready()).then(|| match state_text(sample.status.state()) {
-        "serving" => "the cluster has no leader, or no admin yet".to_owned(),
-        state => format!("the HSM is {state}"),
+    (!sample.is_ready()).then(|| match sample.status.state() {
+        HsmState::Serving => "the cluster has no leader, or no admin yet".to_owned(),
+        state => format!("the HSM is {}", state_text(state)),
     })
 }
 
 fn metrics(server: &ServerSupervisor) -> String {
     let claimed = server.claimed();
-    let mut text = claimed.as_ref().map(|claimed| of_hsm(server, claimed)).unwrap_or_default();
-    let is_up = |(kind, outage): (GatewayKind, Option<String>)| {
-        (format!("{{gateway=\"{}\"}}", kind.command()), outage.is_none().into())
-    };
-    let gateways: Vec<_> = gateway::outages(server).into_iter().map(is_up).collect();
+    let of_hsm = claimed.as_ref().map(|claimed| of_hsm(server, claimed)).unwrap_or_default();
+    let gateways = gateway::outages(server);
     let health = lock(&server.health);
-    let mut family = |name: &str, kind: &str, help: &str, samples: &[(String, u64)]| {
-        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for (labels, value) in samples {
-            let _ = writeln!(text, "{name}{labels} {value}");
-        }
-    };
-    let failing = ServerTask::ALL.map(|task| {
-        (format!("{{task=\"{}\"}}", task.label()), health.failure(task).is_some().into())
-    });
-    let (claimed, restarts) =
-        ([(String::new(), claimed.is_some().into())], [(String::new(), health.hsm_restarts)]);
-    family("strongroom_server_claimed", "gauge", "Whether the server has an owner.", &claimed);
-    family(
-        "strongroom_server_hsm_restarts_total",
-        "counter",
-        "How often the server has restarted its HSM.",
-        &restarts,
-    );
-    family(
+    let mut text = PrometheusText::default();
+    text.family("strongroom_server_claimed", MetricType::Gauge, "Whether the server has an owner.")
+        .sample(&[], u8::from(claimed.is_some()));
+    let help = "How often the server has restarted its HSM.";
+    text.family("strongroom_server_hsm_restarts_total", MetricType::Counter, help)
+        .sample(&[], health.hsm_restarts);
+    text.family(
         "strongroom_server_task_failing",
-        "gauge",
+        MetricType::Gauge,
         "Whether the task's last run failed.",
-        &failing,
     );
-    family("strongroom_gateway_up", "gauge", "Whether the gateway can use an HSM.", &gateways);
-    text
+    for task in ServerTask::ALL {
+        text.sample(&[("task", task.label())], u8::from(health.failure(task).is_some()));
+    }
+    text.family("strongroom_gateway_up", MetricType::Gauge, "Whether the gateway can use an HSM.");
+    for (kind, outage) in gateways {
+        text.sample(&[("gateway", kind.command())], u8::from(outage.is_none()));
+    }
+    of_hsm + &text.finish()
 }
 
 fn of_hsm(server: &ServerSupervisor, claimed: &ClaimedServer) -> String {

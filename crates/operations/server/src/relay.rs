@@ -7,7 +7,7 @@ use strongroom_provisioner::admin::{AdminClient, RESTORE_TIMEOUT};
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest};
 use strongroom_wire::frame;
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 
 use crate::claim::ClaimedServer;
@@ -92,31 +92,31 @@ pub(crate) fn refusal(role: CallerRole, required: Option<CallerRole>) -> String 
 
 /// The server's own problems, which `status`, `doctor` and the console show with its HSM's.
 fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> {
-    let failure = |task| lock(&server.health).problem(task);
-    let mut messages: Vec<_> = ServerTask::ALL.into_iter().filter_map(failure).collect();
+    let failure =
+        |task: ServerTask| Some((task.problem_kind(), lock(&server.health).problem(task)?));
+    let mut found: Vec<_> = ServerTask::ALL.into_iter().filter_map(failure).collect();
     // These are warnings too: an older console would take an outage for one of the HSM.
     for outage in gateway::outages(server).into_iter().filter_map(|(_, outage)| outage) {
-        if !messages.contains(&outage) {
-            messages.push(outage);
+        if found.iter().all(|(_, message)| *message != outage) {
+            found.push((ProblemKind::GatewayDown, outage));
         }
     }
     if server.settings.backup_to.is_none() {
-        messages.push(
-            "its backups are on its own disk, and are lost with it: start it with --backup-to"
-                .to_owned(),
-        );
+        let message =
+            "its backups are on its own disk, and are lost with it: start it with --backup-to";
+        found.push((ProblemKind::BackupsOnOwnDisk, message.to_owned()));
     }
     let soon = calendar::now() + EXPIRY_WARNING_DAYS * calendar::DAY_SECONDS;
     if let Some(expires) = gateway::certificate_expiry(server).filter(|expires| *expires < soon) {
         let time = calendar::extended_time(expires);
-        messages.push(format!(
-            "its KMS gateway's certificate is valid until {time}: run `strongroom renew`"
-        ));
+        let message =
+            format!("its KMS gateway's certificate is valid until {time}: run `strongroom renew`");
+        found.push((ProblemKind::CertificateExpiring, message));
     }
     let name = &claimed.claim().name;
-    messages
-        .iter()
-        .map(|message| Problem::new(Severity::Warning, format!("the server {name}: {message}")))
+    found
+        .into_iter()
+        .map(|(kind, message)| Problem::new(kind, format!("the server {name}: {message}")))
         .collect()
 }
 

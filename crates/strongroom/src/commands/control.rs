@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use strongroom_console::OriginUrl;
-use strongroom_control::{Config, ControlPlane};
+use strongroom_control::{Config, ControlPlane, ProcessProvisioner};
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_hsm::ParentLink;
-use strongroom_provisioner::control_plane::ProcessProvisioner;
 use strongroom_provisioner::directory::{copies, create_private_dir, relocation, volume};
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::seal::SealSetting;

@@ -1,6 +1,7 @@
 //! `strongroom doctor`: finds out why this machine's programs can't use a key.
 
 use clap::Args;
+use strongroom_diagnosis::doctor::{self, DoctorRequest};
 use strongroom_provisioner::Result;
 
 use super::progress;
@@ -20,7 +21,9 @@ pub(crate) struct DoctorOptions {
 
 pub(crate) fn run(options: &DoctorOptions) -> Result {
     let region = options.region.open()?;
-    let report = strongroom_diagnosis::doctor::run(&region, options.key.as_deref());
+    let request =
+        DoctorRequest { login: strongroom_cli::environment_login(), label: options.key.as_deref() };
+    let report = doctor::run(&region, &request);
     report.print(options.json, &progress());
     report.result()
 }

@@ -253,7 +253,8 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Recover(options) => recover::run(&options),
         Command::Unlock(options) => unlock::run(&options),
         Command::ConfirmClock(options) => {
-            confirm_clock::run(&options.open_as_owner(&options.prompts())?, progress)
+            let region = options.open_as_owner(&options.prompts())?;
+            confirm_clock::run(&region, |dir| Ok(strongroom_control::confirm_clock(dir)?), progress)
         }
         Command::Salvage(options) => salvage::run(&options),
         Command::Renew(options) => renew::run(&options),

@@ -3,15 +3,18 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_owner::gateways::KmsAccount;
+use strongroom_client::Config;
+use strongroom_kms::AccountOwner;
+use strongroom_owner::gateways::{KmsAccount, KmsAccountSettings, KmsAccountStore};
 use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
 use strongroom_owner::members;
 use strongroom_owner::restore::{self, RestoreSettings};
 use strongroom_provisioner::directory::{GatewayKind, Region, ServerLocation, shell_quote, volume};
 use strongroom_provisioner::operations::remove;
-use strongroom_provisioner::{Progress, Result, bail};
+use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
+use zeroize::Zeroizing;
 
 use super::arguments::{ClusterOptions, KitOptions, ModeArgument};
 use super::progress;
@@ -156,17 +159,37 @@ impl NewClusterOptions {
     }
 }
 
+/// The KMS account in the gateway's records.
+struct GatewayAccountStore;
+
+impl KmsAccountStore for GatewayAccountStore {
+    fn create(&self, config: Config, pin: Zeroizing<String>, account: &KmsAccount) -> Result {
+        AccountOwner::open(config, pin)?
+            .init(&account.id, &account.region)
+            .map(drop)
+            .map_err(Error::other)
+    }
+
+    fn read(&self, config: Config, pin: Zeroizing<String>) -> Result<KmsAccount> {
+        let (id, region) = AccountOwner::open(config, pin)?.identity().map_err(Error::other)?;
+        Ok(KmsAccount { id, region })
+    }
+}
+
 pub(crate) fn init(options: InitOptions) -> Result {
     let (region, cluster) = options.cluster.settings();
     let mut prompts = options.cluster.kit.prompts(&options.cluster.claim);
     prompts.user_password_file = options.user_password_file;
     let settings = InitSettings {
         fips: options.mode.map(|mode| mode == ModeArgument::Fips),
-        kms_account: options.kms_account,
-        kms_region: options.kms_region,
-        default_account: KmsAccount {
-            id: control::ACCOUNT.to_owned(),
-            region: control::REGION.to_owned(),
+        kms_account: KmsAccountSettings {
+            id: options.kms_account,
+            region: options.kms_region,
+            default: KmsAccount {
+                id: control::ACCOUNT.to_owned(),
+                region: control::REGION.to_owned(),
+            },
+            store: Box::new(GatewayAccountStore),
         },
     };
     let progress = progress();

@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 use serde_json::json;
+use strongroom_monitoring::DrillResult;
 
 use crate::context::RequestContext;
-use crate::inspector::{DrillResult, StatusLevel};
+use crate::inspector::StatusLevel;
 use crate::model::{Backup, Cluster};
 use crate::reply::{PageError, Result};
 use crate::view::layout::{NavigationItem, Page};

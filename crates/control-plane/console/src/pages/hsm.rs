@@ -1,10 +1,11 @@
 //! One HSM, live: its load, sessions, disk, doctor's findings and log.
 
 use maud::{Markup, html};
+use strongroom_monitoring::HostReport;
 
 use crate::context::RequestContext;
 use crate::health::NodeView;
-use crate::inspector::{ClusterManager, HostReport, HsmDiagnostics, HsmSample};
+use crate::inspector::{ClusterManager, HsmDiagnostics, HsmSample};
 use crate::model::Cluster;
 use crate::reply::{PageError, Result};
 use crate::view::chart::{ERRORS, LATENCY, OPERATIONS, PROCESSOR};

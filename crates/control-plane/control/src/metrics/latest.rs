@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use super::{HsmMetricsInput, hsm_metrics};
 use crate::lock;
 use crate::observer::HsmReadings;
+use strongroom_monitoring::{HsmMetricsInput, hsm_metrics};
 
 /// An HSM that has not been asked for this long counts as gone.
 const FORGOTTEN_MS: u64 = 60_000;

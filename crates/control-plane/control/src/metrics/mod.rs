@@ -3,18 +3,14 @@
 //! In: an HSM's readings every few seconds. Out: statistics of each minute, kept in the history, and the newest
 //! readings, for Prometheus and for collectors of OTLP.
 //!
-//! Modules: `latest` has the newest readings, and `families` the table of what is exported of them. `prometheus` and
-//! `otlp` are the two formats.
+//! `latest` has the newest readings, and `otlp` pushes them. `strongroom_monitoring` has the table of what is exported.
 
-mod families;
 mod latest;
 mod otlp;
-mod prometheus;
 
-pub use families::{DiskSpace, HsmMetricsInput};
 pub(crate) use latest::LatestReadings;
 pub(crate) use otlp::{OtlpExporter, OtlpSettings};
-pub use prometheus::hsm_metrics;
+use strongroom_monitoring::hsm_families;
 use strongroom_wire::admin::LatencyCount;
 
 use crate::observer::HsmReadings;
@@ -67,7 +63,7 @@ pub(crate) const METRICS: [Metric; 14] = [
     metric(
         "HsmCertificateTimeLeft",
         "Seconds",
-        MetricKind::Optional(|now| families::seconds_left(&now.status, &now.certificates)),
+        MetricKind::Optional(|now| hsm_families::seconds_left(&now.status, &now.certificates)),
     ),
 ];
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use strongroom_aws::env_var;
 use strongroom_aws::http_client;
 use strongroom_aws::http_client::HttpSettings;
+use strongroom_monitoring::hsm_families::{BOUNDS, FAMILIES, HsmMetricsInput, Series};
 use strongroom_wire::admin::LoadReply;
 use tokio::runtime::Handle;
 use ureq::Agent;
@@ -17,7 +18,6 @@ use ureq::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use ureq::http::{Request, Uri};
 
 use super::LatestReadings;
-use super::families::{BOUNDS, FAMILIES, HsmMetricsInput, Series};
 use crate::region_file::SecretAccessKey;
 
 /// A collector that does not answer misses no more than some readings.

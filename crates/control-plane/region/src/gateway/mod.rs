@@ -3,7 +3,7 @@
 //! ```text
 //! gateway.json     its crypto user's password, and how far its set-up has come
 //! events/          the newest events
-//! health.json      its problems, for `status`
+//! health.json      its problems, for `status`; health-kinds.json has their kinds
 //! left-out         exists after `up --no-kms`
 //! kms.log          its log, or kmip.log
 //! ```
@@ -24,7 +24,7 @@ use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::reconcile::users;
 use strongroom_provisioner::service_health::list_locked_crypto_users;
 use strongroom_provisioner::{Error, Progress, Result, usage};
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind};
 use zeroize::Zeroizing;
 
 /// Events share their disk with the HSMs.
@@ -79,8 +79,12 @@ impl<'a> LocalGateway<'a> {
 
     /// As the gateway: reports its problems, whenever they change.
     pub fn report(self, problems: &[Problem]) {
+        // Released programs read health.json, and refuse more members there.
+        let kinds: Vec<_> = problems.iter().map(|it| it.kind).collect();
         let problems: Vec<_> = problems.iter().map(|it| (it.severity, &it.message)).collect();
-        if let Err(e) = write_json(&self.dir().join("health.json"), &problems) {
+        let written = write_json(&self.dir().join("health-kinds.json"), &kinds)
+            .and_then(|()| write_json(&self.dir().join("health.json"), &problems));
+        if let Err(e) = written {
             tracing::warn!("cannot save this gateway's health for `strongroom status`: {e}");
         }
     }
@@ -166,12 +170,15 @@ impl<'a> LocalGateway<'a> {
     fn problems(self) -> Vec<Problem> {
         if !self.is_running() {
             let problem = |e| {
-                Problem::new(Severity::Warning, format!("{} can't start: {e}", self.kind.title()))
+                Problem::new(
+                    ProblemKind::GatewayDown,
+                    format!("{} can't start: {e}", self.kind.title()),
+                )
             };
             let crash = || {
                 let errors = strongroom_hsm::final_errors(&self.log_file())?;
                 Some(Problem::new(
-                    Severity::Warning,
+                    ProblemKind::GatewayDown,
                     format!("{} has failed: {errors}", self.kind.title()),
                 ))
             };
@@ -179,10 +186,13 @@ impl<'a> LocalGateway<'a> {
         }
         let reported =
             read_json::<Vec<(i32, String)>>(&self.dir().join("health.json")).ok().flatten();
+        let kinds = read_json::<Vec<i32>>(&self.dir().join("health-kinds.json")).ok().flatten();
+        let kinds = kinds.into_iter().flatten().chain(std::iter::repeat(ProblemKind::Other.into()));
         reported
             .unwrap_or_default()
             .into_iter()
-            .map(|(severity, message)| Problem { severity, message })
+            .zip(kinds)
+            .map(|((severity, message), kind)| Problem { severity, message, kind })
             .collect()
     }
 
@@ -241,6 +251,7 @@ pub(crate) fn stop(region: &Region) -> Result<Vec<GatewayKind>> {
 pub fn problems(region: &Region) -> Vec<Problem> {
     let warning =
         "the KMS API is an emulator for tests: anyone who can reach it can use and delete its keys";
-    let emulator = kms::is_emulator(region).then(|| Problem::new(Severity::Notice, warning));
+    let emulator =
+        kms::is_emulator(region).then(|| Problem::new(ProblemKind::KmsEmulator, warning));
     emulator.into_iter().chain(LocalGateway::all(region).flat_map(LocalGateway::problems)).collect()
 }

@@ -17,7 +17,7 @@ use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
-use crate::low_priority::{self, Semaphore, SemaphorePermit};
+use crate::low_priority::{LowPriority, Semaphore, SemaphorePermit};
 use crate::options::PasswordCost;
 
 /// Bytes of a salt.
@@ -69,6 +69,7 @@ pub(crate) fn check_rules(personality: Personality, password: &[u8]) -> Result<(
 pub(crate) struct PasswordHasher {
     cost: PasswordCost,
     fips_mode: bool,
+    priority: LowPriority,
     turns: Semaphore,
     /// How many passwords were checked by their hash.
     pub(crate) checks: AtomicU64,
@@ -90,8 +91,14 @@ pub(crate) struct HashPermit<'a> {
 }
 
 impl PasswordHasher {
-    pub(crate) fn new(cost: PasswordCost, fips_mode: bool) -> Self {
-        Self { cost, fips_mode, turns: Semaphore::new(HASHES_AT_ONCE), checks: AtomicU64::new(0) }
+    pub(crate) fn new(cost: PasswordCost, fips_mode: bool, priority: LowPriority) -> Self {
+        Self {
+            cost,
+            fips_mode,
+            priority,
+            turns: Semaphore::new(HASHES_AT_ONCE),
+            checks: AtomicU64::new(0),
+        }
     }
 
     /// Waits for a turn. A login holds it until its charge is settled. So each HSM has at most one open charge, and
@@ -130,14 +137,14 @@ impl HashPermit<'_> {
     }
 
     fn salted_verifier(&self, password: &[u8], salt: &[u8]) -> Result<PasswordVerifier, Error> {
-        let PasswordHasher { cost, fips_mode, .. } = *self.hasher;
+        let PasswordHasher { cost, fips_mode, priority, .. } = *self.hasher;
         let function = match fips_mode {
             true => HashAlgorithm::Pbkdf2 { iterations: cost.iterations },
             false => Params::new(cost.memory_kib, cost.passes, 1, Some(HASH_BYTES))
                 .map(HashAlgorithm::Argon2id)
                 .map_err(|_| Error::Bug("argon2 parameters"))?,
         };
-        let hash = function.hash(password, salt)?;
+        let hash = priority.call("password", || function.hash(password, salt))?;
         let salt = SaltString::encode_b64(salt).map_err(|_| Error::Bug("salt"))?;
         let (algorithm, version, params) = function.described()?;
         let text = PasswordHash {
@@ -164,7 +171,9 @@ impl HashPermit<'_> {
         let previous =
             user.and_then(|user| user.previous.as_ref()).map(|previous| &previous.verifier);
         match user.and_then(|user| user.verifier.as_ref()) {
-            Some(current) => compare(password, current, previous),
+            Some(current) => {
+                self.hasher.priority.call("password", || compare(password, current, previous))
+            }
             None => self.verifier(password).map(|_| PasswordMatch::Neither),
         }
     }
@@ -219,10 +228,6 @@ impl HashAlgorithm {
     }
 
     fn hash(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; HASH_BYTES]>, Error> {
-        low_priority::run("password", || self.compute(password, salt))
-    }
-
-    fn compute(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; HASH_BYTES]>, Error> {
         let mut out = Zeroizing::new([0; HASH_BYTES]);
         match self {
             Self::Argon2id(params) => {
@@ -315,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_verifier_accepts_its_password_and_no_other() {
-        let passwords = PasswordHasher::new(PasswordCost::default(), false);
+        let passwords = PasswordHasher::new(PasswordCost::default(), false, LowPriority::default());
         let permit = passwords.permit().unwrap();
         let verifier = permit.verifier(b"correct horse").unwrap();
         assert!(verifier.0.starts_with(b"$argon2id$v=19$m=19456,t=2,p=1$"));
@@ -327,7 +332,7 @@ mod tests {
 
     #[test]
     fn one_hash_checks_both_passwords_of_a_rotation() {
-        let passwords = PasswordHasher::new(PasswordCost::CHEAPEST, false);
+        let passwords = PasswordHasher::new(PasswordCost::CHEAPEST, false, LowPriority::default());
         let permit = passwords.permit().unwrap();
         let first = permit.verifier(b"correct horse").unwrap();
         let next = permit.next_verifier(b"battery staple", &first).unwrap();
@@ -339,8 +344,9 @@ mod tests {
 
     #[test]
     fn fips_mode_has_a_function_of_its_own_and_reads_the_other_one() {
-        let [fips, other] =
-            [true, false].map(|fips_mode| PasswordHasher::new(PasswordCost::default(), fips_mode));
+        let [fips, other] = [true, false].map(|fips_mode| {
+            PasswordHasher::new(PasswordCost::default(), fips_mode, LowPriority::default())
+        });
         for (maker, checker) in [(&fips, &other), (&other, &fips)] {
             let verifier = maker.permit().unwrap().verifier(b"correct horse").unwrap();
             let is_pbkdf2 = verifier.0.starts_with(b"$pbkdf2-sha512$i=210000$");

@@ -402,6 +402,7 @@ impl Hsm {
         let options = Options {
             host: Arc::new(host),
             local_counters: Some(Arc::new(FailedLoginStore::new(&self.path, &self.secrets)?)),
+            low_priority: crate::os::priority::low_priority(),
             ..Options::default()
         };
         let engine = Engine::new(

@@ -2,12 +2,13 @@
 //!
 //! [`sandbox`] hardens and confines the process, [`stop`] turns signals into a stop request and stops periodic
 //! threads, [`detach`] starts an HSM in the background with the variables from [`environment`], and [`clock`] gives
-//! the time. [`panics`] and [`log_tail`] tell why a process has failed.
+//! the time. [`priority`] runs slow work. [`panics`] and [`log_tail`] tell why a process has failed.
 
 pub(crate) mod clock;
 pub(crate) mod detach;
 pub(crate) mod environment;
 pub(crate) mod log_tail;
 pub(crate) mod panics;
+pub(crate) mod priority;
 pub(crate) mod sandbox;
 pub(crate) mod stop;

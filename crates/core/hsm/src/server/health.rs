@@ -6,7 +6,7 @@ use std::time::Duration;
 use strongroom_pki::calendar;
 use strongroom_vault::clock::ClusterTime;
 use strongroom_vault::{Role, State};
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use crate::hsm::{ClientComponents, Hsm};
 use crate::os::panics;
@@ -33,13 +33,13 @@ pub fn unlocked_memory(process: &str, is_locked: bool) -> Option<Problem> {
     };
     let cure = "start it with `ulimit -l unlimited` or LimitMEMLOCK=infinity";
     let message = format!("{process}: its memory is not locked, {risk}: {cure}");
-    (!is_locked).then(|| Problem::new(severity, message))
+    (!is_locked).then(|| Problem::new(ProblemKind::MemoryUnlocked, message).with_severity(severity))
 }
 
 /// A problem until the next restart if a thread of this HSM has panicked. Its caller saw only a closed connection.
 pub(crate) fn last_panic(hsm_id: &str) -> Option<Problem> {
     let message = format!("{hsm_id}: {}; {}", panics::last()?, panics::log_location());
-    Some(Problem::new(Severity::Warning, message))
+    Some(Problem::new(ProblemKind::HsmPanic, message))
 }
 
 /// The problems of an HSM that holds keys. `audit_bytes` is the size of its audit log.
@@ -69,7 +69,7 @@ pub(crate) fn slow_disk(hsm_id: &str, write_time: Duration) -> Option<Problem> {
          move its data directory to a faster disk, or stop other programs that load this one",
         write_time.as_millis()
     );
-    (write_time >= SLOW_DISK).then(|| Problem::new(Severity::Warning, message))
+    (write_time >= SLOW_DISK).then(|| Problem::new(ProblemKind::DiskSlow, message))
 }
 
 fn audit_log(hsm_id: &str, bytes: u64, bytes_max: u64) -> Option<Problem> {
@@ -83,21 +83,21 @@ fn audit_log(hsm_id: &str, bytes: u64, bytes_max: u64) -> Option<Problem> {
         ),
     };
     let cure = "run `strongroom audit export --archive DIR --prune`";
-    Some(Problem::new(severity, format!("{hsm_id}: its audit log {condition}: {cure}")))
+    let message = format!("{hsm_id}: its audit log {condition}: {cure}");
+    Some(Problem::new(ProblemKind::AuditLogFull, message).with_severity(severity))
 }
 
 fn locked_users(state: &State, role: Role) -> Option<Problem> {
     let locked = state.users().filter(|user| user.role == role && user.is_locked());
     let names = listed(locked.map(|user| user.name.clone()))?;
-    let (kind, cure) = match role {
-        Role::Admin => ("admin", "run `strongroom unlock NAME --sign-with customerCA.key`"),
-        _ => (
-            if role == Role::Auditor { "auditor" } else { "crypto user" },
-            "have an admin set a new password with `cloudhsm-cli user change-password`",
-        ),
+    let unlock = "run `strongroom unlock NAME --sign-with customerCA.key`";
+    let new_password = "have an admin set a new password with `cloudhsm-cli user change-password`";
+    let (kind, title, cure) = match role {
+        Role::Admin => (ProblemKind::AdminLocked, "admin", unlock),
+        Role::Auditor => (ProblemKind::AuditorLocked, "auditor", new_password),
+        _ => (ProblemKind::CryptoUserLocked, "crypto user", new_password),
     };
-    let message = format!("failed logins have locked the {kind} {names}: {cure}");
-    Some(Problem::new(Severity::Warning, message))
+    Some(Problem::new(kind, format!("failed logins have locked the {title} {names}: {cure}")))
 }
 
 /// From level 2 on the leader corrects this within a second.
@@ -110,7 +110,7 @@ fn time_ahead(state: &State, now: ClusterTime) -> Option<Problem> {
          fail: run `strongroom upgrade --raise`",
         calendar::extended_time(state.time_ms() / 1000)
     );
-    Some(Problem::new(Severity::Warning, message))
+    Some(Problem::new(ProblemKind::ClusterTimeStuck, message))
 }
 
 fn held_destructions(state: &State, now: ClusterTime) -> Option<Problem> {
@@ -123,7 +123,7 @@ fn held_destructions(state: &State, now: ClusterTime) -> Option<Problem> {
          or the cluster was down. It happens once the cluster has run for the whole waiting period. If the clock is \
          right, `strongroom confirm-clock` releases it now"
     );
-    Some(Problem::new(Severity::Warning, message))
+    Some(Problem::new(ProblemKind::DestructionHeld, message))
 }
 
 /// The first few names, and how many follow; `None` if there is none.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use strongroom_cluster::{ExitReason, NodeStatus};
 use strongroom_vault::{Departure, JoinPolicy, LEVEL, MajorityContact, Phase, Replicator, State};
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
-use strongroom_wire::health::UNSIGNED_KEY_WARNING;
+use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::{
     ClusterPhase, JoinPolicy as WireJoinPolicy, JoinRequestInfo, MemberRole as WireRole,
     SetJoinPolicy,
@@ -23,8 +23,7 @@ const LOST: Duration = Duration::from_secs(600);
 /// An HSM that is this many entries behind its leader is catching up.
 const CATCHING_UP: u64 = 1000;
 
-/// Warnings about how the cluster was set up. Every other warning is a fault. Released HSMs send the same texts.
-pub const SETUP_WARNINGS: [&str; 2] = [AUTOMATIC_JOIN, ONE_HSM];
+// Released programs recognise these two warnings by their exact text.
 const AUTOMATIC_JOIN: &str = "join policy automatic: whoever operates this cluster can add an HSM of its own, and so read keys";
 const ONE_HSM: &str = "one HSM only: its keys are lost with it";
 
@@ -54,11 +53,12 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
                 None => "is waiting for the provisioner to assign it a cluster",
                 Some(_) => "is waiting for a cluster member to admit it",
             };
-            reply.warnings.push(format!("{} {what}", reply.hsm_id));
+            reply.warn(ProblemKind::HsmNotServing, format!("{} {what}", reply.hsm_id));
         }
         MembershipState::Retired(why) => {
             reply.set_state(HsmState::Retired);
-            reply.warnings.push(format!("{} has stopped serving clients: {why}", reply.hsm_id));
+            let message = format!("{} has stopped serving clients: {why}", reply.hsm_id);
+            reply.warn(ProblemKind::HsmNotServing, message);
         }
         MembershipState::Member(member) => describe(hsm, &member, digest, &mut reply),
     }
@@ -115,7 +115,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
         reply.cluster_id.clone_from(&member.membership.cluster_id);
     }
     reply.members = members(hsm, &node, &state);
-    reply.warnings = warnings(hsm, &node, &state);
+    add_warnings(hsm, &node, &state, reply);
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
@@ -205,49 +205,51 @@ fn members(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<MemberStatus> {
     of_raft.chain(to_come).collect()
 }
 
-fn warnings(hsm: &Hsm, node: &NodeStatus, state: &State) -> Vec<String> {
-    let mut warnings = Vec::new();
+fn add_warnings(hsm: &Hsm, node: &NodeStatus, state: &State, reply: &mut StatusReply) {
     if node.leader.is_none() {
-        warnings.push("the cluster has no leader: existing keys work, but changes fail".to_owned());
+        reply.warn(
+            ProblemKind::NoLeader,
+            "the cluster has no leader: existing keys work, but changes fail",
+        );
     }
     if node.leader == Some(node.node) {
         for member in node.members.iter().filter(|member| member.node != node.node) {
             let id = &member.peer.hsm_id;
-            match member.last_contact {
-                None => warnings.push(format!("{id} has not responded to the current leader yet")),
-                Some(since) if since > LOST => warnings.push(format!(
+            let message = match member.last_contact {
+                None => format!("{id} has not responded to the current leader yet"),
+                Some(since) if since > LOST => format!(
                     "{id} has not responded for {} minutes: start it, or remove it",
                     since.as_secs() / 60
-                )),
-                Some(_) => {}
-            }
+                ),
+                Some(_) => continue,
+            };
+            reply.warn(ProblemKind::MemberUnreachable, message);
         }
     }
-    warnings.extend(ownership::warning(state).map(|warning| match hsm.is_supervised() {
-        true => format!(
-            "{UNSIGNED_KEY_WARNING}: the cluster's new key is not signed yet, and a lost server may still have the \
-             old one; run `strongroom renew` with the recovery kit"
-        ),
-        false => warning,
-    }));
+    if let Some(warning) = ownership::warning(state, hsm.is_supervised()) {
+        reply.warn(ProblemKind::ClusterKeyUnsigned, warning);
+    }
     for member in state.members() {
         if state.departure(member.node) == Some(Departure::Released) {
             let id = &member.hsm_id;
-            warnings
-                .push(format!("the removal of {id} is not finished: run `strongroom leave {id}`"));
+            let message =
+                format!("the removal of {id} is not finished: run `strongroom leave {id}`");
+            reply.warn(ProblemKind::RemovalUnfinished, message);
         }
     }
     if state.rotation_due() {
-        warnings.push("the cluster's secrets are being rotated after a removal".to_owned());
+        reply.warn(
+            ProblemKind::SecretsRotating,
+            "the cluster's secrets are being rotated after a removal",
+        );
     }
     if state.join_policy() == JoinPolicy::Automatic && state.members().next().is_some() {
-        warnings.push(AUTOMATIC_JOIN.to_owned());
+        reply.warn(ProblemKind::AutomaticJoin, AUTOMATIC_JOIN);
     }
     let members = state.members().filter(|member| !member.witness).count();
     if members == 1 && node.members.len() == 1 {
-        warnings.push(ONE_HSM.to_owned());
+        reply.warn(ProblemKind::SingleHsm, ONE_HSM);
     }
-    warnings
 }
 
 /// Memory of this process that is in RAM.

@@ -7,7 +7,6 @@ use std::time::SystemTime;
 use strongroom_pki::Certificate;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Replicator, State};
-use strongroom_wire::health::UNSIGNED_KEY_WARNING;
 
 use crate::Error;
 use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
@@ -119,10 +118,18 @@ impl OwnerCertificateHandler {
 }
 
 /// The action that an operator must take. `status` shows it in red until it is done.
-pub(crate) fn warning(state: &State) -> Option<String> {
+pub(crate) fn warning(state: &State, is_on_server: bool) -> Option<String> {
+    // Released programs recognise the warning by these words.
+    const PREFIX: &str = "the cluster's certificate must be renewed";
     state.cluster_key_compromised().then(|| {
+        if is_on_server {
+            return format!(
+                "{PREFIX}: the cluster's new key is not signed yet, and a lost server may still have the old one; run \
+                 `strongroom renew` with the recovery kit"
+            );
+        }
         format!(
-            "{UNSIGNED_KEY_WARNING}: an HSM was removed without a receipt, and may \
+            "{PREFIX}: an HSM was removed without a receipt, and may \
              still have the key of generation {}; sign the request of generation {} with customerCA, \
              install it, and run `configure -a` on the clients",
             state.certified_generation(),

@@ -66,7 +66,11 @@ impl TokenRegistry {
             Arc::new(EngineSecrets { masking: replicator.masking_key(), ticket }),
             HsmIdentity { hsm_id: replicator.serial_number(), fips_mode: false },
             Arc::new(NoUseLog),
-            Options { password_cost: PIN_COST, ..Options::default() },
+            Options {
+                password_cost: PIN_COST,
+                low_priority: crate::os::priority::low_priority(),
+                ..Options::default()
+            },
         );
         Ok(OpenToken { replicator, engine })
     }

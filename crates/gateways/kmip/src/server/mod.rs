@@ -12,7 +12,7 @@ use serde_json::json;
 use strongroom_aws::http::{BlockingPool, HttpServer};
 use strongroom_gateway::{CHECK_INTERVAL, EventFiles, HealthCheck, Monitor, RecordSource};
 use strongroom_pki::calendar::{self, extended_time};
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -133,7 +133,7 @@ fn run_housekeeping(gateway: &Weak<Gateway>, mut health: HealthCheck) {
         let failure = gateway.certificate.renew_if_due(&gateway.cluster).err();
         let problem = failure.map(|e| {
             Problem::new(
-                Severity::Warning,
+                ProblemKind::CertificateExpiring,
                 format!("the KMIP gateway cannot renew its certificate: {e}"),
             )
         });

@@ -22,7 +22,7 @@ const KEY_CLASSES: [u64; 2] = [3, 4];
 /// Logs in as `cloudhsm-cli` does and looks for keys. Returns the HSMs that the cluster names to its clients.
 pub(crate) fn check(
     config: &Config,
-    label: Option<&str>,
+    request: &super::DoctorRequest<'_>,
     report: &mut DoctorReport,
 ) -> Vec<ServerAddress> {
     let mut config = config.clone();
@@ -45,7 +45,7 @@ pub(crate) fn check(
             return Vec::new();
         }
     };
-    log_in(&client, &info, label, report);
+    log_in(&client, &info, request, report);
     let serving = info.members.iter().filter(|member| !member.witness);
     serving
         .filter_map(|member| {
@@ -57,11 +57,12 @@ pub(crate) fn check(
 fn log_in(
     client: &Client,
     info: &ClusterInfoReply,
-    label: Option<&str>,
+    request: &super::DoctorRequest<'_>,
     report: &mut DoctorReport,
 ) {
     let remedy = "set CLOUDHSM_PIN to user:password, and CLOUDHSM_ROLE to crypto-user or admin";
-    let (user, role, password) = match strongroom_cli::environment_login() {
+    let label = request.label;
+    let (user, role, password) = match request.login.clone() {
         Ok(Some(login)) => login,
         Ok(None) => {
             report.add(Finding::warning("login", "not tried: CLOUDHSM_PIN is not set", remedy));

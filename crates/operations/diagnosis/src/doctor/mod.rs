@@ -22,6 +22,8 @@ use strongroom_client::config::{
     ClusterConfig, Config, ConnectTarget, Environment, ServerAddress, has_local_hsm,
 };
 use strongroom_provisioner::directory::Region;
+use strongroom_wire::message::Role;
+use zeroize::Zeroizing;
 
 pub(crate) use self::region::check_hsm;
 pub use self::report::DoctorReport;
@@ -30,15 +32,26 @@ use crate::doctor::report::Finding;
 const PROGRAM: &str = concat!("strongroom doctor ", env!("CARGO_PKG_VERSION"));
 const IGNORED: &str = "correct or remove that setting, unless it is meant for a newer version";
 
-/// Runs the checks. With `label`, the user must have a key with that label.
-pub fn run(region: &Region, label: Option<&str>) -> DoctorReport {
+/// A user, a role and a password.
+pub type Credentials = (String, Role, Zeroizing<Vec<u8>>);
+
+/// What to check beyond the connection.
+pub struct DoctorRequest<'a> {
+    /// The login in the environment as `cloudhsm-cli` reads it, or why it refuses that.
+    pub login: Result<Option<Credentials>, String>,
+    /// The user must have a key with this label.
+    pub label: Option<&'a str>,
+}
+
+/// Runs the checks.
+pub fn run(region: &Region, request: &DoctorRequest<'_>) -> DoctorReport {
     let mut report = DoctorReport::default();
-    check(region, label, &mut report);
+    check(region, request, &mut report);
     report
 }
 
 /// Stops at the first part without which the next can't be checked.
-fn check(region: &Region, label: Option<&str>, report: &mut DoctorReport) {
+fn check(region: &Region, request: &DoctorRequest<'_>, report: &mut DoctorReport) {
     region::check_file(region, report);
     let mut environment = Environment::current();
     let dir = region.dir().to_owned();
@@ -66,15 +79,15 @@ fn check(region: &Region, label: Option<&str>, report: &mut DoctorReport) {
     match &config.target {
         ConnectTarget::Cluster(cluster) => {
             if is_forwarded {
-                check_forwarded(&config, cluster, label, report);
+                check_forwarded(&config, cluster, request, report);
             } else {
-                check_cluster(&config, cluster, label, report);
+                check_cluster(&config, cluster, request, report);
             }
             region::check_hsms(region, &config, cluster, report);
         }
         ConnectTarget::Local { dir } if has_local_hsm(dir) => {
             report.add(Finding::good("configuration", format!("a local HSM in {}", dir.display())));
-            keys::check(&config, label, report);
+            keys::check(&config, request, report);
         }
         ConnectTarget::Local { dir } => {
             let finding = Finding::failed(
@@ -92,7 +105,7 @@ fn check(region: &Region, label: Option<&str>, report: &mut DoctorReport) {
 fn check_cluster(
     config: &Config,
     cluster: &ClusterConfig,
-    label: Option<&str>,
+    request: &DoctorRequest<'_>,
     report: &mut DoctorReport,
 ) {
     let resolved = resolve(cluster, report);
@@ -102,7 +115,7 @@ fn check_cluster(
         return;
     }
     // Clients also use the HSMs that they learn from the cluster. A lone HSM may be behind a forwarded port.
-    let mut others = keys::check(config, label, report);
+    let mut others = keys::check(config, request, report);
     if others.len() > 1 {
         others.retain(|other| {
             resolved.iter().all(|entry| entry.address.to_string() != other.to_string())
@@ -115,13 +128,13 @@ fn check_cluster(
 fn check_forwarded(
     config: &Config,
     cluster: &ClusterConfig,
-    label: Option<&str>,
+    request: &DoctorRequest<'_>,
     report: &mut DoctorReport,
 ) {
     if !resolve(cluster, report).is_empty()
         && hsms::try_each(cluster, &cluster.servers, false, report)
     {
-        keys::check(config, label, report);
+        keys::check(config, request, report);
     }
 }
 

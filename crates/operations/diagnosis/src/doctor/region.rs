@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use strongroom_client::config::{ClusterConfig, Config, ConnectTarget};
-use strongroom_hsm::SETUP_WARNINGS;
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region, clusters};
 use strongroom_provisioner::reconcile::client_config;
@@ -11,7 +10,7 @@ use strongroom_provisioner::{Error, Result, driver};
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, services};
 use strongroom_wire::admin::StatusReply;
-use strongroom_wire::health::{Problem, Severity};
+use strongroom_wire::health::{Problem, ProblemKind, Severity};
 
 use super::{IGNORED, hsms};
 use crate::doctor::report::{DoctorReport, Finding, SERVICES};
@@ -76,7 +75,7 @@ pub(crate) fn check_hsms(
     for status in &statuses {
         let found = match status {
             Ok(status) => problems(&region, status),
-            Err(error) => vec![Problem::new(Severity::Warning, error.to_string())],
+            Err(error) => vec![Problem::new(health::kind_of_error(error), error.to_string())],
         };
         for problem in found {
             report.add(finding(KEYS, problem, SEE_STATUS));
@@ -94,7 +93,9 @@ fn check_services(
     statuses: &[Result<StatusReply>],
     report: &mut DoctorReport,
 ) {
-    let outage = |message| Problem::new(Severity::Outage, message);
+    let outage = |message: String| {
+        Problem::new(ProblemKind::GatewayDown, message).with_severity(Severity::Outage)
+    };
     let has_gateways = description.gateway_kinds().next().is_some();
     let mut problems = health::of_services(region);
     problems.extend(services::failures(region).into_iter().map(outage));
@@ -161,7 +162,7 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
 /// An HSM's problems. The other checks say what there is to say about the join policy and a lone HSM.
 fn problems(region: &Region, status: &StatusReply) -> Vec<Problem> {
     let mut problems = health::of_hsm(region, status);
-    problems.retain(|problem| !SETUP_WARNINGS.contains(&problem.message.as_str()));
+    problems.retain(|problem| !problem.kind().is_setup_choice());
     let id = &status.hsm_id;
     // An HSM's warnings are its own view, so they get its name.
     for problem in &mut problems {

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use strongroom_control::ClusterQuota;
 use strongroom_hsm::PANIC_PREFIX;
 use strongroom_wire::admin::{
     AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
@@ -29,7 +28,7 @@ use strongroom_wire::{API_LEVEL_MAX, frame};
 
 pub use self::backup::{BackupTransfer, RESTORE_TIMEOUT};
 pub use self::status::{
-    CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_warning, state_text,
+    CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_problem, state_text,
 };
 use crate::certificates::pinned_tls;
 use crate::directory::{HsmDescription, Region};
@@ -114,7 +113,7 @@ impl AdminClient {
     }
 
     /// The cluster's certificate signing request, PEM.
-    pub(crate) fn cluster_request(&mut self) -> Result<String> {
+    pub fn cluster_request(&mut self) -> Result<String> {
         Ok(self.call(AdminOperation::ClusterCsr(ClusterCsr {}))?.cluster_csr)
     }
 
@@ -205,9 +204,8 @@ impl AdminClient {
     }
 
     /// Sets the cluster's capacity, which depends on its HSM type.
-    pub(crate) fn set_quota(&mut self, quota: ClusterQuota) -> Result {
-        let ClusterQuota { keys, asymmetric_keys, users } = quota;
-        self.call(AdminOperation::SetQuota(SetQuota { keys, asymmetric_keys, users })).map(drop)
+    pub fn set_quota(&mut self, quota: SetQuota) -> Result {
+        self.call(AdminOperation::SetQuota(quota)).map(drop)
     }
 
     /// The statement to sign for a recovery with these HSMs, and its explanation.
@@ -226,7 +224,7 @@ impl AdminClient {
     }
 
     /// The management part of its audit log, from a record on.
-    pub(crate) fn management_log(&mut self, from: u64) -> Result<ManagementLogReply> {
+    pub fn management_log(&mut self, from: u64) -> Result<ManagementLogReply> {
         let reply = self.call(AdminOperation::ManagementLog(ManagementLog { from }))?;
         reply.management_log.ok_or_else(|| self.incomplete_reply())
     }

@@ -2,6 +2,7 @@
 
 use strongroom_pki::calendar;
 use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::health::{Problem, ProblemKind};
 
 use crate::directory::Region;
 
@@ -38,10 +39,19 @@ pub fn impairment(region: &Region, hsm: &StatusReply) -> Option<String> {
 }
 
 /// The same for `status`, which also names a copy that does no harm.
-pub fn impairment_warning(region: &Region, hsm: &StatusReply) -> Option<String> {
-    let has_copy =
-        || format!("two HSMs run as {}: the copy on {} is fenced. Stop it", hsm.hsm_id, hsm.twin);
-    impairment(region, hsm).or_else(|| (!hsm.twin.is_empty()).then(has_copy))
+pub fn impairment_problem(region: &Region, hsm: &StatusReply) -> Option<Problem> {
+    let Some(message) = impairment(region, hsm) else {
+        let message =
+            format!("two HSMs run as {}: the copy on {} is fenced. Stop it", hsm.hsm_id, hsm.twin);
+        return (!hsm.twin.is_empty()).then(|| Problem::new(ProblemKind::DuplicateHsm, message));
+    };
+    let kind = match hsm {
+        StatusReply { older_by: Some(_), .. } => ProblemKind::OlderDisk,
+        StatusReply { ahead_by: 1.., .. } => ProblemKind::AheadOfCluster,
+        StatusReply { is_copy: true, .. } => ProblemKind::DuplicateHsm,
+        _ => ProblemKind::DiskFull,
+    };
+    Some(Problem::new(kind, message))
 }
 
 /// Completes "the HSM is …".

@@ -3,6 +3,7 @@
 //! Only a region of `up` has customerCA's key here. For servers it is in the recovery kit. Otherwise the owner signs elsewhere, with a key that no HSM's
 //! host sees; `docs/spec/wire.md` has the `openssl` commands.
 
+pub mod csr;
 pub mod expiry;
 pub mod pinned_tls;
 pub mod resign;
@@ -15,12 +16,12 @@ use rcgen::{
     KeyUsagePurpose, PublicKeyData, SanType, SigningKey,
 };
 use rustls::pki_types::CertificateDer;
-use strongroom_control::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use strongroom_files::{key, pem};
 use strongroom_pki::Certificate;
 use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
+use crate::certificates::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use crate::directory::{KeyFiles, Region, read_file};
 use crate::{Error, Result, bail};
 

@@ -51,7 +51,7 @@ pub fn hsm_location(first: IpAddr, number: usize) -> Result<HsmLocation> {
 }
 
 /// Whether an HSM could listen at this address of this machine.
-pub(crate) fn is_free(address: IpAddr, port_offset: u16) -> bool {
+pub fn is_free(address: IpAddr, port_offset: u16) -> bool {
     [PORT_CLIENTS, PORT_ADMINISTRATION, PORT_PEERS]
         .into_iter()
         .all(|port| TcpListener::bind((address, port.saturating_add(port_offset))).is_ok())

@@ -3,10 +3,20 @@
 
 use std::path::{Path, PathBuf};
 
-use strongroom_control::ClusterProblems;
+use serde::{Deserialize, Serialize};
 
 use super::{ClusterDescription, Region, read_json, write_json};
 use crate::{Error, Result, usage};
+
+/// What the control plane has failed to do for a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClusterProblems {
+    /// Why the last backup failed.
+    pub backup: Option<String>,
+    /// A line for each deletion of an HSM that waits, or was refused.
+    pub deletions: Vec<String>,
+}
 
 /// Every cluster with its directory; the one of `up` comes first.
 ///
@@ -94,7 +104,8 @@ pub fn problems(folder: &Region) -> ClusterProblems {
     read_json(&problems_file(folder)).ok().flatten().unwrap_or_default()
 }
 
-pub(crate) fn save_problems(folder: &Region, present: &ClusterProblems) -> Result {
+/// Stores what [`problems`] returns.
+pub fn save_problems(folder: &Region, present: &ClusterProblems) -> Result {
     if *present == problems(folder) { Ok(()) } else { write_json(&problems_file(folder), present) }
 }
 

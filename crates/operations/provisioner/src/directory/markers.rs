@@ -24,7 +24,7 @@ pub fn for_hsm_dir(hsm_dir: &Path) -> Option<RollbackMarker> {
 }
 
 /// Records the disk position of an HSM on another host.
-pub(crate) fn record_position(region: &Region, hsm: &HsmDescription, status: &StatusReply) {
+pub fn record_position(region: &Region, hsm: &HsmDescription, status: &StatusReply) {
     if let (Some(_), Some(disk), None) = (&hsm.host, status.disk, status.older_by)
         && let Err(e) = save(region, hsm, &disk)
     {

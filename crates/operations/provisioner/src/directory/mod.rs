@@ -281,7 +281,7 @@ impl Region {
     }
 
     /// The directory of a cluster that the control plane has created.
-    pub(crate) fn api_cluster(&self, cluster_id: &str) -> Self {
+    pub fn api_cluster(&self, cluster_id: &str) -> Self {
         Self::at(&self.control().join("clusters").join(cluster_id))
     }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::{Region, create_private_dir, read_json, write_json};
-use crate::Result;
+use crate::{Error, Result};
 
 /// Rewrites the paths that lead into the region's former directory. Returns that directory if the region has moved.
 ///
@@ -34,7 +34,9 @@ pub fn update_paths(region: &Region) -> Result<Option<PathBuf>> {
             if let Ok(Some(mut value)) = read_json::<Value>(&file)
                 && rewrite(&mut value, &before, here)
             {
+                let mode = file.metadata().map_err(Error::file(&file))?.permissions();
                 write_json(&file, &value)?;
+                std::fs::set_permissions(&file, mode).map_err(Error::file(&file))?;
             }
         }
     }

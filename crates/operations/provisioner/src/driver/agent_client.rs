@@ -6,7 +6,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_console::HostReport;
+use strongroom_monitoring::HostReport;
 
 use super::{Driver, HostRegistry, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
@@ -23,9 +23,12 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends a host's agent the requests about one HSM.
-pub(crate) struct AgentClient<'a> {
+pub struct AgentClient<'a> {
+    /// The cluster's directory.
     pub region: &'a Region,
+    /// The HSM.
     pub hsm: &'a HsmDescription,
+    /// The name of its host.
     pub host: &'a str,
 }
 
@@ -101,12 +104,12 @@ impl Driver for AgentClient<'_> {
 
 impl AgentClient<'_> {
     /// Fetches the HSM's files again.
-    pub(crate) fn refresh(&self) -> Result {
+    pub fn refresh(&self) -> Result {
         self.call(&AgentRequest::Status(self.hsm.clone())).map(drop)
     }
 
     /// Has the agent restart the running HSM from now on.
-    pub(crate) fn supervise(&self, cluster: &ClusterDescription) -> Result {
+    pub fn supervise(&self, cluster: &ClusterDescription) -> Result {
         let cluster = ClusterDescription { hsms: Vec::new(), ..cluster.clone() };
         self.call(&AgentRequest::Supervise { cluster, hsm: self.hsm.clone() }).map(drop)
     }

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use strongroom_console::HostReport;
+use strongroom_monitoring::HostReport;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use crate::Error;

@@ -66,7 +66,7 @@ impl<'a> RegionBackupKey<'a> {
     }
 
     /// The same for this machine, where an HSM would make a second key.
-    pub(crate) fn local_problem(&self) -> Option<String> {
+    pub fn local_problem(&self) -> Option<String> {
         let dir = self.dir.filter(|_| self.local.is_none() && !self.of_hosts.is_empty())?;
         Some(format!(
             "only the hosts have the region's backup key: copy a host's --fleet directory to {}",

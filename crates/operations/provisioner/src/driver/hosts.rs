@@ -50,7 +50,8 @@ pub struct EnrolledHost {
 }
 
 impl EnrolledHost {
-    pub(crate) fn has(&self, address: IpAddr) -> bool {
+    /// Whether it offers this address to HSMs.
+    pub fn has(&self, address: IpAddr) -> bool {
         self.capacity.addresses.contains(&address)
     }
 }
@@ -174,7 +175,7 @@ impl HostRegistry {
     }
 
     /// Sends a returning host the orders that it missed.
-    pub(crate) fn send_queued_erases(&self, name: &str) -> Result {
+    pub fn send_queued_erases(&self, name: &str) -> Result {
         let dir = self.dir.join(name).join(ERASE);
         for hsm_id in names(&dir)? {
             let note = dir.join(&hsm_id);

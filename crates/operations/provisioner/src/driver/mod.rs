@@ -1,7 +1,7 @@
 //! Starts, stops, erases and connects to HSMs, wherever they run.
 //!
 //! Everything above this module sees only [`Driver`]. A [`Supervisor`] runs an HSM as a process on this machine; an
-//! `AgentClient` has the agent of an enrolled host do that, and a [`ServerClient`] a server.
+//! [`AgentClient`] has the agent of an enrolled host do that, and a [`ServerClient`] a server.
 
 mod agent_client;
 pub mod agent_protocol;
@@ -19,10 +19,10 @@ use std::path::Path;
 use std::process::Child;
 use std::thread;
 
-use strongroom_console::HostReport;
+use strongroom_monitoring::HostReport;
 use strongroom_wire::admin::StatusReply;
 
-pub(crate) use self::agent_client::AgentClient;
+pub use self::agent_client::AgentClient;
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
 pub(crate) use self::process::has_process_lock;

@@ -5,7 +5,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_console::HostReport;
+use strongroom_monitoring::HostReport;
 
 use super::server_protocol::{ServerInfo, ServerReply, ServerRequest};
 use super::{Driver, ServerConnection, ServerIdentity, StartOutcome, Supervisor, mirror};
@@ -47,17 +47,20 @@ impl<'a> ServerClient<'a> {
     pub fn open(&self) -> Result<ServerConnection> {
         let connection = ServerConnection::open(self.region, self.location)?;
         let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
-        let problem = match &connection.identity {
-            ServerIdentity::Claimed(shown) if shown == id => return Ok(connection),
+        let server = self.location.to_string();
+        match &connection.identity {
+            ServerIdentity::Claimed(shown) if shown == id => Ok(connection),
             ServerIdentity::Claimed(shown) => {
-                format!("the server of {shown} answers there, and not that of {id}")
+                let problem = format!("the server of {shown} answers there, and not that of {id}");
+                Err(Error::ServerUnreachable { server, problem })
             }
-            ServerIdentity::Unclaimed => format!(
-                "the server there is empty, so {id} is lost: run `strongroom replace {}{option}`",
-                self.location
-            ),
-        };
-        Err(Error::ServerUnreachable { server: self.location.to_string(), problem })
+            ServerIdentity::Unclaimed => {
+                let problem = format!(
+                    "the server there is empty, so {id} is lost: run `strongroom replace {server}{option}`"
+                );
+                Err(Error::ServerEmpty { server, problem })
+            }
+        }
     }
 
     /// Sends a request that is answered with the server's state.
@@ -113,7 +116,7 @@ impl Driver for ServerClient<'_> {
     fn erase(&self) -> Result {
         let force = self.region.kit().is_some();
         match self.open().and_then(|mut server| server.call(&ServerRequest::Erase { force })) {
-            Ok(_) | Err(Error::ServerUnreachable { .. }) => {}
+            Ok(_) | Err(Error::ServerUnreachable { .. } | Error::ServerEmpty { .. }) => {}
             Err(e) => {
                 tracing::warn!("{} is removed, but its data is not erased: {e}", self.hsm.hsm_id)
             }

@@ -8,9 +8,9 @@ use std::net::IpAddr;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_console::HostReport;
 use strongroom_crypto::symmetric::{hmac_sha256, verify_hmac};
 use strongroom_files::hex;
+use strongroom_monitoring::HostReport;
 use strongroom_pki::Certificate;
 use zeroize::Zeroizing;
 

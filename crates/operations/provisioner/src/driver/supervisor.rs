@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use strongroom_console::HostReport;
 use strongroom_hsm::{
     DiskReserve, LogDestination, log_tail, mode_name, passphrase_credential, start_detached,
 };
+use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
 
 use super::process::{has_process_lock, is_locked};
@@ -302,7 +302,7 @@ pub fn check_seal(seal: &SealSetting) -> Result {
 }
 
 /// Describes a problem with the disk of an HSM on this machine. Neither harms its data.
-pub(crate) fn disk_problem(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
+pub fn disk_problem(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
     let folder = region.hsm_dir(hsm);
     let disk = rustix::fs::statvfs(&folder).ok().filter(|_| hsm.host.is_none())?;
     if disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {

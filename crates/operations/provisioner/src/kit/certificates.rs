@@ -12,13 +12,13 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SanType,
 };
-use strongroom_control::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use strongroom_crypto::Hash;
 use strongroom_files::pem;
 use strongroom_pki::chain::{self, ChainProfile};
 use strongroom_pki::{Certificate, ClusterClaims, calendar};
 
 use super::RecoveryKit;
+use crate::certificates::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use crate::{Error, Result};
 
 /// The lifetime of a cluster's certificate, and of a server's.

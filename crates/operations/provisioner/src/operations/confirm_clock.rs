@@ -1,5 +1,7 @@
 //! The operator confirms that the clocks are right, which releases the deletions that are on hold.
 
+use std::path::Path;
+
 use strongroom_pki::calendar;
 
 use crate::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
@@ -7,11 +9,16 @@ use crate::directory::{Region, clusters};
 use crate::reconcile::members;
 use crate::{Progress, Result, bail, driver};
 
-/// Confirms the clock of each cluster in the directory, and of its control plane.
+/// Confirms the clock of each cluster in the directory, and then calls `confirm_control_plane` with the control plane's
+/// directory, if there is one.
 ///
 /// # Errors
 /// If a cluster does not answer, or its clock differs from this machine's.
-pub fn run(region: &Region, progress: &Progress) -> Result {
+pub fn run(
+    region: &Region,
+    confirm_control_plane: impl FnOnce(&Path) -> Result,
+    progress: &Progress,
+) -> Result {
     let mut confirmable = Vec::new();
     for (cluster, description) in clusters::all(region)? {
         if description.hsms.is_empty() || clusters::parked_marker(&cluster).exists() {
@@ -36,7 +43,7 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
     }
     let control = clusters::region_of(region).control();
     if control.exists() {
-        strongroom_control::confirm_clock(&control)?;
+        confirm_control_plane(&control)?;
     }
     let now = calendar::extended_time(calendar::now());
     progress.line(format_args!(

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom_console::DrillResult;
 use strongroom_crypto::SecretBytes;
 use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key};
+use strongroom_monitoring::DrillResult;
 use strongroom_pki::calendar;
 use strongroom_wire::backup::BackupContents;
 

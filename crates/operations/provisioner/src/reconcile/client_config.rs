@@ -1,7 +1,9 @@
 //! `client.json` of a region: the HSMs, the owner's CA and the cluster's key that its clients pin. The user's other
 //! settings stay.
 
+use std::fs::Permissions;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -73,9 +75,16 @@ pub(crate) fn complete(
         ));
     }
     if document != found || problem.is_some() {
-        write_atomically(&path, document.to_json().as_bytes())?;
+        write(&document)?;
     }
     Ok(())
+}
+
+/// Writes the file. It holds no secret, and its copies are for the programs of other users.
+pub(super) fn write(document: &ConfigDocument) -> Result {
+    let path = document.path();
+    write_atomically(path, document.to_json().as_bytes())?;
+    std::fs::set_permissions(path, Permissions::from_mode(0o644)).map_err(Error::file(path))
 }
 
 /// The file, ready to edit the region's own cluster.
@@ -128,7 +137,6 @@ pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progr
     let certificate = certificates::sign_cluster(&region.customer_ca(), &request)?;
     let key = certificates::key_of(&certificate)?;
 
-    let path = region.client_config();
     let mut document = open(region, description)?;
     let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let mut unpinned = cluster.clone();
@@ -142,7 +150,7 @@ pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progr
         pins.retain(|pin| *pin == shown);
         pins.push(key);
         document.set_cluster_keys(&pins);
-        write_atomically(&path, document.to_json().as_bytes())?;
+        write(&document)?;
         users::install_certificate(region, certificate)?;
         progress.step(format_args!(
             "the cluster's new key, of generation {}, signed with customerCA",
@@ -152,7 +160,7 @@ pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progr
     }
     if shown != key || cluster.cluster_keys != [key] {
         document.set_cluster_keys(&[key]);
-        write_atomically(&path, document.to_json().as_bytes())?;
+        write(&document)?;
         progress.step("clients pin the cluster's new key");
     }
     Ok(())

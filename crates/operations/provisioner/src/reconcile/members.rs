@@ -37,7 +37,10 @@ pub fn connect_to_leader(
         let is_down = |error: &Error| {
             matches!(
                 error,
-                Error::NotRunning(_) | Error::ServerUnreachable { .. } | Error::Server { .. }
+                Error::NotRunning(_)
+                    | Error::ServerUnreachable { .. }
+                    | Error::ServerEmpty { .. }
+                    | Error::Server { .. }
             )
         };
         let ended = statuses.iter().filter(|status| status.as_ref().is_err_and(is_down)).count();
@@ -290,7 +293,7 @@ fn trust_anchor(region: &Region) -> Result<String> {
 
 /// Tells members where the others listen now. Each finds its own address by itself, but if all have moved at once, none
 /// can tell another.
-pub(crate) fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result {
+pub fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result {
     for (to, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
         let Ok(status) = status else { continue };
         let moved = |hsm: &&HsmDescription| {

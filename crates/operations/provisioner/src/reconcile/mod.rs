@@ -202,7 +202,7 @@ impl<'a> Reconciler<'a> {
 
     /// Makes the members match the description, and waits until all have the cluster's state. This is the control
     /// plane's way too.
-    pub(crate) fn reconcile_members(&mut self, description: &mut ClusterDescription) -> Result {
+    pub fn reconcile_members(&mut self, description: &mut ClusterDescription) -> Result {
         let Self { region, progress, .. } = *self;
         if description.hsms.iter().any(|hsm| !hsm.joins) {
             // From here on there is a cluster: an HSM that loses its directory must not make another.

@@ -8,17 +8,16 @@ use std::time::{Duration, Instant};
 use strongroom_client::config::{
     ClusterFlag, ConfigDocument, ConnectTarget, ServerAddress, copy_aside,
 };
-use strongroom_control::csr::ClusterRequest;
 use strongroom_files::pem::{self, strict_certificates};
 use strongroom_pki::chain::{self, ChainProfile};
 use strongroom_pki::{Certificate, ClusterClaims};
-use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::backup::BackupContents;
 use strongroom_wire::message::Personality;
 
 use super::{client_config, members, mismatches};
 use crate::admin::AdminClient;
+use crate::certificates::csr::ClusterRequest;
 use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
 use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, bail, certificates, driver, usage};
@@ -251,7 +250,7 @@ pub fn write_client_config(
     if document == found {
         return Ok(());
     }
-    write_atomically(&path, document.to_json().as_bytes())?;
+    client_config::write(&document)?;
     let old_servers = found.servers();
     let still_named = old_servers.iter().filter(|server| servers.contains(server)).count();
     let advice = if old_servers.is_empty() {
@@ -298,7 +297,7 @@ fn edit_pins(region: &Region, edit: impl FnOnce(&mut Vec<[u8; 32]>)) -> Result {
     }
     edit(&mut pins);
     document.set_cluster_keys(&pins);
-    Ok(write_atomically(document.path(), document.to_json().as_bytes())?)
+    client_config::write(&document)
 }
 
 /// Makes `client.json` accept only the cluster's present key, and from then on each key that the kit signs here.
@@ -308,7 +307,7 @@ pub fn pin_cluster_key(region: &Region, description: &ClusterDescription) -> Res
         verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)?;
     let mut document = ConfigDocument::open(region.client_config())?;
     document.set_cluster_keys(&[certificate.public_key_sha256()]);
-    Ok(write_atomically(document.path(), document.to_json().as_bytes())?)
+    client_config::write(&document)
 }
 
 #[cfg(test)]

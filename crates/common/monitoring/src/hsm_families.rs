@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use strongroom_pki::Certificate;
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
-use strongroom_wire::health::{Problem, UNSIGNED_KEY_WARNING};
+use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::message::ClusterPhase;
 
 use self::MetricSource::{Labelled, Load, Microseconds, Sample, Status};
@@ -39,18 +39,20 @@ pub struct DiskSpace {
 }
 
 /// A metric, with any number of series for each HSM.
-pub(super) struct MetricFamily {
+pub struct MetricFamily {
     /// Without the prefix `strongroom_hsm_`.
-    pub(super) name: &'static str,
-    pub(super) help: &'static str,
+    pub name: &'static str,
+    /// Its description.
+    pub help: &'static str,
     source: MetricSource,
 }
 
 /// One value of a family.
-pub(super) struct Series<'a> {
+pub struct Series<'a> {
     /// The name and value of a label beside the cluster's and the HSM's id.
-    pub(super) label: Option<(&'static str, &'a str)>,
-    pub(super) value: f64,
+    pub label: Option<(&'static str, &'a str)>,
+    /// Its value.
+    pub value: f64,
 }
 
 /// Where a family's values come from.
@@ -66,12 +68,12 @@ enum MetricSource {
 
 impl MetricFamily {
     /// Whether it counts from the HSM's start. All others are gauges.
-    pub(super) fn is_counter(&self) -> bool {
+    pub fn is_counter(&self) -> bool {
         self.name.ends_with("_total")
     }
 
     /// Its series for one HSM.
-    pub(super) fn series<'a>(&self, sample: &HsmMetricsInput<'a>) -> Vec<Series<'a>> {
+    pub fn series<'a>(&self, sample: &HsmMetricsInput<'a>) -> Vec<Series<'a>> {
         let value = match self.source {
             Status(value) => sample.status.map(|status| value(status) as f64),
             Microseconds(value) => sample.status.and_then(value).map(|value| value as f64 / 1e6),
@@ -90,12 +92,13 @@ impl MetricFamily {
 }
 
 /// Bounds of the latencies' histogram: powers of two, in microseconds, as the HSM's own buckets have them.
-pub(super) const BOUNDS: std::ops::RangeInclusive<u32> = 4..=24;
+pub const BOUNDS: std::ops::RangeInclusive<u32> = 4..=24;
 
 /// Ten times the longest silence of a running member.
 const UNREACHABLE_MS: u64 = 10_000;
 
-pub(super) const FAMILIES: &[MetricFamily] = &[
+/// All metrics of an HSM but its histogram.
+pub const FAMILIES: &[MetricFamily] = &[
     family("up", "1 if the HSM responds, else 0.", Sample(|it| Some(it.status.is_some().into()))),
     family("serving", "1 if the HSM accepts clients, else 0.", Status(|it| is_serving(it).into())),
     family(
@@ -134,7 +137,7 @@ pub(super) const FAMILIES: &[MetricFamily] = &[
     family(
         "cluster_key_unsigned",
         "1 if the cluster has a new key that waits for the owner's signature, else 0.",
-        Status(|it| it.warnings.iter().any(|it| it.starts_with(UNSIGNED_KEY_WARNING)).into()),
+        Status(|it| it.problems_of(ProblemKind::ClusterKeyUnsigned).next().is_some().into()),
     ),
     family(
         "last_backup_timestamp_seconds",
@@ -195,7 +198,7 @@ const fn family(name: &'static str, help: &'static str, source: MetricSource) ->
 }
 
 /// Seconds until the first certificate expires, by the HSM's clock; 0 afterwards, and `None` if there is none.
-pub(super) fn seconds_left(status: &StatusReply, further: &[(&str, u64)]) -> Option<u64> {
+pub fn seconds_left(status: &StatusReply, further: &[(&str, u64)]) -> Option<u64> {
     let first = expiries(Some(status), further).into_values().min()?;
     Some(first.saturating_sub(status.time_seconds?))
 }

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use strongroom_control::PlacementConstraints;
+use crate::PlacementConstraints;
 
-use crate::Result;
-use crate::driver::agent_protocol::{AgentRequest, HostCapacity};
-use crate::driver::{EnrolledHost, HostRegistry};
+use strongroom_provisioner::Result;
+use strongroom_provisioner::driver::agent_protocol::{AgentRequest, HostCapacity};
+use strongroom_provisioner::driver::{EnrolledHost, HostRegistry};
 
 const TICK: Duration = Duration::from_secs(1);
 

@@ -3,13 +3,13 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::PoisonError;
 
-use strongroom_control::ProvisionError;
+use crate::ProvisionError;
 use strongroom_wire::admin::StatusReply;
 
 use super::{ProcessProvisioner, TaskResult};
-use crate::directory::{ClusterDescription, HsmDescription, Region, clusters};
-use crate::reconcile::members;
-use crate::{Result, driver};
+use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region, clusters};
+use strongroom_provisioner::reconcile::members;
+use strongroom_provisioner::{Result, driver};
 
 impl ProcessProvisioner {
     /// Moves all HSMs of a cluster that can be moved. The start of any other one says what is wrong.

@@ -1,14 +1,15 @@
 //! Fetches the HSMs' reports for the control plane, over port 2224.
 
+use crate::{HsmObserver, HsmReadings, HsmReport, LogPage, ProvisionError};
 use prost::Message as _;
 use strongroom_audit::records::ChangeRecord;
-use strongroom_control::{DiskSpace, HsmObserver, HsmReadings, HsmReport, LogPage, ProvisionError};
+use strongroom_monitoring::DiskSpace;
 use strongroom_pki::calendar;
 use strongroom_wire::admin::ManagementLogReply;
 
 use super::ProcessProvisioner;
-use crate::certificates::expiry;
-use crate::{Error, Result, driver};
+use strongroom_provisioner::certificates::expiry;
+use strongroom_provisioner::{Error, Result, driver};
 
 impl ProcessProvisioner {
     fn fetch_report(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport> {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use strongroom_control::{
+use crate::{
     BackupMetadata, BackupOperations, HsmPlacement, JoinPolicy, ProvisionError, stop_point,
 };
 use strongroom_files::pem;
@@ -11,9 +11,9 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
 use super::{ProcessProvisioner, TaskResult, final_if_refused};
-use crate::admin::state_text;
-use crate::directory::clusters;
-use crate::{Error, driver};
+use strongroom_provisioner::admin::state_text;
+use strongroom_provisioner::directory::clusters;
+use strongroom_provisioner::{Error, driver};
 
 impl BackupOperations for ProcessProvisioner {
     fn back_up(&self, cluster_id: &str, file: &Path) -> TaskResult<()> {

@@ -13,29 +13,32 @@ use std::net::IpAddr;
 use std::process::Child;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rcgen::PublicKeyData as _;
-use strongroom_control::csr::ClusterRequest;
-use strongroom_control::{
-    ClusterHealth, ClusterProblems, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement,
-    HsmSettings, JoinPolicy, OwnerCertificates, PlacementConstraints, PlacementError,
-    ProvisionError, Provisioner, RemovalOutcome, stop_point,
+use crate::{
+    ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings, JoinPolicy,
+    OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
+    RemovalOutcome, stop_point,
 };
+use rcgen::PublicKeyData as _;
 use strongroom_hsm::check_owner_certificates;
+use strongroom_provisioner::certificates::csr::ClusterRequest;
 use strongroom_seal::write_atomically;
-use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_wire::admin::{HsmState, SetQuota, StatusReply};
 use strongroom_wire::message::ClusterPhase;
 
 use self::host_watch::{HostWatch, place_on};
-use crate::admin::{AdminClient, impairment, state_text};
-use crate::directory::{
+use crate::provisioner::ClusterProblems;
+use strongroom_provisioner::admin::{AdminClient, impairment, state_text};
+use strongroom_provisioner::directory::{
     ClusterDescription, HsmDescription, PendingRemoval, Region, addresses, clusters,
     create_private_dir, markers,
 };
-use crate::driver::host_backup_key::RegionBackupKey;
-use crate::driver::{AgentClient, EnrolledHost, HostRegistry, StartOutcome, supervisor};
-use crate::reconcile::Reconciler;
-use crate::seal::SealSetting;
-use crate::{Error, Progress, Result, certificates, driver};
+use strongroom_provisioner::driver::host_backup_key::RegionBackupKey;
+use strongroom_provisioner::driver::{
+    AgentClient, EnrolledHost, HostRegistry, StartOutcome, supervisor,
+};
+use strongroom_provisioner::reconcile::Reconciler;
+use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Error, Progress, Result, certificates, driver};
 
 /// Ten times the longest silence of a running member.
 const RECENT_CONTACT_MS: u64 = 10_000;
@@ -399,7 +402,8 @@ impl Provisioner for ProcessProvisioner {
         // A change needs a majority, and no other task starts HSMs while this one waits for it.
         self.restart_all(&region, cluster_id)?;
         let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
-        hsm.set_quota(quota).map_err(Into::into)
+        let ClusterQuota { keys, asymmetric_keys, users } = quota;
+        hsm.set_quota(SetQuota { keys, asymmetric_keys, users }).map_err(Into::into)
     }
 
     fn delete_cluster(&self, cluster_id: &str) -> TaskResult<()> {

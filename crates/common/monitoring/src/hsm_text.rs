@@ -1,70 +1,51 @@
 //! The HSMs' metrics in Prometheus's text format.
 
-use std::fmt::{self, Write as _};
-
-use strongroom_wire::admin::LoadReply;
-
-use super::families::{BOUNDS, FAMILIES, HsmMetricsInput};
+use crate::hsm_families::{BOUNDS, FAMILIES, HsmMetricsInput};
+use crate::{MetricType, PrometheusText};
 
 const HISTOGRAM: &str = "strongroom_hsm_request_duration_seconds";
 
 /// The metrics of some HSMs, in Prometheus's text format. It reads no clock: ages follow each HSM's own.
 #[must_use]
 pub fn hsm_metrics(samples: &[HsmMetricsInput<'_>]) -> String {
-    let mut text = String::new();
-    // Writing to a String has no error.
-    let _ = write_families(&mut text, samples);
-    text
-}
-
-fn write_families(text: &mut String, samples: &[HsmMetricsInput<'_>]) -> fmt::Result {
+    let mut text = PrometheusText::default();
     for family in FAMILIES {
-        let name = format!("strongroom_hsm_{}", family.name);
-        let kind = if family.is_counter() { "counter" } else { "gauge" };
-        writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", family.help)?;
+        let metric_type = if family.is_counter() { MetricType::Counter } else { MetricType::Gauge };
+        text.family(&format!("strongroom_hsm_{}", family.name), metric_type, family.help);
         for sample in samples {
             for series in family.series(sample) {
-                writeln!(text, "{name}{{{}}} {}", labels(sample, series.label), series.value)?;
+                text.sample(&[&labels(sample)[..], series.label.as_slice()].concat(), series.value);
             }
         }
     }
-    writeln!(text, "# HELP {HISTOGRAM} How long requests took in the HSM.")?;
-    writeln!(text, "# TYPE {HISTOGRAM} histogram")?;
+    text.family(HISTOGRAM, MetricType::Histogram, "How long requests took in the HSM.");
     for sample in samples {
-        if let Some(load) = sample.load {
-            write_histogram(text, &labels(sample, None), load)?;
-        }
+        let Some(load) = sample.load else { continue };
+        let count_up_to = |bound: u64| -> u64 {
+            let below = load.latencies.iter().filter(|latency| latency.below_microseconds <= bound);
+            below.map(|latency| latency.count).sum()
+        };
+        let buckets = BOUNDS
+            .map(|power| 1_u64 << power)
+            .map(|bound| (bound as f64 / 1e6, count_up_to(bound)));
+        text.histogram(
+            &labels(sample),
+            buckets,
+            load.microseconds as f64 / 1e6,
+            count_up_to(u64::MAX),
+        );
     }
-    Ok(())
+    text.finish()
 }
 
-fn write_histogram(text: &mut String, labels: &str, load: &LoadReply) -> fmt::Result {
-    for bound in BOUNDS.map(|power| 1_u64 << power) {
-        let below = load.latencies.iter().filter(|latency| latency.below_microseconds <= bound);
-        let count: u64 = below.map(|latency| latency.count).sum();
-        let seconds = bound as f64 / 1e6;
-        writeln!(text, "{HISTOGRAM}_bucket{{{labels},le=\"{seconds}\"}} {count}")?;
-    }
-    let count: u64 = load.latencies.iter().map(|latency| latency.count).sum();
-    writeln!(text, "{HISTOGRAM}_bucket{{{labels},le=\"+Inf\"}} {count}")?;
-    writeln!(text, "{HISTOGRAM}_sum{{{labels}}} {}", load.microseconds as f64 / 1e6)?;
-    writeln!(text, "{HISTOGRAM}_count{{{labels}}} {count}")
-}
-
-fn labels(sample: &HsmMetricsInput<'_>, more: Option<(&str, &str)>) -> String {
-    let all =
-        [("cluster_id", sample.cluster_id), ("hsm_id", sample.hsm_id)].into_iter().chain(more);
-    let escaped = all.map(|(name, value)| {
-        let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-        format!("{name}=\"{value}\"")
-    });
-    escaped.collect::<Vec<_>>().join(",")
+fn labels<'a>(sample: &HsmMetricsInput<'a>) -> [(&'a str, &'a str); 2] {
+    [("cluster_id", sample.cluster_id), ("hsm_id", sample.hsm_id)]
 }
 
 #[cfg(test)]
 mod tests {
     use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
-    use strongroom_wire::health::{Problem, Severity};
+    use strongroom_wire::health::{Problem, ProblemKind, Severity};
     use strongroom_wire::message::ClusterPhase;
 
     use super::*;
@@ -123,7 +104,12 @@ mod tests {
 
     #[test]
     fn an_outage_is_not_serving() {
-        let full = StatusReply { problems: vec![Problem::new(Severity::Outage, "")], ..leader() };
+        let full = StatusReply {
+            problems: vec![
+                Problem::new(ProblemKind::AuditLogFull, "").with_severity(Severity::Outage),
+            ],
+            ..leader()
+        };
         assert_eq!(value(sample(Some(&leader())), "serving", ""), Some(1));
         assert_eq!(value(sample(Some(&full)), "serving", ""), Some(0));
     }

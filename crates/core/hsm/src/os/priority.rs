@@ -1,0 +1,45 @@
+//! Runs an engine's slow work on threads of low priority, so that it does not delay signatures.
+
+use strongroom_engine::LowPriority;
+
+/// The nice value of slow work, relative to signatures. Under full load it gets about a tenth of a signing thread's time:
+/// it costs the others little, and still ends.
+const NICE: i32 = 10;
+
+/// Slow work leaves one core to other requests, if there are several.
+pub(crate) fn low_priority() -> LowPriority {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    LowPriority { run, concurrency: (cores - 1).max(1) }
+}
+
+/// Runs `work` on a thread of its own, because a thread cannot raise its priority again.
+fn run(name: &str, work: &(dyn Fn() + Sync)) {
+    let at_low_priority = || {
+        // If that fails, it runs at normal priority.
+        let _ = rustix::process::nice(NICE);
+        work();
+    };
+    std::thread::scope(|scope| {
+        match std::thread::Builder::new().name(name.to_owned()).spawn_scoped(scope, at_low_priority)
+        {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            Err(_) => work(),
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicI32, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn work_runs_at_a_lower_priority_and_the_caller_keeps_its_own() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let (before, during) = (niceness(), AtomicI32::new(i32::MIN));
+        run("test", &|| during.store(niceness(), Ordering::Relaxed));
+        assert_eq!(during.into_inner(), (before + NICE).min(19));
+        assert_eq!(niceness(), before);
+    }
+}
