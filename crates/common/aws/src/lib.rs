@@ -8,6 +8,7 @@
 //!   [`document`], which [`input`] validates. [`page`] has the page tokens, and [`error`] the common errors.
 //! - Client: [`http_client`] sends requests, `proxy` chooses their proxy, [`credentials`] finds their access key,
 //!   [`profile`] reads the files in `~/.aws`, `partition` has AWS's endpoints, and [`s3`] is the client of a bucket.
+//!   [`storage`] keeps files in a bucket or in a directory.
 
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,7 @@ pub mod profile;
 mod proxy;
 pub mod s3;
 pub mod sigv4;
+pub mod storage;
 pub mod throttle;
 pub mod timestamp;
 pub mod tls;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use strongroom_audit::{TrustAnchors, VerifyReport};
-use strongroom_aws::s3::Bucket;
+use strongroom_aws::storage::{Storage, StorageLocation};
 use strongroom_client::Client;
 use strongroom_files::hex;
 use strongroom_pki::calendar::{self, DAY_SECONDS};
@@ -40,7 +40,7 @@ pub fn run(
     connect: impl Fn() -> Result<Client>,
     progress: &Progress,
 ) -> Result {
-    let mut archive = AuditArchive::open(settings.destination, trust, progress)?;
+    let mut archive = AuditArchive::open(settings.destination.into(), trust, progress)?;
     loop {
         let started = Instant::now();
         let result = match connect() {
@@ -69,8 +69,8 @@ pub fn run(
 
 /// A directory or a bucket that holds audit logs.
 pub struct AuditArchive<'a> {
-    destination: &'a str,
-    bucket: Option<Bucket>,
+    location: StorageLocation,
+    storage: Storage,
     trust: TrustAnchors,
     progress: &'a Progress,
     /// The day on which this process last had the keys listed.
@@ -80,13 +80,15 @@ pub struct AuditArchive<'a> {
 }
 
 impl<'a> AuditArchive<'a> {
-    /// The archive in a directory, or at `s3://BUCKET/PREFIX`. It takes only logs that verify under `trust`.
-    pub fn open(destination: &'a str, trust: TrustAnchors, progress: &'a Progress) -> Result<Self> {
-        let bucket = destination.contains("://").then(|| Bucket::at(destination));
-        let bucket = bucket.transpose().map_err(Error::io(destination))?;
+    /// The archive at this location. It takes only logs that verify under `trust`.
+    pub fn open(
+        location: StorageLocation,
+        trust: TrustAnchors,
+        progress: &'a Progress,
+    ) -> Result<Self> {
         Ok(Self {
-            destination,
-            bucket,
+            storage: Storage::open(&location).map_err(Error::io(location.to_string()))?,
+            location,
             trust,
             progress,
             inventory_day: None,
@@ -120,21 +122,15 @@ impl<'a> AuditArchive<'a> {
     }
 
     fn names(&self, cluster: &str) -> Result<Vec<String>> {
-        let names: std::io::Result<Vec<String>> = match &self.bucket {
-            Some(bucket) => {
-                bucket.list(cluster).map(|files| files.into_iter().map(|(name, _)| name).collect())
+        let list = || {
+            // Before the scratch directory is made in it, which would close a new archive to other users.
+            if let Storage::Directory { path, .. } = &self.storage {
+                fs::create_dir_all(path.join(cluster))?;
             }
-            None => {
-                let folder = Path::new(self.destination).join(cluster);
-                fs::create_dir_all(&folder).and_then(|()| {
-                    folder
-                        .read_dir()?
-                        .map(|file| Ok(file?.file_name().display().to_string()))
-                        .collect()
-                })
-            }
+            self.storage.list(cluster)
         };
-        let mut names = names.map_err(Error::io(self.destination))?;
+        let files = list().map_err(Error::io(self.location.to_string()))?;
+        let mut names: Vec<_> = files.into_iter().map(|(name, _)| name).collect();
         names.sort();
         Ok(names)
     }
@@ -153,10 +149,9 @@ impl<'a> AuditArchive<'a> {
             names.iter().filter_map(|name| name.strip_prefix(&prefix)),
             &mut status,
         )?;
-        let scratch = ScratchDir::below(if self.bucket.is_some() {
-            &self.scratch_dir
-        } else {
-            Path::new(self.destination)
+        let scratch = ScratchDir::below(match &self.storage {
+            Storage::Directory { path, .. } => path,
+            Storage::Bucket(_) => &self.scratch_dir,
         })?;
         let (file, status) = export::export(client, status, &scratch.0)?;
         if status.last < status.first {
@@ -170,8 +165,7 @@ impl<'a> AuditArchive<'a> {
             short(&report.end.hash)
         );
         self.store(&file, &name, &report)?;
-        self.progress
-            .line(format_args!("{}/{name}: verified", self.destination.trim_end_matches('/')));
+        self.progress.line(format_args!("{}: verified", self.location.join(&name)));
         if prune {
             let VerifyReport { hsm_id, chain_id, end, .. } = report;
             client.prune_audit(PruneAudit {
@@ -185,8 +179,9 @@ impl<'a> AuditArchive<'a> {
     }
 
     fn store(&self, file: &Path, name: &str, report: &VerifyReport) -> Result {
-        let path = Path::new(self.destination).join(name);
-        let Some(bucket) = &self.bucket else {
+        let location = self.location.join(name);
+        if let StorageLocation::Directory(path) = location {
+            // The verified file is in the archive's file system already. A copy would need the space twice.
             let sync_folders = |()| {
                 path.ancestors()
                     .skip(1)
@@ -194,8 +189,10 @@ impl<'a> AuditArchive<'a> {
                     .try_for_each(|folder| File::open(folder)?.sync_all())
             };
             return fs::rename(file, &path).and_then(sync_folders).map_err(Error::file(&path));
-        };
-        bucket.put(name, file).and_then(|()| bucket.get(name, file)).map_err(Error::file(&path))?;
+        }
+        let path = PathBuf::from(location.to_string());
+        let read_back = self.storage.put(name, file).and_then(|()| self.storage.get(name, file));
+        read_back.map_err(Error::file(&path))?;
         match verify::verify_part(&self.trust, file, |_| {}) {
             Ok(stored) if stored == *report => Ok(()),
             _ => Err(Error::file(&path)(

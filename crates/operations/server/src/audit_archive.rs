@@ -78,7 +78,7 @@ impl AuditSchedule {
         let trust = TrustAnchors::under(claimed.customer_ca.der()).map_err(Error::other)?;
         let progress = Progress::new(|line| tracing::info!("audit log archived as {line}"));
         let destination = server.settings.audit_destination();
-        let mut archive = AuditArchive::open(&destination, trust, &progress)?;
+        let mut archive = AuditArchive::open(destination, trust, &progress)?;
         archive.inventory_day = self.inventory_day;
         // A container may have no writable /tmp.
         archive.scratch_dir = server.region.dir().join(SCRATCH_DIR);

@@ -5,10 +5,9 @@
 //! ```
 //! The names are the only state, and sort by time.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use strongroom_aws::storage::StorageLocation;
 use strongroom_pki::calendar;
 use strongroom_provisioner::driver::server_protocol::StoredBackup;
 use strongroom_provisioner::{Error, Result};
@@ -24,17 +23,14 @@ pub(crate) struct BackupStore {
 
 impl BackupStore {
     /// Touches nothing yet.
-    pub(crate) fn new(location: &str) -> Self {
+    pub(crate) fn new(location: StorageLocation) -> Self {
         Self { destination: Destination::new(location) }
     }
 
     /// A cluster's backups, oldest first. Other files are left out, and so never deleted.
     pub(crate) fn list(&self, cluster_id: &str) -> Result<Vec<StoredBackup>> {
-        let found = match self.destination.bucket()? {
-            Some(bucket) => bucket.list(cluster_id),
-            None => list_directory(Path::new(&self.location(cluster_id, ""))),
-        };
-        let found = found.map_err(Error::io(self.destination.location()))?.into_iter();
+        let found = self.destination.storage()?.list(cluster_id);
+        let found = found.map_err(Error::io(self.destination.location().to_string()))?.into_iter();
         let backups = found.filter(|(name, _)| time_of(name).is_some());
         let mut backups: Vec<_> =
             backups.map(|(name, bytes)| self.describe(cluster_id, name, bytes)).collect();
@@ -48,38 +44,24 @@ impl BackupStore {
 
     /// Stores a file durably. It appears whole or not at all.
     pub(crate) fn put(&self, cluster_id: &str, name: &str, file: &Path) -> Result {
-        let location = self.location(cluster_id, name);
-        let stored = match self.destination.bucket()? {
-            Some(bucket) => bucket.put(&format!("{cluster_id}/{name}"), file),
-            None => copy_durably(file, Path::new(&location)),
-        };
+        let stored = self.destination.storage()?.put(&format!("{cluster_id}/{name}"), file);
         stored.map_err(|error| self.destination.write_error(Path::new(cluster_id), &error))
     }
 
     /// Copies a backup into a local file.
     pub(crate) fn get(&self, cluster_id: &str, name: &str, to: &Path) -> Result {
-        let location = self.location(cluster_id, name);
-        let fetched = match self.destination.bucket()? {
-            Some(bucket) => bucket.get(&format!("{cluster_id}/{name}"), to),
-            None => fs::copy(&location, to).map(drop),
-        };
-        fetched.map_err(Error::io(location))
+        let fetched = self.destination.storage()?.get(&format!("{cluster_id}/{name}"), to);
+        fetched.map_err(Error::io(self.location(cluster_id, name)))
     }
 
     /// Deletes a backup, unless another server was faster.
     pub(crate) fn remove(&self, cluster_id: &str, name: &str) -> Result {
-        let location = self.location(cluster_id, name);
-        let removed = match self.destination.bucket()? {
-            Some(bucket) => bucket.remove(&format!("{cluster_id}/{name}")),
-            None => fs::remove_file(&location),
-        };
-        removed.or_else(|e| {
-            if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(Error::io(location)(e)) }
-        })
+        let removed = self.destination.storage()?.remove(&format!("{cluster_id}/{name}"));
+        removed.map_err(Error::io(self.location(cluster_id, name)))
     }
 
     fn location(&self, cluster_id: &str, name: &str) -> String {
-        format!("{}/{cluster_id}/{name}", self.destination.location())
+        self.destination.location().join(cluster_id).join(name).to_string()
     }
 }
 
@@ -96,28 +78,6 @@ pub(crate) fn time_of(name: &str) -> Option<u64> {
     strongroom_aws::timestamp::parse_basic(&format!("{seconds}Z")).filter(|_| is_plain)
 }
 
-fn list_directory(dir: &Path) -> io::Result<Vec<(String, u64)>> {
-    let entries = match dir.read_dir() {
-        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
-    let describe = |entry: fs::DirEntry| {
-        Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len()))
-    };
-    Ok(entries.flatten().filter_map(describe).collect())
-}
-
-fn copy_durably(from: &Path, to: &Path) -> io::Result<()> {
-    let dir = to.parent().map(PathBuf::from).unwrap_or_default();
-    fs::create_dir_all(&dir)?;
-    let partial = to.with_added_extension("partial");
-    let copied = fs::copy(from, &partial).and_then(|_| File::open(&partial)?.sync_all());
-    copied
-        .and_then(|()| fs::rename(&partial, to))
-        .inspect_err(|_| drop(fs::remove_file(&partial)))?;
-    File::open(dir)?.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -125,9 +85,9 @@ mod tests {
     #[test]
     fn list_has_only_backups_in_the_order_of_their_times() {
         let dir = tempfile::tempdir().unwrap();
-        let store = BackupStore::new(dir.path().to_str().unwrap());
+        let store = BackupStore::new(StorageLocation::Directory(dir.path().into()));
         let file = dir.path().join("file");
-        fs::write(&file, "sealed").unwrap();
+        std::fs::write(&file, "sealed").unwrap();
         let names =
             [backup_name("hsm-z", 1_798_243_200_009), backup_name("hsm-a", 1_798_243_200_010)];
         for name in names.iter().map(String::as_str).chain(["notes.backup", "README"]) {

@@ -2,11 +2,11 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use strongroom_aws::s3::Bucket;
+use strongroom_aws::storage::{Storage, StorageLocation};
 use strongroom_provisioner::directory::shell_quote;
 use strongroom_provisioner::{Error, Result, usage};
 
@@ -14,50 +14,41 @@ const TEST_FILE: &str = ".write-test";
 
 /// The value of `--backup-to` or `--audit-to`.
 pub(crate) struct Destination {
-    location: String,
+    location: StorageLocation,
     /// Opened at first use, so that a wrong URL or variable does not keep the HSM from starting.
-    bucket: OnceLock<Bucket>,
+    storage: OnceLock<Storage>,
     /// A test file stayed behind, so the directory is not checked again. Storage may forbid deletion on purpose.
     forbids_deletion: AtomicBool,
 }
 
 impl Destination {
-    pub(crate) fn new(location: &str) -> Self {
-        Self {
-            location: location.to_owned(),
-            bucket: OnceLock::new(),
-            forbids_deletion: false.into(),
+    pub(crate) fn new(location: StorageLocation) -> Self {
+        Self { location, storage: OnceLock::new(), forbids_deletion: false.into() }
+    }
+
+    pub(crate) fn location(&self) -> &StorageLocation {
+        &self.location
+    }
+
+    pub(crate) fn storage(&self) -> Result<&Storage> {
+        if let Some(storage) = self.storage.get() {
+            return Ok(storage);
         }
-    }
-
-    /// Without a slash at its end.
-    pub(crate) fn location(&self) -> &str {
-        self.location.trim_end_matches('/')
-    }
-
-    pub(crate) fn is_bucket(&self) -> bool {
-        self.location.contains("://")
-    }
-
-    /// `None` for a directory.
-    pub(crate) fn bucket(&self) -> Result<Option<&Bucket>> {
-        if self.is_bucket() && self.bucket.get().is_none() {
-            // Another thread may have been faster.
-            let _ = self.bucket.set(Bucket::at(&self.location).map_err(Error::io(&self.location))?);
-        }
-        Ok(self.bucket.get())
+        let opened = Storage::open(&self.location).map_err(Error::io(self.location.to_string()))?;
+        // Another thread may have been faster.
+        Ok(self.storage.get_or_init(|| opened))
     }
 
     /// Tries to write to a subdirectory, which need not exist. Nothing stays behind.
     pub(crate) fn check(&self, subdirectory: &Path) -> Result {
         let name = subdirectory.join(TEST_FILE);
-        let checked = match self.bucket()? {
-            Some(bucket) => bucket.check_writable(&name.to_string_lossy()),
-            None if self.forbids_deletion.load(Ordering::Relaxed) => Ok(()),
-            None => {
+        let checked = match self.storage()? {
+            Storage::Bucket(bucket) => bucket.check_writable(&name.to_string_lossy()),
+            Storage::Directory { .. } if self.forbids_deletion.load(Ordering::Relaxed) => Ok(()),
+            Storage::Directory { path, .. } => {
                 // Other servers may be checking the same directory.
                 let name = name.with_added_extension(strongroom_hsm::new_hsm_id()?);
-                let is_deleted = check_file(&Path::new(&self.location).join(name));
+                let is_deleted = check_file(&path.join(name));
                 is_deleted.map(|it| self.forbids_deletion.store(!it, Ordering::Relaxed))
             }
         };
@@ -66,17 +57,15 @@ impl Destination {
 
     /// The error of a write to a subdirectory, with its cure.
     pub(crate) fn write_error(&self, subdirectory: &Path, error: &io::Error) -> Error {
-        let cure = if self.is_bucket() {
-            "Check the endpoint, that the bucket exists, and that the server's credentials allow s3:PutObject there".to_owned()
-        } else {
-            self.cure(subdirectory, error.kind())
+        let cure = match &self.location {
+            StorageLocation::Directory(path) => Self::cure(path, subdirectory, error.kind()),
+            StorageLocation::Bucket(_) => "Check the endpoint, that the bucket exists, and that the server's credentials allow s3:PutObject there".to_owned(),
         };
         usage!("cannot write to {}: {error}. {cure}", self.location)
     }
 
-    fn cure(&self, subdirectory: &Path, kind: ErrorKind) -> String {
-        let root =
-            std::path::absolute(&self.location).unwrap_or_else(|_| PathBuf::from(&self.location));
+    fn cure(directory: &Path, subdirectory: &Path, kind: ErrorKind) -> String {
+        let root = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
         let inner = root.join(subdirectory);
         let dir = if subdirectory.file_name().is_some() && inner.exists() { &inner } else { &root };
         let user = rustix::process::geteuid().as_raw();
@@ -132,7 +121,7 @@ mod tests {
     #[test]
     fn check_leaves_nothing_behind_and_finds_a_file_in_the_way() {
         let dir = tempfile::tempdir().unwrap();
-        let destination = Destination::new(dir.path().join("backups").to_str().unwrap());
+        let destination = Destination::new(StorageLocation::Directory(dir.path().join("backups")));
         destination.check(Path::new("cluster-a")).unwrap();
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
         fs::write(dir.path().join("backups"), "").unwrap();

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use strongroom_aws::storage::StorageLocation;
+
 use crate::destination::Destination;
 use crate::health::ServerTask;
 use crate::lock;
@@ -27,9 +29,9 @@ pub(crate) struct DestinationCheck {
 impl DestinationCheck {
     /// Those of backups and of the audit archive.
     pub(crate) fn both(settings: &ServerSettings) -> [Self; 2] {
-        let new = |task, location: &str, prefix| Self {
+        let new = |task, location: &StorageLocation, prefix| Self {
             task,
-            destination: Destination::new(location),
+            destination: Destination::new(location.clone()),
             prefix,
             last: None,
         };
@@ -42,7 +44,7 @@ impl DestinationCheck {
 
     pub(crate) fn run_if_due(&mut self, server: &ServerSupervisor) {
         let is_due = self.last.is_none_or(|(time, has_passed)| match has_passed {
-            true => !self.destination.is_bucket() && time.elapsed() >= INTERVAL,
+            true => !self.destination.location().is_bucket() && time.elapsed() >= INTERVAL,
             false => time.elapsed() >= RETRY_INTERVAL,
         });
         if is_due {

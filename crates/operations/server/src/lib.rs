@@ -51,6 +51,7 @@ mod supervisor;
 pub use listener::authenticate_for_fuzzing;
 pub use process::run;
 pub use settings::ServerSettings;
+pub use strongroom_aws::storage::StorageLocation;
 
 /// Locks a mutex, even if a former holder has panicked.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use strongroom_aws::storage::StorageLocation;
 use strongroom_provisioner::seal::SealSetting;
 
 /// The audit archive's directory in the backups' destination, unless `--audit-to` names another.
@@ -30,13 +31,13 @@ pub struct ServerSettings {
     /// How its HSM keeps its root secret.
     pub seal: SealSetting,
     /// A directory or `s3://BUCKET/PREFIX` for backups; `None` for `DIR/backups`.
-    pub backup_to: Option<String>,
+    pub backup_to: Option<StorageLocation>,
     /// The age at which the newest backup needs a successor.
     pub backup_interval: Duration,
     /// The number of backups to keep.
     pub backups_kept: usize,
     /// A directory or bucket for audit logs; `None` for `audit` below the backups.
-    pub audit_to: Option<String>,
+    pub audit_to: Option<StorageLocation>,
     /// The time between two additions to the audit archive.
     pub audit_interval: Duration,
 }
@@ -52,13 +53,13 @@ impl ServerSettings {
         if self.listen.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { self.listen }
     }
 
-    pub(crate) fn backup_destination(&self) -> String {
-        self.backup_to.clone().unwrap_or_else(|| self.dir.join("backups").display().to_string())
+    pub(crate) fn backup_destination(&self) -> StorageLocation {
+        self.backup_to
+            .clone()
+            .unwrap_or_else(|| StorageLocation::Directory(self.dir.join("backups")))
     }
 
-    pub(crate) fn audit_destination(&self) -> String {
-        let beside_backups =
-            || format!("{}/{AUDIT_BELOW_BACKUPS}", self.backup_destination().trim_end_matches('/'));
-        self.audit_to.clone().unwrap_or_else(beside_backups)
+    pub(crate) fn audit_destination(&self) -> StorageLocation {
+        self.audit_to.clone().unwrap_or_else(|| self.backup_destination().join(AUDIT_BELOW_BACKUPS))
     }
 }

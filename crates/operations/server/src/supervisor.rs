@@ -55,7 +55,7 @@ impl ServerSupervisor {
     pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
         Ok(Self {
             region: Region::at(&settings.dir),
-            backup_store: BackupStore::new(&settings.backup_destination()),
+            backup_store: BackupStore::new(settings.backup_destination()),
             upgrade_turn: Mutex::default(),
             backup_turn: Mutex::default(),
             audit: Mutex::new(AuditSchedule::new()),

@@ -9,7 +9,7 @@ use strongroom_provisioner::directory::ServerLocation;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::signals::catch_stop_signals;
-use strongroom_server::ServerSettings;
+use strongroom_server::{ServerSettings, StorageLocation};
 use strongroom_wire::PORT_SUPERVISOR;
 
 #[derive(Args)]
@@ -30,7 +30,7 @@ pub(crate) struct ServerOptions {
     /// A directory or s3://BUCKET/PREFIX for backups, which servers can share. S3 takes AWS's variables or the machine's
     /// role [default: DIR/backups]
     #[arg(long, value_name = "PLACE")]
-    backup_to: Option<String>,
+    backup_to: Option<StorageLocation>,
     /// The time between two backups
     #[arg(long, value_name = "TIME", default_value = "6h", value_parser = interval)]
     backup_every: Duration,
@@ -39,7 +39,7 @@ pub(crate) struct ServerOptions {
     backup_keep: u16,
     /// A directory or s3://BUCKET/PREFIX for audit logs [default: audit below --backup-to]
     #[arg(long, value_name = "PLACE")]
-    audit_to: Option<String>,
+    audit_to: Option<StorageLocation>,
     /// The time between two additions to the audit archive. A log that fills up is archived sooner
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = interval)]
     audit_every: Duration,
@@ -72,10 +72,10 @@ pub(crate) fn run(options: ServerOptions) -> Result {
         token_file: options.token_file,
         zone: options.zone,
         seal: options.seal,
-        backup_to: options.backup_to.map(absolute_unless_url).transpose()?,
+        backup_to: options.backup_to.map(absolute).transpose()?,
         backup_interval: options.backup_every,
         backups_kept: options.backup_keep.into(),
-        audit_to: options.audit_to.map(absolute_unless_url).transpose()?,
+        audit_to: options.audit_to.map(absolute).transpose()?,
         audit_interval: options.audit_every,
     };
     strongroom_server::run(settings, catch_stop_signals()?)
@@ -90,11 +90,8 @@ fn all_addresses() -> IpAddr {
 }
 
 /// The owner sees these paths on another machine.
-fn absolute_unless_url(place: String) -> Result<String> {
-    if place.contains("://") {
-        return Ok(place);
-    }
-    Ok(std::path::absolute(&place).map_err(Error::io(place))?.display().to_string())
+fn absolute(location: StorageLocation) -> Result<StorageLocation> {
+    location.absolute().map_err(Error::io(location.to_string()))
 }
 
 fn listen_address(text: &str) -> Result<SocketAddr, String> {

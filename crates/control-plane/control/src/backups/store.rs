@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use strongroom_aws::Environment;
 use strongroom_aws::s3::Bucket;
+use strongroom_aws::storage::Storage;
 
 use super::BackupSettings;
 use crate::{ids, lock};
@@ -38,15 +39,9 @@ pub(crate) struct BackupStore {
     folder: PathBuf,
     bucket: Option<Bucket>,
     /// Where other regions find copies.
-    others: BTreeMap<String, BackupLocation>,
+    others: BTreeMap<String, Storage>,
     /// When the bucket was last asked for copies of other regions.
     last_poll: Mutex<Option<Instant>>,
-}
-
-/// Another region's backups.
-enum BackupLocation {
-    Folder(PathBuf),
-    Bucket(Box<Bucket>),
 }
 
 /// The metadata of a backup that another region has copied here.
@@ -101,14 +96,12 @@ impl BackupStore {
     ) -> io::Result<Self> {
         self.bucket = settings.bucket.as_ref().map(|it| Bucket::open(it, variable)).transpose()?;
         for region in &settings.regions {
-            let location = match (&region.folder, &region.bucket) {
-                (Some(folder), _) => BackupLocation::Folder(folder.clone()),
-                (None, Some(bucket)) => {
-                    BackupLocation::Bucket(Bucket::open(bucket, variable)?.into())
-                }
+            let storage = match (&region.folder, &region.bucket) {
+                (Some(folder), _) => Storage::Directory { path: folder.clone(), mode: 0o700 },
+                (None, Some(bucket)) => Storage::Bucket(Bucket::open(bucket, variable)?.into()),
                 (None, None) => continue,
             };
-            self.others.insert(region.name.clone(), location);
+            self.others.insert(region.name.clone(), storage);
         }
         Ok(self)
     }
@@ -233,22 +226,11 @@ impl BackupStore {
         let backup = self.fetch(backup_id)?;
         let name = format!("{}-{backup_id}-{}", arrival.source_region, arrival.copied_ms);
         let metadata = serde_json::to_vec(arrival)?;
-        let folder = match self.others.get(region) {
-            Some(BackupLocation::Folder(folder)) => folder.join(ARRIVALS),
-            Some(BackupLocation::Bucket(bucket)) => {
-                bucket.put(&format!("{ARRIVALS}/{name}"), &backup)?;
-                return bucket.write(&format!("{ARRIVALS}/{name}.{METADATA}"), &metadata, &[]);
-            }
-            None => return Err(io::Error::other(format!("{region} is not in `backups.regions`"))),
+        let Some(storage) = self.others.get(region) else {
+            return Err(io::Error::other(format!("{region} is not in `backups.regions`")));
         };
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        let (file, partial) = (folder.join(&name), folder.join(format!("{name}.{PARTIAL}")));
-        fs::copy(backup, &partial)?;
-        File::open(&partial)?.sync_all()?;
-        fs::rename(&partial, &file)?;
-        sync(&folder)?;
-        let path = folder.join(format!("{name}.{METADATA}"));
-        strongroom_seal::write_atomically(&path, &metadata).map_err(io::Error::other)
+        storage.put(&format!("{ARRIVALS}/{name}"), &backup)?;
+        storage.write(&format!("{ARRIVALS}/{name}.{METADATA}"), &metadata)
     }
 
     /// Backups that have come, by their names.
@@ -368,7 +350,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [mut east, west] =
             ["east", "west"].map(|name| BackupStore::open(&dir.path().join(name)).unwrap());
-        east.others.insert("sr-west-1".to_owned(), BackupLocation::Folder(dir.path().join("west")));
+        let other = Storage::Directory { path: dir.path().join("west"), mode: 0o700 };
+        east.others.insert("sr-west-1".to_owned(), other);
         fs::write(east.partial("backup-abcdefghijk"), b"sealed").unwrap();
         for _ in 0..2 {
             east.keep("backup-abcdefghijk").unwrap();
