@@ -18,7 +18,7 @@ use strongroom_provisioner::directory::{
     ClusterDescription, HsmDescription, Region, create_private_dir, markers, read_json, write_json,
 };
 use strongroom_provisioner::driver::agent_protocol::HostBackupKey;
-use strongroom_provisioner::driver::{Process, Supervisor, host_backup_key};
+use strongroom_provisioner::driver::{Backoff, BackoffReset, Process, Supervisor, host_backup_key};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::write_atomically;
@@ -62,14 +62,12 @@ struct StartRecord {
 }
 
 /// What this process knows of one HSM.
-#[derive(Default)]
 struct RestartState {
     /// The process that the agent started and must reap.
     child: Option<Child>,
     /// It has run while this agent did, so no snapshot of the machine was put back since.
     has_run: bool,
-    /// The last attempt to start it, and the pause after that.
-    attempt: Option<(Instant, Duration)>,
+    backoff: Backoff,
     /// The seal's token has refused its PIN. More tries would lock the token.
     is_refused: bool,
 }
@@ -199,7 +197,8 @@ impl HsmSupervisor {
         if !self.auto_start || state.child.is_some() || !state.may_start(now) {
             return Ok(());
         }
-        let record = read_json(&self.record_file(hsm_id)).inspect_err(|_| state.note_attempt(now));
+        let record =
+            read_json(&self.record_file(hsm_id)).inspect_err(|_| state.backoff.record_attempt(now));
         let Some(StartRecord { cluster, hsm }) = record? else { return Ok(()) };
         if self.supervisor(&hsm).process().is_some() {
             state.has_run = true;
@@ -213,10 +212,10 @@ impl HsmSupervisor {
             return self.remove_record(hsm_id);
         }
         let has_data = self.region.device_certificate(&hsm).exists();
-        self.check(&cluster, &hsm).inspect_err(|_| state.note_attempt(now))?;
+        self.check(&cluster, &hsm).inspect_err(|_| state.backoff.record_attempt(now))?;
         if !has_data {
             // Its disk may only be mounted late.
-            state.note_attempt(now);
+            state.backoff.record_attempt(now);
             bail!("its data is missing from {}", self.region.hsm_dir(&hsm).display());
         }
         self.spawn(&cluster, &hsm, state)
@@ -259,7 +258,7 @@ impl HsmSupervisor {
         let log = self.region.hsm_log(hsm);
         state.reap();
         let child = self.supervisor(hsm).spawn(&cluster, &certificate, LogDestination::File(&log));
-        state.note_attempt(Instant::now());
+        state.backoff.record_attempt(Instant::now());
         state.is_refused = child.as_ref().is_err_and(|e| e.exit_code() == EXIT_SECRET_REFUSED);
         (state.child, state.has_run) = (Some(child?), true);
         tracing::info!("{} of {} started", hsm.hsm_id, cluster.cluster_id);
@@ -308,13 +307,14 @@ impl RestartState {
     }
 
     fn may_start(&self, now: Instant) -> bool {
-        !self.is_refused && self.attempt.is_none_or(|(at, pause)| now >= at + pause)
+        !self.is_refused && self.backoff.is_due(now)
     }
+}
 
-    fn note_attempt(&mut self, now: Instant) {
-        let recent = self.attempt.filter(|(at, pause)| now < *at + *pause + BACKOFF_MAX);
-        let pause = recent.map_or(BACKOFF_MIN, |(_, pause)| (pause * 2).min(BACKOFF_MAX));
-        self.attempt = Some((now, pause));
+impl Default for RestartState {
+    fn default() -> Self {
+        let backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX, BackoffReset::AfterPause(BACKOFF_MAX));
+        Self { child: None, has_run: false, backoff, is_refused: false }
     }
 }
 
@@ -332,12 +332,12 @@ mod tests {
         let (mut state, mut now) = (RestartState::default(), Instant::now());
         for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
             assert!(state.may_start(now));
-            state.note_attempt(now);
+            state.backoff.record_attempt(now);
             now += Duration::from_secs(seconds);
             assert!(!state.may_start(now - TICK), "{seconds}");
         }
         now += BACKOFF_MAX;
-        state.note_attempt(now);
+        state.backoff.record_attempt(now);
         assert!(state.may_start(now + BACKOFF_MIN));
     }
 

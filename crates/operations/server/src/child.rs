@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom_provisioner::Result;
+use strongroom_provisioner::driver::{Backoff, BackoffReset};
 
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -19,16 +20,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct SupervisedChild {
     program: &'static str,
     child: Option<Child>,
-    last_start: Option<Instant>,
-    /// The least time from the last start to the next.
-    pause: Duration,
+    backoff: Backoff,
     /// The description of a crash that nobody has asked for yet.
     crash: Option<String>,
 }
 
 impl SupervisedChild {
     pub(crate) fn new(program: &'static str) -> Self {
-        Self { program, child: None, last_start: None, pause: Duration::ZERO, crash: None }
+        let backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX, BackoffReset::AfterAttempt(STABLE_AFTER));
+        Self { program, child: None, backoff, crash: None }
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
@@ -58,21 +58,18 @@ impl SupervisedChild {
 
     /// Whether it does not run, and its pause is over.
     pub(crate) fn is_due(&mut self) -> bool {
-        !self.is_running() && self.last_start.is_none_or(|last| last.elapsed() >= self.pause)
+        !self.is_running() && self.backoff.is_due(Instant::now())
     }
 
     pub(crate) fn start(&mut self, spawn: impl FnOnce() -> Result<Child>) -> Result {
-        let was_stable = self.last_start.is_none_or(|last| last.elapsed() > STABLE_AFTER);
-        self.pause =
-            if was_stable { PAUSE_MIN } else { (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX) };
-        self.last_start = Some(Instant::now());
+        self.backoff.record_attempt(Instant::now());
         self.child = Some(spawn()?);
         Ok(())
     }
 
     /// Stops it cleanly, or else by force. It is due at once afterwards.
     pub(crate) fn stop(&mut self) {
-        self.last_start = None;
+        self.backoff.clear();
         let Some(mut child) = self.child.take() else { return };
         // Until it is reaped, its number is not another's.
         let _ = kill_process(Pid::from_child(&child), Signal::TERM);

@@ -5,6 +5,7 @@
 
 mod agent_client;
 pub mod agent_protocol;
+mod backoff;
 pub mod crashes;
 pub mod deadline_stream;
 pub mod host_backup_key;
@@ -23,6 +24,7 @@ use strongroom_monitoring::HostReport;
 use strongroom_wire::admin::StatusReply;
 
 pub use self::agent_client::AgentClient;
+pub use self::backoff::{Backoff, BackoffReset};
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
 pub(crate) use self::process::has_process_lock;
