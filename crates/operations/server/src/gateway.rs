@@ -1,29 +1,24 @@
-//! The gateways beside the HSM, if the owner has asked for them. `DIR/kmip` is like `DIR/kms`, without a certificate.
+//! The gateways beside the HSM, if the owner has asked for them. A server's [`GatewayDirectory`] has:
 //!
 //! ```text
-//! DIR/kms/gateway.json     its PIN, sealed to the HSM: a copy of this disk is no better than the HSM's seal allows
-//! DIR/kms/tls.crt, .key    its TLS certificate, under the recovery kit's KMS CA
-//! DIR/kms/client.json      its HSMs
-//! DIR/kms/events/          the newest events
+//! gateway.json     its PIN, sealed to the HSM: a copy of this disk is no better than the HSM's seal allows
+//! tls.crt, .key    the KMS gateway's certificate, under the recovery kit's KMS CA
+//! client.json      its HSMs
 //! ```
 
-use std::ffi::OsString;
 use std::net::IpAddr;
-use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 use std::process::Child;
 
 use serde::{Deserialize, Serialize};
 use strongroom_client::config::{ConfigDocument, ServerAddress};
-use strongroom_hsm::{LogDestination, child_environment, start_detached};
+use strongroom_hsm::LogDestination;
 use strongroom_pki::{Certificate, ClusterClaims};
-use strongroom_provisioner::directory::{
-    GatewayKind, KeyFiles, StoredSecret, create_private_dir, read_json, write_json,
-};
-use strongroom_provisioner::driver::Process;
+use strongroom_provisioner::directory::{GatewayKind, create_private_dir, read_json, write_json};
 use strongroom_provisioner::driver::server_protocol::{
     GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_KMIP,
 };
+use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_CLIENTS;
@@ -35,9 +30,6 @@ use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
 use crate::{addresses, gateway_health, lock};
-
-/// Events share their disk with the HSM.
-const EVENTS_MAX_MIB: &str = "256";
 
 /// `gateway.json`.
 #[derive(Serialize, Deserialize)]
@@ -66,9 +58,9 @@ pub(crate) fn configure(
 ) -> Result {
     let kind = info.kind;
     let mut process = lock(&server.gateway_processes[kind as usize]);
-    create_private_dir(&dir(server, kind))?;
+    create_private_dir(&dir(server, kind).path())?;
     if let Some([certificate, key]) = tls {
-        let files = KeyFiles::new(&dir(server, kind), "tls");
+        let files = dir(server, kind).tls_files();
         write_atomically(&files.key, key.as_bytes())?;
         write_atomically(&files.certificate, certificate.as_bytes())?;
     }
@@ -138,34 +130,21 @@ pub(crate) fn remove(server: &ServerSupervisor) {
     for kind in GatewayKind::ALL {
         let mut process = lock(&server.gateway_processes[kind as usize]);
         process.stop();
-        for file in [record_file(server, kind), KeyFiles::new(&dir(server, kind), "tls").key] {
+        for file in [record_file(server, kind), dir(server, kind).tls_files().key] {
             let _ = std::fs::remove_file(file);
         }
     }
 }
 
-/// The options by which the gateways differ.
-fn listener_options(server: &ServerSupervisor, info: GatewayInfo) -> Vec<(&'static str, OsString)> {
-    let settings = &server.settings;
-    let metrics = gateway_health::metrics_address(settings, info.kind);
-    let metrics = ("--metrics", metrics.to_string().into());
-    match info.kind {
-        GatewayKind::Kms => {
-            let tls = KeyFiles::new(&dir(server, info.kind), "tls");
-            vec![
-                ("--listen-tls", settings.socket(PORT_GATEWAY).to_string().into()),
-                metrics,
-                ("--certificate", tls.certificate.into()),
-                ("--private-key", tls.key.into()),
-            ]
-        }
-        GatewayKind::Kmip => {
-            let ports = [("--listen", settings.socket(PORT_KMIP).to_string().into()), metrics];
-            ports
-                .into_iter()
-                .chain(info.names.into_iter().chain(info.via).map(|name| ("--name", name.into())))
-                .collect()
-        }
+fn listeners(server: &ServerSupervisor, info: GatewayInfo) -> GatewayListeners {
+    GatewayListeners {
+        tls: server.settings.socket(match info.kind {
+            GatewayKind::Kms => PORT_GATEWAY,
+            GatewayKind::Kmip => PORT_KMIP,
+        }),
+        metrics: gateway_health::metrics_address(&server.settings, info.kind),
+        plain_http: None,
+        names: info.names.into_iter().chain(info.via).collect(),
     }
 }
 
@@ -173,29 +152,17 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) 
     let (file, dir) = (record_file(server, kind), dir(server, kind));
     let record: GatewayRecord =
         read_json(&file)?.ok_or_else(|| Error::file(&file)("the file is missing"))?;
-    let process_lock = dir.join("process");
     // A supervisor that was killed has left its gateway.
-    if let Some(orphan) = Process::holding(&process_lock) {
+    if let Some(orphan) = dir.process() {
         orphan.stop(kind.title()).or_else(|_| orphan.kill())?;
     }
     let mut hsm = server.connect(claimed)?;
     let pin = hsm.open_gateway_password(record.sealed_pin)?;
-    let config = write_client_config(server, claimed, &hsm.status()?, dir.join("client.json"))?;
-    let mut options = listener_options(server, record.info);
-    options.extend([
-        ("--events", dir.join("events").into()),
-        ("--events-max-mib", EVENTS_MAX_MIB.into()),
-        ("--process-lock", process_lock.into()),
-    ]);
-    let arguments = [kind.command().into()]
-        .into_iter()
-        .chain(options.into_iter().flat_map(|(name, value)| [name.into(), value]));
-    // The gateway can't be dumped, so only root reads its environment.
-    let mut environment = child_environment(false);
-    environment.push(("STRONGROOM_CONFIG".into(), config.into()));
-    environment.push((kind.pin_variable().into(), OsString::from_vec(pin.to_vec())));
-    let start = || Ok(start_detached(arguments, None, LogDestination::Inherited, environment)?);
-    StoredSecret::password(&server.region, &file, kind.user()).try_once(start).map_err(|error| {
+    let config =
+        write_client_config(server, claimed, &hsm.status()?, dir.path().join("client.json"))?;
+    let login = GatewayLogin::Environment { config: &config, pin: &pin };
+    let start = || dir.spawn(listeners(server, record.info), login, LogDestination::Inherited);
+    dir.password().try_once(start).map_err(|error| {
         match error {
             Error::SecretRefused { .. } => {
                 usage!("its password is outdated")
@@ -244,10 +211,10 @@ fn write_client_config(
     Ok(document.path().to_owned())
 }
 
-fn dir(server: &ServerSupervisor, kind: GatewayKind) -> PathBuf {
-    server.region.dir().join(kind.command())
+fn dir(server: &ServerSupervisor, kind: GatewayKind) -> GatewayDirectory<'_> {
+    GatewayDirectory::new(&server.region, kind)
 }
 
 fn record_file(server: &ServerSupervisor, kind: GatewayKind) -> PathBuf {
-    dir(server, kind).join("gateway.json")
+    dir(server, kind).state_file()
 }

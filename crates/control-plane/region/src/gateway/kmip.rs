@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Region, write_json};
+use strongroom_provisioner::driver::GatewayListeners;
 use strongroom_provisioner::driver::server_protocol::{PORT_KMIP, PORT_KMIP_METRICS};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 
@@ -39,14 +40,14 @@ pub(crate) fn start(
         }
         state.address = Some(listen.ip());
         write_json(&gateway.state_file(), &state)?;
-        let bound = |address| control::bound_address(description, address).to_string();
-        let names = [listen.ip().to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()]
-            .into_iter()
-            .chain(state.names);
-        let options = [("--listen", bound(listen)), ("--metrics", bound(metrics))]
-            .into_iter()
-            .chain(names.map(|name| ("--name", name)));
-        gateway.spawn(options.flat_map(|(name, value)| [name.into(), value.into()]), foreground)
+        let own_names = [listen.ip().to_string(), "localhost".to_owned(), "127.0.0.1".to_owned()];
+        let listeners = GatewayListeners {
+            tls: control::bound_address(description, listen),
+            metrics: control::bound_address(description, metrics),
+            plain_http: None,
+            names: own_names.into_iter().chain(state.names).collect(),
+        };
+        gateway.spawn(listeners, foreground)
     };
     start().map_err(Error::starting("the KMIP gateway"))?;
     progress.step(format_args!(

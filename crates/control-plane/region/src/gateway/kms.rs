@@ -1,6 +1,5 @@
 //! The KMS gateway of `up`, on the three ports after the control plane's. `DIR/kms/tls.crt` and `.key` are its certificate.
 
-use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 
 use strongroom_control::RegionAccess;
@@ -8,6 +7,7 @@ use strongroom_kms::AccountOwner;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayKind, KeyFiles, Region, write_json,
 };
+use strongroom_provisioner::driver::GatewayListeners;
 use strongroom_provisioner::driver::server_protocol::PORT_GATEWAY;
 use strongroom_provisioner::reconcile::{client_config, members};
 use strongroom_provisioner::{Error, Progress, Result, certificates, usage};
@@ -51,19 +51,13 @@ pub(crate) fn start(
     let start = || {
         set_up(region, description, tls.ip())?;
         apply_seed()?;
-        let files = tls_files(region);
-        let options: [(&str, OsString); 5] = [
-            ("--listen", bound(plain).to_string().into()),
-            ("--listen-tls", bound(tls).to_string().into()),
-            ("--metrics", bound(metrics).to_string().into()),
-            ("--certificate", files.certificate.into()),
-            ("--private-key", files.key.into()),
-        ];
-        let arguments = options
-            .into_iter()
-            .flat_map(|(name, value)| [name.into(), value])
-            .chain(bound(plain).ip().is_unspecified().then(|| "--allow-plain-http".into()));
-        gateway(region).spawn(arguments, foreground)
+        let listeners = GatewayListeners {
+            tls: bound(tls),
+            metrics: bound(metrics),
+            plain_http: Some(bound(plain)),
+            names: Vec::new(),
+        };
+        gateway(region).spawn(listeners, foreground)
     };
     gateway(region).set_left_out(false)?;
     gateway(region).unlock_user(progress).map_err(Error::starting("the KMS API"))?;
@@ -158,5 +152,5 @@ fn gateway(region: &Region) -> LocalGateway<'_> {
 }
 
 fn tls_files(region: &Region) -> KeyFiles {
-    KeyFiles::new(&gateway(region).dir(), "tls")
+    gateway(region).directory().tls_files()
 }

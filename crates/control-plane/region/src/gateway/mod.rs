@@ -1,8 +1,7 @@
-//! The gateways that `up` starts beside its HSMs. Each has a directory, `DIR/kms` or `DIR/kmip`:
+//! The gateways that `up` starts beside its HSMs. Here, each one's [`GatewayDirectory`] has:
 //!
 //! ```text
 //! gateway.json     its crypto user's password, and how far its set-up has come
-//! events/          the newest events
 //! health.json      its problems, for `status`; health-kinds.json has their kinds
 //! left-out         exists after `up --no-kms`
 //! kms.log          its log, or kmip.log
@@ -11,24 +10,20 @@
 pub mod kmip;
 pub mod kms;
 
-use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_hsm::{LogDestination, child_environment, start_detached};
+use strongroom_hsm::LogDestination;
 use strongroom_provisioner::directory::{
     GatewayKind, Login, Region, StoredSecret, create_private_dir, read_json, write_json,
 };
-use strongroom_provisioner::driver::Process;
+use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
 use strongroom_provisioner::reconcile::users;
 use strongroom_provisioner::service_health::list_locked_crypto_users;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::health::{Problem, ProblemKind};
 use zeroize::Zeroizing;
-
-/// Events share their disk with the HSMs.
-const EVENTS_MAX_MIB: &str = "256";
 
 /// `gateway.json`.
 #[derive(Serialize, Deserialize)]
@@ -97,7 +92,7 @@ impl<'a> LocalGateway<'a> {
 
     /// The file that the running gateway locks.
     pub fn process_lock(self) -> PathBuf {
-        self.dir().join("process")
+        self.directory().process_lock()
     }
 
     /// Whether the region has this gateway, and the last `up` has not left it out.
@@ -136,7 +131,8 @@ impl<'a> LocalGateway<'a> {
 
     /// Stops it, and returns whether it ran.
     pub(crate) fn stop(self) -> Result<bool> {
-        Process::holding(&self.process_lock())
+        self.directory()
+            .process()
             .map_or(Ok(false), |process| process.stop(self.kind.title()).map(|()| true))
     }
 
@@ -145,25 +141,13 @@ impl<'a> LocalGateway<'a> {
     }
 
     fn is_running(self) -> bool {
-        Process::holding(&self.process_lock()).is_some()
+        self.directory().process().is_some()
     }
 
-    /// Starts it with these arguments, and those that both kinds have.
-    fn spawn(self, arguments: impl IntoIterator<Item = OsString>, foreground: bool) -> Result {
-        let command = self.kind.command();
-        let common = [
-            command.into(),
-            "--dir".into(),
-            self.region.dir().into(),
-            "--events".into(),
-            self.dir().join("events").into(),
-            "--events-max-mib".into(),
-            EVENTS_MAX_MIB.into(),
-        ];
+    fn spawn(self, listeners: GatewayListeners, foreground: bool) -> Result {
         let log = self.log_file();
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
-        start_detached(common.into_iter().chain(arguments), None, log, child_environment(false))?;
-        Ok(())
+        self.directory().spawn(listeners, GatewayLogin::RegionDirectory, log).map(drop)
     }
 
     /// The problems that the running gateway has reported, or else why it can't start.
@@ -228,15 +212,19 @@ impl<'a> LocalGateway<'a> {
     }
 
     fn password(self) -> StoredSecret {
-        StoredSecret::password(self.region, &self.state_file(), self.kind.user())
+        self.directory().password()
     }
 
     fn state_file(self) -> PathBuf {
-        self.dir().join("gateway.json")
+        self.directory().state_file()
     }
 
     fn dir(self) -> PathBuf {
-        self.region.dir().join(self.kind.command())
+        self.directory().path()
+    }
+
+    fn directory(self) -> GatewayDirectory<'a> {
+        GatewayDirectory::new(self.region, self.kind)
     }
 }
 

@@ -2,12 +2,15 @@
 //!
 //! Everything above this module sees only [`Driver`]. A [`Supervisor`] runs an HSM as a process on this machine; an
 //! [`AgentClient`] has the agent of an enrolled host do that, and a [`ServerClient`] a server.
+//!
+//! [`Backoff`] spaces the restarts of a process on this machine, and [`GatewayDirectory`] starts a gateway there.
 
 mod agent_client;
 pub mod agent_protocol;
 mod backoff;
 pub mod crashes;
 pub mod deadline_stream;
+mod gateway;
 pub mod host_backup_key;
 mod hosts;
 mod process;
@@ -25,6 +28,7 @@ use strongroom_wire::admin::StatusReply;
 
 pub use self::agent_client::AgentClient;
 pub use self::backoff::{Backoff, BackoffReset};
+pub use self::gateway::{GatewayDirectory, GatewayListeners, GatewayLogin};
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
 pub(crate) use self::process::has_process_lock;
