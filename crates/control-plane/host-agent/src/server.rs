@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use strongroom_provisioner::certificates::pinned_tls;
 use strongroom_provisioner::directory::{
-    HsmDescription, Region, create_private_dir, read_json, write_json,
+    HostDir, HsmDescription, create_private_dir, read_json, write_json,
 };
 use strongroom_provisioner::driver::agent_protocol::{
     AgentReply, AgentRequest, BackupKeyFiles, HostCapacity, HsmFiles, LINE_BYTES_MAX,
@@ -56,25 +56,25 @@ pub struct AgentSettings {
 
 /// Serves until the process ends, which may be at any time.
 pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
-    let region = Region::at(&settings.dir);
-    create_private_dir(region.dir())?;
+    let host_dir = HostDir::at(&settings.dir);
+    create_private_dir(host_dir.dir())?;
     let listen = resolve::socket_address(&settings.listen)?;
     if listen.ip().is_unspecified() {
         bail!("--listen needs the address or name at which the control plane reaches this machine");
     }
     let addresses = settings.addresses.iter().map(|name| resolve::ip_address(name));
     let addresses: Vec<_> = addresses.collect::<Result<_>>()?;
-    let files = token::identity(region.dir());
+    let files = token::identity(host_dir.dir());
     certificates::create_identity(&files, "Strongroom host")?;
     let tls = pinned_tls::server(&files)?;
     let listening = format!("cannot listen on {}", settings.listen);
     let listener = TcpListener::bind(listen).map_err(Error::io(listening))?;
-    write_json(&region.dir().join(token::LISTEN), &settings.listen)?;
+    write_json(&host_dir.dir().join(token::LISTEN), &settings.listen)?;
     progress.line(format_args!("This host's agent listens on {}", settings.listen));
-    let hsms = Arc::new(HsmSupervisor::new(region.clone(), &settings, addresses));
+    let hsms = Arc::new(HsmSupervisor::new(host_dir.clone(), &settings, addresses));
     let watched = Arc::clone(&hsms);
     std::thread::spawn(move || watched.run());
-    let agent = Arc::new(Agent { region, settings, hsms, enrolled: Mutex::default() });
+    let agent = Arc::new(Agent { host_dir, settings, hsms, enrolled: Mutex::default() });
     loop {
         match listener.accept() {
             // Each connection's thread has one.
@@ -98,7 +98,7 @@ pub fn run(settings: AgentSettings, progress: &Progress) -> Result {
 }
 
 struct Agent {
-    region: Region,
+    host_dir: HostDir,
     settings: AgentSettings,
     hsms: Arc<HsmSupervisor>,
     /// When it was enrolled, until it has been given a backup key.
@@ -127,9 +127,9 @@ impl Agent {
     }
 
     fn handle(&self, caller: &str, request: AgentRequest) -> Result<AgentReply> {
-        let control = self.region.dir().join(CONTROL);
+        let control = self.host_dir.dir().join(CONTROL);
         if let AgentRequest::Enrol(secret) = &request {
-            if !token::redeem(self.region.dir(), secret)? {
+            if !token::redeem(self.host_dir.dir(), secret)? {
                 bail!("the token is wrong, used or expired");
             }
             write_json(&control, &caller)?;
@@ -207,11 +207,11 @@ impl Agent {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(e) => Err(Error::file(&path)(e)),
         };
-        let certificate = read(self.region.device_certificate(hsm))?;
+        let certificate = read(self.host_dir.device_certificate(hsm))?;
         Ok(AgentReply::Hsm(HsmFiles {
             ran,
             device_certificate: certificate.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
-            zeroised: read(self.region.zeroised_record(hsm))?,
+            zeroised: read(self.host_dir.zeroised_record(hsm))?,
         }))
     }
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use strongroom_hsm::{EXIT_SECRET_REFUSED, LogDestination};
 use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, Region, create_private_dir, markers, read_json, write_json,
+    ClusterDescription, HostDir, HsmDescription, create_private_dir, markers, read_json, write_json,
 };
 use strongroom_provisioner::driver::agent_protocol::HostBackupKey;
 use strongroom_provisioner::driver::{Backoff, BackoffReset, Process, Supervisor, host_backup_key};
@@ -42,7 +42,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The HSMs of a host.
 pub(crate) struct HsmSupervisor {
-    region: Region,
+    host_dir: HostDir,
     addresses: Vec<IpAddr>,
     seal: SealSetting,
     backup_key_dir: Option<PathBuf>,
@@ -73,9 +73,9 @@ struct RestartState {
 }
 
 impl HsmSupervisor {
-    pub(crate) fn new(region: Region, settings: &AgentSettings, addresses: Vec<IpAddr>) -> Self {
+    pub(crate) fn new(host_dir: HostDir, settings: &AgentSettings, addresses: Vec<IpAddr>) -> Self {
         Self {
-            region,
+            host_dir,
             addresses,
             seal: settings.seal.clone(),
             backup_key_dir: settings.backup_key_dir.clone(),
@@ -109,7 +109,7 @@ impl HsmSupervisor {
 
     /// The HSMs that should run.
     pub(crate) fn ids(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(self.region.dir().join(RECORDS)).into_iter().flatten();
+        let entries = std::fs::read_dir(self.host_dir.dir().join(RECORDS)).into_iter().flatten();
         let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
         // A record that is being written has a temporary name.
         names.filter(|name| name.starts_with("hsm-") && !name.contains('.')).collect()
@@ -140,9 +140,9 @@ impl HsmSupervisor {
         if !position.is_empty() {
             let received =
                 prost::Message::decode(position).map_err(Error::io("the HSM's position"))?;
-            markers::merge(&self.region, hsm, &received)?;
+            markers::merge(&self.host_dir, hsm, &received)?;
         }
-        let dir = self.region.hsm_dir(hsm);
+        let dir = self.host_dir.hsm_dir(hsm);
         create_private_dir(&dir)?;
         write_atomically(&dir.join(PROVISIONER_CERTIFICATE), provisioner.as_bytes())?;
         self.spawn(&cluster, hsm, &mut state)?;
@@ -177,7 +177,7 @@ impl HsmSupervisor {
     }
 
     pub(crate) fn supervisor<'a>(&'a self, hsm: &'a HsmDescription) -> Supervisor<'a> {
-        Supervisor { region: &self.region, hsm }
+        Supervisor::new(&self.host_dir, hsm)
     }
 
     /// Keeps one HSM running for as long as it has a record.
@@ -207,16 +207,16 @@ impl HsmSupervisor {
         if !state.has_run && self.waits_for_control_plane() {
             return Ok(());
         }
-        if self.region.zeroised_record(&hsm).exists() {
+        if self.host_dir.zeroised_record(&hsm).exists() {
             tracing::warn!("{hsm_id} has destroyed its secrets, and is not started again");
             return self.remove_record(hsm_id);
         }
-        let has_data = self.region.device_certificate(&hsm).exists();
+        let has_data = self.host_dir.device_certificate(&hsm).exists();
         self.check(&cluster, &hsm).inspect_err(|_| state.backoff.record_attempt(now))?;
         if !has_data {
             // Its disk may only be mounted late.
             state.backoff.record_attempt(now);
-            bail!("its data is missing from {}", self.region.hsm_dir(&hsm).display());
+            bail!("its data is missing from {}", self.host_dir.hsm_dir(&hsm).display());
         }
         self.spawn(&cluster, &hsm, state)
     }
@@ -254,8 +254,8 @@ impl HsmSupervisor {
         let backup_key_dir = cluster.backup_key_dir.as_ref().and(self.backup_key_dir.clone());
         let cluster =
             ClusterDescription { backup_key_dir, seal: self.seal.clone(), ..cluster.clone() };
-        let certificate = self.region.hsm_dir(hsm).join(PROVISIONER_CERTIFICATE);
-        let log = self.region.hsm_log(hsm);
+        let certificate = self.host_dir.hsm_dir(hsm).join(PROVISIONER_CERTIFICATE);
+        let log = self.host_dir.hsm_log(hsm);
         state.reap();
         let child = self.supervisor(hsm).spawn(&cluster, &certificate, LogDestination::File(&log));
         state.backoff.record_attempt(Instant::now());
@@ -273,7 +273,7 @@ impl HsmSupervisor {
     }
 
     fn write_record(&self, cluster: ClusterDescription, hsm: &HsmDescription) -> Result {
-        create_private_dir(&self.region.dir().join(RECORDS))?;
+        create_private_dir(&self.host_dir.dir().join(RECORDS))?;
         // Only the control plane's first start may found a cluster.
         let record = StartRecord { cluster, hsm: HsmDescription { joins: true, ..hsm.clone() } };
         write_json(&self.record_file(&hsm.hsm_id), &record)
@@ -281,7 +281,7 @@ impl HsmSupervisor {
 
     /// Durably, or a power cut would start a stopped HSM.
     fn remove_record(&self, hsm_id: &str) -> Result {
-        let (dir, file) = (self.region.dir().join(RECORDS), self.record_file(hsm_id));
+        let (dir, file) = (self.host_dir.dir().join(RECORDS), self.record_file(hsm_id));
         match std::fs::remove_file(&file).and_then(|()| std::fs::File::open(dir)?.sync_all()) {
             Err(e) if e.kind() != ErrorKind::NotFound => Err(Error::file(&file)(e)),
             _ => Ok(()),
@@ -289,7 +289,7 @@ impl HsmSupervisor {
     }
 
     fn record_file(&self, hsm_id: &str) -> PathBuf {
-        self.region.dir().join(RECORDS).join(hsm_id)
+        self.host_dir.dir().join(RECORDS).join(hsm_id)
     }
 
     fn state(&self, hsm_id: &str) -> Arc<Mutex<RestartState>> {

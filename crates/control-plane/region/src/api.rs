@@ -8,7 +8,7 @@ use serde_json::Value;
 use strongroom_aws::s3::ENV_CALLER;
 use strongroom_cli::ControlPlane;
 use strongroom_control::RegionAccess;
-use strongroom_provisioner::directory::{Region, clusters, read_json, write_json};
+use strongroom_provisioner::directory::{ClusterDir, Region, read_json, write_json};
 use strongroom_provisioner::{Error, Result, usage};
 
 /// The variables that send AWS's tools to the API.
@@ -33,8 +33,8 @@ pub struct RegionApi {
 
 impl RegionApi {
     /// The API of a region's directory, or of the directory of one of its clusters.
-    pub fn of(folder: &Region) -> Result<Option<Self>> {
-        let region = clusters::region_of(folder);
+    pub fn of(folder: &ClusterDir) -> Result<Option<Self>> {
+        let region = folder.region();
         let saved = read_json(&file(&region))?
             .map(|api: Self| Self { region_file: region.dir().join(api.region_file), ..api });
         let of_up = region.find()?.and_then(|description| description.control);
@@ -105,7 +105,7 @@ impl RegionApi {
                 secret_access_key,
             };
             let call = |operation: &str, input: Value| {
-                control.call(operation, &input).map_err(Error::Usage)
+                control.call(operation, &input).map_err(Error::Failed)
             };
             let filter = serde_json::json!({ "Filters": { "clusterIds": [cluster_id] } });
             if call("DescribeClusters", filter)?["Clusters"][0].is_object() {

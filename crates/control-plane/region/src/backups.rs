@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use strongroom_hsm::describe_backup;
 use strongroom_provisioner::admin::AdminClient;
-use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::directory::{ClusterDir, clusters};
 use strongroom_provisioner::{Error, Result, driver, usage};
 use strongroom_wire::admin::HsmState;
 
@@ -20,30 +20,35 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The file of a backup that is given by id or path; by default the newest of the region's cluster.
-pub fn find(region: &Region, backup: Option<&str>) -> Result<PathBuf> {
-    let dir = backups_dir(region);
+pub fn find(cluster_dir: &ClusterDir, backup: Option<&str>) -> Result<PathBuf> {
+    let dir = backups_dir(cluster_dir);
     match backup {
         Some(id) if id.starts_with("backup-") && !id.contains('/') => Ok(dir.join(id)),
         Some(file) => Ok(file.into()),
-        None => newest(&dir, &clusters::default(region)?.description()?.cluster_id),
+        None => newest(&dir, &clusters::default(cluster_dir)?.description()?.cluster_id),
     }
 }
 
 /// The cluster that a backup is of, or else the default one.
-pub fn cluster_of(region: &Region, file: &Path) -> Result<Region> {
+pub fn cluster_of(cluster_dir: &ClusterDir, file: &Path) -> Result<ClusterDir> {
     let source = describe_backup(file).map_err(Error::other)?.cluster_id;
-    let mut dirs = clusters::all(region)?.into_iter().map(|(dir, _)| dir);
+    let mut dirs = clusters::all(cluster_dir)?.into_iter().map(|(dir, _)| dir);
     let found = dirs.find(|dir| clusters::id(dir).is_ok_and(|id| id == source));
-    found.map_or_else(|| clusters::default(region), Ok)
+    found.map_or_else(|| clusters::default(cluster_dir), Ok)
 }
 
 /// Backs a cluster up, and returns the backup's id. `warn` hears of HSMs that it waits for.
-pub fn create(region: &Region, cluster_id: Option<&str>, warn: impl Fn(String)) -> Result<String> {
+pub fn create(
+    cluster_dir: &ClusterDir,
+    cluster_id: Option<&str>,
+    warn: impl Fn(String),
+) -> Result<String> {
     let cluster_id = match cluster_id {
         Some(id) => id.to_owned(),
-        None => clusters::id(&clusters::default(region)?)?,
+        None => clusters::id(&clusters::default(cluster_dir)?)?,
     };
-    control::running_api(region)?.as_owner_of(&cluster_id, |call| back_up(&cluster_id, call, warn))
+    control::running_api(cluster_dir)?
+        .as_owner_of(&cluster_id, |call| back_up(&cluster_id, call, warn))
 }
 
 fn back_up(
@@ -76,7 +81,7 @@ fn back_up(
             _ => {
                 let unknown = "the backup failed. The control plane's log says why: DIR/control/control.log, or the service's journal";
                 let cluster = describe_cluster()?;
-                return Err(Error::Usage(
+                return Err(Error::Failed(
                     cluster["StateMessage"].as_str().unwrap_or(unknown).to_owned(),
                 ));
             }
@@ -85,10 +90,10 @@ fn back_up(
 }
 
 /// The directory in which the region's control plane keeps backups.
-fn backups_dir(region: &Region) -> PathBuf {
-    let access = RegionApi::of(region).ok().flatten().and_then(|api| api.access().ok());
+fn backups_dir(cluster_dir: &ClusterDir) -> PathBuf {
+    let access = RegionApi::of(cluster_dir).ok().flatten().and_then(|api| api.access().ok());
     let named = access.and_then(|access| access.backups_folder());
-    named.unwrap_or_else(|| clusters::region_of(region).control().join("backups"))
+    named.unwrap_or_else(|| cluster_dir.region().control().join("backups"))
 }
 
 /// The newest backup of a cluster.
@@ -115,9 +120,9 @@ fn newest(dir: &Path, cluster_id: &str) -> Result<PathBuf> {
 }
 
 /// Connects to the one HSM of the region that waits for a backup.
-pub fn restoring_hsm(region: &Region) -> Result<AdminClient> {
+pub fn restoring_hsm(cluster_dir: &ClusterDir) -> Result<AdminClient> {
     let mut waiting = Vec::new();
-    for (cluster, description) in clusters::all(region)? {
+    for (cluster, description) in clusters::all(cluster_dir)? {
         let connected =
             description.hsms.iter().filter_map(|hsm| driver::connect(&cluster, hsm).ok());
         let waits = |mut hsm: AdminClient| {
@@ -144,8 +149,8 @@ mod tests {
     #[test]
     fn backups_of_all_clusters_are_in_the_control_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let region = Region::at(dir.path());
-        let cluster = Region::at(&region.control().join("clusters/cluster-abcdefghijk"));
+        let region = strongroom_provisioner::directory::Region::at(dir.path());
+        let cluster = ClusterDir::at(&region.control().join("clusters/cluster-abcdefghijk"));
         let dir = region.control().join("backups");
         std::fs::create_dir_all(&dir).unwrap();
         assert_eq!(backups_dir(&region), dir);

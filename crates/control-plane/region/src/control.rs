@@ -18,8 +18,10 @@ use serde_json::json;
 use strongroom_control::RegionAccess;
 use strongroom_hsm::{LogDestination, start_detached};
 use strongroom_provisioner::directory::addresses::{ZONES, hsm_location};
-use strongroom_provisioner::directory::{ClusterDescription, Region, clusters, create_private_dir};
-use strongroom_provisioner::driver::Process;
+use strongroom_provisioner::directory::{
+    ClusterDescription, ClusterDir, Region, clusters, create_private_dir,
+};
+use strongroom_provisioner::driver::{Deployment, Process};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::health::{Problem, ProblemKind};
@@ -166,11 +168,10 @@ pub fn crash(region: &Region) -> Option<Problem> {
 }
 
 /// The backups and deletions that the control plane has failed to make for a cluster.
-pub fn failed_tasks(folder: &Region) -> Vec<Problem> {
+pub fn failed_tasks(folder: &ClusterDir) -> Vec<Problem> {
     let problems = clusters::problems(folder);
     let backup = problems.backup.map(|failure| {
-        let (id, option) =
-            (clusters::id(folder).unwrap_or_default(), clusters::region_of(folder).dir_option());
+        let (id, option) = (clusters::id(folder).unwrap_or_default(), folder.region().dir_option());
         format!("{failure}. Fix that, then run `strongroom backup create {id}{option}`")
     });
     let messages = backup.into_iter().chain(problems.deletions);
@@ -256,8 +257,8 @@ pub fn is_running(region: &Region) -> bool {
 ///
 /// # Errors
 /// The control plane does not run.
-pub fn running_api(folder: &Region) -> Result<RegionApi> {
-    RegionApi::of(folder)?.filter(|_| is_running(&clusters::region_of(folder))).ok_or_else(|| {
+pub fn running_api(folder: &ClusterDir) -> Result<RegionApi> {
+    RegionApi::of(folder)?.filter(|_| is_running(&folder.region())).ok_or_else(|| {
         usage!(
             "this command needs the control plane, which is not running; {}",
             how_to_start(folder)
@@ -266,16 +267,17 @@ pub fn running_api(folder: &Region) -> Result<RegionApi> {
 }
 
 /// Tells the user how to start the stopped parts in this directory.
-pub fn how_to_start(folder: &Region) -> String {
-    let region = clusters::region_of(folder);
-    if clusters::is_api_managed(folder) && is_running(&region) {
-        "the control plane restarts it".to_owned()
-    } else if folder.has_servers() {
-        "its server restarts it, and logs why it stopped".to_owned()
-    } else if region.find().is_ok_and(|own| own.is_some()) {
-        format!("`strongroom up{}` starts it", region.dir_option())
-    } else {
-        "`strongroom control`, or its service, starts it".to_owned()
+pub fn how_to_start(folder: &ClusterDir) -> String {
+    let region = folder.region();
+    match folder.deployment() {
+        Deployment::ControlPlane if is_running(&region) => {
+            "the control plane restarts it".to_owned()
+        }
+        Deployment::Servers => "its server restarts it, and logs why it stopped".to_owned(),
+        _ if region.find().is_ok_and(|own| own.is_some()) => {
+            format!("`strongroom up{}` starts it", region.dir_option())
+        }
+        _ => "`strongroom control`, or its service, starts it".to_owned(),
     }
 }
 

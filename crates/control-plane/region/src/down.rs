@@ -31,7 +31,7 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
         if let Err(e) = copies::check_own_cluster(&cluster) {
             failed = failed.or(Some(e));
             // A copy stops only the processes that run from it.
-            hsms.retain(|hsm| Supervisor { region: &cluster, hsm }.process().is_some());
+            hsms.retain(|hsm| Supervisor::new(&cluster, hsm).process().is_some());
         }
         for (hsm, result) in hsms.iter().zip(driver::stop_all(&cluster, &hsms)) {
             match result {
@@ -51,7 +51,7 @@ pub fn run(region: &Region, progress: &Progress) -> Result {
             "! {id} stopped; region.json does not list it, and its keys are kept"
         ));
     }
-    let above = clusters::region_of(region);
+    let above = region.region();
     if control::is_running(&above) {
         progress.step(format_args!(
             "! the control plane will restart them; `strongroom down{}` stops it too",

@@ -106,6 +106,6 @@ pub(crate) fn supervise(
 
 /// Whether HSMs run that others have started, as `strongroom upgrade` does.
 fn has_other_processes(region: &Region, hsms: &[HsmDescription]) -> bool {
-    hsms.iter().any(|hsm| Supervisor { region, hsm }.process().is_some())
+    hsms.iter().any(|hsm| Supervisor::new(region, hsm).process().is_some())
         || upgrade::is_in_progress(region)
 }

@@ -125,7 +125,7 @@ pub(crate) fn readdress(
         if from == to {
             continue;
         }
-        if (Supervisor { region, hsm: old }).process().is_some() {
+        if (Supervisor::new(region, old)).process().is_some() {
             bail!(
                 "cannot move {} to {to} while it is running on {from}: run `strongroom down{}` first",
                 old.hsm_id,

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use strongroom_provisioner::directory::{Region, create_private_dir};
+use strongroom_provisioner::directory::{ClusterDir, create_private_dir};
 use strongroom_provisioner::{Error, Result};
 
 /// The PKCS#11 module.
@@ -21,14 +21,14 @@ pub type EmbeddedLibraries = &'static [(&'static str, &'static [u8])];
 ///
 /// # Errors
 /// If the region's directory can't be written.
-pub fn module(region: &Region, embedded: EmbeddedLibraries) -> Result<PathBuf> {
+pub fn module(cluster_dir: &ClusterDir, embedded: EmbeddedLibraries) -> Result<PathBuf> {
     let program = std::env::current_exe().map_err(Error::io("cannot find this program's file"))?;
     let beside = program.parent().unwrap_or(Path::new("/"));
     // As built, and as a package lays them out.
     let paths = [beside.join(MODULE), beside.join("../lib/strongroom").join(MODULE)];
     match paths.iter().find_map(|path| path.canonicalize().ok()) {
         Some(module) => Ok(module),
-        None => unpack(&region.libraries(), &program, embedded),
+        None => unpack(&cluster_dir.libraries(), &program, embedded),
     }
 }
 

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::directory::{ClusterDir, clusters};
+use strongroom_provisioner::driver::{Deployment, OperatorCommands};
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Progress, Result, bail};
 
@@ -24,27 +25,29 @@ pub enum RemovalKind {
 
 /// Removes an HSM of any cluster of the region. With `force`, the cluster gets a new key.
 pub fn run(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsm_id: &str,
     removal: RemovalKind,
     force: bool,
     progress: &Progress,
 ) -> Result {
-    let cluster = clusters::of_hsm(region, hsm_id)?;
+    let cluster = clusters::of_hsm(cluster_dir, hsm_id)?;
     match removal {
-        _ if clusters::is_api_managed(&cluster) && force => bail!(
+        _ if cluster.deployment() == Deployment::ControlPlane && force => bail!(
             "the control plane runs {hsm_id}, and removes it by force only when it is lost. If you distrust it, run \
              `strongroom zeroise {hsm_id}{}`: it is then replaced, and the cluster gets a new key",
-            region.dir_option()
+            cluster_dir.dir_option()
         ),
-        _ if clusters::is_api_managed(&cluster) => through_api(&cluster, hsm_id, removal, progress),
-        RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, progress),
+        _ if cluster.deployment() == Deployment::ControlPlane => {
+            through_api(&cluster, hsm_id, removal, progress)
+        }
+        RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, None, progress),
         RemovalKind::Replace => remove::replace(&cluster, hsm_id, force, progress),
     }
 }
 
 fn through_api(
-    cluster: &Region,
+    cluster: &ClusterDir,
     hsm_id: &str,
     removal: RemovalKind,
     progress: &Progress,
@@ -52,7 +55,10 @@ fn through_api(
     let description = cluster.description()?;
     let departed = description.find_departed(hsm_id);
     if departed.is_none() && description.serving().iter().all(|other| other.hsm_id == hsm_id) {
-        bail!("{hsm_id} is the only HSM with the keys. {}", clusters::how_to_add(cluster));
+        bail!(
+            "{hsm_id} is the only HSM with the keys. {}",
+            OperatorCommands::of(cluster).add_second_hsm()
+        );
     }
     let cluster_id = clusters::id(cluster)?;
     control::running_api(cluster)?.as_owner_of(&cluster_id, |call| {

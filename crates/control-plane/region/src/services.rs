@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use strongroom_provisioner::directory::{GatewayKind, Region, clusters};
+use strongroom_provisioner::directory::{ClusterDir, GatewayKind};
 use strongroom_provisioner::driver::Process;
 use strongroom_provisioner::service_health::http_get;
 
@@ -11,8 +11,8 @@ use crate::control;
 use crate::gateway::{LocalGateway, kmip, kms};
 
 /// A message with its cure for each service that should run and does not answer.
-pub fn failures(folder: &Region) -> Vec<String> {
-    let region = &clusters::region_of(folder);
+pub fn failures(folder: &ClusterDir) -> Vec<String> {
+    let region = &folder.region();
     let start = control::how_to_start(region);
     let check = |title: &str, process: Option<Process>, address: SocketAddr, path: &str| {
         let Some(process) = process else { return Some(format!("{title} does not run: {start}")) };
@@ -28,7 +28,8 @@ pub fn failures(folder: &Region) -> Vec<String> {
     });
     let description = region.find().ok().flatten();
     let gateways = GatewayKind::ALL.into_iter().filter_map(|kind| {
-        let gateway = Some(LocalGateway { region, kind }).filter(|it| it.should_run())?;
+        let gateway =
+            Some(LocalGateway { cluster_dir: region, kind }).filter(|it| it.should_run())?;
         let metrics = match kind {
             GatewayKind::Kms => kms::ports(description.as_ref()?).map(|[.., metrics]| metrics),
             GatewayKind::Kmip => kmip::ports(description.as_ref()?).map(|[.., metrics]| metrics),

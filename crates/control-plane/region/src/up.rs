@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
-    ClusterDescription, Region, copies, create_private_dir, markers, relocation,
+    ClusterDescription, ClusterDir, Region, copies, create_private_dir, markers, relocation,
 };
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::reconcile::{Reconciler, users};
@@ -149,8 +149,8 @@ pub fn run(region: &Region, settings: &UpSettings, progress: &Progress) -> Resul
 }
 
 /// Whether an `up` is still starting HSMs or the APIs.
-pub fn is_in_progress(region: &Region) -> bool {
-    File::open(region.dir())
+pub fn is_in_progress(cluster_dir: &ClusterDir) -> bool {
+    File::open(cluster_dir.dir())
         .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
 }
 

@@ -1,13 +1,9 @@
 //! `strongroom upgrade`: restarts a region's services and HSMs with the installed program.
 
-use std::fs::{File, TryLockError};
-
-use strongroom_provisioner::directory::GatewayKind;
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::{ClusterDir, GatewayKind, Region};
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
-use strongroom_provisioner::{Error, Progress, Result, bail, driver, usage};
-use strongroom_wire::admin::{HsmState, StatusReply};
+use strongroom_provisioner::{Error, Progress, Result, driver};
 
 use crate::{control, gateway};
 
@@ -17,12 +13,12 @@ use crate::{control, gateway};
 /// # Errors
 /// If there are none, or one does not come back: the others go on as they were.
 pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
-    let own = region.find()?.map(|description| (region.clone(), description));
+    let own = region.find()?.map(|description| (ClusterDir::clone(region), description));
     let clusters: Vec<_> = own.iter().cloned().chain(region.api_clusters()?).collect();
     if clusters.is_empty() {
         return Err(Error::NoRegion(region.dir().to_owned()));
     }
-    let _one_at_a_time = lock(region)?;
+    let _one_at_a_time = region.lock_for_upgrade()?;
     // The HSMs are upgraded even if an API does not come back.
     let mut failures = Vec::new();
     if let Some((_, description)) = &own {
@@ -44,25 +40,7 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
         progress.line(&description.cluster_id);
         let hsms = description.staying();
         let statuses = driver::statuses(cluster, &hsms);
-        if description.has_servers() {
-            // A restart beside a server that is down could cost the majority.
-            let failures = driver::failure_lines(&statuses);
-            if !failures.is_empty() {
-                bail!(
-                    "no server was restarted, because all must respond first. `strongroom status{}` names the \
-                     cure{failures}",
-                    cluster.dir_option()
-                );
-            }
-            let is_waiting = |status: &&StatusReply| status.state() == HsmState::Waiting;
-            if let Some(waiting) = statuses.iter().flatten().find(is_waiting) {
-                bail!(
-                    "no server was restarted, because {} is yet to join. `strongroom status{}` names the cure",
-                    description.hsm(&waiting.hsm_id)?.name(),
-                    cluster.dir_option()
-                );
-            }
-        } else if statuses.iter().all(Result::is_err) {
+        if statuses.iter().all(Result::is_err) {
             progress.step("none of its HSMs is running: the next start will use this program");
             continue;
         }
@@ -76,27 +54,11 @@ pub fn run(region: &Region, raise: bool, progress: &Progress) -> Result {
 ///
 /// # Errors
 /// If there is no cluster, or an HSM does not respond.
-pub fn raise_without_restart(region: &Region, progress: &Progress) -> Result {
-    raise_level(region, &region.description()?.staying(), true, progress)
-}
-
-/// Takes the lock that marks a running upgrade.
-///
-/// # Errors
-/// If another upgrade is running.
-fn lock(region: &Region) -> Result<File> {
-    let path = region.dir().join("upgrade.lock");
-    let file = File::create(&path).map_err(Error::file(&path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            Err(usage!("another `strongroom upgrade` is already running in this region"))
-        }
-        Err(TryLockError::Error(e)) => Err(Error::file(&path)(e)),
-    }
+pub fn raise_without_restart(cluster_dir: &ClusterDir, progress: &Progress) -> Result {
+    raise_level(cluster_dir, &cluster_dir.description()?.staying(), true, progress)
 }
 
 /// Whether an upgrade is under way: HSMs that are gone come back.
-pub fn is_in_progress(region: &Region) -> bool {
-    lock(region).is_err()
+pub fn is_in_progress(cluster_dir: &ClusterDir) -> bool {
+    cluster_dir.lock_for_upgrade().is_err()
 }

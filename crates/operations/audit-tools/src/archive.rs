@@ -15,8 +15,7 @@ use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
-use crate::AuditLogAccess;
-use crate::{export, verify};
+use crate::{AuditLogAccess, export, verify};
 
 /// A file's name has this many bytes of the chain's id and of its last hash.
 const NAME_BYTES: usize = 4;

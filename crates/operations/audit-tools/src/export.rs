@@ -10,8 +10,7 @@ use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
-use crate::AuditLogAccess;
-use crate::{source, verify};
+use crate::{AuditLogAccess, source, verify};
 
 /// How often an export asks an HSM again. Each publishes the end of its log only every ten seconds.
 const ROUNDS_MAX: usize = 64;

@@ -1,7 +1,7 @@
 //! Logs in as somebody who may read audit logs.
 
 use strongroom_client::{Client, Config};
-use strongroom_provisioner::directory::{Region, copies, log_in_admin};
+use strongroom_provisioner::directory::{ClusterDir, copies, log_in_admin};
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Result, usage};
 use strongroom_wire::message::Role;
@@ -14,10 +14,10 @@ const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 ///
 /// # Errors
 /// If there is no login, or the cluster refuses it.
-pub fn connect(region: &Region) -> Result<Client> {
-    copies::check_own_cluster(region)?;
-    let config = match region.client_config() {
-        file if file.exists() => client_config::read(region)?,
+pub fn connect(cluster_dir: &ClusterDir) -> Result<Client> {
+    copies::check_own_cluster(cluster_dir)?;
+    let config = match cluster_dir.client_config() {
+        file if file.exists() => client_config::read(cluster_dir)?,
         _ => Config::load()?,
     };
     let client = Client::open(config, PROGRAM)?;
@@ -37,13 +37,13 @@ pub fn connect(region: &Region) -> Result<Client> {
             client.login(user, role, password.as_bytes())?;
         }
         _ => {
-            let credentials = region.credentials()?.ok_or_else(|| {
+            let credentials = cluster_dir.credentials()?.ok_or_else(|| {
                 usage!(
                     "only admins and auditors can read the audit log: set CLOUDHSM_ROLE=admin or auditor, and \
                      CLOUDHSM_PIN=user:password"
                 )
             })?;
-            log_in_admin(region, &client, &credentials.admin)?;
+            log_in_admin(cluster_dir, &client, &credentials.admin)?;
         }
     }
     Ok(client)

@@ -7,7 +7,7 @@ use strongroom_audit::{
     Finding, LogVerifier, Record, TrustAnchors, VerifyError, VerifyReport, compare, join,
 };
 use strongroom_files::escape;
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
 use crate::source;
@@ -107,13 +107,13 @@ pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHea
 }
 
 /// Checks that a file is a log of this cluster, under its customerCA.
-pub fn verify_export(region: &Region, path: &Path) -> Result<VerifyReport> {
-    let ca = region.customer_ca().certificate;
+pub fn verify_export(cluster_dir: &ClusterDir, path: &Path) -> Result<VerifyReport> {
+    let ca = cluster_dir.customer_ca().certificate;
     let trust =
         TrustAnchors::under(&certificates::read_certificate(&ca)?).map_err(Error::file(&ca))?;
     let report = verify_part(&trust, path, |_| {})?;
     check_beginning(&report, path)?;
-    if report.cluster_id != region.description()?.cluster_id {
+    if report.cluster_id != cluster_dir.description()?.cluster_id {
         return Err(Error::file(path)(format!(
             "the log belongs to a different cluster, {}",
             report.cluster_id

@@ -3,7 +3,8 @@
 //! An HSM or a server knows neither the operator's directory nor who has started it, and may be of an older version. So
 //! the commands are completed here.
 
-use strongroom_provisioner::directory::{GatewayKind, Region, clusters, shell_quote};
+use strongroom_provisioner::directory::{ClusterDir, GatewayKind, shell_quote};
+use strongroom_provisioner::driver::{Deployment, OperatorCommands};
 use strongroom_provisioner::service_health::{
     LOCKED_CRYPTO_USERS, gateway_lock_out, locked_crypto_users, with_gateway_cure,
 };
@@ -33,12 +34,12 @@ const COMMANDS: [&str; 8] = [
 ];
 
 /// The message with a cure that works for this directory.
-pub(crate) fn fit(region: &Region, message: &str) -> String {
+pub(crate) fn fit(cluster_dir: &ClusterDir, message: &str) -> String {
     let mut message = with_gateway_cure(message);
-    for (general, fitting) in replacements(region, &message) {
+    for (general, fitting) in replacements(cluster_dir, &message) {
         message = message.replace(general, &fitting);
     }
-    let option = region.dir_option();
+    let option = cluster_dir.dir_option();
     COMMANDS.iter().fold(message, |message, command| {
         message
             .replace(&format!("`strongroom {command}`"), &format!("`strongroom {command}{option}`"))
@@ -46,19 +47,23 @@ pub(crate) fn fit(region: &Region, message: &str) -> String {
 }
 
 /// The same for a message of an HSM. One about locked users becomes a message for each of them.
-pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, problem: &Problem) -> Vec<String> {
+pub(crate) fn fit_to_hsm(
+    cluster_dir: &ClusterDir,
+    status: &StatusReply,
+    problem: &Problem,
+) -> Vec<String> {
     let (kind, message) = (problem.kind(), problem.message.as_str());
     if kind == ProblemKind::CryptoUserLocked {
-        let describe = |user: String| match gateway_of(region, &user) {
-            Some(kind) => gateway_lock_out(region, kind),
+        let describe = |user: String| match gateway_of(cluster_dir, &user) {
+            Some(kind) => gateway_lock_out(cluster_dir, kind),
             None => format!("{LOCKED_CRYPTO_USERS}{user}: {}", new_password(&user, "crypto-user")),
         };
-        return locked_crypto_users(region, status).into_iter().map(describe).collect();
+        return locked_crypto_users(cluster_dir, status).into_iter().map(describe).collect();
     }
     if kind == ProblemKind::AdminLocked && !status.locked_admins.is_empty() {
         let names = status.locked_admins.iter().map(|admin| &admin.name);
         return names
-            .map(|name| format!("{LOCKED_ADMINS}{name}: {}", unlock(region, status, name)))
+            .map(|name| format!("{LOCKED_ADMINS}{name}: {}", unlock(cluster_dir, status, name)))
             .collect();
     }
     let auditors = message.strip_prefix(LOCKED_AUDITORS).and_then(|rest| rest.split_once(": "));
@@ -67,16 +72,16 @@ pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, problem: &Proble
         return names.split(", ").map(describe).collect();
     }
     if kind == ProblemKind::ClusterKeyUnsigned
-        && is_of_up(region)
-        && region.customer_ca().key.exists()
+        && cluster_dir.deployment() == Deployment::Up
+        && cluster_dir.customer_ca().key.exists()
         && let Some((cause, _)) = message.split_once("; ")
     {
-        return vec![fit(region, &format!("{cause}; `strongroom up` signs the new key"))];
+        return vec![fit(cluster_dir, &format!("{cause}; `strongroom up` signs the new key"))];
     }
     if let Some(command) =
         message.strip_suffix('`').filter(|_| kind == ProblemKind::RemovalUnfinished)
     {
-        return vec![format!("{command}{}`", region.dir_option())];
+        return vec![format!("{command}{}`", cluster_dir.dir_option())];
     }
     if is_in_kubernetes(status) {
         let chart = "give the chart backup.s3.url or backup.existingClaim";
@@ -84,59 +89,55 @@ pub(crate) fn fit_to_hsm(region: &Region, status: &StatusReply, problem: &Proble
             "start it with `ulimit -l unlimited` or LimitMEMLOCK=infinity",
             "give the nodes no swap, or encrypted swap",
         );
-        return vec![fit(region, &message)];
+        return vec![fit(cluster_dir, &message)];
     }
-    vec![fit(region, message)]
+    vec![fit(cluster_dir, message)]
 }
 
 /// The command that renews the owner's certificates.
-pub(crate) fn renew(region: &Region) -> String {
-    let key =
-        if region.has_servers() { String::new() } else { format!(" --key {}", ca_key(region)) };
-    format!("run `strongroom renew{key}{}`", region.dir_option())
+pub(crate) fn renew(cluster_dir: &ClusterDir) -> String {
+    format!("run {}", OperatorCommands::of(cluster_dir).renew())
 }
 
 /// General cures, each with the one for this cluster.
-fn replacements(region: &Region, message: &str) -> Vec<(&'static str, String)> {
-    let option = region.dir_option();
+fn replacements(cluster_dir: &ClusterDir, message: &str) -> Vec<(&'static str, String)> {
+    let option = cluster_dir.dir_option();
     let mut all = Vec::new();
     if message.contains(RENEW) {
         let copy = "Then copy customerCA.crt to the clients, or client.json if it contains the CA";
-        all.push((RENEW, format!("{}. {copy}", renew(region))));
+        all.push((RENEW, format!("{}. {copy}", renew(cluster_dir))));
     }
-    if region.has_servers() {
-        let prunes =
-            "its server prunes it as soon as it can write its audit archive, so fix that error";
-        all.push((EXPORT_AUDIT, prunes.to_owned()));
-        all.push((ADD_HSM, format!("add another server: `strongroom add SERVER{option}`")));
-    } else if is_of_up(region) {
-        let archive = shell_quote(&region.dir().join("audit-archive").display().to_string());
-        let export = format!("run `strongroom audit export --archive {archive} --prune{option}`");
-        all.extend([
-            (EXPORT_AUDIT, export),
-            (ADD_HSM, format!("add more: `strongroom up --hsms 3{option}`")),
-            ("set a new password, and restart the gateway with it", "run `strongroom up`".into()),
-            (
-                "restart it with the new one",
-                "put the new one into its gateway.json, then run `strongroom down` and `strongroom up`".into(),
-            ),
-        ]);
-    } else {
-        all.push((ADD_HSM, "add another HSM: `aws cloudhsmv2 create-hsm`".to_owned()));
+    all.push((ADD_HSM, OperatorCommands::of(cluster_dir).add_hsms()));
+    match cluster_dir.deployment() {
+        Deployment::Servers => {
+            let prunes =
+                "its server prunes it as soon as it can write its audit archive, so fix that error";
+            all.push((EXPORT_AUDIT, prunes.to_owned()));
+        }
+        Deployment::Up => {
+            let archive =
+                shell_quote(&cluster_dir.dir().join("audit-archive").display().to_string());
+            let export =
+                format!("run `strongroom audit export --archive {archive} --prune{option}`");
+            all.extend([
+                (EXPORT_AUDIT, export),
+                ("set a new password, and restart the gateway with it", "run `strongroom up`".into()),
+                (
+                    "restart it with the new one",
+                    "put the new one into its gateway.json, then run `strongroom down` and `strongroom up`".into(),
+                ),
+            ]);
+        }
+        Deployment::ControlPlane => {}
     }
     all
 }
 
-fn unlock(region: &Region, status: &StatusReply, admin: &str) -> String {
+fn unlock(cluster_dir: &ClusterDir, status: &StatusReply, admin: &str) -> String {
     if status.join_policy.is_some_and(|rule| rule.policy() == JoinPolicy::Quorum) {
         return new_password(admin, "admin");
     }
-    let key = if region.has_servers() {
-        String::new()
-    } else {
-        format!(" --sign-with {}", ca_key(region))
-    };
-    format!("run `strongroom unlock {}{key}{}`", shell_quote(admin), region.dir_option())
+    format!("run {}", OperatorCommands::of(cluster_dir).unlock_admin(admin))
 }
 
 fn new_password(user: &str, role: &str) -> String {
@@ -147,20 +148,10 @@ fn new_password(user: &str, role: &str) -> String {
 }
 
 /// The cluster's gateway that logs in as this user.
-fn gateway_of(region: &Region, user: &str) -> Option<GatewayKind> {
+fn gateway_of(cluster_dir: &ClusterDir, user: &str) -> Option<GatewayKind> {
     let kind = GatewayKind::ALL.into_iter().find(|kind| kind.user() == user)?;
-    let is_on_servers = region.find().ok()??.gateway_kinds().any(|it| it == kind);
-    (is_on_servers || LocalGateway { region, kind }.should_run()).then_some(kind)
-}
-
-/// The path of customerCA's key, or its usual name if the owner keeps it elsewhere.
-fn ca_key(region: &Region) -> String {
-    let key = region.customer_ca().key;
-    if key.exists() { shell_quote(&key.display().to_string()) } else { "customerCA.key".to_owned() }
-}
-
-fn is_of_up(region: &Region) -> bool {
-    !region.has_servers() && !clusters::is_api_managed(region)
+    let is_on_servers = cluster_dir.find().ok()??.gateway_kinds().any(|it| it == kind);
+    (is_on_servers || LocalGateway { cluster_dir, kind }.should_run()).then_some(kind)
 }
 
 /// The chart names each server POD.SERVICE.NAMESPACE.svc.DOMAIN.
@@ -176,10 +167,10 @@ mod tests {
 
     #[test]
     fn commands_get_the_directory_once() {
-        let region = Region::at("/my region".as_ref());
-        let fitted = fit(&region, "run `strongroom confirm-clock`");
+        let cluster_dir = ClusterDir::at("/my region".as_ref());
+        let fitted = fit(&cluster_dir, "run `strongroom confirm-clock`");
         assert_eq!(fitted, "run `strongroom confirm-clock --dir '/my region'`");
-        assert_eq!(fit(&region, &fitted), fitted);
+        assert_eq!(fit(&cluster_dir, &fitted), fitted);
     }
 
     #[test]
@@ -187,7 +178,7 @@ mod tests {
         let message = format!("{LOCKED_CRYPTO_USERS}alice, bob: have an admin set a new password");
         let problems = vec![Problem::new(ProblemKind::CryptoUserLocked, message)];
         let status = StatusReply { problems, ..StatusReply::default() };
-        let fitted = fit_to_hsm(&Region::at("/region".as_ref()), &status, &status.problems[0]);
+        let fitted = fit_to_hsm(&ClusterDir::at("/region".as_ref()), &status, &status.problems[0]);
         assert_eq!(fitted.len(), 2);
         assert!(fitted[1].ends_with("change-password --username bob --role crypto-user`"));
     }
@@ -198,7 +189,7 @@ mod tests {
         let members = vec![MemberStatus { name, ..MemberStatus::default() }];
         let status = StatusReply { members, ..StatusReply::default() };
         let fitted = fit_to_hsm(
-            &Region::at("/region".as_ref()),
+            &ClusterDir::at("/region".as_ref()),
             &status,
             &Problem::new(ProblemKind::BackupsOnOwnDisk, "start it with --backup-to"),
         );

@@ -8,11 +8,11 @@ use strongroom_provisioner::admin::{
 };
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayKind, HsmDescription, Region, clusters, shell_quote,
+    ClusterDescription, ClusterDir, GatewayKind, HsmDescription, OwnerDir, shell_quote,
 };
-use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::driver::crashes::logged_errors;
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::driver::{Deployment, ServerClient};
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::reconcile::{client_config, mismatches};
 use strongroom_provisioner::{Error, Result};
@@ -27,17 +27,17 @@ use crate::cures;
 const PROGRAM: &str = concat!("strongroom status ", env!("CARGO_PKG_VERSION"));
 
 /// The problems of an HSM that has reported `status`, without those of [`of_server_gateways`].
-pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
+pub(crate) fn of_hsm(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
     let state = (status.state() != HsmState::Serving).then(|| {
         let message = format!("{} is {}", status.hsm_id, state_text(status.state()));
         Problem::new(ProblemKind::HsmNotServing, message)
     });
     let reported = status.all_problems().filter(|it| it.kind() != ProblemKind::GatewayDown);
     let fitted = |problem: Problem| {
-        let messages = cures::fit_to_hsm(region, status, &problem).into_iter();
+        let messages = cures::fit_to_hsm(cluster_dir, status, &problem).into_iter();
         messages.map(move |message| problem.with_message(message))
     };
-    impairment_problem(region, status)
+    impairment_problem(cluster_dir, status)
         .into_iter()
         .chain(state)
         .chain(reported)
@@ -46,9 +46,9 @@ pub(crate) fn of_hsm(region: &Region, status: &StatusReply) -> Vec<Problem> {
 }
 
 /// The failed gateways of the server whose HSM has reported `status`.
-pub(crate) fn of_server_gateways(region: &Region, status: &StatusReply) -> Vec<Problem> {
+pub(crate) fn of_server_gateways(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
     let outage = |it: Problem| {
-        it.with_message(cures::fit(region, &it.message)).with_severity(Severity::Outage)
+        it.with_message(cures::fit(cluster_dir, &it.message)).with_severity(Severity::Outage)
     };
     status.problems_of(ProblemKind::GatewayDown).map(outage).collect()
 }
@@ -64,14 +64,14 @@ pub(crate) fn kind_of_error(error: &Error) -> ProblemKind {
 
 /// The gateways that a server lacks, or whose password is due to change: it was down, or a command was interrupted.
 pub(crate) fn of_gateway_set_up(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     hsm: &HsmDescription,
     status: &StatusReply,
 ) -> Vec<Problem> {
     let is_member = matches!(status.state(), HsmState::Serving | HsmState::CutOff);
     let is_due = is_member && hsm.leaving.is_none() && description.gateway_kinds().next().is_some();
-    let server = ServerClient::of(region, hsm).filter(|_| is_due);
+    let server = ServerClient::of(cluster_dir, hsm).filter(|_| is_due);
     let Some(Ok(info)) = server.map(|it| it.open()?.call_for_info(&ServerRequest::Describe)) else {
         return Vec::new();
     };
@@ -86,7 +86,7 @@ pub(crate) fn of_gateway_set_up(
                 ),
                 Some(_) => return None,
             };
-        let (server, gateway, cure) = (hsm.whereabouts(), kind.title(), cures::renew(region));
+        let (server, gateway, cure) = (hsm.whereabouts(), kind.title(), cures::renew(cluster_dir));
         let message = format!("the server {server}: {gateway} {what}: {cure}");
         Some(Problem::new(problem_kind, message).with_severity(severity))
     };
@@ -96,7 +96,7 @@ pub(crate) fn of_gateway_set_up(
 /// What to do about an HSM that is no working member, if its error does not say. `role` is the one that the leader lists:
 /// all these commands need a leader. `level` is the cluster's.
 pub(crate) fn member_cure(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsm: &HsmDescription,
     status: &Result<StatusReply>,
     role: Option<MemberRole>,
@@ -110,20 +110,20 @@ pub(crate) fn member_cure(
         if server.has_joined && role.is_none() && hsm.leaving.is_none() {
             return Some(Problem::new(
                 ProblemKind::DirectoryOutdated,
-                mismatches::unlisted_server(region, hsm),
+                mismatches::unlisted_server(cluster_dir, hsm),
             ));
         }
         if let Some(message) =
-            status.as_ref().ok().and_then(|it| mismatches::too_old(region, hsm, it, level))
+            status.as_ref().ok().and_then(|it| mismatches::too_old(cluster_dir, hsm, it, level))
         {
             return Some(Problem::new(ProblemKind::VersionTooOld, message));
         }
-        return server_cure(region, hsm, status, is_joining || !server.has_joined);
+        return server_cure(cluster_dir, hsm, status, is_joining || !server.has_joined);
     }
-    let (id, option) = (&hsm.hsm_id, region.dir_option());
+    let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
     let cause = match state {
         // The control plane needs no command.
-        _ if clusters::is_api_managed(region) => return None,
+        _ if cluster_dir.deployment() == Deployment::ControlPlane => return None,
         _ if is_joining || hsm.leaving.is_some() => {
             let kind = if is_joining {
                 ProblemKind::JoinUnfinished
@@ -137,7 +137,7 @@ pub(crate) fn member_cure(
         }
         Some(HsmState::Waiting) => "has lost its data",
         Some(HsmState::Retired) if role.is_none() => "is not a member",
-        None if region.zeroised_record(hsm).exists() => "is zeroised",
+        None if cluster_dir.zeroised_record(hsm).exists() => "is zeroised",
         _ => return None,
     };
     Some(Problem::new(
@@ -147,14 +147,18 @@ pub(crate) fn member_cure(
 }
 
 fn server_cure(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsm: &HsmDescription,
     status: &Result<StatusReply>,
     is_joining: bool,
 ) -> Option<Problem> {
     let name = hsm.location()?;
     let command = |verb| {
-        format!("`strongroom {verb} {}{}`", shell_quote(&name.to_string()), region.dir_option())
+        format!(
+            "`strongroom {verb} {}{}`",
+            shell_quote(&name.to_string()),
+            cluster_dir.dir_option()
+        )
     };
     let (add, leave, replace) = (command("add"), command("leave"), command("replace"));
     let (kind, message) = match status {
@@ -192,36 +196,37 @@ fn server_cure(
 }
 
 /// The problems of an HSM that does not respond.
-pub(crate) fn of_silent_hsm(region: &Region, hsm: &HsmDescription) -> Vec<Problem> {
+pub(crate) fn of_silent_hsm(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Vec<Problem> {
     Vec::from_iter(
-        logged_errors(region, hsm).map(|errors| Problem::new(ProblemKind::HsmDown, errors)),
+        logged_errors(cluster_dir, hsm).map(|errors| Problem::new(ProblemKind::HsmDown, errors)),
     )
 }
 
 /// The problems of the KMS gateway and the control plane that belong to a cluster's directory.
-pub(crate) fn of_services(region: &Region) -> Vec<Problem> {
-    let mut problems = gateway::problems(region);
-    problems.extend(control::crash(&clusters::region_of(region)));
-    problems.extend(control::failed_tasks(region));
-    problems.extend(strongroom_control::held_backups(&clusters::region_of(region).control()));
-    let operator = expiry::read_chain(&region.caller(CallerRole::Operator).certificate);
+pub(crate) fn of_services(cluster_dir: &ClusterDir) -> Vec<Problem> {
+    let mut problems = gateway::problems(cluster_dir);
+    problems.extend(control::crash(&cluster_dir.region()));
+    problems.extend(control::failed_tasks(cluster_dir));
+    problems.extend(strongroom_control::held_backups(&cluster_dir.region().control()));
+    let operator =
+        expiry::read_chain(&OwnerDir::new(cluster_dir).caller(CallerRole::Operator).certificate);
     let expiring =
         operator.iter().filter_map(|certificate| expiry::warning("operator.crt", certificate));
-    let cure = |what| format!("{what}: {}", cures::renew(region));
+    let cure = |what| format!("{what}: {}", cures::renew(cluster_dir));
     problems
         .extend(expiring.map(|what| Problem::new(ProblemKind::CertificateExpiring, cure(what))));
     for problem in &mut problems {
-        problem.message = cures::fit(region, &problem.message);
+        problem.message = cures::fit(cluster_dir, &problem.message);
     }
     problems
 }
 
 /// A notice if the cluster's next backup is also sealed to its region's key.
-pub(crate) fn of_backup_key(region: &Region) -> Option<Problem> {
-    let dir = region.find().ok()??.backup_key_dir?;
+pub(crate) fn of_backup_key(cluster_dir: &ClusterDir) -> Option<Problem> {
+    let dir = cluster_dir.find().ok()??.backup_key_dir?;
     // The cluster of `up` keeps its key even if the region file names none.
-    if clusters::is_api_managed(region) {
-        RegionApi::of(region).ok()??.access().ok()?.backup_key_dir()?;
+    if cluster_dir.deployment() == Deployment::ControlPlane {
+        RegionApi::of(cluster_dir).ok()??.access().ok()?.backup_key_dir()?;
     }
     let message = format!(
         "the region's backup key opens this cluster's backups: anyone who can read {} and a backup can read the keys",
@@ -240,7 +245,7 @@ pub(crate) struct ClientView {
 
 impl ClientView {
     /// Connects to an HSM that has just reported `status`.
-    pub(crate) fn of(region: &Region, hsm: &HsmDescription, status: &StatusReply) -> Self {
+    pub(crate) fn of(cluster_dir: &ClusterDir, hsm: &HsmDescription, status: &StatusReply) -> Self {
         let mut view = Self::default();
         let (id, now) = (&hsm.hsm_id, calendar::now());
         if let Some(time) =
@@ -248,10 +253,10 @@ impl ClientView {
         {
             view.problems.push(Problem::new(ProblemKind::ClockOffset, clock_offset(id, time)));
         }
-        let expiring = expiry::owner_certificates(region, status)
+        let expiring = expiry::owner_certificates(cluster_dir, status)
             .filter_map(|(name, certificate)| expiry::warning(name, &certificate));
-        let cure = |what| format!("{what}: {}", cures::renew(region));
-        let admission = expiry::admission_warnings(region, status)
+        let cure = |what| format!("{what}: {}", cures::renew(cluster_dir));
+        let admission = expiry::admission_warnings(cluster_dir, status)
             .map(|(what, cure)| format!("{what}: {cure}"));
         let messages = expiring.map(cure).chain(admission);
         view.problems.extend(messages.map(|it| Problem::new(ProblemKind::CertificateExpiring, it)));
@@ -261,7 +266,7 @@ impl ClientView {
         if hsm.witness || !serves {
             return view;
         }
-        let message = match connect(region, hsm) {
+        let message = match connect(cluster_dir, hsm) {
             Ok(()) => return view,
             Err(strongroom_client::Error::Trust(why)) => {
                 view.refused = true;
@@ -275,12 +280,12 @@ impl ClientView {
     }
 }
 
-fn connect(region: &Region, hsm: &HsmDescription) -> Result<(), strongroom_client::Error> {
-    let (server, configured) = (client_config::server(hsm), region.client_config().exists());
+fn connect(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Result<(), strongroom_client::Error> {
+    let (server, configured) = (client_config::server(hsm), cluster_dir.client_config().exists());
     let config = if configured {
-        client_config::read(region)?
+        client_config::read(cluster_dir)?
     } else {
-        Config::cluster(region.customer_ca().certificate, Vec::new())
+        Config::cluster(cluster_dir.customer_ca().certificate, Vec::new())
     };
     match &config.target {
         ConnectTarget::Cluster(cluster) if configured => {

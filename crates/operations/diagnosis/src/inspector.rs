@@ -11,7 +11,10 @@ use strongroom_console::{
     HsmSample, HsmSampler, ListedCluster, ListedHsm, SampleError, VerifiedRange,
 };
 use strongroom_provisioner::admin::{AdminClient, impairment};
-use strongroom_provisioner::directory::{HsmDescription, Region, clusters, read_json, shell_quote};
+use strongroom_provisioner::directory::{
+    ClusterDir, HsmDescription, Region, read_json, shell_quote,
+};
+use strongroom_provisioner::driver::Deployment;
 use strongroom_provisioner::{Error, Result, certificates, driver, usage};
 use strongroom_wire::admin::LoadReply;
 
@@ -23,7 +26,7 @@ pub struct RegionInspector(pub Region);
 impl ClusterInspector for RegionInspector {
     fn probe(&self, cluster_id: &str, hsm_id: &str) -> Box<dyn HsmSampler> {
         Box::new(AdminSampler {
-            region: self.0.cluster(cluster_id),
+            cluster_dir: self.0.cluster(cluster_id),
             hsm_id: hsm_id.to_owned(),
             connection: None,
             fingerprint: [0; 32],
@@ -93,7 +96,7 @@ impl ClusterDirectory for RegionInspector {
 }
 
 struct AdminSampler {
-    region: Region,
+    cluster_dir: ClusterDir,
     hsm_id: String,
     connection: Option<AdminClient>,
     /// Of the device key that the connection has pinned.
@@ -120,11 +123,11 @@ impl AdminSampler {
         };
         self.connection = Some(hsm);
         Ok(HsmSample {
-            trouble: impairment(&self.region, &status),
-            problems: health::of_hsm(&self.region, &status),
+            trouble: impairment(&self.cluster_dir, &status),
+            problems: health::of_hsm(&self.cluster_dir, &status),
             service_problems: [
-                health::of_services(&self.region),
-                health::of_server_gateways(&self.region, &status),
+                health::of_services(&self.cluster_dir),
+                health::of_server_gateways(&self.cluster_dir, &status),
             ]
             .concat(),
             status,
@@ -134,29 +137,27 @@ impl AdminSampler {
     }
 
     fn connect(&mut self) -> Result<AdminClient> {
-        let hsm = find(&self.region, &self.hsm_id)?;
+        let hsm = find(&self.cluster_dir, &self.hsm_id)?;
         // Only the page of approvals shows it. Servers have no such page, and their certificate need not be here.
         if hsm.server.is_none() {
             let certificate =
-                certificates::parse_certificate(&self.region.device_certificate(&hsm))?;
+                certificates::parse_certificate(&self.cluster_dir.device_certificate(&hsm))?;
             self.fingerprint = certificate.public_key_sha256();
         }
-        driver::connect(&self.region, &hsm)
+        driver::connect(&self.cluster_dir, &hsm)
     }
 }
 
-fn manager(region: &Region) -> ClusterManager {
-    if clusters::is_api_managed(region) {
-        ClusterManager::Api
-    } else if region.has_servers() {
-        ClusterManager::Owner
-    } else {
-        ClusterManager::Up
+fn manager(cluster_dir: &ClusterDir) -> ClusterManager {
+    match cluster_dir.deployment() {
+        Deployment::Up => ClusterManager::Up,
+        Deployment::ControlPlane => ClusterManager::Api,
+        Deployment::Servers => ClusterManager::Owner,
     }
 }
 
-fn find(region: &Region, hsm_id: &str) -> Result<HsmDescription> {
-    let found = region.description()?.hsms.into_iter().find(|hsm| hsm.hsm_id == hsm_id);
+fn find(cluster_dir: &ClusterDir, hsm_id: &str) -> Result<HsmDescription> {
+    let found = cluster_dir.description()?.hsms.into_iter().find(|hsm| hsm.hsm_id == hsm_id);
     found.ok_or_else(|| usage!("this region has not started {hsm_id}"))
 }
 

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use strongroom_files::hex;
 use strongroom_hsm::mode_name;
 use strongroom_provisioner::admin::state_text;
-use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region};
+use strongroom_provisioner::directory::{ClusterDescription, ClusterDir, HsmDescription, OwnerDir};
+use strongroom_provisioner::driver::OperatorCommands;
 use strongroom_provisioner::driver::in_parallel;
 use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::{Error, Progress, Result, driver};
@@ -55,16 +56,16 @@ pub struct StatusReport {
 
 /// Asks a cluster's HSMs. `output` gets the state as text.
 pub fn report(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     output: Option<&Progress>,
     digest: bool,
 ) -> StatusReport {
-    let found = fetch(region, description, digest);
+    let found = fetch(cluster_dir, description, digest);
     let cluster =
-        ClusterStatus { services: health::of_services(region), ..ClusterStatus::of(&found) };
+        ClusterStatus { services: health::of_services(cluster_dir), ..ClusterStatus::of(&found) };
     if let Some(output) = output {
-        cluster.print(region, description, output);
+        cluster.print(cluster_dir, description, output);
     }
     let is_well = found.iter().all(|found| found.status.is_ok() && !found.client.refused)
         && !cluster.problems().any(Problem::is_outage);
@@ -76,39 +77,45 @@ pub fn report(
         && cluster.leader().is_some()
         && description.hsms.iter().all(|hsm| hsm.leaving.is_none())
         && found.iter().all(|found| found.status.as_ref().is_ok_and(serves));
-    StatusReport { json: cluster.to_json(region, description), is_well, is_ready }
+    StatusReport { json: cluster.to_json(cluster_dir, description), is_well, is_ready }
 }
 
-fn fetch(region: &Region, description: &ClusterDescription, digest: bool) -> Vec<HsmStatus> {
+fn fetch(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    digest: bool,
+) -> Vec<HsmStatus> {
     let hsms = &description.hsms;
     let statuses = in_parallel(hsms, |hsm| {
-        let status = driver::connect(region, hsm)?.status_with_digest(digest)?;
-        let set_up = health::of_gateway_set_up(region, description, hsm, &status);
-        let client = ClientView::of(region, hsm, &status);
-        let mut found = HsmStatus::new(region, hsm.clone(), Ok(status), client);
+        let status = driver::connect(cluster_dir, hsm)?.status_with_digest(digest)?;
+        let set_up = health::of_gateway_set_up(cluster_dir, description, hsm, &status);
+        let client = ClientView::of(cluster_dir, hsm, &status);
+        let mut found = HsmStatus::new(cluster_dir, hsm.clone(), Ok(status), client);
         found.problems.extend(set_up);
         Ok(found)
     });
     let found = |(hsm, answer): (&HsmDescription, Result<_>)| {
-        answer
-            .unwrap_or_else(|e| HsmStatus::new(region, hsm.clone(), Err(e), ClientView::default()))
+        answer.unwrap_or_else(|e| {
+            HsmStatus::new(cluster_dir, hsm.clone(), Err(e), ClientView::default())
+        })
     };
     hsms.iter().zip(statuses).map(found).collect()
 }
 
 impl HsmStatus {
     fn new(
-        region: &Region,
+        cluster_dir: &ClusterDir,
         hsm: HsmDescription,
         status: Result<StatusReply>,
         client: ClientView,
     ) -> Self {
         let problems = match &status {
-            Ok(status) => {
-                [health::of_hsm(region, status), health::of_server_gateways(region, status)]
-                    .concat()
-            }
-            Err(_) => health::of_silent_hsm(region, &hsm),
+            Ok(status) => [
+                health::of_hsm(cluster_dir, status),
+                health::of_server_gateways(cluster_dir, status),
+            ]
+            .concat(),
+            Err(_) => health::of_silent_hsm(cluster_dir, &hsm),
         };
         Self { hsm, status, client, problems }
     }
@@ -178,55 +185,58 @@ impl<'a> ClusterStatus<'a> {
     }
 
     /// Why an HSM does not respond. `replace` cures only a member, and needs a leader.
-    fn describe_error(&self, region: &Region, hsm: &HsmDescription, error: &Error) -> String {
+    fn describe_error(
+        &self,
+        cluster_dir: &ClusterDir,
+        hsm: &HsmDescription,
+        error: &Error,
+    ) -> String {
         let message = error.to_string();
         let is_replaceable = self.leader().is_some() && self.member(&hsm.hsm_id).is_some();
         match message.split_once(": run `strongroom replace") {
             Some((cause, _)) if !is_replaceable => cause.to_owned(),
-            _ => cures::fit(region, &message),
+            _ => cures::fit(cluster_dir, &message),
         }
     }
 
     /// All that the operator should know, each message once, in the order of the messages.
-    fn all_problems(&self, region: &Region) -> Vec<Problem> {
+    fn all_problems(&self, cluster_dir: &ClusterDir) -> Vec<Problem> {
         // That is one HSM's view. The cluster's is in `cluster_problems`.
         let reported = self.problems().filter(|it| it.kind() != ProblemKind::NoLeader);
         let mut problems: Vec<_> = reported.cloned().collect();
-        let outdated = self.directory_problem(region);
+        let outdated = self.directory_problem(cluster_dir);
         // The other cures need a current directory.
         let is_current = outdated.is_none();
         problems.extend(outdated);
         for found in self.found {
-            problems.extend(self.member_problems(region, found, is_current));
+            problems.extend(self.member_problems(cluster_dir, found, is_current));
         }
-        problems.extend(self.cluster_problems(region, is_current));
-        problems.extend(health::of_backup_key(region));
+        problems.extend(self.cluster_problems(cluster_dir, is_current));
+        problems.extend(health::of_backup_key(cluster_dir));
         problems.sort_by(|a, b| a.message.cmp(&b.message));
         problems.dedup_by(|a, b| a.message == b.message);
         problems
     }
 
     /// Whether the directory's servers are no longer the cluster's, or may not be.
-    fn directory_problem(&self, region: &Region) -> Option<Problem> {
-        if !region.has_servers() {
-            return None;
-        }
+    fn directory_problem(&self, cluster_dir: &ClusterDir) -> Option<Problem> {
+        let cluster_dir = &OwnerDir::of(cluster_dir)?;
         let Some(best) = self.best else {
             let message = format!(
                 "no server's HSM responds. If all are lost for good, `strongroom restore FILE SERVER…` brings a backup onto \
                  empty servers. {}",
-                mismatches::replaced_servers_cure(region)
+                mismatches::replaced_servers_cure(cluster_dir)
             );
             return Some(Problem::new(ProblemKind::NoServerResponds, message));
         };
         let hsms: Vec<_> = self.found.iter().map(|found| found.hsm.clone()).collect();
-        mismatches::unknown_servers(region, &hsms, best)
+        mismatches::unknown_servers(cluster_dir, &hsms, best)
             .map(|it| Problem::new(ProblemKind::DirectoryOutdated, it))
     }
 
     fn member_problems(
         &self,
-        region: &Region,
+        cluster_dir: &ClusterDir,
         found: &HsmStatus,
         is_current: bool,
     ) -> Vec<Problem> {
@@ -235,7 +245,7 @@ impl<'a> ClusterStatus<'a> {
         if let Some(best) = active.filter(|_| is_current && self.leader().is_some()) {
             let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
             problems.extend(health::member_cure(
-                region,
+                cluster_dir,
                 &found.hsm,
                 &found.status,
                 role,
@@ -250,13 +260,13 @@ impl<'a> ClusterStatus<'a> {
             Ok(_) => {}
             Err(e) => problems.push(Problem::new(
                 health::kind_of_error(e),
-                self.describe_error(region, &found.hsm, e),
+                self.describe_error(cluster_dir, &found.hsm, e),
             )),
         }
         problems
     }
 
-    fn cluster_problems(&self, region: &Region, is_current: bool) -> Vec<Problem> {
+    fn cluster_problems(&self, cluster_dir: &ClusterDir, is_current: bool) -> Vec<Problem> {
         let Some(best) = self.best else { return Vec::new() };
         let mut problems = Vec::new();
         for request in &best.waiting {
@@ -268,13 +278,10 @@ impl<'a> ClusterStatus<'a> {
         let known = self.found.iter().filter_map(|found| found.status.as_ref().ok());
         let known = known.filter(|status| !status.witness).map(|status| status.level_known);
         if let Some(known) = known.min().filter(|known| *known > best.level) {
-            // Kubernetes restarts its servers itself, and all of them run the new version already.
-            let restart = if region.has_servers() { " --no-restart" } else { "" };
             let message = format!(
-                "the cluster's log is at level {}, and all HSMs support level {known}: `strongroom upgrade \
-                 --raise{restart}{}` switches to it",
+                "the cluster's log is at level {}, and all HSMs support level {known}: {} switches to it",
                 best.level,
-                region.dir_option()
+                OperatorCommands::of(cluster_dir).raise_level()
             );
             problems.push(Problem::new(ProblemKind::UpgradePending, message));
         }
@@ -282,19 +289,19 @@ impl<'a> ClusterStatus<'a> {
             let message = format!(
                 "the cluster has no leader, so it accepts no changes: start the stopped HSMs, and check that they reach \
                  one another on port 2225. If most are lost for good, `strongroom recover{}` continues without them",
-                region.dir_option()
+                cluster_dir.dir_option()
             );
             problems.push(Problem::new(ProblemKind::NoLeader, message));
         }
         problems
     }
 
-    fn to_json(&self, region: &Region, description: &ClusterDescription) -> Value {
+    fn to_json(&self, cluster_dir: &ClusterDir, description: &ClusterDescription) -> Value {
         let best = self.best;
         let waiting = best.map(|best| &best.waiting).into_iter().flatten();
-        let problems = self.all_problems(region);
+        let problems = self.all_problems(cluster_dir);
         json!({
-            "region": region.dir(),
+            "region": cluster_dir.dir(),
             "cluster-id": description.cluster_id,
             "leader": self.leader(),
             "term": best.map(|best| best.term),
@@ -374,8 +381,8 @@ impl<'a> ClusterStatus<'a> {
         object
     }
 
-    fn print(&self, region: &Region, description: &ClusterDescription, output: &Progress) {
-        output.line(format_args!("{} in {}", description.cluster_id, region.dir().display()));
+    fn print(&self, cluster_dir: &ClusterDir, description: &ClusterDescription, output: &Progress) {
+        output.line(format_args!("{} in {}", description.cluster_id, cluster_dir.dir().display()));
         if let Some(best) = self.best {
             // The HSMs themselves warn about `automatic`.
             let policy = best
@@ -391,7 +398,7 @@ impl<'a> ClusterStatus<'a> {
             ));
         }
         for found in self.found {
-            self.print_hsm(region, found, output);
+            self.print_hsm(cluster_dir, found, output);
         }
         output.line(format_args!(
             "  cluster mode {}{}",
@@ -399,7 +406,7 @@ impl<'a> ClusterStatus<'a> {
             self.modules()
         ));
         output.line(format_args!("  {SOFTWARE}"));
-        let problems = self.all_problems(region);
+        let problems = self.all_problems(cluster_dir);
         for problem in &problems {
             output.line(format_args!("  ! {}", problem.message));
         }
@@ -410,22 +417,22 @@ impl<'a> ClusterStatus<'a> {
         }
     }
 
-    fn print_hsm(&self, region: &Region, found: &HsmStatus, output: &Progress) {
+    fn print_hsm(&self, cluster_dir: &ClusterDir, found: &HsmStatus, output: &Progress) {
         let HsmStatus { hsm, status, .. } = found;
         let place = format!("{} on {} {}", hsm.hsm_id, hsm.whereabouts(), hsm.zone);
         match status {
-            Err(Error::NotRunning(_)) if region.zeroised_record(hsm).exists() => {
+            Err(Error::NotRunning(_)) if cluster_dir.zeroised_record(hsm).exists() => {
                 output.line(format_args!("  {}: not running; it is zeroised", place.trim_end()));
             }
             Err(Error::NotRunning(_)) => output.line(format_args!(
                 "  {}: not running; {}",
                 place.trim_end(),
-                control::how_to_start(region)
+                control::how_to_start(cluster_dir)
             )),
             Err(e) => output.line(format_args!(
                 "  {}: {}",
                 place.trim_end(),
-                self.describe_error(region, &found.hsm, e)
+                self.describe_error(cluster_dir, &found.hsm, e)
             )),
             Ok(status) => {
                 let lag = self
@@ -503,8 +510,8 @@ mod tests {
     use super::*;
 
     impl ClusterStatus<'_> {
-        fn warnings(&self, region: &Region) -> Vec<String> {
-            self.all_problems(region).into_iter().map(|it| it.message).collect()
+        fn warnings(&self, cluster_dir: &ClusterDir) -> Vec<String> {
+            self.all_problems(cluster_dir).into_iter().map(|it| it.message).collect()
         }
     }
 
@@ -517,15 +524,18 @@ mod tests {
             "strongroom-1a",
         );
         let status = status.map(|status| StatusReply { hsm_id: hsm_id.clone(), ..status });
-        let (region, status) =
-            (Region::at("/region".as_ref()), status.ok_or(Error::NotRunning(hsm_id)));
-        HsmStatus::new(&region, hsm, status, ClientView::default())
+        let (cluster_dir, status) =
+            (ClusterDir::at("/region".as_ref()), status.ok_or(Error::NotRunning(hsm_id)));
+        HsmStatus::new(&cluster_dir, hsm, status, ClientView::default())
     }
 
     /// After a test has changed their statuses.
     fn reevaluate(found: Vec<HsmStatus>) -> Vec<HsmStatus> {
-        let region = Region::at("/region".as_ref());
-        found.into_iter().map(|it| HsmStatus::new(&region, it.hsm, it.status, it.client)).collect()
+        let cluster_dir = ClusterDir::at("/region".as_ref());
+        found
+            .into_iter()
+            .map(|it| HsmStatus::new(&cluster_dir, it.hsm, it.status, it.client))
+            .collect()
     }
 
     fn member(number: u8, role: MemberRole, lag: Option<u64>) -> MemberStatus {
@@ -569,7 +579,7 @@ mod tests {
         let found = reevaluate(found);
         let cluster = ClusterStatus::of(&found);
         assert_eq!(cluster.leader(), None);
-        let warnings = cluster.warnings(&Region::at("/region".as_ref())).join("\n");
+        let warnings = cluster.warnings(&ClusterDir::at("/region".as_ref())).join("\n");
         for expected in ["has no leader", "hsm-3 is not running", "hsm-1 is cut off"] {
             assert!(warnings.contains(expected), "{expected} is not in: {warnings}");
         }
@@ -592,7 +602,7 @@ mod tests {
         let mut found = cluster();
         let says = |found: &[HsmStatus]| {
             ClusterStatus::of(found)
-                .warnings(&Region::at("/region".as_ref()))
+                .warnings(&ClusterDir::at("/region".as_ref()))
                 .concat()
                 .contains("upgrade --raise")
         };
@@ -614,15 +624,15 @@ mod tests {
         }
         let found = reevaluate(found);
         let cluster = ClusterStatus::of(&found);
-        let warnings = cluster.warnings(&Region::at("/region".as_ref()));
+        let warnings = cluster.warnings(&ClusterDir::at("/region".as_ref()));
         assert!(warnings.contains(&"one HSM only".to_owned()));
         assert!(warnings.contains(&FILE_SEAL.to_owned()));
-        let region = Region::at(std::path::Path::new("/tmp"));
+        let cluster_dir = ClusterDir::at(std::path::Path::new("/tmp"));
         let description = ClusterDescription {
             cluster_id: "cluster-1".to_owned(),
             ..ClusterDescription::default()
         };
-        let json = cluster.to_json(&region, &description);
+        let json = cluster.to_json(&cluster_dir, &description);
         let kinds: Vec<_> =
             json["problems"].as_array().unwrap().iter().map(|it| &it["kind"]).collect();
         assert_eq!(kinds, ["hsm-down", "single-hsm", "file-seal"]);

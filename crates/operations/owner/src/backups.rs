@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest, StoredBackup};
 use strongroom_provisioner::{Error, Result, usage};
@@ -24,10 +24,10 @@ pub struct ListedBackup {
 ///
 /// # Errors
 /// If all fail.
-pub fn create(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
-    let description = region.description()?;
+pub fn create(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
+    let description = owner_dir.description()?;
     let (mut made, mut failures) = (Vec::<ListedBackup>::new(), Vec::new());
-    for server in ServerClient::all(region, &description) {
+    for server in ServerClient::all(owner_dir, &description) {
         let mut back_up = || {
             let name = server.location().name.clone();
             let listed = list_of(&server)?;
@@ -58,10 +58,10 @@ pub fn create(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>
 ///
 /// # Errors
 /// If all fail.
-pub fn list(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
-    let description = region.description()?;
+pub fn list(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> {
+    let description = owner_dir.description()?;
     let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
-    for server in ServerClient::all(region, &description) {
+    for server in ServerClient::all(owner_dir, &description) {
         match list_of(&server) {
             Ok(backups) => {
                 for backup in backups {
@@ -74,7 +74,7 @@ pub fn list(region: &Region, warn: impl Fn(Error)) -> Result<Vec<ListedBackup>> 
             Err(e) => failures.push(e),
         }
     }
-    if failures.len() == ServerClient::all(region, &description).count() {
+    if failures.len() == ServerClient::all(owner_dir, &description).count() {
         return Err(Error::Multiple(failures.iter().map(Error::to_string).collect()));
     }
     failures.into_iter().for_each(warn);
@@ -100,21 +100,21 @@ fn list_of(server: &ServerClient<'_>) -> Result<Vec<StoredBackup>> {
 
 /// Copies the backup of this name, or the newest, into a file. Returns which it was.
 pub fn fetch(
-    region: &Region,
+    owner_dir: &OwnerDir,
     name: Option<&str>,
     to: &Path,
     warn: impl Fn(Error),
 ) -> Result<StoredBackup> {
-    let mut listed = list(region, warn)?.into_iter().rev();
+    let mut listed = list(owner_dir, warn)?.into_iter().rev();
     let found = listed
         .find(|it| name.is_none_or(|name| it.backup.name == name || it.backup.location == name));
-    let option = region.dir_option();
+    let option = owner_dir.dir_option();
     let ListedBackup { backup, servers } = found.ok_or_else(|| match name {
         Some(name) => usage!("{name} is neither a file nor a backup of the servers: see `strongroom backup list{option}`"),
         None => usage!("the servers have no backup yet: run `strongroom backup create{option}`"),
     })?;
-    let description = region.description()?;
-    let server = ServerClient::all(region, &description)
+    let description = owner_dir.description()?;
+    let server = ServerClient::all(owner_dir, &description)
         .find(|server| servers.contains(&server.location().name));
     let mut connection = server
         .ok_or_else(|| usage!("the server that has {} has just left", backup.name))?

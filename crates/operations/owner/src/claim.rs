@@ -5,17 +5,16 @@ use std::net::IpAddr;
 use strongroom_hsm::new_hsm_id;
 use strongroom_pki::Certificate;
 use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, Region, ServerDescription, ServerLocation,
+    ClusterDescription, HsmDescription, OwnerDir, ServerDescription, ServerLocation,
 };
 use strongroom_provisioner::driver::server_protocol::{
     ClaimToken, ServerClaim, ServerRequest, server_fingerprint,
 };
 use strongroom_provisioner::driver::{ServerConnection, ServerIdentity};
-use strongroom_provisioner::reconcile::servers::required_kit;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_wire::limits::MEMBERS_MAX;
 
-use crate::OwnerPrompts;
+use crate::{OwnerPrompts, OwnerSession};
 
 /// An unclaimed server that has proved its token. Nothing has changed on it yet.
 pub(crate) struct VerifiedServer {
@@ -28,16 +27,16 @@ pub(crate) struct VerifiedServer {
 impl VerifiedServer {
     /// Tries the owner's tokens on a server.
     pub(crate) fn verify(
-        region: &Region,
+        owner_dir: &OwnerDir,
         location: &ServerLocation,
         prompts: &dyn OwnerPrompts,
     ) -> Result<Self> {
-        let mut connection = open_unclaimed(region, location)?;
+        let mut connection = open_unclaimed(owner_dir, location)?;
         let mut tokens = prompts.tokens(location)?;
         tokens.sort_by_key(|token| !token.names(&connection.certificate));
         for (attempt, token) in tokens.into_iter().enumerate() {
             if attempt > 0 {
-                connection = open_unclaimed(region, location)?;
+                connection = open_unclaimed(owner_dir, location)?;
             }
             if connection.exchange_proofs(&token)? {
                 let ServerConnection { address, certificate, .. } = connection;
@@ -68,13 +67,14 @@ impl VerifiedServer {
     /// Makes it the server of an HSM, which the description must have on disk already.
     pub(crate) fn claim(
         &self,
-        region: &Region,
+        session: &OwnerSession,
         cluster: &ClusterDescription,
         hsm_id: &str,
         progress: &Progress,
     ) -> Result {
-        let (kit, location) = (required_kit(region)?, &self.location);
-        let mut connection = open_unclaimed(region, location)?;
+        let owner_dir = &session.dir;
+        let (kit, location) = (&session.kit, &self.location);
+        let mut connection = open_unclaimed(owner_dir, location)?;
         if connection.certificate.public_key != self.certificate.public_key
             || !connection.exchange_proofs(&self.token)?
         {
@@ -104,14 +104,14 @@ impl VerifiedServer {
 
 /// Verifies the servers of a new cluster, which must be different machines.
 pub(crate) fn verify_all(
-    region: &Region,
+    owner_dir: &OwnerDir,
     locations: &[ServerLocation],
     prompts: &dyn OwnerPrompts,
 ) -> Result<Vec<VerifiedServer>> {
     check_locations(locations.iter())?;
     let mut verified: Vec<VerifiedServer> = Vec::new();
     for location in locations {
-        let server = VerifiedServer::verify(region, location, prompts)?;
+        let server = VerifiedServer::verify(owner_dir, location, prompts)?;
         if let Some(twin) = verified
             .iter()
             .find(|other| other.certificate.public_key == server.certificate.public_key)
@@ -125,18 +125,21 @@ pub(crate) fn verify_all(
 
 /// Claims those servers of a new cluster that an interrupted command has not.
 pub(crate) fn claim_remaining(
-    region: &Region,
+    session: &OwnerSession,
     cluster: &ClusterDescription,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
+    let owner_dir = &session.dir;
     for hsm in &cluster.hsms {
         let Some(server) = hsm.server.as_ref().filter(|server| !server.has_joined) else {
             continue;
         };
-        if ServerConnection::open(region, &server.location)?.identity == ServerIdentity::Unclaimed {
-            VerifiedServer::verify(region, &server.location, prompts)?.claim(
-                region,
+        if ServerConnection::open(owner_dir, &server.location)?.identity
+            == ServerIdentity::Unclaimed
+        {
+            VerifiedServer::verify(owner_dir, &server.location, prompts)?.claim(
+                session,
                 cluster,
                 &hsm.hsm_id,
                 progress,
@@ -180,8 +183,8 @@ pub(crate) fn describe(
     HsmDescription { server, ..HsmDescription::new(hsm_id, address, location.port_offset, "") }
 }
 
-fn open_unclaimed(region: &Region, location: &ServerLocation) -> Result<ServerConnection> {
-    let connection = ServerConnection::open(region, location)?;
+fn open_unclaimed(owner_dir: &OwnerDir, location: &ServerLocation) -> Result<ServerConnection> {
+    let connection = ServerConnection::open(owner_dir, location)?;
     if let ServerIdentity::Claimed(hsm_id) = &connection.identity {
         bail!(
             "{location} already runs {hsm_id} under this recovery kit. If nobody needs its keys, stop the server and \

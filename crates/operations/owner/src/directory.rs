@@ -7,23 +7,27 @@ use std::thread;
 
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayDescription, Region, ServerLocation, create_private_dir,
+    ClusterDescription, GatewayDescription, OwnerDir, ServerLocation, create_private_dir,
 };
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerClient, ServerConnection, ServerIdentity};
 use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::mismatches;
-use strongroom_provisioner::reconcile::servers::{self, required_kit};
+use strongroom_provisioner::reconcile::servers;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use zeroize::Zeroizing;
 
-use crate::{OwnerPrompts, OwnerSecret, claim, options};
+use crate::{OwnerPrompts, OwnerSecret, OwnerSession, claim, options};
 
-/// Opens the recovery kit, and returns the directory as its owner has it.
-pub fn open_kit(region: &Region, file: &Path, prompts: &dyn OwnerPrompts) -> Result<Region> {
+/// Opens the recovery kit of this directory.
+pub fn open_kit(
+    owner_dir: &OwnerDir,
+    file: &Path,
+    prompts: &dyn OwnerPrompts,
+) -> Result<OwnerSession> {
     if !file.exists() {
         bail!(
             "this command needs the recovery kit, and {} does not exist: name your copy with --kit",
@@ -32,30 +36,31 @@ pub fn open_kit(region: &Region, file: &Path, prompts: &dyn OwnerPrompts) -> Res
     }
     protect_memory()?;
     let kit = RecoveryKit::open(file, || prompts.secret(OwnerSecret::Passphrase, false))?;
-    if let Some(found) = region.find()?.filter(|found| found.cluster_id != kit.cluster_id()) {
-        let (file, dir) = (file.display(), region.dir().display());
+    if let Some(found) = owner_dir.find()?.filter(|found| found.cluster_id != kit.cluster_id()) {
+        let (file, dir) = (file.display(), owner_dir.dir().display());
         bail!(
             "{file} is the kit of {}, but {dir} is the directory of {}",
             kit.cluster_id(),
             found.cluster_id
         );
     }
-    Ok(region.with_kit(kit))
+    OwnerSession::new(owner_dir, kit)
 }
 
 /// Writes the kit's public certificates, and identities for an operator and a viewer. `renew` replaces existing ones.
-pub(crate) fn write_certificates(region: &Region, renew: bool) -> Result {
-    let kit = required_kit(region)?;
+pub(crate) fn write_certificates(session: &OwnerSession, renew: bool) -> Result {
+    let owner_dir = &session.dir;
+    let kit = &session.kit;
     for role in [CallerRole::Operator, CallerRole::Viewer] {
-        let files = region.caller(role);
+        let files = owner_dir.caller(role);
         if renew || !files.certificate.exists() {
             let identity = kit.issue_caller(role)?;
             write_atomically(&files.key, Zeroizing::new(identity.key.serialize_pem()).as_bytes())?;
             write_atomically(&files.certificate, identity.certificate.as_bytes())?;
         }
     }
-    write_atomically(&region.kms_ca(), kit.kms_ca().pem().as_bytes())?;
-    Ok(write_atomically(&region.customer_ca().certificate, kit.customer_ca().pem().as_bytes())?)
+    write_atomically(&owner_dir.kms_ca(), kit.kms_ca().pem().as_bytes())?;
+    Ok(write_atomically(&owner_dir.customer_ca().certificate, kit.customer_ca().pem().as_bytes())?)
 }
 
 /// The result of [`refresh`].
@@ -69,43 +74,45 @@ pub enum RefreshOutcome {
 }
 
 /// Updates the description from the cluster: another copy of this directory may have changed the members.
-pub fn refresh(region: &Region) -> Result<RefreshOutcome> {
-    let found = region.description()?;
+pub fn refresh(owner_dir: &OwnerDir) -> Result<RefreshOutcome> {
+    let found = owner_dir.description()?;
     let joined =
         found.hsms.iter().filter_map(|hsm| hsm.server.as_ref()).filter(|server| server.has_joined);
     let locations: Vec<_> = joined.map(|server| server.location.clone()).collect();
-    let statuses = member_statuses(region, &locations);
+    let statuses = member_statuses(owner_dir, &locations);
     let Some(members) = majority_members(&statuses) else {
         let mut responses = statuses.iter().flatten();
-        let problem = responses.find_map(|it| mismatches::unknown_servers(region, &found.hsms, it));
+        let problem =
+            responses.find_map(|it| mismatches::unknown_servers(owner_dir, &found.hsms, it));
         return Ok(problem.map_or(RefreshOutcome::Unconfirmed, RefreshOutcome::Outdated));
     };
     let mut description = found.clone();
     adopt_members(&mut description, &members, &locations);
     if description != found {
-        region.save_description(&description)?;
+        owner_dir.save_description(&description)?;
     }
     Ok(RefreshOutcome::Confirmed)
 }
 
 /// Updates the description from the servers that the owner names, if its own can't confirm the members.
-fn refresh_from(region: &Region, named: &[ServerLocation]) -> Result<ClusterDescription> {
-    let is_confirmed = matches!(refresh(region)?, RefreshOutcome::Confirmed);
-    let mut description = region.description()?;
-    if !is_confirmed && let Some(members) = majority_members(&member_statuses(region, named)) {
+fn refresh_from(owner_dir: &OwnerDir, named: &[ServerLocation]) -> Result<ClusterDescription> {
+    let is_confirmed = matches!(refresh(owner_dir)?, RefreshOutcome::Confirmed);
+    let mut description = owner_dir.description()?;
+    if !is_confirmed && let Some(members) = majority_members(&member_statuses(owner_dir, named)) {
         adopt_members(&mut description, &members, named);
-        region.save_description(&description)?;
+        owner_dir.save_description(&description)?;
     }
     Ok(description)
 }
 
 /// Makes the directory anew from the kit and the running servers. Without `named`, it asks those that the kit names.
-pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -> Result {
-    let kit = required_kit(region)?;
+pub fn rebuild(session: &OwnerSession, named: &[ServerLocation], progress: &Progress) -> Result {
+    let owner_dir = &session.dir;
+    let kit = &session.kit;
     let from_kit = || kit.first_servers().iter().filter_map(|server| server.parse().ok()).collect();
     let locations: Vec<ServerLocation> = if named.is_empty() { from_kit() } else { named.to_vec() };
-    create_private_dir(region.dir())?;
-    let statuses = member_statuses(region, &locations);
+    create_private_dir(owner_dir.dir())?;
+    let statuses = member_statuses(owner_dir, &locations);
     let Some(members) = majority_members(&statuses) else {
         let names: Vec<_> = locations.iter().map(ToString::to_string).collect();
         bail!(
@@ -113,15 +120,15 @@ pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -
              names now, run `strongroom init SERVER… --kit KIT{option}` with those. If they are lost, use `strongroom \
              restore`. A new cluster needs a new kit{failures}",
             failures = driver::failure_lines(&statuses),
-            dir = region.dir().display(),
+            dir = owner_dir.dir().display(),
             names = names.join(", "),
             cluster = kit.cluster_id(),
-            option = region.dir_option(),
+            option = owner_dir.dir_option(),
         );
     };
     let mut description = ClusterDescription::new(kit.cluster_id(), false);
     adopt_members(&mut description, &members, &locations);
-    let infos: Vec<_> = ServerClient::all(region, &description)
+    let infos: Vec<_> = ServerClient::all(owner_dir, &description)
         .filter_map(|server| server.call(&ServerRequest::Describe).ok())
         .collect();
     description.fips = infos.iter().any(|info| info.fips);
@@ -134,17 +141,17 @@ pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -
             names: it.names.into_iter().skip(1).collect(),
         });
     }
-    write_certificates(region, false)?;
-    if let Err(e) = servers::write_client_config(region, &description, progress) {
+    write_certificates(session, false)?;
+    if let Err(e) = servers::write_client_config(owner_dir, &description, progress) {
         // `recover` needs the directory exactly when there is no majority.
         let Error::NoLeader(_) = e else { return Err(e) };
         progress.step("! client.json is not written, because the cluster has no leader");
     }
-    region.save_description(&description)?;
+    owner_dir.save_description(&description)?;
     let names: Vec<_> = description.hsms.iter().map(|hsm| hsm.whereabouts()).collect();
     progress.step(format_args!(
         "{} rebuilt: {} on {}",
-        region.dir().display(),
+        owner_dir.dir().display(),
         kit.cluster_id(),
         names.join(", ")
     ));
@@ -152,14 +159,14 @@ pub fn rebuild(region: &Region, named: &[ServerLocation], progress: &Progress) -
 }
 
 /// The status of each server's HSM, if that is a member.
-fn member_statuses(region: &Region, locations: &[ServerLocation]) -> Vec<Result<StatusReply>> {
+fn member_statuses(owner_dir: &OwnerDir, locations: &[ServerLocation]) -> Vec<Result<StatusReply>> {
     let ask = |location: &ServerLocation| {
         let ServerConnection { identity: ServerIdentity::Claimed(hsm_id), address, .. } =
-            ServerConnection::open(region, location)?
+            ServerConnection::open(owner_dir, location)?
         else {
             bail!("the server {location} is empty");
         };
-        let status = driver::status(region, &claim::describe(hsm_id, location, address))?;
+        let status = driver::status(owner_dir, &claim::describe(hsm_id, location, address))?;
         if matches!(status.state(), HsmState::Waiting | HsmState::Retired) {
             bail!("the HSM of {location} is {}", state_text(status.state()));
         }
@@ -232,47 +239,48 @@ fn adopt_members(
 /// Writes what must be on disk before a server is claimed. The description comes first: a kit without one means a lost
 /// directory, and never begins a second cluster.
 pub(crate) fn create(
-    region: &Region,
+    session: &OwnerSession,
     description: &ClusterDescription,
     new_kit: Option<&Path>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
+    let owner_dir = &session.dir;
     let passphrase = new_kit.map(|_| prompts.secret(OwnerSecret::Passphrase, true)).transpose()?;
-    create_private_dir(region.dir())?;
-    region.save_description(description)?;
+    create_private_dir(owner_dir.dir())?;
+    owner_dir.save_description(description)?;
     if let Some((file, passphrase)) = new_kit.zip(passphrase) {
-        required_kit(region)?.save(file, passphrase)?;
+        session.kit.save(file, passphrase)?;
         progress.step(format_args!("{} written", file.display()));
     }
-    write_certificates(region, false)
+    write_certificates(session, false)
 }
 
 /// The description that an earlier `init` or `restore` on these servers has left, if it got as far as its kit.
 pub(crate) fn earlier_attempt(
-    region: &Region,
+    owner_dir: &OwnerDir,
     kit_file: &Path,
     locations: &[ServerLocation],
 ) -> Result<Option<ClusterDescription>> {
-    let Some(found) = region.find()? else {
-        if region.control().exists() {
-            bail!("{} belongs to a control plane: choose a new --dir", region.dir().display());
+    let Some(found) = owner_dir.find()? else {
+        if owner_dir.region().control().exists() {
+            bail!("{} belongs to a control plane: choose a new --dir", owner_dir.dir().display());
         }
         return Ok(None);
     };
-    let dir = region.dir().display();
+    let dir = owner_dir.dir().display();
     if !found.has_servers() {
         bail!("{dir} is a region of `strongroom up`: choose a new --dir");
     }
-    if !kit_file.exists() && !region.customer_ca().certificate.exists() {
+    if !kit_file.exists() && !owner_dir.customer_ca().certificate.exists() {
         return Ok(None);
     }
     // Even under known names, the HSMs may be new ones.
-    let found = refresh_from(region, locations)?;
+    let found = refresh_from(owner_dir, locations)?;
     if let Some(other) =
         locations.iter().find(|location| !found.hsms.iter().any(|hsm| hsm.is_on(location)))
     {
-        return Err(options::not_a_member(region, &found, other));
+        return Err(options::not_a_member(owner_dir, &found, other));
     }
     Ok(Some(found))
 }

@@ -7,13 +7,12 @@ use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::{Call as _, Client, Config};
 use strongroom_files::pem;
 use strongroom_pki::{Certificate, calendar};
-use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Login, Region};
+use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Login, OwnerDir};
 use strongroom_provisioner::driver::server_protocol::{
     GatewayCredentials, GatewayInfo, ServerRequest,
 };
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
-use strongroom_provisioner::reconcile::servers::required_kit;
 use strongroom_provisioner::reconcile::{client_config, members, users};
 use strongroom_provisioner::service_health::{failed_gateway, wait_for_gateways};
 use strongroom_provisioner::{Error, Progress, Result, usage};
@@ -21,7 +20,7 @@ use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
 use zeroize::Zeroizing;
 
-use crate::{OwnerPrompts, OwnerSecret, PROGRAM};
+use crate::{OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM};
 
 /// The old password works this long at most, while the gateways restart one by one.
 const OVERLAP_SECONDS: u64 = 600;
@@ -68,39 +67,41 @@ impl KmsAccountSettings {
 }
 
 /// The `user:password` of one kind of gateways, for their owner's commands.
-pub fn current_pin(region: &Region, kind: GatewayKind) -> Result<Zeroizing<String>> {
-    let mut description = region.description()?;
+pub fn current_pin(session: &OwnerSession, kind: GatewayKind) -> Result<Zeroizing<String>> {
+    let owner_dir = &session.dir;
+    let mut description = owner_dir.description()?;
     let gateways = description.gateways(kind).take().filter(|gateways| gateways.generation > 0).ok_or_else(|| {
         let option = kind.command();
         usage!("this cluster has no {} gateways: repeat its `strongroom init` or `restore` with --{option}", option.to_uppercase())
     })?;
-    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
+    let (_, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
     if status.generation != gateways.generation {
         return Err(usage!(
             "the gateways' password is due to change: run `strongroom renew{}` first",
-            region.dir_option()
+            owner_dir.dir_option()
         ));
     }
-    Ok(pin(required_kit(region)?, kind, gateways.generation))
+    Ok(pin(&session.kit, kind, gateways.generation))
 }
 
 /// Gives each server's gateway the present password and a certificate, if the cluster has gateways.
 pub(crate) fn reconcile(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    reconcile_kind(region, description, GatewayKind::Kms, account, prompts, progress)?;
-    reconcile_kind(region, description, GatewayKind::Kmip, None, prompts, progress)
+    reconcile_kind(session, description, GatewayKind::Kms, account, prompts, progress)?;
+    reconcile_kind(session, description, GatewayKind::Kmip, None, prompts, progress)
 }
 
 /// After `renew` has checked the passwords: restarts each gateway that its server reports as failed, and waits until all answer.
-pub fn restart_failed(region: &Region, progress: &Progress) -> Result {
-    let (kit, description) = (required_kit(region)?, region.description()?);
+pub fn restart_failed(session: &OwnerSession, progress: &Progress) -> Result {
+    let owner_dir = &session.dir;
+    let (kit, description) = (&session.kit, owner_dir.description()?);
     let mut errors = Vec::new();
-    for server in ServerClient::all(region, &description) {
+    for server in ServerClient::all(owner_dir, &description) {
         // A server or an HSM that is down is reported elsewhere.
         let (Ok(info), Ok(status)) = (
             server.call(&ServerRequest::Describe),
@@ -123,33 +124,34 @@ pub fn restart_failed(region: &Region, progress: &Progress) -> Result {
         }
     }
     Error::if_any(errors)?;
-    wait_for_gateways(region, &description)
+    wait_for_gateways(owner_dir, &description)
 }
 
 fn reconcile_kind(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     kind: GatewayKind,
     account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
+    let owner_dir = &session.dir;
     let Some(mut gateways) = description.gateways(kind).clone() else { return Ok(()) };
-    let kit = required_kit(region)?;
-    let generation = members::connect_to_leader(region, &description.hsms)?.1.generation;
+    let kit = &session.kit;
+    let generation = members::connect_to_leader(owner_dir, &description.hsms)?.1.generation;
     // Also without a new generation: the user may be locked, or an admin may have changed the password.
-    let is_reset = set_password(region, kit, kind, gateways.generation, generation, prompts)?;
+    let is_reset = set_password(owner_dir, kit, kind, gateways.generation, generation, prompts)?;
     if is_reset && gateways.generation > 0 {
         progress.step(format_args!("{} is unlocked, and has the gateways' password", kind.user()));
     }
     if let Some(account) = account {
         account.store.create(
-            client_config::read(region)?,
+            client_config::read(owner_dir)?,
             pin(kit, kind, generation),
             &account.new_account(),
         )?;
     }
-    for server in ServerClient::all(region, description) {
+    for server in ServerClient::all(owner_dir, description) {
         // A server that is down is reported elsewhere, and `status` shows its outdated password when it is back.
         let Ok(info) = server.call(&ServerRequest::Describe) else { continue };
         let own = [&server.location().name].into_iter();
@@ -170,11 +172,11 @@ fn reconcile_kind(
     }
     if gateways.generation != generation {
         if gateways.generation > 0 {
-            end_old_logins(region, kit, kind, generation)?;
+            end_old_logins(owner_dir, kit, kind, generation)?;
         }
         gateways.generation = generation;
         *description.gateways(kind) = Some(gateways);
-        region.save_description(description)?;
+        owner_dir.save_description(description)?;
     }
     Ok(())
 }
@@ -206,14 +208,14 @@ fn configure(
 /// Moves the user from the password of generation `known`, or 0 if none is known, to that of `wanted`. Returns whether
 /// that took the admin.
 fn set_password(
-    region: &Region,
+    owner_dir: &OwnerDir,
     kit: &RecoveryKit,
     kind: GatewayKind,
     known: u64,
     wanted: u64,
     prompts: &dyn OwnerPrompts,
 ) -> Result<bool> {
-    let client = Client::open(client_config::read(region)?, PROGRAM)?;
+    let client = Client::open(client_config::read(owner_dir)?, PROGRAM)?;
     let password = kit.gateway_password(kind, wanted);
     let exists = users::has_user(&client, kind.user())?;
     // An interrupted command may have changed it already; a backup may be from just before a change.
@@ -244,7 +246,7 @@ fn set_password(
         usage!(
             "{} is locked or has another password, and only the admin can reset it: run `strongroom renew{}` ({error})",
             kind.user(),
-            region.dir_option()
+            owner_dir.dir_option()
         )
     })?;
     client.login(users::ADMIN, Role::Admin, admin_password.as_bytes())?;
@@ -262,13 +264,13 @@ fn set_password(
 
 /// Setting the same password again ends the overlap, and the logins of a lost server. The gateways log in again.
 fn end_old_logins(
-    region: &Region,
+    owner_dir: &OwnerDir,
     kit: &RecoveryKit,
     kind: GatewayKind,
     generation: u64,
 ) -> Result {
     let (client, password) = (
-        Client::open(client_config::read(region)?, PROGRAM)?,
+        Client::open(client_config::read(owner_dir)?, PROGRAM)?,
         kit.gateway_password(kind, generation),
     );
     client.login(kind.user(), Role::CryptoUser, password.as_bytes())?;

@@ -13,7 +13,7 @@ use strongroom_client::{Call as _, Client};
 use strongroom_crypto::{Curve, Hash};
 use strongroom_hsm::new_hsm_id;
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayDescription, GatewayKind, Login, Region, ServerLocation,
+    ClusterDescription, GatewayDescription, GatewayKind, Login, OwnerDir, ServerLocation,
 };
 use strongroom_provisioner::driver::crashes::with_crashes;
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
@@ -28,7 +28,8 @@ use strongroom_wire::message::{
 
 use crate::gateways::KmsAccountSettings;
 use crate::{
-    OwnerPrompts, OwnerSecret, PROGRAM, backups, claim, directory, gateways, members, options,
+    OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM, backups, claim, directory, gateways, members,
+    options,
 };
 
 const DONE_FILE: &str = "init-done";
@@ -60,66 +61,68 @@ pub struct InitSettings {
 
 /// Sets a cluster up, or finishes that. With a kit and no directory, it rebuilds the directory instead.
 pub fn run(
-    region: &Region,
+    owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     settings: &InitSettings,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
     protect_memory()?;
-    let earlier = directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)?;
-    let (region, mut description) = match &earlier {
+    let earlier = directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)?;
+    let (session, mut description) = match &earlier {
         None if cluster.kit_file.exists() => {
-            return rebuild(region, cluster, settings, prompts, progress);
+            return rebuild(owner_dir, cluster, settings, prompts, progress);
         }
-        None => begin(region, cluster, settings.fips == Some(true), prompts, progress)?,
+        None => begin(owner_dir, cluster, settings.fips == Some(true), prompts, progress)?,
         Some(found) => {
             options::check_mode(found, settings.fips)?;
-            resume(region, cluster, prompts, progress)?
+            resume(owner_dir, cluster, prompts, progress)?
         }
     };
-    members::reconcile(&region, &mut description, progress)?;
+    let owner_dir = &session.dir;
+    members::reconcile(&session, &mut description, progress)?;
     let mut finish = || {
-        create_users(&region, &description, prompts, progress)?;
+        create_users(owner_dir, &description, prompts, progress)?;
         if earlier.is_some() {
-            options::check_passwords(&region, prompts)?;
+            options::check_passwords(owner_dir, prompts)?;
         }
         complete(
-            &region,
+            &session,
             &mut description,
             cluster,
             Some(&settings.kms_account),
             prompts,
             progress,
         )?;
-        options::check_kms_account(&region, &settings.kms_account)?;
-        sign_and_verify(&region, prompts)
+        options::check_kms_account(&session, &settings.kms_account)?;
+        sign_and_verify(owner_dir, prompts)
     };
-    finish().map_err(|error| with_crashes(&region, &description.hsms, error))?;
+    finish().map_err(|error| with_crashes(owner_dir, &description.hsms, error))?;
     progress.step(format_args!("{CRYPTO_USER} has signed, and the signature is verified"));
     Ok(())
 }
 
 /// Rebuilds a lost directory. Without further options that needs no leader.
 fn rebuild(
-    region: &Region,
+    owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     settings: &InitSettings,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let region = directory::open_kit(region, &cluster.kit_file, prompts)?;
-    directory::rebuild(&region, &cluster.servers, progress)?;
-    let mut description = region.description()?;
-    options::check_servers(&region, &description, &cluster.servers)?;
+    let session = directory::open_kit(owner_dir, &cluster.kit_file, prompts)?;
+    let owner_dir = &session.dir;
+    directory::rebuild(&session, &cluster.servers, progress)?;
+    let mut description = owner_dir.description()?;
+    options::check_servers(owner_dir, &description, &cluster.servers)?;
     options::check_mode(&description, settings.fips)?;
     if cluster.pin {
-        servers::pin_cluster_key(&region, &description)?;
+        servers::pin_cluster_key(owner_dir, &description)?;
     }
-    options::check_passwords(&region, prompts)?;
+    options::check_passwords(owner_dir, prompts)?;
     if options::missing_gateway(&description, cluster).is_some() {
         set_up_gateways(
-            &region,
+            &session,
             &mut description,
             cluster,
             Some(&settings.kms_account),
@@ -127,12 +130,12 @@ fn rebuild(
             progress,
         )?;
     }
-    options::check_kms_account(&region, &settings.kms_account)
+    options::check_kms_account(&session, &settings.kms_account)
 }
 
 /// Whether [`mark_done`] was called. Repeating [`run`] later would need the kit, and try a password that may have changed.
-pub fn is_marked_done(region: &Region) -> bool {
-    region.dir().join(DONE_FILE).exists()
+pub fn is_marked_done(owner_dir: &OwnerDir) -> bool {
+    owner_dir.dir().join(DONE_FILE).exists()
 }
 
 /// Waits a while for servers that start at the same time as this command. [`run`] reports those that stay away.
@@ -156,21 +159,25 @@ pub fn wait_for_servers(servers: &[ServerLocation], progress: &Progress) {
 }
 
 /// Notes in the directory that [`run`] has finished.
-pub fn mark_done(region: &Region) -> Result {
-    Ok(write_atomically(&region.dir().join(DONE_FILE), b"")?)
+pub fn mark_done(owner_dir: &OwnerDir) -> Result {
+    Ok(write_atomically(&owner_dir.dir().join(DONE_FILE), b"")?)
 }
 
 /// Checks all servers and secrets before it writes or changes anything.
 fn begin(
-    region: &Region,
+    owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     fips: bool,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
-) -> Result<(Region, ClusterDescription)> {
+) -> Result<(OwnerSession, ClusterDescription)> {
     let cluster_id = new_hsm_id()?.replacen("hsm-", "cluster-", 1);
-    let region = region.with_kit(RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?);
-    let servers = claim::verify_all(&region, &cluster.servers, prompts)?;
+    let session = OwnerSession::new(
+        owner_dir,
+        RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?,
+    )?;
+    let owner_dir = &session.dir;
+    let servers = claim::verify_all(owner_dir, &cluster.servers, prompts)?;
     for secret in [OwnerSecret::Passphrase, OwnerSecret::AdminPassword, OwnerSecret::UserPassword] {
         prompts.secret(secret, true)?;
     }
@@ -178,43 +185,45 @@ fn begin(
     let mut description = ClusterDescription::new(&cluster_id, fips);
     description.hsms = servers.iter().map(claim::VerifiedServer::new_hsm).collect::<Result<_>>()?;
     description.hsms.iter_mut().take(1).for_each(|founder| founder.joins = false);
-    directory::create(&region, &description, Some(&cluster.kit_file), prompts, progress)?;
+    directory::create(&session, &description, Some(&cluster.kit_file), prompts, progress)?;
     for (server, hsm) in servers.iter().zip(&description.hsms) {
-        server.claim(&region, &description, &hsm.hsm_id, progress)?;
+        server.claim(&session, &description, &hsm.hsm_id, progress)?;
     }
-    Ok((region, description))
+    Ok((session, description))
 }
 
 /// Goes on where an interrupted `init` or `restore` has stopped.
 pub(crate) fn resume(
-    region: &Region,
+    owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
-) -> Result<(Region, ClusterDescription)> {
-    let region = directory::open_kit(region, &cluster.kit_file, prompts)?;
-    directory::write_certificates(&region, false)?;
-    directory::refresh(&region)?;
-    let description = region.description()?;
+) -> Result<(OwnerSession, ClusterDescription)> {
+    let session = directory::open_kit(owner_dir, &cluster.kit_file, prompts)?;
+    let owner_dir = &session.dir;
+    directory::write_certificates(&session, false)?;
+    directory::refresh(owner_dir)?;
+    let description = owner_dir.description()?;
     progress.step(format_args!("continuing with {}", description.cluster_id));
-    claim::claim_remaining(&region, &description, prompts, progress)?;
-    Ok((region, description))
+    claim::claim_remaining(&session, &description, prompts, progress)?;
+    Ok((session, description))
 }
 
 /// The last steps of `init` and `restore`: the pin, the gateways, and a first backup.
 pub(crate) fn complete(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     cluster: &NewClusterSettings,
     account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
+    let owner_dir = &session.dir;
     if cluster.pin {
-        servers::pin_cluster_key(region, description)?;
+        servers::pin_cluster_key(owner_dir, description)?;
     }
-    set_up_gateways(region, description, cluster, account, prompts, progress)?;
-    let stored = backups::create(region, |failure| progress.step(format_args!("! {failure}")));
+    set_up_gateways(session, description, cluster, account, prompts, progress)?;
+    let stored = backups::create(owner_dir, |failure| progress.step(format_args!("! {failure}")));
     let stored = stored.map_err(|error| {
         let next = "The cluster runs, but has no backup. Fix the cause, then repeat this command.";
         Error::Multiple(vec![error.to_string(), next.to_owned()])
@@ -231,13 +240,14 @@ pub(crate) fn complete(
 
 /// Adds the gateways that the options ask for. Existing ones keep their names unless others are given.
 fn set_up_gateways(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     cluster: &NewClusterSettings,
     account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
+    let owner_dir = &session.dir;
     for (kind, names) in &cluster.gateways {
         let gateways = description.gateways(*kind).get_or_insert_with(GatewayDescription::default);
         if !names.is_empty() {
@@ -245,9 +255,9 @@ fn set_up_gateways(
         }
     }
     let is_first = description.kms.as_ref().is_some_and(|gateways| gateways.generation == 0);
-    gateways::reconcile(region, description, account.filter(|_| is_first), prompts, progress)?;
+    gateways::reconcile(session, description, account.filter(|_| is_first), prompts, progress)?;
     // Or the next `renew` would go back to the former names.
-    region.save_description(description)
+    owner_dir.save_description(description)
 }
 
 impl NewClusterSettings {
@@ -257,18 +267,20 @@ impl NewClusterSettings {
 }
 
 fn create_users(
-    region: &Region,
+    owner_dir: &OwnerDir,
     description: &ClusterDescription,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let (mut leader, status) =
-        strongroom_provisioner::reconcile::members::connect_to_leader(region, &description.hsms)?;
+    let (mut leader, status) = strongroom_provisioner::reconcile::members::connect_to_leader(
+        owner_dir,
+        &description.hsms,
+    )?;
     if status.phase() != ClusterPhase::Active {
         leader.activate(prompts.secret(OwnerSecret::AdminPassword, true)?.as_bytes())?;
         progress.step(format_args!("cluster activated: `{ADMIN}` has a password"));
     }
-    let client = Client::open(client_config::read(region)?, PROGRAM)?;
+    let client = Client::open(client_config::read(owner_dir)?, PROGRAM)?;
     if users::has_user(&client, CRYPTO_USER)? {
         return Ok(());
     }
@@ -286,8 +298,8 @@ fn create_users(
 }
 
 /// Signs with a session key as an application would, and verifies here. It leaves no key behind.
-fn sign_and_verify(region: &Region, prompts: &dyn OwnerPrompts) -> Result {
-    let client = Client::open(client_config::read(region)?, PROGRAM)?;
+fn sign_and_verify(owner_dir: &OwnerDir, prompts: &dyn OwnerPrompts) -> Result {
+    let client = Client::open(client_config::read(owner_dir)?, PROGRAM)?;
     client.login(
         CRYPTO_USER,
         Role::CryptoUser,

@@ -6,11 +6,11 @@
 //!
 //! The modules in reading order. Each uses only those before it:
 //!
-//! 1. [`OwnerPrompts`]: secrets and confirmations.
+//! 1. [`OwnerPrompts`]: secrets and confirmations. [`OwnerSession`]: the opened kit.
 //! 2. `claim`: proves the token both ways, and takes a server.
 //! 3. [`directory`]: the laptop's files, which the kit and the servers can rebuild.
 //! 4. [`backups`], [`gateways`]: what the servers do beside their HSMs.
-//! 5. [`members`]: `add`, `replace`, `recover` and `renew`.
+//! 5. [`members`]: `add`, `replace`, `recover` and `renew`. [`upgrade`] restarts them.
 //! 6. [`init`], [`restore`]: a new cluster, empty or from a backup. [`options`] checks theirs against an existing one.
 
 #![forbid(unsafe_code)]
@@ -24,8 +24,11 @@ pub mod members;
 pub mod options;
 mod prompts;
 pub mod restore;
+mod session;
+pub mod upgrade;
 
 pub use prompts::{OwnerPrompts, OwnerSecret};
+pub use session::OwnerSession;
 
 /// The name that HSMs record for these commands' connections.
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));

@@ -5,37 +5,38 @@ use strongroom_pki::calendar;
 use strongroom_provisioner::admin::impairment;
 use strongroom_provisioner::certificates::resign;
 use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, PendingRemoval, Region, ServerLocation,
+    ClusterDescription, HsmDescription, OwnerDir, PendingRemoval, ServerLocation,
 };
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerConnection, ServerIdentity};
 use strongroom_provisioner::kit::certificates::CLUSTER_DAYS;
 use strongroom_provisioner::operations::remove;
-use strongroom_provisioner::reconcile::servers::{self, required_kit};
+use strongroom_provisioner::reconcile::servers;
 use strongroom_provisioner::reconcile::{Reconciler, members, mismatches};
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_wire::admin::{HsmState, StatusReply};
 
 use crate::claim::{self, VerifiedServer};
-use crate::{OwnerPrompts, directory, gateways};
+use crate::{OwnerPrompts, OwnerSession, directory, gateways};
 
 /// Adds servers. One that is a member already is known by this name from now on.
 pub fn add(
-    region: &Region,
+    session: &OwnerSession,
     locations: &[ServerLocation],
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let mut description = region.description()?;
+    let owner_dir = &session.dir;
+    let mut description = owner_dir.description()?;
     claim::check_locations(locations.iter())?;
     for location in locations {
-        enrol(region, &mut description, location, None, prompts, progress)?;
+        enrol(session, &mut description, location, None, prompts, progress)?;
     }
-    finish(region, &mut description, prompts, progress)?;
+    finish(session, &mut description, prompts, progress)?;
     // Other members that are down are only reported, but these were asked for.
     for hsm in description.hsms.iter().filter(|hsm| locations.iter().any(|it| hsm.is_on(it))) {
-        if let Err(error) = driver::status(region, hsm) {
-            let (name, option) = (hsm.name(), region.dir_option());
+        if let Err(error) = driver::status(owner_dir, hsm) {
+            let (name, option) = (hsm.name(), owner_dir.dir_option());
             bail!("{error}\nIf its data is lost, run `strongroom replace {name}{option}`");
         }
     }
@@ -45,36 +46,37 @@ pub fn add(
 /// Replaces the server `old`, a name or an HSM's id, by `new`, or by a new machine of the same name. With `force`, the
 /// cluster takes no receipt from it and gets a new key.
 pub fn replace(
-    region: &Region,
+    session: &OwnerSession,
     (old, new): (&str, Option<&ServerLocation>),
     force: bool,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let mut description = region.description()?;
+    let owner_dir = &session.dir;
+    let mut description = owner_dir.description()?;
     let Some(old) = description.find_hsm(old).cloned() else {
-        return finish_replacement(region, (old, new), force, prompts, progress);
+        return finish_replacement(session, (old, new), force, prompts, progress);
     };
     let new = new.or(old.location()).ok_or_else(|| Error::unknown_hsm(&old.hsm_id))?.clone();
-    let identity = ServerConnection::open(region, &new)?.identity;
+    let identity = ServerConnection::open(owner_dir, &new)?.identity;
     let is_same_machine = identity == ServerIdentity::Claimed(old.hsm_id.clone());
     if !is_same_machine {
-        check_is_no_member(region, &description, &old, &identity)?;
+        check_is_no_member(owner_dir, &description, &old, &identity)?;
     }
     let is_distrusted = force || old.leaving.as_ref().is_some_and(|leaving| leaving.distrusted);
-    let is_healthy = !is_distrusted && is_healthy(region, &old);
+    let is_healthy = !is_distrusted && is_healthy(owner_dir, &old);
     if is_same_machine && is_healthy && old.leaving.is_none() {
         progress.step(format_args!("{new} runs {} and is healthy, so it stays", old.hsm_id));
-        return add(region, &[new], prompts, progress);
+        return add(session, &[new], prompts, progress);
     }
     let enrol_new = |description: &mut ClusterDescription| {
-        enrol(region, description, &new, Some(&old.hsm_id), prompts, progress)?;
-        finish(region, description, prompts, progress)
+        enrol(session, description, &new, Some(&old.hsm_id), prompts, progress)?;
+        finish(session, description, prompts, progress)
     };
     if is_healthy && !is_same_machine {
         // It can give a receipt for its secrets, and the cluster is never short of a member.
         enrol_new(&mut description)?;
-        return remove::leave(region, &old.hsm_id, false, progress);
+        return remove::leave(owner_dir, &old.hsm_id, false, Some(&session.kit), progress);
     }
     if description.hsms.len() == 1 {
         bail!(
@@ -87,15 +89,15 @@ pub fn replace(
     description.mark_for_removal(&old.hsm_id, leaving);
     if is_same_machine {
         // It takes a token again only once it is erased.
-        region.save_description(&description)?;
-        finish(region, &mut description, prompts, progress)?;
+        owner_dir.save_description(&description)?;
+        finish(session, &mut description, prompts, progress)?;
     }
     enrol_new(&mut description)
 }
 
 /// Replacing a server by another member would only shrink the cluster. An interrupted `replace` may have added it, though.
 fn check_is_no_member(
-    region: &Region,
+    owner_dir: &OwnerDir,
     description: &ClusterDescription,
     old: &HsmDescription,
     new: &ServerIdentity,
@@ -108,7 +110,7 @@ fn check_is_no_member(
                 "{} is a member already, so it can't replace {name}. Name an empty server, or shrink the cluster with \
              `strongroom leave {name}{}`",
                 server.location,
-                region.dir_option(),
+                owner_dir.dir_option(),
                 name = old.name(),
             )
         }
@@ -118,33 +120,34 @@ fn check_is_no_member(
 
 /// `old` is not in the description: an interrupted `replace` or a `recover` may have removed it.
 fn finish_replacement(
-    region: &Region,
+    session: &OwnerSession,
     (old, new): (&str, Option<&ServerLocation>),
     force: bool,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let description = region.description()?;
+    let owner_dir = &session.dir;
+    let description = owner_dir.description()?;
     let departed = description.find_departed(old);
     let Some((departed, new)) = departed.and_then(|hsm| Some((hsm, new.or(hsm.location())?)))
     else {
         bail!(
             "the cluster has no server {old}. `strongroom status{option}` lists them, and `strongroom add \
              SERVER{option}` adds one",
-            option = region.dir_option()
+            option = owner_dir.dir_option()
         );
     };
-    remove::report_departed(region, departed, force, progress)?;
-    add(region, std::slice::from_ref(new), prompts, progress)
+    remove::report_departed(owner_dir, departed, force, progress)?;
+    add(session, std::slice::from_ref(new), prompts, progress)
 }
 
 /// Whether it works, or only waits to join.
-fn is_healthy(region: &Region, hsm: &HsmDescription) -> bool {
+fn is_healthy(owner_dir: &OwnerDir, hsm: &HsmDescription) -> bool {
     let has_joined = hsm.server.as_ref().is_some_and(|server| server.has_joined);
-    match driver::status(region, hsm) {
+    match driver::status(owner_dir, hsm) {
         Ok(status) if has_joined => {
             matches!(status.state(), HsmState::Serving | HsmState::CatchingUp)
-                && impairment(region, &status).is_none()
+                && impairment(owner_dir, &status).is_none()
         }
         Ok(_) => true,
         // Its HSM is not started yet.
@@ -154,14 +157,15 @@ fn is_healthy(region: &Region, hsm: &HsmDescription) -> bool {
 
 /// Puts a server into the description, and claims it. `replaces` is the id of the HSM whose place it takes.
 fn enrol(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     location: &ServerLocation,
     replaces: Option<&String>,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let mut connection = ServerConnection::open(region, location)?;
+    let owner_dir = &session.dir;
+    let mut connection = ServerConnection::open(owner_dir, location)?;
     let claimed_for = match &connection.identity {
         ServerIdentity::Claimed(hsm_id) => Some(hsm_id.clone()),
         ServerIdentity::Unclaimed => None,
@@ -182,7 +186,7 @@ fn enrol(
             "the cluster has {} on {location}, but another server answers there now: if the old one is lost, run \
              `strongroom replace {location}{}`",
             hsm.hsm_id,
-            region.dir_option()
+            owner_dir.dir_option()
         );
     }
     let others = staying.iter().filter(|hsm| !is_this(hsm)).filter_map(HsmDescription::location);
@@ -192,7 +196,7 @@ fn enrol(
         if known.leaving.is_some() {
             bail!(
                 "the removal of {location} is not finished. Run `strongroom leave {location}{}`, and then add it again",
-                region.dir_option()
+                owner_dir.dir_option()
             );
         }
         connection.call(&ServerRequest::Rename(location.name.clone()))?;
@@ -204,44 +208,45 @@ fn enrol(
             ));
             (server.location, known.address) = (location.clone(), connection.address);
         }
-        return region.save_description(description);
+        return owner_dir.save_description(description);
     }
     if let Some(hsm_id) = claimed_for {
         // A removed server's certificate admits it to nothing: it must prove a token like any other.
         connection.call(&ServerRequest::Erase { force: false }).map_err(|error| {
             let is_serving = |status: &StatusReply| status.state() == HsmState::Serving;
-            let own = driver::statuses(region, &description.hsms);
+            let own = driver::statuses(owner_dir, &description.hsms);
             if own.iter().flatten().any(is_serving) {
                 return error;
             }
-            let cure = mismatches::replaced_servers_cure(region);
+            let cure = mismatches::replaced_servers_cure(owner_dir);
             usage!("{location} runs {hsm_id}, which this directory does not know. {cure}")
         })?;
         progress.step(format_args!("{location} erased: its {hsm_id} is no longer a member"));
     }
     // Without a majority it could not join, and a claimed server can't take a backup either.
-    members::connect_to_leader(region, &description.staying())?;
-    let server = VerifiedServer::verify(region, location, prompts)?;
+    members::connect_to_leader(owner_dir, &description.staying())?;
+    let server = VerifiedServer::verify(owner_dir, location, prompts)?;
     server.confirm(prompts)?;
     let mut hsm = server.new_hsm()?;
     note_predecessor(&mut hsm);
     description.hsms.push(hsm.clone());
-    region.save_description(description)?;
-    server.claim(region, description, &hsm.hsm_id, progress)
+    owner_dir.save_description(description)?;
+    server.claim(session, description, &hsm.hsm_id, progress)
 }
 
 /// Makes the cluster match the description. A member that is down is only reported; one that should join must.
 pub(crate) fn reconcile(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     progress: &Progress,
 ) -> Result {
-    let mut reconciler = Reconciler::new(region, progress, false);
+    let owner_dir = &session.dir;
+    let mut reconciler = Reconciler::new(owner_dir, progress, false).with_kit(Some(&session.kit));
     reconciler.start(description)?;
     for hsm in &description.hsms {
         match (reconciler.failure(&hsm.hsm_id), &hsm.server) {
             (Some(failure), Some(server)) if !server.has_joined => {
-                let (location, option) = (&server.location, region.dir_option());
+                let (location, option) = (&server.location, owner_dir.dir_option());
                 bail!(
                     "{failure}\nIt is yet to join. Repeat this command, or give it up: `strongroom leave {location} --force{option}`"
                 )
@@ -254,23 +259,24 @@ pub(crate) fn reconcile(
 }
 
 fn finish(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    reconcile(region, description, progress)?;
-    gateways::reconcile(region, description, None, prompts, progress)
+    reconcile(session, description, progress)?;
+    gateways::reconcile(session, description, None, prompts, progress)
 }
 
 /// After `recover`: forgets all servers but the survivors, and signs the cluster's new key.
 pub fn keep_survivors(
-    region: &Region,
+    session: &OwnerSession,
     survivors: &[String],
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let mut description = region.description()?;
+    let owner_dir = &session.dir;
+    let mut description = owner_dir.description()?;
     for hsm in &mut description.hsms {
         if survivors.contains(&hsm.hsm_id) {
             // The recovery has cancelled all departures. A suspect must still go.
@@ -280,24 +286,33 @@ pub fn keep_survivors(
         }
     }
     description.retain_hsms(|hsm| survivors.contains(&hsm.hsm_id));
-    region.save_description(&description)?;
-    finish(region, &mut description, prompts, progress)
+    owner_dir.save_description(&description)?;
+    finish(session, &mut description, prompts, progress)
 }
 
 /// Gives the gateways a new password if a server was lost.
-pub fn update_gateways(region: &Region, prompts: &dyn OwnerPrompts, progress: &Progress) -> Result {
-    gateways::reconcile(region, &mut region.description()?, None, prompts, progress)
+pub fn update_gateways(
+    session: &OwnerSession,
+    prompts: &dyn OwnerPrompts,
+    progress: &Progress,
+) -> Result {
+    let owner_dir = &session.dir;
+    gateways::reconcile(session, &mut owner_dir.description()?, None, prompts, progress)
 }
 
 /// Renews all that the kit has signed and that can expire, and finishes whatever an interrupted command has left.
-pub fn renew(region: &Region, prompts: &dyn OwnerPrompts, progress: &Progress) -> Result {
-    let (kit, mut description) = (required_kit(region)?, region.description()?);
-    directory::write_certificates(region, true)?;
+pub fn renew(session: &OwnerSession, prompts: &dyn OwnerPrompts, progress: &Progress) -> Result {
+    let owner_dir = &session.dir;
+    let (kit, mut description) = (&session.kit, owner_dir.description()?);
+    directory::write_certificates(session, true)?;
     progress.step("operator.crt and viewer.crt renewed; older copies stay valid until they expire");
-    servers::certify_newest_key(region, &description, progress)?;
-    let (mut leader, status) = members::connect_to_leader(region, &description.hsms)?;
-    let mut certificate =
-        servers::verify_cluster_certificate(region, kit.cluster_id(), &status.cluster_certificate)?;
+    servers::certify_newest_key(owner_dir, &description, kit, progress)?;
+    let (mut leader, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
+    let mut certificate = servers::verify_cluster_certificate(
+        owner_dir,
+        kit.cluster_id(),
+        &status.cluster_certificate,
+    )?;
     if certificate.expiry_warning(calendar::now()).is_some() {
         certificate = resign::with_lifetime(&certificate, &kit.customer_ca().key, CLUSTER_DAYS)?;
         leader
@@ -307,5 +322,5 @@ pub fn renew(region: &Region, prompts: &dyn OwnerPrompts, progress: &Progress) -
         "the cluster's certificate is valid until {}",
         calendar::extended_time(certificate.expires())
     ));
-    finish(region, &mut description, prompts, progress)
+    finish(session, &mut description, prompts, progress)
 }

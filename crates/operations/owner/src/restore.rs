@@ -15,20 +15,20 @@ use strongroom_hsm::{BackupDescription, describe_backup, open_backup_file_key, o
 use strongroom_pki::{Certificate, ClusterClaims, calendar};
 use strongroom_provisioner::admin::BackupTransfer;
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayKind, HsmDescription, Region, read_json, write_json,
+    ClusterDescription, GatewayKind, HsmDescription, OwnerDir, read_json, write_json,
 };
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, Driver as _, ServerClient};
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::operations::drill::backup_age;
-use strongroom_provisioner::reconcile::servers::{self, required_kit};
+use strongroom_provisioner::reconcile::servers;
 use strongroom_provisioner::reconcile::{Reconciler, members::connect_to_leader};
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates, usage};
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::backup::{BackupContents, SuccessorOptions};
 
 use crate::init::{self, NewClusterSettings};
-use crate::{OwnerPrompts, claim, directory, members, options};
+use crate::{OwnerPrompts, OwnerSession, claim, directory, members, options};
 
 const RECORD_FILE: &str = "restored.json";
 
@@ -57,7 +57,7 @@ struct RestoreRecord {
 
 /// Restores a backup, or finishes that.
 pub fn run(
-    region: &Region,
+    owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     settings: &RestoreSettings,
     prompts: &dyn OwnerPrompts,
@@ -66,41 +66,43 @@ pub fn run(
     protect_memory()?;
     let header = describe_backup(&settings.file).map_err(Error::file(&settings.file))?;
     former_ca(settings, &header)?;
-    let (region, mut description) =
-        match directory::earlier_attempt(region, &cluster.kit_file, &cluster.servers)? {
+    let (session, mut description) =
+        match directory::earlier_attempt(owner_dir, &cluster.kit_file, &cluster.servers)? {
             Some(found) => {
                 if is_running(&found) {
-                    check_repeated(region, &found, settings, &header)?;
+                    check_repeated(owner_dir, &found, settings, &header)?;
                 }
-                let (region, description) = init::resume(region, cluster, prompts, progress)?;
-                check_key_options(required_kit(&region)?, settings, &header)?;
-                (region, description)
+                let (session, description) = init::resume(owner_dir, cluster, prompts, progress)?;
+                check_key_options(&session.kit, settings, &header)?;
+                (session, description)
             }
-            None => begin(region, cluster, settings, &header, prompts, progress)?,
+            None => begin(owner_dir, cluster, settings, &header, prompts, progress)?,
         };
-    let mut reconciler = Reconciler::new(&region, progress, false);
+    let owner_dir = &session.dir;
+    let mut reconciler = Reconciler::new(owner_dir, progress, false);
     reconciler.start(&description)?;
     if reconciler.check().is_err() && is_running(&description) {
         bail!(
             "{} is the directory of a cluster that has lost servers. To restore onto empty ones, give a new --dir and \
              --kit",
-            region.dir().display()
+            owner_dir.dir().display()
         );
     }
     reconciler.check()?;
     let first = description.hsms.first().ok_or_else(|| usage!("name at least one server"))?.clone();
-    if !is_running(&description) && driver::status(&region, &first)?.state() == HsmState::Waiting {
-        restore_on(&region, &mut description, &first, settings, &header, prompts, progress)?;
+    if !is_running(&description) && driver::status(owner_dir, &first)?.state() == HsmState::Waiting
+    {
+        restore_on(&session, &mut description, &first, settings, &header, prompts, progress)?;
     } else {
-        check_repeated(&region, &description, settings, &header)?;
+        check_repeated(owner_dir, &description, settings, &header)?;
         progress.step(format_args!(
             "! the servers were restored from {} before, and keep their changes since then",
             settings.file.display()
         ));
     }
     // The others join only a cluster whose certificate is under the kit.
-    servers::certify_newest_key(&region, &description, progress)?;
-    members::reconcile(&region, &mut description, progress)?;
+    servers::certify_newest_key(owner_dir, &description, &session.kit, progress)?;
+    members::reconcile(&session, &mut description, progress)?;
     for kind in GatewayKind::ALL {
         if description
             .gateways(kind)
@@ -108,12 +110,12 @@ pub fn run(
             .is_some_and(|gateways| gateways.generation == 0 && header.kit)
         {
             // The restore has begun one new generation.
-            let generation = connect_to_leader(&region, &description.hsms)?.1.generation - 1;
+            let generation = connect_to_leader(owner_dir, &description.hsms)?.1.generation - 1;
             description.gateways(kind).get_or_insert_default().generation = generation;
         }
     }
-    init::complete(&region, &mut description, cluster, None, prompts, progress)?;
-    options::check_passwords(&region, prompts)
+    init::complete(&session, &mut description, cluster, None, prompts, progress)?;
+    options::check_passwords(owner_dir, prompts)
 }
 
 /// Whether the servers have formed their cluster.
@@ -123,13 +125,13 @@ fn is_running(description: &ClusterDescription) -> bool {
 
 /// Servers that have a cluster restore nothing. So this must be the command that has restored them.
 fn check_repeated(
-    region: &Region,
+    owner_dir: &OwnerDir,
     found: &ClusterDescription,
     settings: &RestoreSettings,
     header: &BackupDescription,
 ) -> Result {
-    let (dir, file) = (region.dir().display(), settings.file.display());
-    match read_json::<RestoreRecord>(&region.dir().join(RECORD_FILE))? {
+    let (dir, file) = (owner_dir.dir().display(), settings.file.display());
+    match read_json::<RestoreRecord>(&owner_dir.dir().join(RECORD_FILE))? {
         Some(record) if record.backup == hex(&header.salt) => {
             if settings.clear_security_group && record.has_security_group {
                 bail!(
@@ -145,7 +147,7 @@ fn check_repeated(
             "{file} was not restored: {dir} is the directory of {}, whose servers have their keys already. A restore \
              needs empty servers, a new --dir and --kit. `strongroom backup compare {file}{}` shows what it would change",
             found.cluster_id,
-            region.dir_option()
+            owner_dir.dir_option()
         )),
     }
 }
@@ -170,41 +172,40 @@ fn check_key_options(
 
 /// Checks the kit, the file's key and all servers before it writes or changes anything.
 fn begin(
-    region: &Region,
+    owner_dir: &OwnerDir,
     cluster: &NewClusterSettings,
     settings: &RestoreSettings,
     header: &BackupDescription,
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
-) -> Result<(Region, ClusterDescription)> {
+) -> Result<(OwnerSession, ClusterDescription)> {
     let makes_kit = !cluster.kit_file.exists() && (!header.kit || settings.new_kit);
-    let region = if makes_kit {
+    let session = if makes_kit {
         let former = former_ca(settings, header)?.public_key_sha256();
-        region.with_kit(RecoveryKit::generate(
-            &header.cluster_id,
-            cluster.server_names(),
-            Some(former),
-        )?)
+        OwnerSession::new(
+            owner_dir,
+            RecoveryKit::generate(&header.cluster_id, cluster.server_names(), Some(former))?,
+        )?
     } else {
-        directory::open_kit(region, &cluster.kit_file, prompts)?
+        directory::open_kit(owner_dir, &cluster.kit_file, prompts)?
     };
-    check_key_options(required_kit(&region)?, settings, header)?;
-    file_key(required_kit(&region)?, settings, header)?;
-    let servers = claim::verify_all(&region, &cluster.servers, prompts)?;
+    check_key_options(&session.kit, settings, header)?;
+    file_key(&session.kit, settings, header)?;
+    let servers = claim::verify_all(&session.dir, &cluster.servers, prompts)?;
     progress.step(format_args!("all {} servers have proved their token", servers.len()));
     let mut description = ClusterDescription::new(&header.cluster_id, header.fips);
     description.hsms = servers.iter().map(claim::VerifiedServer::new_hsm).collect::<Result<_>>()?;
     directory::create(
-        &region,
+        &session,
         &description,
         makes_kit.then_some(&*cluster.kit_file),
         prompts,
         progress,
     )?;
     for (server, hsm) in servers.iter().zip(&description.hsms) {
-        server.claim(&region, &description, &hsm.hsm_id, progress)?;
+        server.claim(&session, &description, &hsm.hsm_id, progress)?;
     }
-    Ok((region, description))
+    Ok((session, description))
 }
 
 /// The owner that a new kit takes over from: as given, or else as the backup says.
@@ -240,17 +241,20 @@ fn file_key(
     }
     let open = |key| open_backup_file_key(file, key).map_err(Error::file(file));
     if is_kits_ca(kit, &owner) {
-        let altered =
-            || usage!("the recovery kit does not open {name}: the file is damaged or altered");
+        let altered = || {
+            Error::InvalidBackup(format!(
+                "the recovery kit does not open {name}: the file is damaged or altered"
+            ))
+        };
         return open(kit.backup_key())?.ok_or_else(altered).map(Some);
     }
     match &settings.backup_key_dir {
         Some(dir) => {
             let other = || {
-                usage!(
+                Error::InvalidBackup(format!(
                     "the backup key in {} does not open {name}: it is another region's",
                     dir.display()
-                )
+                ))
             };
             open(&open_backup_key(dir)?)?.ok_or_else(other).map(Some)
         }
@@ -266,7 +270,7 @@ fn is_kits_ca(kit: &RecoveryKit, certificate: &Certificate) -> bool {
 }
 
 fn restore_on(
-    region: &Region,
+    session: &OwnerSession,
     description: &mut ClusterDescription,
     first: &HsmDescription,
     settings: &RestoreSettings,
@@ -274,12 +278,13 @@ fn restore_on(
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    let kit = required_kit(region)?;
+    let owner_dir = &session.dir;
+    let kit = &session.kit;
     let server =
-        ServerClient::of(region, first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
+        ServerClient::of(owner_dir, first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
     let file_key = file_key(kit, settings, header)?;
     if file_key.is_none() {
-        check_shares(region, &server, settings)?;
+        check_shares(owner_dir, &server, settings)?;
     }
     let mut transfer = BackupTransfer { file_key: file_key.as_ref(), ..BackupTransfer::default() };
     let contents = server.connect()?.transfer_backup(&settings.file, &transfer)?;
@@ -303,14 +308,14 @@ fn restore_on(
             && contents.user_names.iter().any(|user| user.split(' ').next() == Some(kind.user()))
         {
             description.gateways(kind).get_or_insert_default();
-            region.save_description(description)?;
+            owner_dir.save_description(description)?;
         }
     }
     let trust_anchor =
         if is_move { kit.customer_ca().certificate.der().to_vec() } else { Vec::new() };
     let has_security_group = !contents.security_group.is_empty() && !settings.clear_security_group;
     let record = RestoreRecord { backup: hex(&header.salt), has_security_group };
-    write_json(&region.dir().join(RECORD_FILE), &record)?;
+    write_json(&owner_dir.dir().join(RECORD_FILE), &record)?;
     transfer.restore = true;
     transfer.successor = Some(SuccessorOptions {
         trust_anchor,
@@ -321,12 +326,16 @@ fn restore_on(
     Ok(())
 }
 
-fn check_shares(region: &Region, server: &ServerClient<'_>, settings: &RestoreSettings) -> Result {
+fn check_shares(
+    owner_dir: &OwnerDir,
+    server: &ServerClient<'_>,
+    settings: &RestoreSettings,
+) -> Result {
     let shares = server.connect()?.domain_key()?;
     if shares.needed > 0 && shares.given >= shares.needed {
         return Ok(());
     }
-    let (file, option) = (settings.file.display(), region.dir_option());
+    let (file, option) = (settings.file.display(), owner_dir.dir_option());
     bail!(
         "{} waits for the key holders' shares, and has {} so far:\n  \
          strongroom backup show {file} --shares shares\n  \

@@ -7,9 +7,16 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each message explains its fields")]
 pub enum Error {
-    /// The caller's fault: an invalid option.
+    /// The caller's fault: an invalid option, or a command that does not fit the directory or the cluster's state. No HSM's
+    /// crash explains it, and no other HSM would do better.
     #[error("{0}")]
     Usage(String),
+    /// A valid command could not be carried out. The text names the cause.
+    #[error("{0}")]
+    Failed(String),
+    /// A backup is damaged or altered, or the given key does not open it.
+    #[error("{0}")]
+    InvalidBackup(String),
     /// There is no region in the directory.
     #[error("there is no region in {}; `strongroom up` creates one", .0.display())]
     NoRegion(PathBuf),

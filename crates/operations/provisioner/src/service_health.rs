@@ -12,7 +12,8 @@ use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::Role;
 
-use crate::directory::{ClusterDescription, GatewayKind, Region};
+use crate::directory::{ClusterDescription, ClusterDir, GatewayKind};
+use crate::driver::OperatorCommands;
 use crate::reconcile::client_config;
 use crate::{Error, Result, driver};
 
@@ -57,7 +58,7 @@ pub fn with_gateway_cure(message: &str) -> String {
 }
 
 /// The crypto users that failed logins have locked, as far as they can be found out.
-pub fn locked_crypto_users(region: &Region, status: &StatusReply) -> Vec<String> {
+pub fn locked_crypto_users(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<String> {
     let names = status.problems.iter().find_map(|problem| {
         Some(problem.message.strip_prefix(LOCKED_CRYPTO_USERS)?.split_once(": ")?.0)
     });
@@ -65,25 +66,25 @@ pub fn locked_crypto_users(region: &Region, status: &StatusReply) -> Vec<String>
     // An HSM names only the first few, and then how many more there are.
     let cut = names.split_once(" and ");
     let named = || cut.map_or(names, |(first, _)| first).split(", ").map(str::to_owned).collect();
-    cut.and_then(|_| list_locked_crypto_users(region).ok()).unwrap_or_else(named)
+    cut.and_then(|_| list_locked_crypto_users(cluster_dir).ok()).unwrap_or_else(named)
 }
 
 /// The same from port 2223.
-pub fn list_locked_crypto_users(region: &Region) -> Result<Vec<String>> {
-    let users = Client::open(client_config::read(region)?, PROGRAM)?.session(0).list_users()?.users;
+pub fn list_locked_crypto_users(cluster_dir: &ClusterDir) -> Result<Vec<String>> {
+    let users =
+        Client::open(client_config::read(cluster_dir)?, PROGRAM)?.session(0).list_users()?.users;
     let locked = users.into_iter().filter(|user| user.locked && user.role() == Role::CryptoUser);
     Ok(locked.map(|user| user.user).collect())
 }
 
 /// Describes the lock-out of a gateway's user, with its cure.
-pub fn gateway_lock_out(region: &Region, kind: GatewayKind) -> String {
+pub fn gateway_lock_out(cluster_dir: &ClusterDir, kind: GatewayKind) -> String {
     format!(
         "failed logins have locked {}, so {} stays down after its next restart: stop the program that sends wrong \
-         passwords, and run `strongroom {}{}`",
+         passwords, and run {}",
         kind.user(),
         kind.title(),
-        if region.has_servers() { "renew" } else { "up" },
-        region.dir_option()
+        OperatorCommands::of(cluster_dir).unlock_gateway()
     )
 }
 
@@ -91,20 +92,21 @@ pub fn gateway_lock_out(region: &Region, kind: GatewayKind) -> String {
 ///
 /// # Errors
 /// The failures that remain. At once if a gateway's user is locked, because a restart would stop that gateway for good.
-pub fn wait_for_gateways(region: &Region, description: &ClusterDescription) -> Result {
+pub fn wait_for_gateways(cluster_dir: &ClusterDir, description: &ClusterDescription) -> Result {
     let deadline = Instant::now() + GATEWAY_START_TIMEOUT;
     loop {
-        let statuses = driver::statuses(region, &description.staying());
+        let statuses = driver::statuses(cluster_dir, &description.staying());
         let newest = statuses.iter().flatten().max_by_key(|status| status.applied);
-        let locked = newest.map(|status| locked_crypto_users(region, status)).unwrap_or_default();
+        let locked =
+            newest.map(|status| locked_crypto_users(cluster_dir, status)).unwrap_or_default();
         let locked =
             description.gateway_kinds().filter(|kind| locked.iter().any(|it| it == kind.user()));
-        Error::if_any(locked.map(|kind| gateway_lock_out(region, kind)).collect())?;
+        Error::if_any(locked.map(|kind| gateway_lock_out(cluster_dir, kind)).collect())?;
         let problems = statuses
             .iter()
             .flatten()
             .flat_map(|status| status.problems_of(ProblemKind::GatewayDown));
-        let cure = format!("run `strongroom renew{}`", region.dir_option());
+        let cure = format!("run `strongroom renew{}`", cluster_dir.dir_option());
         let failures: Vec<_> = problems
             .map(|problem| with_gateway_cure(&problem.message).replace(RENEW_CURE, &cure))
             .collect();

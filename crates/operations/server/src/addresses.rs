@@ -69,8 +69,9 @@ pub(crate) fn address_for_hsm(
 
 /// Succeeds if port 2225 of `address` proves the key of this server's HSM.
 fn prove_device_key(server: &ServerSupervisor, hsm: &HsmDescription, address: IpAddr) -> Result {
-    let device = certificates::parse_certificate(&server.region.device_certificate(hsm))?;
-    let tls = pinned_tls::client_for_key(device.public_key_sha256(), &server.region.provisioner())?;
+    let device = certificates::parse_certificate(&server.host_dir.device_certificate(hsm))?;
+    let tls =
+        pinned_tls::client_for_key(device.public_key_sha256(), &server.host_dir.provisioner())?;
     let mut connection =
         ClientConnection::new(tls, ServerName::IpAddress(address.into())).map_err(Error::other)?;
     let mut handshake = || {

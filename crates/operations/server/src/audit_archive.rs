@@ -81,7 +81,7 @@ impl AuditSchedule {
         let mut archive = AuditArchive::open(destination, trust, &progress)?;
         archive.inventory_day = self.inventory_day;
         // A container may have no writable /tmp.
-        archive.scratch_dir = server.region.dir().join(SCRATCH_DIR);
+        archive.scratch_dir = server.host_dir.dir().join(SCRATCH_DIR);
         let hsm = server.connect(claimed)?;
         hsm.set_timeout(REQUEST_TIMEOUT)?;
         let log = OwnAuditLog { claimed, hsm: RefCell::new(hsm) };

@@ -134,7 +134,7 @@ pub(crate) fn fetch(
 
 /// Deletes what a killed server has left.
 pub(crate) fn clear_scratch_dir(server: &ServerSupervisor) {
-    let _ = fs::remove_dir_all(server.region.dir().join(SCRATCH_DIR));
+    let _ = fs::remove_dir_all(server.host_dir.dir().join(SCRATCH_DIR));
 }
 
 fn are_equal(first: &Path, second: &Path) -> io::Result<bool> {
@@ -157,7 +157,7 @@ struct ScratchFile(PathBuf);
 impl ScratchFile {
     fn new(server: &ServerSupervisor) -> Result<Self> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let dir = server.region.dir().join(SCRATCH_DIR);
+        let dir = server.host_dir.dir().join(SCRATCH_DIR);
         create_private_dir(&dir)?;
         Ok(Self(dir.join(NEXT.fetch_add(1, Ordering::Relaxed).to_string())))
     }

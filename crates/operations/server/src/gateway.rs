@@ -19,7 +19,7 @@ use strongroom_provisioner::driver::server_protocol::{
     GatewayCredentials, GatewayInfo, PORT_GATEWAY, PORT_KMIP,
 };
 use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
-use strongroom_provisioner::{Error, Result, usage};
+use strongroom_provisioner::{Error, Result};
 use strongroom_seal::write_atomically;
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::admin::{HsmState, StatusReply};
@@ -164,11 +164,9 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) 
     let start = || dir.spawn(listeners(server, record.info), login, LogDestination::Inherited);
     dir.password().try_once(start).map_err(|error| {
         match error {
-            Error::SecretRefused { .. } => {
-                usage!("its password is outdated")
-            }
+            Error::SecretRefused { .. } => Error::Failed("its password is outdated".to_owned()),
             // Its own text is about an HSM.
-            Error::Hsm(strongroom_hsm::Error::Start(problem)) => Error::Usage(problem),
+            Error::Hsm(strongroom_hsm::Error::Start(problem)) => Error::Failed(problem),
             error => error,
         }
     })
@@ -212,7 +210,7 @@ fn write_client_config(
 }
 
 fn dir(server: &ServerSupervisor, kind: GatewayKind) -> GatewayDirectory<'_> {
-    GatewayDirectory::new(&server.region, kind)
+    GatewayDirectory::new(&server.host_dir, kind)
 }
 
 fn record_file(server: &ServerSupervisor, kind: GatewayKind) -> PathBuf {

@@ -57,7 +57,7 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, address: IpAddr) ->
         ["--advertise", &address.to_string(), "--server-name", &claim.name].map(OsString::from);
     driver.spawn_with(
         &cluster,
-        &server.region.provisioner().certificate,
+        &server.host_dir.provisioner().certificate,
         LogDestination::Inherited,
         arguments.into(),
     )

@@ -39,7 +39,7 @@ pub fn run(settings: ServerSettings, wait_for_signal: impl FnOnce() + Send + 'st
     let monitors = bind(settings.metrics.unwrap_or(settings.socket(PORT_MONITORING)))?;
     let (shutdown, reason) = mpsc::channel();
     let server = Arc::new(ServerSupervisor::new(settings, shutdown)?);
-    certificates::create_provisioner_identity(&server.region.provisioner())?;
+    certificates::create_provisioner_identity(&server.host_dir.provisioner())?;
     backups::clear_scratch_dir(&server);
     tracing::info!(
         "listening on {}; backups go to {}",

@@ -94,8 +94,8 @@ pub(crate) fn handle<'a>(
     }
     let info = ServerInfo {
         fips: claimed.claim().fips,
-        device_certificate: fs::read_to_string(server.region.device_certificate(&hsm)).ok(),
-        zeroised: fs::read(server.region.zeroised_record(&hsm)).ok(),
+        device_certificate: fs::read_to_string(server.host_dir.device_certificate(&hsm)).ok(),
+        zeroised: fs::read(server.host_dir.zeroised_record(&hsm)).ok(),
         caller: Some(caller),
         gateways: gateway::infos(server).collect(),
         unwritable: server.unwritable(),
@@ -148,7 +148,7 @@ fn erase(server: &ServerSupervisor, claimed: &ClaimedServer, force: bool) -> Res
     let mut process = lock(&server.hsm_process);
     let has_no_keys = || {
         claimed.record.start == HsmStart::NotYet
-            || server.region.zeroised_record(&hsm).exists()
+            || server.host_dir.zeroised_record(&hsm).exists()
             || server
                 .connect(claimed)
                 .and_then(|mut hsm| hsm.status())

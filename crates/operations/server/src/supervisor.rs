@@ -7,10 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_provisioner::admin::AdminClient;
-use strongroom_provisioner::directory::GatewayKind;
-use strongroom_provisioner::directory::{HsmDescription, Region};
+use strongroom_provisioner::directory::{GatewayKind, HostDir, HsmDescription};
 use strongroom_provisioner::driver::Supervisor;
-use strongroom_provisioner::{Result, usage};
+use strongroom_provisioner::{Error, Result, usage};
 
 use crate::audit_archive::AuditSchedule;
 use crate::backup_store::BackupStore;
@@ -33,7 +32,7 @@ pub(crate) enum ShutdownReason {
 pub(crate) struct ServerSupervisor {
     pub settings: ServerSettings,
     /// Its directory, which holds one HSM as a region's holds several.
-    pub region: Region,
+    pub host_dir: HostDir,
     pub backup_store: BackupStore,
     /// Held for the `strongroom upgrade` that may restart servers.
     pub upgrade_turn: Mutex<()>,
@@ -54,7 +53,7 @@ pub(crate) struct ServerSupervisor {
 impl ServerSupervisor {
     pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
         Ok(Self {
-            region: Region::at(&settings.dir),
+            host_dir: HostDir::at(&settings.dir),
             backup_store: BackupStore::new(settings.backup_destination()),
             upgrade_turn: Mutex::default(),
             backup_turn: Mutex::default(),
@@ -104,16 +103,16 @@ impl ServerSupervisor {
 
     /// The driver of its HSM's process and directory.
     pub(crate) fn driver<'a>(&'a self, hsm: &'a HsmDescription) -> Supervisor<'a> {
-        Supervisor { region: &self.region, hsm }
+        Supervisor::new(&self.host_dir, hsm)
     }
 
     /// Connects to its HSM's port 2224. If the HSM does not start, the error says why.
     pub(crate) fn connect(&self, claimed: &ClaimedServer) -> Result<AdminClient> {
-        AdminClient::connect(&self.region, &self.hsm(claimed), CONNECT_TIMEOUT).map_err(|error| {
+        AdminClient::connect(&self.host_dir, &self.hsm(claimed), CONNECT_TIMEOUT).map_err(|error| {
             let health = lock(&self.health);
             match (health.failure(ServerTask::Hsm), health.problem(ServerTask::Hsm)) {
-                (Some(failure), _) => usage!("{failure}"),
-                (None, Some(crash)) => usage!("{error}; {crash}"),
+                (Some(failure), _) => Error::Failed(failure.clone()),
+                (None, Some(crash)) => Error::Failed(format!("{error}; {crash}")),
                 (None, None) => error,
             }
         })

@@ -5,8 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use strongroom_client::config::{Config, ConnectTarget};
 use strongroom_files::text;
+use strongroom_owner::OwnerSession;
 use strongroom_owner::directory::{self, RefreshOutcome};
-use strongroom_provisioner::directory::{Region, copies, read_file};
+use strongroom_provisioner::directory::{ClusterDir, OwnerDir, Region, copies, read_file};
+use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
 use super::prompts::{ClaimOptions, TerminalPrompts};
@@ -36,7 +39,7 @@ impl RegionOptions {
     /// For a command that starts or stops processes itself, which it can't on servers.
     pub(crate) fn local_region(&self) -> Result<Region> {
         let region = self.region();
-        if region.has_servers() {
+        if OwnerDir::of(&region).is_some() {
             bail!(
                 "{} is the directory of a cluster of servers, and this command is not for those. Each server starts and \
                  stops with its own service; `strongroom recover` continues without servers that are lost or behind",
@@ -44,6 +47,45 @@ impl RegionOptions {
             );
         }
         Ok(region)
+    }
+}
+
+/// What a command's `--dir` has turned out to be.
+pub(crate) enum Target {
+    /// A region, or one cluster of its control plane.
+    Region(Region),
+    /// A cluster of servers, for its operator or viewer.
+    Servers(OwnerDir),
+    /// The same with the opened recovery kit.
+    Owner(Box<OwnerSession>),
+}
+
+impl Target {
+    pub(crate) fn dir(&self) -> &ClusterDir {
+        match self {
+            Self::Region(region) => region,
+            Self::Servers(dir) => dir,
+            Self::Owner(session) => &session.dir,
+        }
+    }
+
+    pub(crate) fn servers(&self) -> Option<&OwnerDir> {
+        match self {
+            Self::Region(_) => None,
+            Self::Servers(dir) => Some(dir),
+            Self::Owner(session) => Some(&session.dir),
+        }
+    }
+
+    pub(crate) fn session(&self) -> Option<&OwnerSession> {
+        match self {
+            Self::Region(_) | Self::Servers(_) => None,
+            Self::Owner(session) => Some(session),
+        }
+    }
+
+    pub(crate) fn kit(&self) -> Option<&RecoveryKit> {
+        self.session().map(|session| &session.kit)
     }
 }
 
@@ -58,8 +100,8 @@ pub(crate) struct KitOptions {
 }
 
 impl KitOptions {
-    pub(crate) fn file(&self, region: &Region) -> PathBuf {
-        self.kit.clone().unwrap_or_else(|| region.kit_file())
+    pub(crate) fn file(&self, owner_dir: &OwnerDir) -> PathBuf {
+        self.kit.clone().unwrap_or_else(|| owner_dir.kit_file())
     }
 
     pub(crate) fn prompts(&self, claim: &ClaimOptions) -> TerminalPrompts {
@@ -73,7 +115,7 @@ impl KitOptions {
         region: Region,
         is_needed: bool,
         prompts: &TerminalPrompts,
-    ) -> Result<Region> {
+    ) -> Result<Target> {
         Ok(self.open_and_refresh(region, is_needed, prompts)?.0)
     }
 
@@ -82,22 +124,28 @@ impl KitOptions {
         region: Region,
         is_needed: bool,
         prompts: &TerminalPrompts,
-    ) -> Result<(Region, RefreshOutcome)> {
-        let file = self.file(&region);
+    ) -> Result<(Target, RefreshOutcome)> {
+        let owner_dir = OwnerDir::new(&region);
+        let file = self.file(&owner_dir);
         if (self.kit.is_some() || file.exists()) && region.find()?.is_none() {
-            let region = directory::open_kit(&region, &file, prompts)?;
+            let session = directory::open_kit(&owner_dir, &file, prompts)?;
             // Standard output may be for a shell or a program.
             let progress = Progress::new(|line| {
                 eprintln!("{}", strongroom_files::escape::lines(&line.to_string()))
             });
-            return directory::rebuild(&region, &[], &progress)
-                .map(|()| (region, RefreshOutcome::Confirmed));
+            directory::rebuild(&session, &[], &progress)?;
+            return Ok((Target::Owner(session.into()), RefreshOutcome::Confirmed));
         }
-        if !region.has_servers() {
-            return copies::check(&region).map(|()| (region, RefreshOutcome::Confirmed));
+        if region.deployment() != Deployment::Servers {
+            copies::check(&region)?;
+            return Ok((Target::Region(region), RefreshOutcome::Confirmed));
         }
-        let region = if is_needed { directory::open_kit(&region, &file, prompts)? } else { region };
-        directory::refresh(&region).map(|outcome| (region, outcome))
+        if !is_needed {
+            return directory::refresh(&owner_dir)
+                .map(|outcome| (Target::Servers(owner_dir), outcome));
+        }
+        let session = directory::open_kit(&owner_dir, &file, prompts)?;
+        directory::refresh(&session.dir).map(|outcome| (Target::Owner(session.into()), outcome))
     }
 }
 
@@ -112,7 +160,7 @@ pub(crate) struct ClusterOptions {
 
 impl ClusterOptions {
     /// For a command that can't reach a key, and so needs no kit.
-    pub(crate) fn open(&self) -> Result<Region> {
+    pub(crate) fn open(&self) -> Result<Target> {
         self.kit.open(self.region.region(), false, &self.prompts())
     }
 
@@ -124,7 +172,7 @@ impl ClusterOptions {
     }
 
     /// For a command that needs the kit of a cluster of servers.
-    pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Region> {
+    pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Target> {
         self.kit.open(self.region.region(), true, prompts)
     }
 
@@ -133,10 +181,10 @@ impl ClusterOptions {
         &self,
         needs_kit: bool,
         prompts: &TerminalPrompts,
-    ) -> Result<Region> {
+    ) -> Result<Target> {
         match self.kit.open_and_refresh(self.region.region(), needs_kit, prompts)? {
             (_, RefreshOutcome::Outdated(problem)) => Err(Error::Usage(problem)),
-            (region, _) => Ok(region),
+            (target, _) => Ok(target),
         }
     }
 

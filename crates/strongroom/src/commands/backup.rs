@@ -9,7 +9,9 @@ use clap::{Args, Subcommand};
 use strongroom_files::pem;
 use strongroom_hsm::{BackupDescription, describe_backup};
 use strongroom_owner::backups::{self as on_servers, ListedBackup};
-use strongroom_provisioner::directory::{Region, clusters, create_private_dir, read_file};
+use strongroom_provisioner::directory::{
+    ClusterDir, OwnerDir, clusters, create_private_dir, read_file,
+};
 use strongroom_provisioner::operations::drill;
 use strongroom_provisioner::operations::drill::backup_age;
 use strongroom_provisioner::reconcile::members;
@@ -18,7 +20,7 @@ use strongroom_region::backups;
 use strongroom_seal::write_atomically;
 
 use super::{print, progress};
-use crate::commands::arguments::ClusterOptions;
+use crate::commands::arguments::{ClusterOptions, Target};
 
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
@@ -78,7 +80,7 @@ pub(crate) fn run(command: &BackupCommand) -> Result {
         }
         BackupCommand::List(region) => {
             for ListedBackup { backup, servers } in
-                on_servers::list(&with_servers(region.open()?)?, warn)?
+                on_servers::list(with_servers(&region.open()?)?, warn)?
             {
                 print(format_args!(
                     "{}  {:>10} bytes  {}  ({})",
@@ -92,7 +94,7 @@ pub(crate) fn run(command: &BackupCommand) -> Result {
         }
         BackupCommand::Fetch { backup, out } => {
             let fetched = on_servers::fetch(
-                &with_servers(backup.region.open()?)?,
+                with_servers(&backup.region.open()?)?,
                 backup.backup.as_deref(),
                 out,
                 warn,
@@ -109,26 +111,33 @@ pub(crate) fn run(command: &BackupCommand) -> Result {
             backup.with_file(&backup.region.open()?, |file| show(file, shares.as_deref()))
         }
         BackupCommand::Compare(backup) => {
-            let region = backup.region.open()?;
-            backup.with_file(&region, |file| compare(&backups::cluster_of(&region, file)?, file))
+            let target = backup.region.open()?;
+            backup
+                .with_file(&target, |file| compare(&backups::cluster_of(target.dir(), file)?, file))
         }
         BackupCommand::Drill(backup) => {
-            let region = backup.region.open_as_owner(&backup.region.prompts())?;
-            backup.with_file(&region, |file| {
-                drill::run(&backups::cluster_of(&region, file)?, file, &progress())
+            let target = backup.region.open_as_owner(&backup.region.prompts())?;
+            backup.with_file(&target, |file| {
+                drill::run(
+                    &backups::cluster_of(target.dir(), file)?,
+                    file,
+                    target.kit(),
+                    &progress(),
+                )
             })
         }
-        BackupCommand::Share { shares, region } => share(&region.open()?, shares),
+        BackupCommand::Share { shares, region } => share(region.open()?.dir(), shares),
     }
 }
 
 impl BackupOptions {
     /// Calls `with` for the backup's file. One that servers keep is fetched first.
-    fn with_file(&self, region: &Region, with: impl FnOnce(&Path) -> Result) -> Result {
+    fn with_file(&self, target: &Target, with: impl FnOnce(&Path) -> Result) -> Result {
         let named = self.backup.as_deref();
-        if !region.has_servers() || named.is_some_and(|file| Path::new(file).is_file()) {
-            return with(&backups::find(region, named)?);
-        }
+        let is_file = named.is_some_and(|file| Path::new(file).is_file());
+        let Some(region) = target.servers().filter(|_| !is_file) else {
+            return with(&backups::find(target.dir(), named)?);
+        };
         let copy = region.dir().join("fetched.backup");
         let fetched = on_servers::fetch(region, named, &copy, warn)?;
         print(format_args!("fetched {}", fetched.location));
@@ -138,20 +147,21 @@ impl BackupOptions {
     }
 }
 
-fn create(region: &Region, cluster_id: Option<&str>) -> Result {
-    if !region.has_servers() {
-        return backups::create(region, cluster_id, |warning| eprintln!("{warning}")).map(print);
-    }
-    on_servers::create(region, warn)?.iter().for_each(|made| print(&made.backup.location));
+fn create(target: &Target, cluster_id: Option<&str>) -> Result {
+    let Some(servers) = target.servers() else {
+        return backups::create(target.dir(), cluster_id, |warning| eprintln!("{warning}"))
+            .map(print);
+    };
+    on_servers::create(servers, warn)?.iter().for_each(|made| print(&made.backup.location));
     Ok(())
 }
 
-fn with_servers(region: Region) -> Result<Region> {
-    if !region.has_servers() {
-        clusters::all(&region)?;
+fn with_servers(target: &Target) -> Result<&OwnerDir> {
+    let Some(servers) = target.servers() else {
+        clusters::all(target.dir())?;
         bail!("this region has no servers: `aws cloudhsmv2 describe-backups` lists its backups");
-    }
-    Ok(region)
+    };
+    Ok(servers)
 }
 
 fn warn(error: Error) {
@@ -193,9 +203,9 @@ fn show(file: &Path, shares: Option<&Path>) -> Result {
     Ok(())
 }
 
-fn compare(region: &Region, file: &Path) -> Result {
-    let hsms = region.description()?.hsms;
-    let (mut hsm, _) = members::connect_to_leader(region, &hsms)?;
+fn compare(cluster_dir: &ClusterDir, file: &Path) -> Result {
+    let hsms = cluster_dir.description()?.hsms;
+    let (mut hsm, _) = members::connect_to_leader(cluster_dir, &hsms)?;
     let contents = hsm.send_backup(file, false)?;
     let description = describe_backup(file).map_err(Error::other)?;
     print(format_args!("a restore of {}, {} old:", file.display(), backup_age(&description)));
@@ -206,8 +216,8 @@ fn compare(region: &Region, file: &Path) -> Result {
     Ok(())
 }
 
-fn share(region: &Region, shares: &[PathBuf]) -> Result {
-    let mut hsm = backups::restoring_hsm(region)?;
+fn share(cluster_dir: &ClusterDir, shares: &[PathBuf]) -> Result {
+    let mut hsm = backups::restoring_hsm(cluster_dir)?;
     let mut shares_status = hsm.domain_key()?;
     if shares.is_empty() {
         print(shares_status.key.trim_end());

@@ -9,6 +9,7 @@ use strongroom_cli::ControlPlane;
 use strongroom_console::StandaloneConsole;
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::driver::Deployment;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_region::control;
 use strongroom_region::signals::catch_stop_signals;
@@ -31,7 +32,7 @@ pub(crate) struct ConsoleOptions {
 /// Prints only the link on standard output, so that you can hand it to a browser.
 pub(crate) fn run(options: &ConsoleOptions) -> Result {
     let region = options.region.region();
-    if region.has_servers() {
+    if region.deployment() == Deployment::Servers {
         return serve(region, options);
     }
     if options.listen.is_some() {
@@ -55,7 +56,8 @@ pub(crate) fn run(options: &ConsoleOptions) -> Result {
         access_key_id,
         secret_access_key,
     };
-    let answer = control.call("CreateConsoleLink", &serde_json::json!({})).map_err(Error::Usage)?;
+    let answer =
+        control.call("CreateConsoleLink", &serde_json::json!({})).map_err(Error::Failed)?;
     eprintln!("Open this link within a minute. It works once.");
     print(answer["Link"].as_str().unwrap_or_default());
     Ok(())

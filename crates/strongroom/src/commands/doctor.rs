@@ -20,10 +20,10 @@ pub(crate) struct DoctorOptions {
 }
 
 pub(crate) fn run(options: &DoctorOptions) -> Result {
-    let region = options.region.open()?;
+    let target = options.region.open()?;
     let request =
         DoctorRequest { login: strongroom_cli::environment_login(), label: options.key.as_deref() };
-    let report = doctor::run(&region, &request);
+    let report = doctor::run(target.dir(), &request);
     report.print(options.json, &progress());
     report.result()
 }

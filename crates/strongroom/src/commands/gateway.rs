@@ -9,14 +9,14 @@ use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_files::text;
 use strongroom_gateway::{EventFiles, GatewayHealth, HealthCheck, HealthListener};
 use strongroom_hsm::ParentLink;
-use strongroom_provisioner::directory::{GatewayKind, Region, read_file};
+use strongroom_provisioner::directory::{ClusterDir, GatewayKind, Region, read_file};
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_region::gateway::LocalGateway;
 use strongroom_region::signals::catch_stop_signals;
 use zeroize::Zeroizing;
 
-use super::arguments::KitOptions;
+use super::arguments::{KitOptions, Target};
 use super::prompts::ClaimOptions;
 
 #[derive(Args)]
@@ -57,7 +57,7 @@ const DESCRIPTORS: u64 = 16_384;
 pub(super) struct GatewayProcess {
     kind: GatewayKind,
     /// Without one, the HSMs and the PIN come from the environment.
-    pub(super) region: Option<Region>,
+    pub(super) target: Option<Target>,
     is_memory_locked: bool,
 }
 
@@ -66,10 +66,10 @@ impl GatewayProcess {
         let is_memory_locked = strongroom_crypto::memory::protect_plaintext()
             .map_err(Error::io("cannot protect this process's memory"))?;
         strongroom_hsm::raise_descriptor_limit(DESCRIPTORS);
-        let region = region
+        let target = region
             .map(|region| kit.open(region, true, &kit.prompts(&ClaimOptions::default())))
             .transpose()?;
-        Ok(Self { kind, region, is_memory_locked })
+        Ok(Self { kind, target, is_memory_locked })
     }
 
     /// Gives `open` the HSMs and the `user:password`.
@@ -77,7 +77,7 @@ impl GatewayProcess {
         &self,
         open: fn(Config, Zeroizing<String>) -> std::result::Result<T, strongroom_client::Error>,
     ) -> Result<T> {
-        let Some(region) = &self.region else {
+        let Some(target) = &self.target else {
             let pin = given_pin(self.kind)?.ok_or_else(|| {
                 usage!(
                     "set {}=user:password for the crypto user who owns the {} keys. For a region of `up`, `eval \"$(strongroom env)\"` does that",
@@ -88,11 +88,12 @@ impl GatewayProcess {
                 if e.ckr() == CKR_PIN_INCORRECT { Error::GatewayPin(e) } else { e.into() }
             });
         };
-        let open = |pin| Ok(open(client_config::read(region)?, pin)?);
-        if region.has_servers() {
-            open(strongroom_owner::gateways::current_pin(region, self.kind)?)
+        let cluster_dir = target.dir();
+        let open = |pin| Ok(open(client_config::read(cluster_dir)?, pin)?);
+        if let Some(session) = target.session() {
+            open(strongroom_owner::gateways::current_pin(session, self.kind)?)
         } else {
-            LocalGateway { region, kind: self.kind }.log_in(open)
+            LocalGateway { cluster_dir, kind: self.kind }.log_in(open)
         }
     }
 
@@ -104,12 +105,14 @@ impl GatewayProcess {
         serve: impl FnOnce(G, HealthCheck, Box<dyn FnOnce()>) -> std::io::Result<()>,
     ) -> Result {
         let (kind, parent) = (self.kind, options.detached.then(ParentLink::leave_session));
-        let own_region = self.region.clone().filter(|_| options.detached);
+        let own_region =
+            self.target.as_ref().filter(|_| options.detached).map(|it| it.dir().clone());
         let start = || {
             let wait_for_stop = catch_stop_signals()?;
             let (gateway, addresses) = bind()?;
-            let own_lock =
-                own_region.as_ref().map(|region| LocalGateway { region, kind }.process_lock());
+            let own_lock = own_region
+                .as_ref()
+                .map(|cluster_dir| LocalGateway { cluster_dir, kind }.process_lock());
             for file in own_lock.iter().chain(&options.process_lock) {
                 strongroom_hsm::hold_process_lock(file)?;
             }
@@ -133,9 +136,9 @@ impl GatewayProcess {
 }
 
 /// Tells `strongroom status` of a gateway of `up`.
-fn health_listener(region: Region, kind: GatewayKind) -> HealthListener {
+fn health_listener(cluster_dir: ClusterDir, kind: GatewayKind) -> HealthListener {
     Box::new(move |health: &GatewayHealth| {
-        let gateway = LocalGateway { region: &region, kind };
+        let gateway = LocalGateway { cluster_dir: &cluster_dir, kind };
         if health.is_password_refused {
             gateway.record_refused_password();
         }

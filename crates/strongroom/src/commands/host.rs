@@ -7,7 +7,7 @@ use strongroom_control::RegionAccess;
 use strongroom_host_agent::server::AgentSettings;
 use strongroom_host_agent::{enrolment, server, token};
 use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::{HostDir, Region};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_region::api::RegionApi;
 
@@ -93,7 +93,7 @@ pub(crate) fn run(command: HostCommand) -> Result {
             server::run(settings, &progress())
         }
         HostCommand::Token { dir } => {
-            token::issue(Region::at(&dir).dir()).map(|token| print(&*token))
+            token::issue(HostDir::at(&dir).dir()).map(|token| print(&*token))
         }
         HostCommand::Add { name, region } => {
             let region = region.checked_region()?;

@@ -43,7 +43,7 @@ use strongroom_provisioner::seal::KeyUri;
 use strongroom_provisioner::{Progress, Result};
 use strongroom_region::{down, first_use, upgrade};
 
-use crate::commands::arguments::{ClusterOptions, RegionOptions};
+use crate::commands::arguments::{ClusterOptions, RegionOptions, Target};
 
 /// Strongroom, an open CloudHSM
 #[derive(Parser)]
@@ -227,23 +227,25 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Container(options) => return container::run(options),
         Command::Down(options) => down::run(&options.local_region()?, progress),
         Command::Status { region, json, digest, ready } => {
-            return status::run(&region.open()?, json, digest, ready);
+            return status::run(region.open()?.dir(), json, digest, ready);
         }
         Command::Upgrade { region, no_restart: true, .. } => {
-            upgrade::raise_without_restart(&region.open()?, progress)
+            upgrade::raise_without_restart(region.open()?.dir(), progress)
         }
         Command::Upgrade { region, raise, .. } => {
-            let region = region.open_for_changes(false, &region.prompts())?;
-            // A restart beside a removal could cost the majority.
-            let _lock =
-                region.has_servers().then(|| region.lock_for_changes(progress)).transpose()?;
-            upgrade::run(&region, raise, progress)
+            match region.open_for_changes(false, &region.prompts())? {
+                Target::Region(region) => upgrade::run(&region, raise, progress),
+                Target::Servers(dir) => strongroom_owner::upgrade::run(&dir, raise, progress),
+                Target::Owner(session) => {
+                    strongroom_owner::upgrade::run(&session.dir, raise, progress)
+                }
+            }
         }
         Command::Replace(options) => servers::replace(&options),
         Command::Leave(options) => servers::leave(&options),
         Command::Zeroise { hsm_id, region, force } => {
-            let region = region.open_as_owner(&region.prompts())?;
-            remove::zeroise(&clusters::of_hsm(&region, &hsm_id)?, &hsm_id, force, progress)
+            let target = region.open_as_owner(&region.prompts())?;
+            remove::zeroise(&clusters::of_hsm(target.dir(), &hsm_id)?, &hsm_id, force, progress)
         }
         Command::AcceptLoss { hsm_ids, region } => {
             let region = region.local_region()?;
@@ -253,14 +255,18 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Recover(options) => recover::run(&options),
         Command::Unlock(options) => unlock::run(&options),
         Command::ConfirmClock(options) => {
-            let region = options.open_as_owner(&options.prompts())?;
-            confirm_clock::run(&region, |dir| Ok(strongroom_control::confirm_clock(dir)?), progress)
+            let target = options.open_as_owner(&options.prompts())?;
+            confirm_clock::run(
+                target.dir(),
+                |dir| Ok(strongroom_control::confirm_clock(dir)?),
+                progress,
+            )
         }
         Command::Salvage(options) => salvage::run(&options),
         Command::Renew(options) => renew::run(&options),
         Command::Console(options) => console::run(&options),
         Command::Doctor(options) => doctor::run(&options),
-        Command::Env { region, json } => up::print_env(&region.open()?, json),
+        Command::Env { region, json } => up::print_env(region.open()?.dir(), json),
         Command::Audit(command) => audit::run(command),
         Command::Report(options) => report::run(options),
         Command::Attest(command) => attest::run(&command),

@@ -37,18 +37,19 @@ pub(crate) fn run(options: &RecoverOptions) -> Result {
     let mut prompts = options.region.prompts();
     prompts.claim.yes = options.yes;
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
-    let (region, progress) = (options.region.open_as_owner(&prompts)?, progress());
-    let description = region.find()?.unwrap_or_default();
+    let (target, progress) = (options.region.open_as_owner(&prompts)?, progress());
+    let description = target.dir().find()?.unwrap_or_default();
     let id = |named: &String| description.find_hsm(named).map_or(named, |hsm| &hsm.hsm_id).clone();
     let request = RecoveryRequest {
         survivors: &options.survivors.iter().map(id).collect::<Vec<_>>(),
         signing_keys: &options.sign_with,
         signatures: &options.signature,
+        kit: target.kit(),
         confirm: &|question| prompts.confirm(question),
     };
-    let survivors = recover::run(&region, &request, &progress)?;
-    if description.has_servers() {
-        members::keep_survivors(&region, &survivors, &prompts, &progress)?;
+    let survivors = recover::run(target.dir(), &request, &progress)?;
+    if let Some(session) = target.session() {
+        members::keep_survivors(session, &survivors, &prompts, &progress)?;
     }
     Ok(())
 }

@@ -36,20 +36,20 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
     let _lock = options.region.lock_for_changes()?;
     let mut prompts = options.region.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
-    let region = options.region.open_for_changes(true, &prompts)?;
-    match (region.has_servers(), options.key.is_some() || !options.certificate.is_empty()) {
-        (true, false) => {
+    let target = options.region.open_for_changes(true, &prompts)?;
+    match (target.session(), options.key.is_some() || !options.certificate.is_empty()) {
+        (Some(session), false) => {
             let progress = progress();
-            members::renew(&region, &prompts, &progress)?;
-            return gateways::restart_failed(&region, &progress);
+            members::renew(session, &prompts, &progress)?;
+            return gateways::restart_failed(session, &progress);
         }
-        (true, true) => bail!(
+        (Some(_), true) => bail!(
             "the recovery kit signs for a cluster of servers: leave --key and --certificate out"
         ),
-        (false, false) => {
+        (None, false) => {
             bail!("renewing needs customerCA's key or new certificates: add --key or --certificate")
         }
-        (false, true) => {}
+        (None, true) => {}
     }
     let source = match &options.key {
         Some(key) => {
@@ -61,5 +61,5 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
             RenewalSource::Given(given.collect::<Result<_, _>>()?)
         }
     };
-    renew::run(&region, &source, &options.ca, &progress())
+    renew::run(target.dir(), &source, &options.ca, &progress())
 }

@@ -9,14 +9,16 @@ use strongroom_owner::gateways::{KmsAccount, KmsAccountSettings, KmsAccountStore
 use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
 use strongroom_owner::members;
 use strongroom_owner::restore::{self, RestoreSettings};
-use strongroom_provisioner::directory::{GatewayKind, Region, ServerLocation, shell_quote, volume};
+use strongroom_provisioner::directory::{
+    GatewayKind, OwnerDir, ServerLocation, shell_quote, volume,
+};
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
 use zeroize::Zeroizing;
 
-use super::arguments::{ClusterOptions, KitOptions, ModeArgument};
+use super::arguments::{ClusterOptions, KitOptions, ModeArgument, Target};
 use super::progress;
 use super::prompts::ClaimOptions;
 
@@ -140,8 +142,8 @@ pub(crate) struct LeaveOptions {
 }
 
 impl NewClusterOptions {
-    fn settings(&self) -> (Region, NewClusterSettings) {
-        let region = Region::at(&self.dir);
+    fn settings(&self) -> (OwnerDir, NewClusterSettings) {
+        let region = OwnerDir::at(&self.dir);
         let settings = NewClusterSettings {
             servers: self.servers.clone(),
             kit_file: self.kit.file(&region),
@@ -237,36 +239,31 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
 pub(crate) fn add(options: &AddOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&options.claim);
-    let region = options.cluster.open_for_changes(true, &prompts)?;
-    if !region.has_servers() {
-        region.description()?;
+    let target = options.cluster.open_for_changes(true, &prompts)?;
+    let Some(session) = target.session() else {
+        target.dir().description()?;
         bail!(
             "this region has no servers: `strongroom up --hsms N{}` adds HSMs to it",
-            region.dir_option()
+            target.dir().dir_option()
         );
-    }
-    members::add(&region, &options.servers, &prompts, &progress())
+    };
+    members::add(session, &options.servers, &prompts, &progress())
 }
 
 pub(crate) fn replace(options: &ReplaceOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
     let prompts = options.cluster.kit.prompts(&options.claim);
-    let region = options.cluster.open_for_changes(true, &prompts)?;
-    match &options.new {
-        new if region.has_servers() => members::replace(
-            &region,
-            (&options.old, new.as_ref()),
-            options.force,
-            &prompts,
-            &progress(),
-        ),
-        Some(new) => bail!(
-            "{} is not the directory of a cluster of servers, so leave {new} out",
-            region.dir().display()
-        ),
-        None => {
-            removal::run(&region, &options.old, RemovalKind::Replace, options.force, &progress())
+    let target = options.cluster.open_for_changes(true, &prompts)?;
+    let (old, force) = (&options.old, options.force);
+    match (target.session(), &options.new) {
+        (Some(session), new) => {
+            members::replace(session, (old, new.as_ref()), force, &prompts, &progress())
         }
+        (None, Some(new)) => bail!(
+            "{} is not the directory of a cluster of servers, so leave {new} out",
+            target.dir().dir().display()
+        ),
+        (None, None) => removal::run(target.dir(), old, RemovalKind::Replace, force, &progress()),
     }
 }
 
@@ -274,22 +271,26 @@ pub(crate) fn leave(options: &LeaveOptions) -> Result {
     let _lock = options.cluster.lock_for_changes()?;
     let mut prompts = options.cluster.prompts();
     prompts.claim.admin_password_file.clone_from(&options.admin_password_file);
-    let region = options.cluster.open_for_changes(options.force, &prompts)?;
+    let (hsm, force) = (&options.hsm, options.force);
+    let target = options.cluster.open_for_changes(force, &prompts)?;
     let progress = progress();
-    if !region.has_servers() {
-        return removal::run(&region, &options.hsm, RemovalKind::Leave, options.force, &progress);
-    }
-    remove::leave(&region, &options.hsm, options.force, &progress)?;
-    if region.kit().is_some() {
-        members::update_gateways(&region, &prompts, &progress)
-    } else {
-        Ok(())
+    match target {
+        Target::Region(region) => removal::run(&region, hsm, RemovalKind::Leave, force, &progress),
+        Target::Servers(dir) => remove::leave(&dir, hsm, force, None, &progress),
+        Target::Owner(session) => {
+            remove::leave(&session.dir, hsm, force, Some(&session.kit), &progress)?;
+            members::update_gateways(&session, &prompts, &progress)
+        }
     }
 }
 
-fn print_next_steps(region: &Region, cluster: &NewClusterSettings, progress: &Progress) -> Result {
-    let option = region.dir_option();
-    let config = shell_quote(&region.client_config().display().to_string());
+fn print_next_steps(
+    owner_dir: &OwnerDir,
+    cluster: &NewClusterSettings,
+    progress: &Progress,
+) -> Result {
+    let option = owner_dir.dir_option();
+    let config = shell_quote(&owner_dir.client_config().display().to_string());
     progress.line(format_args!(
         "Ready after {} ms. This is software, not FIPS-validated.\n\n\
          Keep {} and its passphrase offline, in two places. They open every key, and without them no backup does.\n\n\
@@ -300,12 +301,12 @@ fn print_next_steps(region: &Region, cluster: &NewClusterSettings, progress: &Pr
         progress.total_ms(),
         cluster.kit_file.display(),
     ));
-    if region.description()?.kms.is_some() {
+    if owner_dir.description()?.kms.is_some() {
         progress.line(format_args!(
             "  strongroom kms access-key create --user admin --rights full{option}"
         ));
     }
-    if region.description()?.kmip.is_some() {
+    if owner_dir.description()?.kmip.is_some() {
         progress.line(format_args!("  strongroom kmip client add NAME --out DIR{option}"));
     }
     Ok(())

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use strongroom_diagnosis::status::StatusReport;
 use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::{Region, clusters};
+use strongroom_provisioner::directory::{ClusterDir, clusters};
+use strongroom_provisioner::driver::Deployment;
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway, services};
 
@@ -13,11 +14,16 @@ use super::{print, progress};
 
 /// Prints the state. Succeeds if every HSM answers, and, in a directory without a cluster of `up`, the API runs. With
 /// `ready`, the clusters that the API made don't count, `up` must have finished, and all HSMs and services must serve.
-pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> Result<ExitCode> {
-    let api_runs = control::is_running(&clusters::region_of(region));
+pub(crate) fn run(
+    cluster_dir: &ClusterDir,
+    as_json: bool,
+    digest: bool,
+    ready: bool,
+) -> Result<ExitCode> {
+    let api_runs = control::is_running(&cluster_dir.region());
     let mut is_well = api_runs;
-    let (mut whole, mut made) = (json!({ "region": region.dir() }), Vec::new());
-    for (folder, mut description) in clusters::all(region)? {
+    let (mut whole, mut made) = (json!({ "region": cluster_dir.dir() }), Vec::new());
+    for (folder, mut description) in clusters::all(cluster_dir)? {
         description.cluster_id = clusters::id(&folder)?;
         if clusters::parked_marker(&folder).exists() {
             description.hsms.clear();
@@ -33,11 +39,10 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
         if description.hsms.is_empty() && !as_json {
             print("  no HSM; `aws cloudhsmv2 create-hsm` starts one");
         }
-        if folder.dir() == region.dir() {
+        if folder.dir() == cluster_dir.dir() {
             // Only `up` marks a directory as set up.
-            let has_finished = description.has_servers()
-                || clusters::is_api_managed(region)
-                || (region.is_set_up() && !strongroom_region::up::is_in_progress(region));
+            let has_finished = cluster_dir.deployment() != Deployment::Up
+                || (cluster_dir.is_set_up() && !strongroom_region::up::is_in_progress(cluster_dir));
             is_well = if ready { is_ready && has_finished } else { answers };
             whole = json;
         } else {
@@ -45,13 +50,14 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
             made.push(json);
         }
     }
-    let endpoint = RegionApi::of(region)?.map(|api| api.endpoint());
-    let kms = gateway::kms::status(region);
-    let kmip = gateway::kmip::status(region);
-    let failures = if ready { services::failures(region) } else { Vec::new() };
+    let endpoint = RegionApi::of(cluster_dir)?.map(|api| api.endpoint());
+    let kms = gateway::kms::status(cluster_dir);
+    let kmip = gateway::kmip::status(cluster_dir);
+    let failures = if ready { services::failures(cluster_dir) } else { Vec::new() };
     is_well &= failures.is_empty();
     // An emulator's gateway stays down if its seed fails.
-    is_well &= !(ready && gateway::kms::is_emulator(region)) || kms.is_some_and(|(_, runs)| runs);
+    is_well &=
+        !(ready && gateway::kms::is_emulator(cluster_dir)) || kms.is_some_and(|(_, runs)| runs);
     if as_json {
         whole["api"] = json!({ "endpoint": endpoint, "running": api_runs });
         if let Some((address, runs)) = kms {
@@ -70,7 +76,7 @@ pub(crate) fn run(region: &Region, as_json: bool, digest: bool, ready: bool) -> 
             if runs {
                 "running".to_owned()
             } else {
-                format!("stopped; {}", control::how_to_start(region))
+                format!("stopped; {}", control::how_to_start(cluster_dir))
             }
         };
         print(format_args!("API on {endpoint}: {}", state(api_runs)));

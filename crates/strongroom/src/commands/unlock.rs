@@ -27,7 +27,8 @@ pub(crate) struct UnlockOptions {
 
 /// Unlocks the admin. Without a key or a signature, it writes the statement to sign and fails.
 pub(crate) fn run(options: &UnlockOptions) -> Result {
-    let region = clusters::default(&options.region.open_as_owner(&options.region.prompts())?)?;
+    let target = options.region.open_as_owner(&options.region.prompts())?;
+    let region = clusters::default(target.dir())?;
     let (mut hsm, status) = members::connect_to_leader(&region, &region.description()?.serving())?;
     let name = options.name.to_ascii_lowercase();
     let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
@@ -38,7 +39,7 @@ pub(crate) fn run(options: &UnlockOptions) -> Result {
         );
     };
     let statement = admin.unlock_statement(&status.cluster_id);
-    let signature = match (&options.sign_with, &options.signature, region.kit()) {
+    let signature = match (&options.sign_with, &options.signature, target.kit()) {
         (Some(key), ..) => certificates::sign(key, statement.as_bytes())?.1,
         (None, Some(file), _) => read_file(file, strongroom_files::pem::binary)?.to_vec(),
         (None, None, Some(kit)) => kit.customer_ca().sign_message(statement.as_bytes())?.1,

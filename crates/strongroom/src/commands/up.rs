@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_provisioner::Result;
-use strongroom_provisioner::directory::{Region, shell_quote, volume};
+use strongroom_provisioner::directory::{ClusterDir, shell_quote, volume};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_region::identity::RegionIdentity;
 use strongroom_region::layout::HsmLayout;
@@ -114,8 +114,8 @@ pub(crate) fn run(options: UpOptions) -> Result {
 ///
 /// # Errors
 /// If there is no region, or it has no credentials yet.
-pub(crate) fn print_env(region: &Region, json: bool) -> Result {
-    let variables = strongroom_region::env::variables(region, LIBRARIES, |warning| {
+pub(crate) fn print_env(cluster_dir: &ClusterDir, json: bool) -> Result {
+    let variables = strongroom_region::env::variables(cluster_dir, LIBRARIES, |warning| {
         eprintln!("strongroom: {warning}")
     })?;
     if json {

@@ -12,17 +12,17 @@ use strongroom_wire::admin::HsmState;
 
 use super::{ProcessProvisioner, TaskResult, final_if_refused};
 use strongroom_provisioner::admin::state_text;
-use strongroom_provisioner::directory::clusters;
+use strongroom_provisioner::driver::Deployment;
 use strongroom_provisioner::{Error, driver};
 
 impl BackupOperations for ProcessProvisioner {
     fn back_up(&self, cluster_id: &str, file: &Path) -> TaskResult<()> {
-        let region = self.region.cluster(cluster_id);
-        let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
+        let cluster_dir = self.region.cluster(cluster_id);
+        let (mut hsm, _) = self.connect_to_serving_hsm(&cluster_dir)?;
         // The cluster of `up` has a backup key of its own, even if the region file names none.
-        let is_allowed =
-            self.settings.backup_key_dir.is_some() || !clusters::is_api_managed(&region);
-        let fleet = is_allowed && region.description()?.backup_key_dir.is_some();
+        let is_allowed = self.settings.backup_key_dir.is_some()
+            || cluster_dir.deployment() != Deployment::ControlPlane;
+        let fleet = is_allowed && cluster_dir.description()?.backup_key_dir.is_some();
         hsm.back_up(file, fleet).map_err(|error| match error {
             Error::Refused(message) if message.starts_with(NO_BACKUP_RECIPIENT) => {
                 ProvisionError::NoBackupKey(message)
@@ -50,14 +50,14 @@ impl BackupOperations for ProcessProvisioner {
         policy: JoinPolicy,
         file: &Path,
     ) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description()?;
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        let mut description = cluster_dir.description()?;
         let backup = describe_backup(file).map_err(|e| ProvisionError::Refused(e.to_string()))?;
         // HSMs that join check the cluster by it.
         let anchor = pem::encode("CERTIFICATE", &backup.trust_anchor);
-        let path = region.customer_ca().certificate;
+        let path = cluster_dir.customer_ca().certificate;
         write_atomically(&path, anchor.as_bytes()).map_err(Error::from)?;
-        self.save_placement(&region, &mut description, place, policy, true)?;
+        self.save_placement(&cluster_dir, &mut description, place, policy, true)?;
         stop_point("restore-hsm:described");
 
         let Some(hsm) = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id).cloned()
@@ -66,8 +66,8 @@ impl BackupOperations for ProcessProvisioner {
                 "the HSM was removed in the meantime".to_owned(),
             ));
         };
-        self.start(&region, &description, &hsm)?;
-        let mut admin = driver::connect(&region, &hsm)?;
+        self.start(&cluster_dir, &description, &hsm)?;
+        let mut admin = driver::connect(&cluster_dir, &hsm)?;
         let mut status = admin.status()?;
         if status.state() == HsmState::Waiting {
             admin.send_backup(file, true).map_err(final_if_refused)?;
@@ -77,7 +77,7 @@ impl BackupOperations for ProcessProvisioner {
         // The owner certified the original cluster, so HSMs and clients use its id.
         if description.cluster_id != status.cluster_id && !status.cluster_id.is_empty() {
             description.cluster_id.clone_from(&status.cluster_id);
-            region.save_description(&description)?;
+            cluster_dir.save_description(&description)?;
         }
         match status.state() {
             HsmState::Serving => Ok(()),

@@ -29,7 +29,7 @@ use self::host_watch::{HostWatch, place_on};
 use crate::provisioner::ClusterProblems;
 use strongroom_provisioner::admin::{AdminClient, impairment, state_text};
 use strongroom_provisioner::directory::{
-    ClusterDescription, HsmDescription, PendingRemoval, Region, addresses, clusters,
+    ClusterDescription, ClusterDir, HsmDescription, PendingRemoval, Region, addresses, clusters,
     create_private_dir, markers,
 };
 use strongroom_provisioner::driver::host_backup_key::RegionBackupKey;
@@ -105,11 +105,13 @@ impl ProcessProvisioner {
     /// Starts an HSM, and keeps its process to reap it later.
     fn start(
         &self,
-        region: &Region,
+        cluster_dir: &ClusterDir,
         description: &ClusterDescription,
         hsm: &HsmDescription,
     ) -> TaskResult<()> {
-        if let StartOutcome::Spawned(child) = driver::of(region, hsm).start(description, false)? {
+        if let StartOutcome::Spawned(child) =
+            driver::of(cluster_dir, hsm).start(description, false)?
+        {
             self.children.lock().unwrap_or_else(PoisonError::into_inner).push(child);
         }
         Ok(())
@@ -118,13 +120,13 @@ impl ProcessProvisioner {
     /// Records an HSM's place in the cluster's description, and for a new HSM whether it joins or founds the cluster.
     fn save_placement(
         &self,
-        region: &Region,
+        cluster_dir: &ClusterDir,
         description: &mut ClusterDescription,
         place: &HsmPlacement,
         policy: JoinPolicy,
         joins: bool,
     ) -> TaskResult<()> {
-        unmark_parked(region)?;
+        unmark_parked(cluster_dir)?;
         let before = description.clone();
         description.owner_admits = policy == JoinPolicy::Owner;
         description.backup_key_dir.clone_from(&self.settings.backup_key_dir);
@@ -138,7 +140,7 @@ impl ProcessProvisioner {
             None => description.hsms.push(self.new_hsm(place, joins)?),
         }
         if *description != before {
-            region.save_description(description)?;
+            cluster_dir.save_description(description)?;
         }
         Ok(())
     }
@@ -161,10 +163,14 @@ impl ProcessProvisioner {
     }
 
     /// Makes a cluster match its description.
-    fn reconcile(&self, region: &Region, description: &mut ClusterDescription) -> TaskResult<()> {
-        self.follow_hosts(region, description)?;
+    fn reconcile(
+        &self,
+        cluster_dir: &ClusterDir,
+        description: &mut ClusterDescription,
+    ) -> TaskResult<()> {
+        self.follow_hosts(cluster_dir, description)?;
         let silent = Progress::new(|_| {});
-        let mut reconciler = Reconciler::new(region, &silent, false);
+        let mut reconciler = Reconciler::new(cluster_dir, &silent, false);
         let started = reconciler.start(description);
         let settled = started.and_then(|()| reconciler.reconcile_members(description));
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
@@ -175,13 +181,13 @@ impl ProcessProvisioner {
     /// Tells a host's agent of a running HSM that its older version has started.
     fn ensure_supervised(
         &self,
-        region: &Region,
+        cluster_dir: &ClusterDir,
         cluster: &ClusterDescription,
         hsm: &HsmDescription,
     ) {
         if let Some(host) = &hsm.host
             && self.hosts.is_unsupervised(host, &hsm.hsm_id)
-            && let Err(e) = (AgentClient { region, hsm, host }).supervise(cluster)
+            && let Err(e) = (AgentClient { cluster_dir, hsm, host }).supervise(cluster)
         {
             tracing::warn!("{} will not start without the control plane: {e}", hsm.hsm_id);
         }
@@ -212,19 +218,22 @@ impl ProcessProvisioner {
         children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
     }
 
-    fn restart_all(&self, region: &Region, cluster_id: &str) -> TaskResult<()> {
-        for hsm in region.description()?.serving() {
+    fn restart_all(&self, cluster_dir: &ClusterDir, cluster_id: &str) -> TaskResult<()> {
+        for hsm in cluster_dir.description()?.serving() {
             self.restart_hsm(cluster_id, &hsm.hsm_id)?;
         }
         Ok(())
     }
 
     /// An HSM of the cluster that answers.
-    fn connect_to_serving_hsm(&self, region: &Region) -> TaskResult<(AdminClient, StatusReply)> {
-        let hsms = region.description()?.serving();
+    fn connect_to_serving_hsm(
+        &self,
+        cluster_dir: &ClusterDir,
+    ) -> TaskResult<(AdminClient, StatusReply)> {
+        let hsms = cluster_dir.description()?.serving();
         let mut why = ProvisionError::Transient("the cluster has no HSM".to_owned());
         for hsm in &hsms {
-            let answers = driver::connect(region, hsm).and_then(|mut admin| {
+            let answers = driver::connect(cluster_dir, hsm).and_then(|mut admin| {
                 let status = admin.status()?;
                 Ok((admin, status))
             });
@@ -248,12 +257,12 @@ impl ProcessProvisioner {
 
 impl Provisioner for ProcessProvisioner {
     fn create_cluster(&self, cluster_id: &str, fips: bool) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
-        create_private_dir(region.dir())?;
-        certificates::create_provisioner_identity(&region.provisioner())?;
-        if region.find()?.is_none() {
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        create_private_dir(cluster_dir.dir())?;
+        certificates::create_provisioner_identity(&cluster_dir.provisioner())?;
+        if cluster_dir.find()?.is_none() {
             let seal = self.seal.clone();
-            region.save_description(&ClusterDescription {
+            cluster_dir.save_description(&ClusterDescription {
                 seal,
                 ..ClusterDescription::new(cluster_id, fips)
             })?;
@@ -267,14 +276,14 @@ impl Provisioner for ProcessProvisioner {
         place: &HsmPlacement,
         policy: JoinPolicy,
     ) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description()?;
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        let mut description = cluster_dir.description()?;
         let joins = !description.hsms.is_empty();
-        self.save_placement(&region, &mut description, place, policy, joins)?;
+        self.save_placement(&cluster_dir, &mut description, place, policy, joins)?;
         stop_point("add-hsm:described");
-        self.reconcile(&region, &mut description)?;
+        self.reconcile(&cluster_dir, &mut description)?;
         let added = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id);
-        let status = added.map(|hsm| driver::status(&region, hsm));
+        let status = added.map(|hsm| driver::status(&cluster_dir, hsm));
         match status {
             Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
             Some(Ok(status)) => {
@@ -288,17 +297,17 @@ impl Provisioner for ProcessProvisioner {
     }
 
     fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description()?;
-        self.follow_host(&region, &mut description, hsm_id)?;
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        let mut description = cluster_dir.description()?;
+        self.follow_host(&cluster_dir, &mut description, hsm_id)?;
         let Ok(hsm) = description.hsm(hsm_id) else { return Ok(()) };
-        unmark_parked(&region)?;
-        self.start(&region, &description, hsm)
+        unmark_parked(&cluster_dir)?;
+        self.start(&cluster_dir, &description, hsm)
     }
 
     fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description()?;
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        let mut description = cluster_dir.description()?;
         let is_new = description.hsms.iter().all(|hsm| hsm.hsm_id != new.hsm_id);
         if let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == old) {
             let stays = hsm.address == new.address;
@@ -308,33 +317,33 @@ impl Provisioner for ProcessProvisioner {
             if !stays && is_new {
                 description.hsms.push(self.new_hsm(new, true)?);
             }
-            region.save_description(&description)?;
+            cluster_dir.save_description(&description)?;
         }
         stop_point("replace-hsm:described");
-        self.reconcile(&region, &mut description)
+        self.reconcile(&cluster_dir, &mut description)
     }
 
     fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<RemovalOutcome> {
-        let region = self.region.api_cluster(cluster_id);
-        let mut description = region.description()?;
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        let mut description = cluster_dir.description()?;
         let staying = description.staying();
         let Some(hsm) = description.hsms.iter_mut().find(|hsm| hsm.hsm_id == hsm_id) else {
             return Ok(RemovalOutcome::Erased);
         };
         if staying.iter().all(|other| other.hsm_id == hsm_id) {
-            driver::of(&region, hsm).stop()?;
+            driver::of(&cluster_dir, hsm).stop()?;
             self.reap();
             self.mark_parked(cluster_id)?;
             return Ok(RemovalOutcome::Parked);
         }
-        let force = match driver::status(&region, hsm) {
+        let force = match driver::status(&cluster_dir, hsm) {
             Ok(status) => match status.state() {
                 HsmState::Serving => false,
                 HsmState::Waiting | HsmState::Retired => true,
                 // Its vote may be needed for its own removal, so it has to be in touch again first.
                 state => {
                     // After `down`, the tasks that restart the others wait behind this one.
-                    let _ = self.restart_all(&region, cluster_id);
+                    let _ = self.restart_all(&cluster_dir, cluster_id);
                     return Err(ProvisionError::Transient(state_text(state).to_owned()));
                 }
             },
@@ -354,9 +363,9 @@ impl Provisioner for ProcessProvisioner {
             },
         };
         hsm.leaving = Some(PendingRemoval { force, ..PendingRemoval::default() });
-        region.save_description(&description)?;
+        cluster_dir.save_description(&description)?;
         stop_point("remove-hsm:described");
-        self.reconcile(&region, &mut description)?;
+        self.reconcile(&cluster_dir, &mut description)?;
         self.reap();
         Ok(RemovalOutcome::Erased)
     }
@@ -382,12 +391,12 @@ impl Provisioner for ProcessProvisioner {
     }
 
     fn initialise(&self, cluster_id: &str, owner: &OwnerCertificates<'_>) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
+        let cluster_dir = self.region.api_cluster(cluster_id);
         // Before initialisation, nothing else restarts a dead HSM.
-        self.restart_all(&region, cluster_id)?;
-        let (mut hsm, status) = self.connect_to_serving_hsm(&region)?;
+        self.restart_all(&cluster_dir, cluster_id)?;
+        let (mut hsm, status) = self.connect_to_serving_hsm(&cluster_dir)?;
         // HSMs that join check the cluster by it.
-        let anchor = region.customer_ca().certificate;
+        let anchor = cluster_dir.customer_ca().certificate;
         write_atomically(&anchor, owner.trust_anchor.as_bytes()).map_err(Error::from)?;
         if status.phase() != ClusterPhase::Uninitialized {
             // An earlier attempt succeeded, but its reply was lost.
@@ -398,42 +407,42 @@ impl Provisioner for ProcessProvisioner {
     }
 
     fn set_quota(&self, cluster_id: &str, quota: ClusterQuota) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
+        let cluster_dir = self.region.api_cluster(cluster_id);
         // A change needs a majority, and no other task starts HSMs while this one waits for it.
-        self.restart_all(&region, cluster_id)?;
-        let (mut hsm, _) = self.connect_to_serving_hsm(&region)?;
+        self.restart_all(&cluster_dir, cluster_id)?;
+        let (mut hsm, _) = self.connect_to_serving_hsm(&cluster_dir)?;
         let ClusterQuota { keys, asymmetric_keys, users } = quota;
         hsm.set_quota(SetQuota { keys, asymmetric_keys, users }).map_err(Into::into)
     }
 
     fn delete_cluster(&self, cluster_id: &str) -> TaskResult<()> {
-        let region = self.region.api_cluster(cluster_id);
-        let Some(description) = region.find()? else {
+        let cluster_dir = self.region.api_cluster(cluster_id);
+        let Some(description) = cluster_dir.find()? else {
             // Its description goes last.
-            return remove(&region);
+            return remove(&cluster_dir);
         };
         for hsm in &description.hsms {
-            driver::of(&region, hsm).force_stop()?;
-            driver::of(&region, hsm).erase()?;
+            driver::of(&cluster_dir, hsm).force_stop()?;
+            driver::of(&cluster_dir, hsm).erase()?;
         }
         self.reap();
         stop_point("delete-cluster:ended");
-        remove(&region)
+        remove(&cluster_dir)
     }
 
     fn cluster_health(&self, cluster_id: &str) -> ClusterHealth {
         self.reap();
-        let region = self.region.cluster(cluster_id);
-        let Ok(description) = region.description() else { return ClusterHealth::default() };
+        let cluster_dir = self.region.cluster(cluster_id);
+        let Ok(description) = cluster_dir.description() else { return ClusterHealth::default() };
         let mut look = ClusterHealth::default();
         let hsms = description.serving();
-        let statuses = driver::statuses(&region, &hsms);
+        let statuses = driver::statuses(&cluster_dir, &hsms);
         let in_contact = in_contact(&statuses);
-        moves::announce_addresses(&region, &hsms, &statuses);
+        moves::announce_addresses(&cluster_dir, &hsms, &statuses);
         look.places = hsms.iter().filter(|hsm| hsm.host.is_some()).cloned().map(place).collect();
         for (hsm, status) in hsms.iter().zip(statuses) {
             let away = match (&status, &hsm.host) {
-                (Err(_), Some(host)) => AgentClient { region: &region, hsm, host }.refresh().err(),
+                (Err(_), Some(_)) => driver::of(&cluster_dir, hsm).refresh_files().err(),
                 _ => None,
             };
             let health = match status {
@@ -448,8 +457,8 @@ impl Provisioner for ProcessProvisioner {
                     }
                 }
                 Ok(status) => {
-                    markers::record_position(&region, hsm, &status);
-                    self.ensure_supervised(&region, &description, hsm);
+                    markers::record_position(&cluster_dir, hsm, &status);
+                    self.ensure_supervised(&cluster_dir, &description, hsm);
                     look.active |= status.phase() == ClusterPhase::Active;
                     if status.leader == status.hsm_id && !status.cluster_certificate.is_empty() {
                         look.certificate = Some(status.cluster_certificate.clone());
@@ -460,17 +469,17 @@ impl Provisioner for ProcessProvisioner {
                             hsm.hsm_id,
                             state_text(status.state())
                         )),
-                        _ => impairment(&region, &status)
+                        _ => impairment(&cluster_dir, &status)
                             .map_or(HsmHealth::Healthy, HsmHealth::Impaired),
                     }
                 }
-                Err(_) if region.zeroised_record(hsm).exists() => {
+                Err(_) if cluster_dir.zeroised_record(hsm).exists() => {
                     HsmHealth::Lost(format!("{} has destroyed its secrets", hsm.hsm_id))
                 }
-                Err(_) if !region.device_certificate(hsm).exists() => {
+                Err(_) if !cluster_dir.device_certificate(hsm).exists() => {
                     HsmHealth::Lost(format!("{} has lost its data", hsm.hsm_id))
                 }
-                Err(e) => match supervisor::disk_problem(&region, hsm) {
+                Err(e) => match supervisor::disk_problem(&cluster_dir, hsm) {
                     Some(problem) => HsmHealth::Impaired(format!("{e}: {problem}")),
                     None => HsmHealth::Down(e.to_string()),
                 },
@@ -535,8 +544,8 @@ impl Provisioner for ProcessProvisioner {
     }
 }
 
-fn unmark_parked(region: &Region) -> Result {
-    let mark = clusters::parked_marker(region);
+fn unmark_parked(cluster_dir: &ClusterDir) -> Result {
+    let mark = clusters::parked_marker(cluster_dir);
     if mark.exists() { fs::remove_file(&mark).map_err(Error::file(&mark)) } else { Ok(()) }
 }
 
@@ -554,10 +563,10 @@ fn in_contact(statuses: &[Result<StatusReply>]) -> BTreeSet<String> {
 }
 
 /// Removes a cluster's directory: the keys of its HSMs' seals go with it.
-fn remove(region: &Region) -> TaskResult<()> {
-    match fs::remove_dir_all(region.dir()) {
+fn remove(cluster_dir: &ClusterDir) -> TaskResult<()> {
+    match fs::remove_dir_all(cluster_dir.dir()) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            Err(ProvisionError::Transient(format!("{}: {e}", region.dir().display())))
+            Err(ProvisionError::Transient(format!("{}: {e}", cluster_dir.dir().display())))
         }
         _ => Ok(()),
     }

@@ -7,7 +7,9 @@ use crate::ProvisionError;
 use strongroom_wire::admin::StatusReply;
 
 use super::{ProcessProvisioner, TaskResult};
-use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region, clusters};
+use strongroom_provisioner::directory::{
+    ClusterDescription, ClusterDir, HsmDescription, Region, clusters,
+};
 use strongroom_provisioner::reconcile::members;
 use strongroom_provisioner::{Result, driver};
 
@@ -15,7 +17,7 @@ impl ProcessProvisioner {
     /// Moves all HSMs of a cluster that can be moved. The start of any other one says what is wrong.
     pub(super) fn follow_hosts(
         &self,
-        region: &Region,
+        cluster_dir: &ClusterDir,
         description: &mut ClusterDescription,
     ) -> TaskResult<()> {
         for hsm in description.staying() {
@@ -23,7 +25,7 @@ impl ProcessProvisioner {
             if self.hosts.is_silent(hsm.host.as_deref()) {
                 continue;
             }
-            match self.follow_host(region, description, &hsm.hsm_id) {
+            match self.follow_host(cluster_dir, description, &hsm.hsm_id) {
                 Err(ProvisionError::HostUnreachable(_)) => {}
                 other => other?,
             }
@@ -37,7 +39,7 @@ impl ProcessProvisioner {
     /// [`ProvisionError::HostUnreachable`] if there is none: like an absent host, that is no reason to replace the HSM.
     pub(super) fn follow_host(
         &self,
-        region: &Region,
+        cluster_dir: &ClusterDir,
         description: &mut ClusterDescription,
         hsm_id: &str,
     ) -> TaskResult<()> {
@@ -59,17 +61,17 @@ impl ProcessProvisioner {
             )));
         };
         // If only its agent was restarted, it still listens at the old address.
-        driver::of(region, hsm).stop()?;
+        driver::of(cluster_dir, hsm).stop()?;
         tracing::info!(host, "{hsm_id} moves from {} to {address}", hsm.address);
         hsm.address_v6 = hsm.address_v6.and_then(|old| paired_address(old, address));
         hsm.address = address;
-        Ok(region.save_description(description)?)
+        Ok(cluster_dir.save_description(description)?)
     }
 }
 
 /// Tells HSMs that are cut off where the others listen. They forget that when they restart.
 pub(super) fn announce_addresses(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsms: &[HsmDescription],
     statuses: &[Result<StatusReply>],
 ) {
@@ -79,7 +81,7 @@ pub(super) fn announce_addresses(
     }
     let responding = hsms.iter().zip(statuses).filter(|(_, status)| status.is_ok());
     let responding: Vec<_> = responding.map(|(hsm, _)| hsm.clone()).collect();
-    if let Err(e) = members::update_addresses(region, &responding) {
+    if let Err(e) = members::update_addresses(cluster_dir, &responding) {
         tracing::warn!("cannot tell the HSMs one another's addresses: {e}");
     }
 }

@@ -13,11 +13,11 @@ use strongroom_provisioner::{Error, Result, driver};
 
 impl ProcessProvisioner {
     fn fetch_report(&self, cluster_id: &str, hsm_id: &str, from: u64) -> Result<HsmReport> {
-        let region = self.region.cluster(cluster_id);
-        let hsms = region.description()?.serving();
+        let cluster_dir = self.region.cluster(cluster_id);
+        let hsms = cluster_dir.description()?.serving();
         let hsm = hsms.iter().find(|hsm| hsm.hsm_id == hsm_id);
         let hsm = hsm.ok_or_else(|| Error::NotRunning(hsm_id.to_owned()))?;
-        let driver = driver::of(&region, hsm);
+        let driver = driver::of(&cluster_dir, hsm);
         // A silent agent would hold up every poll until its time-out.
         let report = (!self.hosts.is_silent(hsm.host.as_deref())).then(|| driver.report().ok());
         let disk = report.flatten().map(|report| DiskSpace {
@@ -28,7 +28,7 @@ impl ProcessProvisioner {
         let (mut status, load) = admin.load()?;
         // An HSM of 0.1.0 does not report its clock.
         status.time_seconds.get_or_insert_with(calendar::now);
-        let certificates = expiry::of_directory(&region);
+        let certificates = expiry::of_directory(&cluster_dir);
         Ok(HsmReport {
             log: page(admin.management_log(from)?)?,
             readings: HsmReadings { status, load, disk, certificates },

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Region, write_json};
+use strongroom_provisioner::directory::{ClusterDescription, ClusterDir, GatewayKind, write_json};
 use strongroom_provisioner::driver::GatewayListeners;
 use strongroom_provisioner::driver::server_protocol::{PORT_KMIP, PORT_KMIP_METRICS};
 use strongroom_provisioner::{Error, Progress, Result, usage};
@@ -13,13 +13,13 @@ use crate::control;
 /// Starts the gateway unless it runs, if the region has one or `names` asks for one. They are more names for its certificate, and
 /// replace earlier ones unless there are none.
 pub(crate) fn start(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     names: Option<&[String]>,
     foreground: bool,
     progress: &Progress,
 ) -> Result {
-    let gateway = gateway(region);
+    let gateway = gateway(cluster_dir);
     if names.is_none() && !gateway.state_file().exists() {
         return Ok(());
     }
@@ -52,22 +52,22 @@ pub(crate) fn start(
     start().map_err(Error::starting("the KMIP gateway"))?;
     progress.step(format_args!(
         "KMIP listens on {listen}; add a client with `strongroom kmip client add NAME --out DIR{}`",
-        region.dir_option()
+        cluster_dir.dir_option()
     ));
     Ok(())
 }
 
 /// The address of the region's gateway, if it has one, and whether it runs.
-pub fn status(region: &Region) -> Option<(SocketAddr, bool)> {
+pub fn status(cluster_dir: &ClusterDir) -> Option<(SocketAddr, bool)> {
     let [listen, _] =
-        ports(&region.find().ok()??).filter(|_| gateway(region).state_file().exists())?;
-    Some((listen, gateway(region).is_running()))
+        ports(&cluster_dir.find().ok()??).filter(|_| gateway(cluster_dir).state_file().exists())?;
+    Some((listen, gateway(cluster_dir).is_running()))
 }
 
 /// The gateway's part of `strongroom env`.
-pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
+pub fn variables(cluster_dir: &ClusterDir) -> Result<Vec<(&'static str, String)>> {
     const ADDRESS: &str = "STRONGROOM_KMIP";
-    if let Some(cluster) = region.find()?.filter(|cluster| cluster.kmip.is_some()) {
+    if let Some(cluster) = cluster_dir.find()?.filter(|cluster| cluster.kmip.is_some()) {
         return Ok(cluster
             .hsms
             .iter()
@@ -76,7 +76,8 @@ pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
             .into_iter()
             .collect());
     }
-    let (Some(state), Some((listen, _))) = (gateway(region).state()?, status(region)) else {
+    let (Some(state), Some((listen, _))) = (gateway(cluster_dir).state()?, status(cluster_dir))
+    else {
         return Ok(Vec::new());
     };
     Ok(vec![
@@ -97,6 +98,6 @@ pub(crate) fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 2]>
     Some([moved(PORT_KMIP)?, moved(PORT_KMIP_METRICS)?])
 }
 
-fn gateway(region: &Region) -> LocalGateway<'_> {
-    LocalGateway { region, kind: GatewayKind::Kmip }
+fn gateway(cluster_dir: &ClusterDir) -> LocalGateway<'_> {
+    LocalGateway { cluster_dir, kind: GatewayKind::Kmip }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use strongroom_control::RegionAccess;
 use strongroom_kms::AccountOwner;
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayKind, KeyFiles, Region, write_json,
+    ClusterDescription, ClusterDir, GatewayKind, KeyFiles, OwnerDir, Region, write_json,
 };
 use strongroom_provisioner::driver::GatewayListeners;
 use strongroom_provisioner::driver::server_protocol::PORT_GATEWAY;
@@ -71,53 +71,55 @@ pub(crate) fn start(
 }
 
 /// Records that `up` was told not to start the gateway.
-pub(crate) fn leave_out(region: &Region) -> Result {
-    gateway(region).set_left_out(true)
+pub(crate) fn leave_out(cluster_dir: &ClusterDir) -> Result {
+    gateway(cluster_dir).set_left_out(true)
 }
 
 /// The address of the region's gateway, if it has one, and whether it runs.
-pub fn status(region: &Region) -> Option<(SocketAddr, bool)> {
+pub fn status(cluster_dir: &ClusterDir) -> Option<(SocketAddr, bool)> {
     let [plain, ..] =
-        ports(&region.find().ok()??).filter(|_| gateway(region).state_file().exists())?;
-    Some((plain, gateway(region).is_running()))
+        ports(&cluster_dir.find().ok()??).filter(|_| gateway(cluster_dir).state_file().exists())?;
+    Some((plain, gateway(cluster_dir).is_running()))
 }
 
 /// The gateway's part of `strongroom env`.
-pub fn variables(region: &Region) -> Result<Vec<(&'static str, String)>> {
-    if let Some(cluster) = region.find()?.filter(|cluster| cluster.kms.is_some())
+pub fn variables(cluster_dir: &ClusterDir) -> Result<Vec<(&'static str, String)>> {
+    if let Some(cluster) = cluster_dir.find()?.filter(|cluster| cluster.kms.is_some())
         && let Some(server) = cluster.hsms.iter().find_map(|hsm| hsm.location())
     {
         return Ok(vec![
             ("AWS_ENDPOINT_URL_KMS", format!("https://{}", server.authority(PORT_GATEWAY))),
             ("STRONGROOM_KMS_TLS", server.authority(PORT_GATEWAY)),
-            ("STRONGROOM_KMS_CA_FILE", region.kms_ca().display().to_string()),
+            ("STRONGROOM_KMS_CA_FILE", OwnerDir::new(cluster_dir).kms_ca().display().to_string()),
         ]);
     }
-    let state = gateway(region).state()?.filter(|state| state.address.is_some());
-    let (Some(state), Some([plain, tls, _])) = (state, region.find()?.as_ref().and_then(ports))
+    let state = gateway(cluster_dir).state()?.filter(|state| state.address.is_some());
+    let (Some(state), Some([plain, tls, _])) =
+        (state, cluster_dir.find()?.as_ref().and_then(ports))
     else {
         return Ok(Vec::new());
     };
     let mut variables = vec![
         ("AWS_ENDPOINT_URL_KMS", format!("http://{plain}")),
         ("STRONGROOM_KMS_TLS", tls.to_string()),
-        ("STRONGROOM_KMS_CA_FILE", tls_files(region).certificate.display().to_string()),
+        ("STRONGROOM_KMS_CA_FILE", tls_files(cluster_dir).certificate.display().to_string()),
         (GatewayKind::Kms.pin_variable(), state.pin().to_string()),
     ];
-    if is_emulator(region) {
+    if is_emulator(cluster_dir) {
         variables.push(("AWS_ENDPOINT_URL_STS", format!("http://{plain}")));
     }
     Ok(variables)
 }
 
 /// Whether `up --kms-emulator` has made this region.
-pub fn is_emulator(region: &Region) -> bool {
-    !region.has_servers() && region.find().ok().flatten().is_some_and(|it| it.kms_emulator)
+pub fn is_emulator(cluster_dir: &ClusterDir) -> bool {
+    cluster_dir.find().ok().flatten().is_some_and(|it| it.kms_emulator)
 }
 
 /// Logs in as the region's KMS user.
-pub(crate) fn log_in(region: &Region) -> Result<AccountOwner> {
-    gateway(region).log_in(|pin| Ok(AccountOwner::open(client_config::read(region)?, pin)?))
+pub(crate) fn log_in(cluster_dir: &ClusterDir) -> Result<AccountOwner> {
+    gateway(cluster_dir)
+        .log_in(|pin| Ok(AccountOwner::open(client_config::read(cluster_dir)?, pin)?))
 }
 
 /// Makes the user, the account and the certificate. The next `up` finishes what a killed one began.
@@ -147,10 +149,10 @@ pub(crate) fn ports(description: &ClusterDescription) -> Option<[SocketAddr; 3]>
     Some([1, 2, 3].map(|step| SocketAddr::new(control.ip(), control.port() + step)))
 }
 
-fn gateway(region: &Region) -> LocalGateway<'_> {
-    LocalGateway { region, kind: GatewayKind::Kms }
+fn gateway(cluster_dir: &ClusterDir) -> LocalGateway<'_> {
+    LocalGateway { cluster_dir, kind: GatewayKind::Kms }
 }
 
-fn tls_files(region: &Region) -> KeyFiles {
-    gateway(region).directory().tls_files()
+fn tls_files(cluster_dir: &ClusterDir) -> KeyFiles {
+    gateway(cluster_dir).directory().tls_files()
 }

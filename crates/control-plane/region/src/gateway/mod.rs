@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use strongroom_hsm::LogDestination;
 use strongroom_provisioner::directory::{
-    GatewayKind, Login, Region, StoredSecret, create_private_dir, read_json, write_json,
+    ClusterDir, GatewayKind, Login, StoredSecret, create_private_dir, read_json, write_json,
 };
 use strongroom_provisioner::driver::{GatewayDirectory, GatewayListeners, GatewayLogin};
 use strongroom_provisioner::reconcile::users;
@@ -46,14 +46,14 @@ impl GatewayState {
 #[derive(Clone, Copy)]
 pub struct LocalGateway<'a> {
     /// Its region.
-    pub region: &'a Region,
+    pub cluster_dir: &'a ClusterDir,
     /// Which one.
     pub kind: GatewayKind,
 }
 
 impl<'a> LocalGateway<'a> {
-    fn all(region: &'a Region) -> impl Iterator<Item = Self> {
-        GatewayKind::ALL.into_iter().map(move |kind| Self { region, kind })
+    fn all(cluster_dir: &'a ClusterDir) -> impl Iterator<Item = Self> {
+        GatewayKind::ALL.into_iter().map(move |kind| Self { cluster_dir, kind })
     }
 
     /// Gives `open` the `user:password`, unless the cluster has refused that before.
@@ -65,7 +65,7 @@ impl<'a> LocalGateway<'a> {
             );
             usage!(
                 "this region has no {name} user: `strongroom up{option}{}` creates one",
-                self.region.dir_option()
+                self.cluster_dir.dir_option()
             )
         };
         let state = self.state()?.ok_or_else(missing)?;
@@ -118,13 +118,13 @@ impl<'a> LocalGateway<'a> {
     fn unlock_user(self, progress: &Progress) -> Result {
         let Some(state) = self.state()? else { return Ok(()) };
         // If no HSM answers, the start reports that.
-        let locked = list_locked_crypto_users(self.region).unwrap_or_default();
+        let locked = list_locked_crypto_users(self.cluster_dir).unwrap_or_default();
         if !locked.contains(&state.login.user) {
             return Ok(());
         }
         // A password that an admin has replaced must not come back.
         self.password().check()?;
-        users::unlock_crypto_user(self.region, &state.login)?;
+        users::unlock_crypto_user(self.cluster_dir, &state.login)?;
         progress.step(format_args!("{} is unlocked", state.login.user));
         self.stop().map(drop)
     }
@@ -185,7 +185,7 @@ impl<'a> LocalGateway<'a> {
         let user = self.kind.user();
         let state = match self.state()? {
             Some(state) => state,
-            None if users::user_exists(self.region, user)? => {
+            None if users::user_exists(self.cluster_dir, user)? => {
                 return Err(Error::file(&self.state_file())(format!(
                     "the file with the password of {user} is missing: restore it from a copy"
                 )));
@@ -202,7 +202,7 @@ impl<'a> LocalGateway<'a> {
             }
         };
         if state.address.is_none() {
-            users::add_crypto_user(self.region, &state.login)?;
+            users::add_crypto_user(self.cluster_dir, &state.login)?;
         }
         Ok(state)
     }
@@ -224,22 +224,25 @@ impl<'a> LocalGateway<'a> {
     }
 
     fn directory(self) -> GatewayDirectory<'a> {
-        GatewayDirectory::new(self.region, self.kind)
+        GatewayDirectory::new(self.cluster_dir, self.kind)
     }
 }
 
 /// Stops the region's gateways, and returns those that ran.
-pub(crate) fn stop(region: &Region) -> Result<Vec<GatewayKind>> {
-    LocalGateway::all(region)
+pub(crate) fn stop(cluster_dir: &ClusterDir) -> Result<Vec<GatewayKind>> {
+    LocalGateway::all(cluster_dir)
         .filter_map(|gateway| gateway.stop().map(|ran| ran.then_some(gateway.kind)).transpose())
         .collect()
 }
 
 /// The gateways' problems. Being an emulator is one.
-pub fn problems(region: &Region) -> Vec<Problem> {
+pub fn problems(cluster_dir: &ClusterDir) -> Vec<Problem> {
     let warning =
         "the KMS API is an emulator for tests: anyone who can reach it can use and delete its keys";
     let emulator =
-        kms::is_emulator(region).then(|| Problem::new(ProblemKind::KmsEmulator, warning));
-    emulator.into_iter().chain(LocalGateway::all(region).flat_map(LocalGateway::problems)).collect()
+        kms::is_emulator(cluster_dir).then(|| Problem::new(ProblemKind::KmsEmulator, warning));
+    emulator
+        .into_iter()
+        .chain(LocalGateway::all(cluster_dir).flat_map(LocalGateway::problems))
+        .collect()
 }

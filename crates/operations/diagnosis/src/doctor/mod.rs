@@ -21,7 +21,7 @@ use std::net::ToSocketAddrs;
 use strongroom_client::config::{
     ClusterConfig, Config, ConnectTarget, Environment, ServerAddress, has_local_hsm,
 };
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::ClusterDir;
 use strongroom_wire::message::Role;
 use zeroize::Zeroizing;
 
@@ -44,21 +44,21 @@ pub struct DoctorRequest<'a> {
 }
 
 /// Runs the checks.
-pub fn run(region: &Region, request: &DoctorRequest<'_>) -> DoctorReport {
+pub fn run(cluster_dir: &ClusterDir, request: &DoctorRequest<'_>) -> DoctorReport {
     let mut report = DoctorReport::default();
-    check(region, request, &mut report);
+    check(cluster_dir, request, &mut report);
     report
 }
 
 /// Stops at the first part without which the next can't be checked.
-fn check(region: &Region, request: &DoctorRequest<'_>, report: &mut DoctorReport) {
-    region::check_file(region, report);
+fn check(cluster_dir: &ClusterDir, request: &DoctorRequest<'_>, report: &mut DoctorReport) {
+    region::check_file(cluster_dir, report);
     let mut environment = Environment::current();
-    let dir = region.dir().to_owned();
+    let dir = cluster_dir.dir().to_owned();
     // A control plane's directory has no client.json: its clients have their own.
     let has_only_a_control_plane =
         dir.join("control").exists() && !dir.join("region.json").exists();
-    if !region.is_default() && !has_only_a_control_plane {
+    if !cluster_dir.is_default() && !has_only_a_control_plane {
         (environment.config, environment.dir) = (None, Some(dir));
     }
     let config = match Config::load_from(&environment) {
@@ -74,8 +74,8 @@ fn check(region: &Region, request: &DoctorRequest<'_>, report: &mut DoctorReport
     for member in &config.ignored {
         report.add(Finding::warning("configuration", member, IGNORED));
     }
-    let (config, is_forwarded) =
-        region::forwarded_config(region, &config).map_or((config, false), |found| (found, true));
+    let (config, is_forwarded) = region::forwarded_config(cluster_dir, &config)
+        .map_or((config, false), |found| (found, true));
     match &config.target {
         ConnectTarget::Cluster(cluster) => {
             if is_forwarded {
@@ -83,7 +83,7 @@ fn check(region: &Region, request: &DoctorRequest<'_>, report: &mut DoctorReport
             } else {
                 check_cluster(&config, cluster, request, report);
             }
-            region::check_hsms(region, &config, cluster, report);
+            region::check_hsms(cluster_dir, &config, cluster, report);
         }
         ConnectTarget::Local { dir } if has_local_hsm(dir) => {
             report.add(Finding::good("configuration", format!("a local HSM in {}", dir.display())));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use strongroom_client::config::{ClusterConfig, Config, ConnectTarget};
 use strongroom_provisioner::certificates::expiry;
-use strongroom_provisioner::directory::{ClusterDescription, HsmDescription, Region, clusters};
+use strongroom_provisioner::directory::{ClusterDescription, ClusterDir, HsmDescription, clusters};
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, driver};
 use strongroom_region::api::RegionApi;
@@ -20,8 +20,8 @@ const KEYS: &str = "key availability";
 const SEE_STATUS: &str = "`strongroom status` shows each HSM";
 
 /// Reads the region file as the control plane does.
-pub(crate) fn check_file(region: &Region, report: &mut DoctorReport) {
-    let Ok(Some(RegionApi { region_file: file, .. })) = RegionApi::of(region) else { return };
+pub(crate) fn check_file(cluster_dir: &ClusterDir, report: &mut DoctorReport) {
+    let Ok(Some(RegionApi { region_file: file, .. })) = RegionApi::of(cluster_dir) else { return };
     match strongroom_control::check_region_file(&file) {
         Ok(ignored) => {
             for member in ignored {
@@ -40,12 +40,12 @@ pub(crate) fn check_file(region: &Region, report: &mut DoctorReport) {
 }
 
 /// The configuration with this machine's addresses for the servers, if it is that of an owner who gave `NAME=ADDRESS`.
-pub(crate) fn forwarded_config(region: &Region, config: &Config) -> Option<Config> {
-    let description = region.find().ok()??;
+pub(crate) fn forwarded_config(cluster_dir: &ClusterDir, config: &Config) -> Option<Config> {
+    let description = cluster_dir.find().ok()??;
     let mut locations = description.hsms.iter().filter_map(HsmDescription::location);
-    let is_own = config.source.as_ref() == Some(&region.client_config());
+    let is_own = config.source.as_ref() == Some(&cluster_dir.client_config());
     if is_own && locations.any(|location| location.via.is_some()) {
-        client_config::read(region).ok()
+        client_config::read(cluster_dir).ok()
     } else {
         None
     }
@@ -53,42 +53,43 @@ pub(crate) fn forwarded_config(region: &Region, config: &Config) -> Option<Confi
 
 /// Asks the configured cluster's HSMs on port 2224, if this user can read its region's directory.
 pub(crate) fn check_hsms(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     config: &Config,
     cluster: &ClusterConfig,
     report: &mut DoctorReport,
 ) {
-    let beside = config.source.as_deref().and_then(Path::parent).map(Region::at);
-    let regions = beside.into_iter().chain([region.clone()]);
-    let is_configured = |(_, description): &(Region, ClusterDescription)| {
+    let beside = config.source.as_deref().and_then(Path::parent).map(ClusterDir::at);
+    let regions = beside.into_iter().chain([cluster_dir.clone()]);
+    let is_configured = |(_, description): &(ClusterDir, ClusterDescription)| {
         description.hsms.iter().any(|hsm| cluster.servers.contains(&client_config::server(hsm)))
             || cluster.cluster_id.as_ref() == Some(&description.cluster_id)
     };
-    let mut clusters = regions.flat_map(|region| clusters::all(&region).unwrap_or_default());
-    let Some((region, description)) = clusters.find(is_configured) else { return };
-    let statuses = driver::statuses(&region, &description.staying());
+    let mut clusters =
+        regions.flat_map(|cluster_dir| clusters::all(&cluster_dir).unwrap_or_default());
+    let Some((cluster_dir, description)) = clusters.find(is_configured) else { return };
+    let statuses = driver::statuses(&cluster_dir, &description.staying());
     if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
-        for (what, remedy) in expiry::admission_warnings(&region, status) {
+        for (what, remedy) in expiry::admission_warnings(&cluster_dir, status) {
             report.add(Finding::warning("certificate chain", what, remedy));
         }
     }
     for status in &statuses {
         let found = match status {
-            Ok(status) => problems(&region, status),
+            Ok(status) => problems(&cluster_dir, status),
             Err(error) => vec![Problem::new(health::kind_of_error(error), error.to_string())],
         };
         for problem in found {
             report.add(finding(KEYS, problem, SEE_STATUS));
         }
     }
-    check_services(&region, &description, &statuses, report);
-    report.fit_remedies(&region);
+    check_services(&cluster_dir, &description, &statuses, report);
+    report.fit_remedies(&cluster_dir);
 }
 
 /// The gateways and the API. Unlike an HSM's, their clients do not move on to another by themselves, so one that does not
 /// answer is a failure.
 fn check_services(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     statuses: &[Result<StatusReply>],
     report: &mut DoctorReport,
@@ -97,13 +98,13 @@ fn check_services(
         Problem::new(ProblemKind::GatewayDown, message).with_severity(Severity::Outage)
     };
     let has_gateways = description.gateway_kinds().next().is_some();
-    let mut problems = health::of_services(region);
-    problems.extend(services::failures(region).into_iter().map(outage));
+    let mut problems = health::of_services(cluster_dir);
+    problems.extend(services::failures(cluster_dir).into_iter().map(outage));
     for (hsm, status) in description.staying().iter().zip(statuses) {
         match status {
             Ok(status) => {
-                problems.extend(health::of_server_gateways(region, status));
-                problems.extend(health::of_gateway_set_up(region, description, hsm, status));
+                problems.extend(health::of_server_gateways(cluster_dir, status));
+                problems.extend(health::of_gateway_set_up(cluster_dir, description, hsm, status));
             }
             Err(_) if has_gateways => problems.push(outage(format!(
                 "the server {} does not report on its gateways",
@@ -112,7 +113,7 @@ fn check_services(
             Err(_) => {}
         }
     }
-    if has_gateways || RegionApi::of(region).is_ok_and(|api| api.is_some()) {
+    if has_gateways || RegionApi::of(cluster_dir).is_ok_and(|api| api.is_some()) {
         report.add(Finding::good(SERVICES, "all answer"));
     }
     for problem in problems {
@@ -121,11 +122,14 @@ fn check_services(
 }
 
 /// The checks of one HSM that need neither a login nor a client's configuration, for the console.
-pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom_console::Finding> {
+pub(crate) fn check_hsm(
+    cluster_dir: &ClusterDir,
+    hsm: &HsmDescription,
+) -> Vec<strongroom_console::Finding> {
     let mut report = DoctorReport::default();
-    match driver::status(region, hsm) {
+    match driver::status(cluster_dir, hsm) {
         Err(error @ Error::NotRunning(_)) => {
-            let what = format!("{error}; {}", control::how_to_start(region));
+            let what = format!("{error}; {}", control::how_to_start(cluster_dir));
             report.add(Finding::failed("ports", what, "read the HSM's log to see why it stopped"));
         }
         Err(error) => report.add(Finding::failed(
@@ -137,8 +141,9 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
             let place =
                 hsm.location().map_or_else(|| hsm.admin_address().to_string(), ToString::to_string);
             report.add(Finding::good("ports", format!("the HSM responds on {place}")));
-            let config = client_config::read(region)
-                .unwrap_or_else(|_| Config::cluster(region.customer_ca().certificate, Vec::new()));
+            let config = client_config::read(cluster_dir).unwrap_or_else(|_| {
+                Config::cluster(cluster_dir.customer_ca().certificate, Vec::new())
+            });
             if let ConnectTarget::Cluster(cluster) = &config.target
                 && !hsm.witness
             {
@@ -147,26 +152,26 @@ pub(crate) fn check_hsm(region: &Region, hsm: &HsmDescription) -> Vec<strongroom
                     report.add(finding.at_most_a_warning());
                 }
             }
-            for problem in problems(region, &status) {
+            for problem in problems(cluster_dir, &status) {
                 report.add(finding(KEYS, problem, ""));
             }
-            for problem in health::of_server_gateways(region, &status) {
+            for problem in health::of_server_gateways(cluster_dir, &status) {
                 report.add(finding(SERVICES, problem, ""));
             }
         }
     }
-    report.fit_remedies(region);
+    report.fit_remedies(cluster_dir);
     report.for_console()
 }
 
 /// An HSM's problems. The other checks say what there is to say about the join policy and a lone HSM.
-fn problems(region: &Region, status: &StatusReply) -> Vec<Problem> {
-    let mut problems = health::of_hsm(region, status);
+fn problems(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Problem> {
+    let mut problems = health::of_hsm(cluster_dir, status);
     problems.retain(|problem| !problem.kind().is_setup_choice());
     let id = &status.hsm_id;
     // An HSM's warnings are its own view, so they get its name.
     for problem in &mut problems {
-        let is_own = |warning: &String| cures::fit(region, warning) == problem.message;
+        let is_own = |warning: &String| cures::fit(cluster_dir, warning) == problem.message;
         if status.warnings.iter().any(is_own) && !problem.message.starts_with(id) {
             problem.message = format!("{id}: {}", problem.message);
         }
@@ -190,7 +195,7 @@ mod tests {
     fn every_warning_but_those_of_the_set_up_is_a_fault() {
         let warnings = vec!["one HSM only: its keys are lost with it".to_owned()];
         let well = StatusReply { hsm_id: "hsm-1".to_owned(), warnings, ..StatusReply::default() };
-        let faults = |status: &StatusReply| problems(&Region::at(Path::new("/region")), status);
+        let faults = |status: &StatusReply| problems(&ClusterDir::at(Path::new("/region")), status);
         assert!(faults(&well).is_empty());
         let full = StatusReply { disk_full: true, ..well.clone() };
         assert!(faults(&full)[0].message.starts_with("hsm-1: disk full"));

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use strongroom_console::StatusLevel;
-use strongroom_provisioner::directory::Region;
+use strongroom_provisioner::directory::ClusterDir;
 use strongroom_provisioner::{Error, Progress, Result};
 
 use crate::cures;
@@ -98,9 +98,9 @@ impl DoctorReport {
     }
 
     /// Completes the commands in the remedies for this cluster.
-    pub(crate) fn fit_remedies(&mut self, region: &Region) {
+    pub(crate) fn fit_remedies(&mut self, cluster_dir: &ClusterDir) {
         for finding in &mut self.0 {
-            finding.remedy = cures::fit(region, &finding.remedy);
+            finding.remedy = cures::fit(cluster_dir, &finding.remedy);
         }
     }
 

@@ -31,7 +31,7 @@ pub use self::status::{
     CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_problem, state_text,
 };
 use crate::certificates::pinned_tls;
-use crate::directory::{HsmDescription, Region};
+use crate::directory::{HostDir, HsmDescription};
 use crate::{Error, Result, certificates};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,27 +50,27 @@ impl AdminClient {
     /// # Errors
     /// [`Error::NotRunning`] if nothing listens; [`Error::Unreachable`] if the listener does not answer or is not this
     /// HSM; [`Error::File`] if the region's own files do not read.
-    pub fn connect(region: &Region, hsm: &HsmDescription, timeout: Duration) -> Result<Self> {
-        Self::over(Self::open(region, hsm, timeout)?, hsm)
+    pub fn connect(host_dir: &HostDir, hsm: &HsmDescription, timeout: Duration) -> Result<Self> {
+        Self::over(Self::open(host_dir, hsm, timeout)?, hsm)
     }
 
     /// The HSM's status, if it comes within about `timeout`.
     pub(crate) fn probe(
-        region: &Region,
+        host_dir: &HostDir,
         hsm: &HsmDescription,
         timeout: Duration,
     ) -> Result<StatusReply> {
-        let mut admin = Self { stream: Self::open(region, hsm, timeout)?, hsm: hsm.clone() };
+        let mut admin = Self { stream: Self::open(host_dir, hsm, timeout)?, hsm: hsm.clone() };
         admin.set_timeout(timeout)?;
         admin.status()
     }
 
     fn open(
-        region: &Region,
+        host_dir: &HostDir,
         hsm: &HsmDescription,
         timeout: Duration,
     ) -> Result<StreamOwned<ClientConnection, TcpStream>> {
-        let tls = tls(region, hsm)?;
+        let tls = tls(host_dir, hsm)?;
         let unreachable = |e: &dyn std::fmt::Display| unreachable(hsm, e);
         let stream = TcpStream::connect_timeout(&hsm.admin_address(), timeout)
             .and_then(|stream| {
@@ -282,11 +282,11 @@ fn unreachable(hsm: &HsmDescription, problem: &dyn std::fmt::Display) -> Error {
     }
 }
 
-fn tls(region: &Region, hsm: &HsmDescription) -> Result<Arc<ClientConfig>> {
-    let device_file = region.device_certificate(hsm);
+fn tls(host_dir: &HostDir, hsm: &HsmDescription) -> Result<Arc<ClientConfig>> {
+    let device_file = host_dir.device_certificate(hsm);
     if !device_file.exists() {
         return Err(Error::NotRunning(hsm.hsm_id.clone()));
     }
     let device = certificates::read_certificate(&device_file)?;
-    pinned_tls::client(pinned_tls::fingerprint(&device), &region.provisioner())
+    pinned_tls::client(pinned_tls::fingerprint(&device), &host_dir.provisioner())
 }

@@ -4,20 +4,20 @@ use strongroom_pki::calendar;
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::{Problem, ProblemKind};
 
-use crate::directory::Region;
+use crate::directory::ClusterDir;
+use crate::driver::OperatorCommands;
 
 /// Why a running HSM takes no part, with the cure. Such an HSM may hold changes that no other has, so nothing replaces
 /// it automatically.
-pub fn impairment(region: &Region, hsm: &StatusReply) -> Option<String> {
-    let (id, option) = (&hsm.hsm_id, region.dir_option());
+pub fn impairment(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option<String> {
+    let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
     if let Some(entries) = hsm.older_by {
-        // Servers have no `accept-loss`.
-        let discard = if region.has_servers() { "recover --survivors" } else { "accept-loss" };
+        let discard = OperatorCommands::of(cluster_dir).accept_older_disk(id);
         return Some(format!(
             "{id} runs on an older copy of its disk, which lacks at least {entries} log entries. It does not vote or \
              serve until the other HSMs have a leader: start them. If too few have current disks, `strongroom \
-             recover{option}` continues with those. If the newer disks are lost for good, `strongroom {discard} \
-             {id}{option}` discards the missing entries"
+             recover{option}` continues with those. If the newer disks are lost for good, {discard} \
+             discards the missing entries"
         ));
     }
     if hsm.ahead_by > 0 {
@@ -39,8 +39,8 @@ pub fn impairment(region: &Region, hsm: &StatusReply) -> Option<String> {
 }
 
 /// The same for `status`, which also names a copy that does no harm.
-pub fn impairment_problem(region: &Region, hsm: &StatusReply) -> Option<Problem> {
-    let Some(message) = impairment(region, hsm) else {
+pub fn impairment_problem(cluster_dir: &ClusterDir, hsm: &StatusReply) -> Option<Problem> {
+    let Some(message) = impairment(cluster_dir, hsm) else {
         let message =
             format!("two HSMs run as {}: the copy on {} is fenced. Stop it", hsm.hsm_id, hsm.twin);
         return (!hsm.twin.is_empty()).then(|| Problem::new(ProblemKind::DuplicateHsm, message));

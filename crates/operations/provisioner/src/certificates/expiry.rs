@@ -7,7 +7,7 @@ use strongroom_pki::{Certificate, calendar};
 use strongroom_wire::admin::StatusReply;
 
 use crate::certificates;
-use crate::directory::Region;
+use crate::directory::ClusterDir;
 
 /// The name in warnings.
 pub const CUSTOMER_CA: &str = "customerCA's certificate";
@@ -36,18 +36,18 @@ pub fn warning(name: &str, certificate: &Certificate) -> Option<String> {
 
 /// Warnings, each with its cure, about the certificates that admit clients and new HSMs.
 pub fn admission_warnings(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     status: &StatusReply,
 ) -> impl Iterator<Item = (String, &'static str)> {
-    admission_certificates(region, status).filter_map(|((kind, remedy), certificate)| {
+    admission_certificates(cluster_dir, status).filter_map(|((kind, remedy), certificate)| {
         let name = format!("{kind} \"{}\"", certificate.common_name().unwrap_or_default());
         Some((warning(&name, &certificate)?, remedy))
     })
 }
 
 /// The certificates in a cluster's directory: each one's name in metrics, and its expiry in seconds since 1970.
-pub fn of_directory(region: &Region) -> Vec<(&'static str, u64)> {
-    let files = [("customerCA", region.customer_ca()), ("join", region.host())];
+pub fn of_directory(cluster_dir: &ClusterDir) -> Vec<(&'static str, u64)> {
+    let files = [("customerCA", cluster_dir.customer_ca()), ("join", cluster_dir.host())];
     let chains = files.into_iter().flat_map(|(name, files)| {
         read_chain(&files.certificate).into_iter().map(move |it| (name, it.expires()))
     });
@@ -61,11 +61,11 @@ pub fn read_chain(file: &Path) -> Vec<Certificate> {
 }
 
 fn admission_certificates(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     status: &StatusReply,
 ) -> impl Iterator<Item = (PurposeAndRemedy, Certificate)> {
     let anchors = status.trust_anchors.iter().filter_map(|der| Certificate::from_der(der).ok());
-    let joining = read_chain(&region.host().certificate).into_iter();
+    let joining = read_chain(&cluster_dir.host().certificate).into_iter();
     anchors
         .map(|certificate| (ANCHOR, certificate))
         .chain(joining.map(|certificate| (JOIN, certificate)))
@@ -73,10 +73,10 @@ fn admission_certificates(
 
 /// customerCA's and the cluster's certificate, each with its name.
 pub fn owner_certificates(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     status: &StatusReply,
 ) -> impl Iterator<Item = (&'static str, Certificate)> {
-    let ca = certificates::parse_certificate(&region.customer_ca().certificate).ok();
+    let ca = certificates::parse_certificate(&cluster_dir.customer_ca().certificate).ok();
     let both = [(CUSTOMER_CA, ca), (CLUSTER, cluster_certificate(status))];
     both.into_iter().filter_map(|(name, certificate)| Some((name, certificate?)))
 }

@@ -22,7 +22,9 @@ use strongroom_seal::write_atomically;
 use zeroize::Zeroizing;
 
 use crate::certificates::csr::{ClusterRequest, P256PublicKey, distinguished_name};
-use crate::directory::{KeyFiles, Region, read_file};
+use crate::directory::{ClusterDir, KeyFiles, read_file};
+use crate::driver::Deployment;
+use crate::kit::RecoveryKit;
 use crate::{Error, Result, bail};
 
 /// The validity of a trial region's certificates.
@@ -108,19 +110,23 @@ pub(crate) fn key_of_device(certificate: &[u8]) -> Result<[u8; 32], Error> {
 ///
 /// # Errors
 /// If neither is here, a file does not read, or the device's certificate does not parse.
-pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>> {
+pub(crate) fn endorse(
+    cluster_dir: &ClusterDir,
+    kit: Option<&RecoveryKit>,
+    device: &[u8],
+) -> Result<Vec<Vec<u8>>> {
     let device = Certificate::from_der(device)
         .map_err(|e| Error::Certificate { what: ENDORSEMENT, problem: e.to_string() })?;
     let device = P256PublicKey::from_info(&device.public_key)
         .map_err(|problem| Error::Certificate { what: ENDORSEMENT, problem })?;
-    let (host, owner) = (region.host(), region.customer_ca());
+    let (host, owner) = (cluster_dir.host(), cluster_dir.customer_ca());
     if host.certificate.exists() {
         let (mut chain, issuer) = enrolment_chain(&host)?;
         chain.push(certify_device(&device, &issuer)?);
         return Ok(chain);
     }
-    if region.kit().is_none() && !owner.key.exists() {
-        if region.has_servers() {
+    if kit.is_none() && !owner.key.exists() {
+        if cluster_dir.deployment() == Deployment::Servers {
             bail!(
                 "a server is waiting to join, which needs the recovery kit: repeat `strongroom add`"
             );
@@ -136,7 +142,7 @@ pub(crate) fn endorse(region: &Region, device: &[u8]) -> Result<Vec<Vec<u8>>> {
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     join.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let join_key = KeyPair::generate().map_err(creating(ENDORSEMENT))?;
-    let joins = match region.kit() {
+    let joins = match kit {
         Some(kit) => join.signed_by(&join_key, &kit.customer_ca().issuer()?),
         None => join.signed_by(&join_key, &Issuer::new(customer_ca(), read_key(&owner.key)?)),
     };

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{HsmDescription, Region, clusters, relocation};
+use super::{ClusterDir, HostDir, HsmDescription, Region, clusters, relocation};
 use crate::admin::AdminClient;
 use crate::driver::{self, Supervisor, has_process_lock};
 use crate::{Error, Result, usage};
@@ -23,20 +23,20 @@ pub fn check(region: &Region) -> Result {
 }
 
 /// The same for the directory's own cluster.
-pub fn check_own_cluster(region: &Region) -> Result {
+pub fn check_own_cluster(cluster_dir: &ClusterDir) -> Result {
     // A file that does not read is left to its own reader.
-    let hsms = region.find().ok().flatten().map(|found| found.hsms).unwrap_or_default();
+    let hsms = cluster_dir.find().ok().flatten().map(|found| found.hsms).unwrap_or_default();
     if hsms.iter().any(|hsm| hsm.host.is_some()) {
-        check_control_plane(region)?;
+        check_control_plane(cluster_dir)?;
     }
     let probe = |hsm: &HsmDescription| {
-        let supervisor = Supervisor { region, hsm };
+        let supervisor = Supervisor::new(cluster_dir, hsm);
         if hsm.host.is_some() || hsm.server.is_some() || supervisor.holds_directory() {
             return Ok(());
         }
-        match AdminClient::probe(region, hsm, PROBE_TIMEOUT) {
+        match AdminClient::probe(cluster_dir, hsm, PROBE_TIMEOUT) {
             Ok(status) if !supervisor.owns_responding_hsm() => {
-                Err(foreign_hsm(region, hsm, status.process_id))
+                Err(foreign_hsm(cluster_dir, hsm, status.process_id))
             }
             _ => Ok(()),
         }
@@ -51,8 +51,8 @@ pub fn check_api_clusters(region: &Region) -> Result {
 }
 
 /// An HSM on another host holds no lock here, but its control plane does.
-fn check_control_plane(cluster: &Region) -> Result {
-    let here = clusters::region_of(cluster);
+fn check_control_plane(cluster: &ClusterDir) -> Result {
+    let here = cluster.region();
     let Some(before) = relocation::last_place(&here) else { return Ok(()) };
     let is_running = |region: &Region| has_process_lock(&region.control_process_lock());
     if before.api_cluster(&clusters::id(cluster)?).dir().exists()
@@ -71,11 +71,11 @@ fn check_control_plane(cluster: &Region) -> Result {
 }
 
 /// The error for an HSM that answers at its address, but runs from another directory.
-pub(crate) fn foreign_hsm(cluster: &Region, hsm: &HsmDescription, process_id: u64) -> Error {
-    let here = clusters::region_of(cluster);
+pub(crate) fn foreign_hsm(cluster: &HostDir, hsm: &HsmDescription, process_id: u64) -> Error {
+    let here = cluster.region();
     let runs_there = |before: &Region| {
-        let Ok(id) = clusters::id(cluster) else { return false };
-        Supervisor { region: &before.cluster(&id), hsm }.holds_directory()
+        let Ok(id) = clusters::id(&ClusterDir::at(cluster.dir())) else { return false };
+        Supervisor::new(&before.cluster(&id), hsm).holds_directory()
     };
     let cure = match relocation::last_place(&here).filter(runs_there) {
         Some(before) => format!(

@@ -4,10 +4,10 @@
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use super::Region;
-use crate::{Error, Progress, Result};
+use super::ClusterDir;
+use crate::{Error, Progress, Result, usage};
 
-impl Region {
+impl ClusterDir {
     /// Waits for the lock on `DIR/changes.lock`. It is held until the file is dropped.
     ///
     /// # Errors
@@ -27,5 +27,21 @@ impl Region {
             Err(TryLockError::Error(e)) => return Err(Error::file(&path)(e)),
         }
         Ok(file)
+    }
+
+    /// Takes the lock that marks a running upgrade.
+    ///
+    /// # Errors
+    /// If another upgrade is running.
+    pub fn lock_for_upgrade(&self) -> Result<File> {
+        let path = self.dir().join("upgrade.lock");
+        let file = File::create(&path).map_err(Error::file(&path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(file),
+            Err(TryLockError::WouldBlock) => {
+                Err(usage!("another `strongroom upgrade` is already running in this region"))
+            }
+            Err(TryLockError::Error(e)) => Err(Error::file(&path)(e)),
+        }
     }
 }

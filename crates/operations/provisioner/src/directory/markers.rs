@@ -10,7 +10,7 @@ use strongroom_hsm::{BACKUP_KEY_FILE, RollbackMarker};
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::position::DiskPosition;
 
-use super::{HsmDescription, Region, clusters, create_private_dir, read_json};
+use super::{HostDir, HsmDescription, Region, create_private_dir, read_json};
 use crate::{Error, Result, usage};
 
 const HAS_BACKUP_KEY: &str = "has-backup-key";
@@ -18,34 +18,34 @@ const HAS_BACKUP_KEY: &str = "has-backup-key";
 /// The rollback marker of the HSM with this data directory, if it is a region's: also when a person starts it by hand.
 pub fn for_hsm_dir(hsm_dir: &Path) -> Option<RollbackMarker> {
     let dir = std::path::absolute(hsm_dir).ok()?;
-    let region = Region::at(dir.parent().filter(|hsms| hsms.ends_with("hsms"))?.parent()?);
+    let region = HostDir::at(dir.parent().filter(|hsms| hsms.ends_with("hsms"))?.parent()?);
     let marker = region.markers_dir().join(dir.file_name()?);
     marker.is_dir().then(|| RollbackMarker::at(&marker))
 }
 
 /// Records the disk position of an HSM on another host.
-pub fn record_position(region: &Region, hsm: &HsmDescription, status: &StatusReply) {
+pub fn record_position(host_dir: &HostDir, hsm: &HsmDescription, status: &StatusReply) {
     if let (Some(_), Some(disk), None) = (&hsm.host, status.disk, status.older_by)
-        && let Err(e) = save(region, hsm, &disk)
+        && let Err(e) = save(host_dir, hsm, &disk)
     {
         tracing::warn!("cannot record the disk position of {}: {e}", hsm.hsm_id);
     }
 }
 
 /// As a host's agent: takes the provisioner's position if it is newer than the host's own.
-pub fn merge(region: &Region, hsm: &HsmDescription, received: &DiskPosition) -> Result {
-    let own = region.rollback_marker(hsm).position().unwrap_or_default();
+pub fn merge(host_dir: &HostDir, hsm: &HsmDescription, received: &DiskPosition) -> Result {
+    let own = host_dir.rollback_marker(hsm).position().unwrap_or_default();
     let newer =
         std::cmp::max_by_key(own, *received, |position| (position.progress(), position.boot));
-    save(region, hsm, &DiskPosition { loss_accepted: received.loss_accepted, ..newer })
+    save(host_dir, hsm, &DiskPosition { loss_accepted: received.loss_accepted, ..newer })
 }
 
 /// Remembers that the region has a backup key in `directory`. An HSM that finds none there would make a new one.
 ///
 /// # Errors
 /// If the region had one, and it is gone.
-pub fn check_backup_key(region: &Region, dir: &Path) -> Result {
-    let markers = clusters::region_of(region).markers_dir();
+pub fn check_backup_key(host_dir: &HostDir, dir: &Path) -> Result {
+    let markers = host_dir.region().markers_dir();
     let mark = markers.join(HAS_BACKUP_KEY);
     match (dir.join(BACKUP_KEY_FILE).exists(), mark.exists()) {
         (false, true) => Err(usage!(
@@ -71,8 +71,8 @@ pub fn is_backup_key_given_up(region: &Region, dir: &Path) -> bool {
         && read_json(&region.region_file()).ok().flatten().is_some_and(names_none)
 }
 
-pub(crate) fn save(region: &Region, hsm: &HsmDescription, position: &DiskPosition) -> Result {
-    let marker = region.rollback_marker(hsm);
+pub(crate) fn save(host_dir: &HostDir, hsm: &HsmDescription, position: &DiskPosition) -> Result {
+    let marker = host_dir.rollback_marker(hsm);
     create_private_dir(marker.folder())?;
     Ok(marker.keep(position)?)
 }

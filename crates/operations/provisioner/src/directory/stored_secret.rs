@@ -14,7 +14,7 @@ use strongroom_client::Client;
 use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_wire::message::Role;
 
-use super::{Login, Region, clusters, create_private_dir};
+use super::{ClusterDir, HostDir, Login, create_private_dir};
 use crate::{Error, Result};
 
 /// A secret in a file.
@@ -27,15 +27,15 @@ pub struct StoredSecret {
 
 impl StoredSecret {
     /// The password that `file` has for `user`.
-    pub fn password(region: &Region, file: &Path, user: &str) -> Self {
+    pub fn password(cluster_dir: &HostDir, file: &Path, user: &str) -> Self {
         let name = user.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        let marker = region.dir().join("refused").join(format!("user-{name}"));
+        let marker = cluster_dir.dir().join("refused").join(format!("user-{name}"));
         Self { description: format!("the password of {user}"), file: file.to_owned(), marker }
     }
 
     /// The PIN of the token that seals a region's HSMs.
-    pub(crate) fn seal_pin(region: &Region, file: &Path) -> Self {
-        let marker = clusters::region_of(region).dir().join("refused/seal");
+    pub(crate) fn seal_pin(cluster_dir: &HostDir, file: &Path) -> Self {
+        let marker = cluster_dir.region().dir().join("refused/seal");
         Self {
             description: "the PIN of the seal's token".to_owned(),
             file: file.to_owned(),
@@ -110,9 +110,11 @@ impl StoredSecret {
 }
 
 /// Logs in as the admin of `dev-credentials`.
-pub fn log_in_admin(region: &Region, client: &Client, admin: &Login) -> Result {
-    StoredSecret::password(region, &region.credentials_file(), &admin.user).try_once(|| {
-        client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
-        Ok(())
-    })
+pub fn log_in_admin(cluster_dir: &ClusterDir, client: &Client, admin: &Login) -> Result {
+    StoredSecret::password(cluster_dir, &cluster_dir.credentials_file(), &admin.user).try_once(
+        || {
+            client.login(&admin.user, Role::Admin, admin.password.as_bytes())?;
+            Ok(())
+        },
+    )
 }

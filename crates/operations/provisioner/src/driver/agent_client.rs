@@ -11,7 +11,7 @@ use strongroom_monitoring::HostReport;
 use super::{Driver, HostRegistry, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
 use crate::directory::{
-    ClusterDescription, HsmDescription, Region, create_private_dir, markers, read_file,
+    ClusterDescription, ClusterDir, HsmDescription, create_private_dir, markers, read_file,
 };
 use crate::driver::agent_protocol::{AgentReply, AgentRequest, unexpected_reply};
 use crate::{Error, Result};
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Sends a host's agent the requests about one HSM.
 pub struct AgentClient<'a> {
     /// The cluster's directory.
-    pub region: &'a Region,
+    pub cluster_dir: &'a ClusterDir,
     /// The HSM.
     pub hsm: &'a HsmDescription,
     /// The name of its host.
@@ -34,7 +34,7 @@ pub struct AgentClient<'a> {
 
 impl Driver for AgentClient<'_> {
     fn connect(&self) -> Result<AdminClient> {
-        AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)
+        AdminClient::connect(self.cluster_dir, self.hsm, CONNECT_TIMEOUT)
     }
 
     fn start(&self, cluster: &ClusterDescription, _foreground: bool) -> Result<StartOutcome> {
@@ -43,8 +43,8 @@ impl Driver for AgentClient<'_> {
             Err(Error::NotRunning(_) | Error::Unreachable { .. }) => {}
             Err(e) => return Err(e),
         }
-        let file = self.region.provisioner().certificate;
-        let position = self.region.rollback_marker(self.hsm).position();
+        let file = self.cluster_dir.provisioner().certificate;
+        let position = self.cluster_dir.rollback_marker(self.hsm).position();
         let request = AgentRequest::Start {
             cluster: ClusterDescription { hsms: Vec::new(), ..cluster.clone() },
             hsm: self.hsm.clone(),
@@ -65,7 +65,7 @@ impl Driver for AgentClient<'_> {
 
     fn stop(&self) -> Result<bool> {
         if let Ok(status) = self.connect().and_then(|mut hsm| hsm.status()) {
-            markers::record_position(self.region, self.hsm, &status);
+            markers::record_position(self.cluster_dir, self.hsm, &status);
         }
         self.call(&AgentRequest::Stop(self.hsm.clone()))
     }
@@ -80,20 +80,24 @@ impl Driver for AgentClient<'_> {
 
     /// A host that does not respond erases it when it is back.
     fn erase(&self) -> Result {
-        let hosts = HostRegistry::of(self.region);
+        let hosts = HostRegistry::of(self.cluster_dir);
         match hosts.call(self.host, &AgentRequest::Erase(self.hsm.clone())) {
             Err(Error::HostUnreachable { .. }) => hosts.queue_erase(self.host, self.hsm)?,
             erased => drop(erased?),
         }
-        Supervisor { region: self.region, hsm: self.hsm }.erase()
+        Supervisor::new(self.cluster_dir, self.hsm).erase()
     }
 
     fn has_exited(&self) -> bool {
         false
     }
 
+    fn refresh_files(&self) -> Result {
+        self.call(&AgentRequest::Status(self.hsm.clone())).map(drop)
+    }
+
     fn report(&self) -> Result<HostReport> {
-        match HostRegistry::of(self.region)
+        match HostRegistry::of(self.cluster_dir)
             .call(self.host, &AgentRequest::Report(self.hsm.clone()))?
         {
             AgentReply::Report(report) => Ok(report),
@@ -103,11 +107,6 @@ impl Driver for AgentClient<'_> {
 }
 
 impl AgentClient<'_> {
-    /// Fetches the HSM's files again.
-    pub fn refresh(&self) -> Result {
-        self.call(&AgentRequest::Status(self.hsm.clone())).map(drop)
-    }
-
     /// Has the agent restart the running HSM from now on.
     pub fn supervise(&self, cluster: &ClusterDescription) -> Result {
         let cluster = ClusterDescription { hsms: Vec::new(), ..cluster.clone() };
@@ -116,16 +115,16 @@ impl AgentClient<'_> {
 
     /// Returns whether the HSM was running.
     fn call(&self, request: &AgentRequest) -> Result<bool> {
-        let Self { region, hsm, host } = self;
-        let AgentReply::Hsm(files) = HostRegistry::of(region).call(host, request)? else {
+        let Self { cluster_dir, hsm, host } = self;
+        let AgentReply::Hsm(files) = HostRegistry::of(cluster_dir).call(host, request)? else {
             return Err(unexpected_reply(host));
         };
-        create_private_dir(&region.hsm_dir(hsm))?;
+        create_private_dir(&cluster_dir.hsm_dir(hsm))?;
         mirror(
-            &region.device_certificate(hsm),
+            &cluster_dir.device_certificate(hsm),
             files.device_certificate.as_ref().map(String::as_bytes),
         )?;
-        mirror(&region.zeroised_record(hsm), files.zeroised.as_deref())?;
+        mirror(&cluster_dir.zeroised_record(hsm), files.zeroised.as_deref())?;
         Ok(files.ran)
     }
 }

@@ -3,15 +3,15 @@
 use strongroom_hsm::{PANIC_PREFIX, final_errors};
 
 use crate::Error;
-use crate::directory::{HsmDescription, Region};
+use crate::directory::{ClusterDir, HsmDescription};
 
 /// Puts the HSMs' panics and fatal errors before a command's own error.
-pub fn with_crashes(region: &Region, hsms: &[HsmDescription], error: Error) -> Error {
+pub fn with_crashes(cluster_dir: &ClusterDir, hsms: &[HsmDescription], error: Error) -> Error {
     if matches!(error, Error::Usage(_) | Error::SecretRefused { .. }) {
         return error;
     }
     let (own, mut messages) = (error.to_string(), Vec::new());
-    for (hsm, status) in hsms.iter().zip(super::statuses(region, hsms)) {
+    for (hsm, status) in hsms.iter().zip(super::statuses(cluster_dir, hsms)) {
         let reported: Vec<_> = match &status {
             Ok(status) => status.problems.iter().map(|it| it.message.clone()).collect(),
             Err(e) => vec![e.to_string()],
@@ -19,7 +19,7 @@ pub fn with_crashes(region: &Region, hsms: &[HsmDescription], error: Error) -> E
         let mut found: Vec<_> =
             reported.into_iter().filter(|it| it.contains(PANIC_PREFIX)).collect();
         if found.is_empty() && status.is_err() {
-            found.extend(logged_errors(region, hsm));
+            found.extend(logged_errors(cluster_dir, hsm));
         }
         messages.extend(found.into_iter().filter(|message| !own.contains(message)));
     }
@@ -31,6 +31,6 @@ pub fn with_crashes(region: &Region, hsms: &[HsmDescription], error: Error) -> E
 }
 
 /// The errors at the end of the log of an HSM on this machine. Ask only if it does not respond.
-pub fn logged_errors(region: &Region, hsm: &HsmDescription) -> Option<String> {
-    final_errors(&region.hsm_log(hsm)).map(|errors| format!("{}: {errors}", hsm.hsm_id))
+pub fn logged_errors(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Option<String> {
+    final_errors(&cluster_dir.hsm_log(hsm)).map(|errors| format!("{}: {errors}", hsm.hsm_id))
 }

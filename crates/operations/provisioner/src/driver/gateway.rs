@@ -18,7 +18,7 @@ use strongroom_hsm::{LogDestination, child_environment, start_detached};
 
 use super::Process;
 use crate::Result;
-use crate::directory::{GatewayKind, KeyFiles, Region, StoredSecret};
+use crate::directory::{GatewayKind, HostDir, KeyFiles, StoredSecret};
 
 /// Events share their disk with the HSMs.
 const EVENTS_MAX_MIB: &str = "256";
@@ -26,7 +26,7 @@ const EVENTS_MAX_MIB: &str = "256";
 /// The directory of a gateway on this machine. It may not exist.
 #[derive(Clone, Copy)]
 pub struct GatewayDirectory<'a> {
-    region: &'a Region,
+    host_dir: &'a HostDir,
     kind: GatewayKind,
 }
 
@@ -58,13 +58,13 @@ pub enum GatewayLogin<'a> {
 
 impl<'a> GatewayDirectory<'a> {
     /// That of this kind, in the directory of `up` or of a server.
-    pub fn new(region: &'a Region, kind: GatewayKind) -> Self {
-        Self { region, kind }
+    pub fn new(host_dir: &'a HostDir, kind: GatewayKind) -> Self {
+        Self { host_dir, kind }
     }
 
     /// `DIR/kms` or `DIR/kmip`.
     pub fn path(self) -> PathBuf {
-        self.region.dir().join(self.kind.command())
+        self.host_dir.dir().join(self.kind.command())
     }
 
     /// `gateway.json`, which exists once the gateway is asked for.
@@ -89,7 +89,7 @@ impl<'a> GatewayDirectory<'a> {
 
     /// Its crypto user's password, which is not tried again once the cluster has refused it.
     pub fn password(self) -> StoredSecret {
-        StoredSecret::password(self.region, &self.state_file(), self.kind.user())
+        StoredSecret::password(self.host_dir, &self.state_file(), self.kind.user())
     }
 
     /// Starts the gateway, and waits until it listens.
@@ -112,7 +112,7 @@ impl<'a> GatewayDirectory<'a> {
         let mut option = |name: &str, value: OsString| arguments.extend([name.into(), value]);
         match login {
             // From this option, the gateway also knows its lock.
-            GatewayLogin::RegionDirectory => option("--dir", self.region.dir().into()),
+            GatewayLogin::RegionDirectory => option("--dir", self.host_dir.dir().into()),
             GatewayLogin::Environment { .. } => {
                 option("--process-lock", self.process_lock().into())
             }
@@ -155,8 +155,8 @@ mod tests {
             plain_http: plain.map(|address| address.parse().unwrap()),
             names: vec!["a".into(), "b".into()],
         };
-        let region = Region::at(Path::new("/d"));
-        let arguments = GatewayDirectory::new(&region, kind).arguments(listeners, login);
+        let host_dir = HostDir::at(Path::new("/d"));
+        let arguments = GatewayDirectory::new(&host_dir, kind).arguments(listeners, login);
         arguments.join(" ".as_ref()).into_string().unwrap()
     }
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::certificates::pinned_tls;
 use crate::directory::{
-    HsmDescription, KeyFiles, Region, clusters, create_private_dir, read_json, write_json,
+    ClusterDir, HsmDescription, KeyFiles, create_private_dir, read_json, write_json,
 };
 use crate::driver::agent_protocol::{
     AgentReply, AgentRequest, HostCapacity, LINE_BYTES_MAX, unexpected_reply,
@@ -64,8 +64,8 @@ pub struct HostRegistry {
 
 impl HostRegistry {
     /// The hosts of a region's control plane, given the directory of the region or of one of its clusters.
-    pub fn of(region: &Region) -> Self {
-        Self { dir: clusters::region_of(region).control().join("hosts") }
+    pub fn of(cluster_dir: &ClusterDir) -> Self {
+        Self { dir: cluster_dir.region().control().join("hosts") }
     }
 
     /// All of them, by name.

@@ -10,6 +10,7 @@ pub mod agent_protocol;
 mod backoff;
 pub mod crashes;
 pub mod deadline_stream;
+mod deployment;
 mod gateway;
 pub mod host_backup_key;
 mod hosts;
@@ -28,15 +29,17 @@ use strongroom_wire::admin::StatusReply;
 
 pub use self::agent_client::AgentClient;
 pub use self::backoff::{Backoff, BackoffReset};
+pub use self::deployment::{Deployment, OperatorCommands};
 pub use self::gateway::{GatewayDirectory, GatewayListeners, GatewayLogin};
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
 pub(crate) use self::process::has_process_lock;
 pub use self::server_client::ServerClient;
+pub(crate) use self::server_connection::CallerIdentity;
 pub use self::server_connection::{ServerConnection, ServerIdentity};
 pub use self::supervisor::Supervisor;
 use crate::admin::AdminClient;
-use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
 use crate::{Error, Result};
 
 /// Controls one HSM. Each method is safe to repeat.
@@ -59,6 +62,9 @@ pub trait Driver {
     /// Whether it is certain that it has no process.
     fn has_exited(&self) -> bool;
 
+    /// Copies its device certificate and zeroisation record here, if it runs on another machine.
+    fn refresh_files(&self) -> Result;
+
     /// Its free disk space, and the end of its log.
     fn report(&self) -> Result<HostReport>;
 }
@@ -74,29 +80,29 @@ pub enum StartOutcome {
 }
 
 /// The driver of an HSM.
-pub fn of<'a>(region: &'a Region, hsm: &'a HsmDescription) -> Box<dyn Driver + 'a> {
-    if let Some(server) = ServerClient::of(region, hsm) {
+pub fn of<'a>(cluster_dir: &'a ClusterDir, hsm: &'a HsmDescription) -> Box<dyn Driver + 'a> {
+    if let Some(server) = ServerClient::of(cluster_dir, hsm) {
         return Box::new(server);
     }
     match &hsm.host {
-        Some(host) => Box::new(AgentClient { region, hsm, host }),
-        None => Box::new(Supervisor { region, hsm }),
+        Some(host) => Box::new(AgentClient { cluster_dir, hsm, host }),
+        None => Box::new(Supervisor::new(cluster_dir, hsm)),
     }
 }
 
 /// Connects to an HSM's port 2224.
-pub fn connect(region: &Region, hsm: &HsmDescription) -> Result<AdminClient> {
-    of(region, hsm).connect()
+pub fn connect(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Result<AdminClient> {
+    of(cluster_dir, hsm).connect()
 }
 
 /// An HSM's status.
-pub fn status(region: &Region, hsm: &HsmDescription) -> Result<StatusReply> {
-    connect(region, hsm)?.status()
+pub fn status(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Result<StatusReply> {
+    connect(cluster_dir, hsm)?.status()
 }
 
 /// Each HSM's status, in order.
-pub fn statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<StatusReply>> {
-    in_parallel(hsms, |hsm| status(region, hsm))
+pub fn statuses(cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Vec<Result<StatusReply>> {
+    in_parallel(hsms, |hsm| status(cluster_dir, hsm))
 }
 
 /// The errors among these results, each on a new line, to follow a message that counts the answers.
@@ -105,8 +111,8 @@ pub fn failure_lines<T>(results: &[Result<T>]) -> String {
 }
 
 /// Stops HSMs cleanly. Returns for each whether it was running.
-pub fn stop_all(region: &Region, hsms: &[HsmDescription]) -> Vec<Result<bool>> {
-    in_parallel(hsms, |hsm| of(region, hsm).stop())
+pub fn stop_all(cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Vec<Result<bool>> {
+    in_parallel(hsms, |hsm| of(cluster_dir, hsm).stop())
 }
 
 /// One result for each HSM, in their order, by a thread each.

@@ -11,7 +11,7 @@ use super::server_protocol::{ServerInfo, ServerReply, ServerRequest};
 use super::{Driver, ServerConnection, ServerIdentity, StartOutcome, Supervisor, mirror};
 use crate::admin::AdminClient;
 use crate::directory::{
-    ClusterDescription, HsmDescription, Region, ServerLocation, create_private_dir,
+    ClusterDescription, ClusterDir, HsmDescription, ServerLocation, create_private_dir,
 };
 use crate::{Error, Result};
 
@@ -21,21 +21,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends a server the requests about its HSM.
 pub struct ServerClient<'a> {
-    region: &'a Region,
+    cluster_dir: &'a ClusterDir,
     hsm: &'a HsmDescription,
     location: &'a ServerLocation,
 }
 
 impl<'a> ServerClient<'a> {
     /// The client of an HSM's server; `None` if it has none.
-    pub fn of(region: &'a Region, hsm: &'a HsmDescription) -> Option<Self> {
-        Some(Self { region, hsm, location: hsm.location()? })
+    pub fn of(cluster_dir: &'a ClusterDir, hsm: &'a HsmDescription) -> Option<Self> {
+        Some(Self { cluster_dir, hsm, location: hsm.location()? })
     }
 
     /// The clients of a cluster's servers, without those that are leaving.
-    pub fn all(region: &'a Region, cluster: &'a ClusterDescription) -> impl Iterator<Item = Self> {
+    pub fn all(
+        cluster_dir: &'a ClusterDir,
+        cluster: &'a ClusterDescription,
+    ) -> impl Iterator<Item = Self> {
         let staying = cluster.hsms.iter().filter(|hsm| hsm.leaving.is_none());
-        staying.filter_map(move |hsm| Self::of(region, hsm))
+        staying.filter_map(move |hsm| Self::of(cluster_dir, hsm))
     }
 
     /// Where the server is.
@@ -45,8 +48,8 @@ impl<'a> ServerClient<'a> {
 
     /// Connects, and checks that the server is this HSM's. So a removed server can't pose as a member.
     pub fn open(&self) -> Result<ServerConnection> {
-        let connection = ServerConnection::open(self.region, self.location)?;
-        let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
+        let connection = ServerConnection::open(self.cluster_dir, self.location)?;
+        let (id, option) = (&self.hsm.hsm_id, self.cluster_dir.dir_option());
         let server = self.location.to_string();
         match &connection.identity {
             ServerIdentity::Claimed(shown) if shown == id => Ok(connection),
@@ -71,11 +74,11 @@ impl<'a> ServerClient<'a> {
     }
 
     fn mirror_files(&self, info: &ServerInfo) -> Result {
-        let Self { region, hsm, .. } = self;
-        create_private_dir(&region.hsm_dir(hsm))?;
+        let Self { cluster_dir, hsm, .. } = self;
+        create_private_dir(&cluster_dir.hsm_dir(hsm))?;
         let certificate = info.device_certificate.as_ref().map(String::as_bytes);
-        mirror(&region.device_certificate(hsm), certificate)?;
-        mirror(&region.zeroised_record(hsm), info.zeroised.as_deref())
+        mirror(&cluster_dir.device_certificate(hsm), certificate)?;
+        mirror(&cluster_dir.zeroised_record(hsm), info.zeroised.as_deref())
     }
 }
 
@@ -83,7 +86,7 @@ impl Driver for ServerClient<'_> {
     fn connect(&self) -> Result<AdminClient> {
         let mut connection = self.open()?;
         let info = connection.call_for_info(&ServerRequest::Relay)?;
-        if !self.region.device_certificate(self.hsm).exists() {
+        if !self.cluster_dir.device_certificate(self.hsm).exists() {
             // A viewer's copy of the directory may be read-only.
             let _ = self.mirror_files(&info);
         }
@@ -114,18 +117,22 @@ impl Driver for ServerClient<'_> {
 
     /// The HSM of a server that does not respond destroys its secrets when it hears of its removal.
     fn erase(&self) -> Result {
-        let force = self.region.kit().is_some();
+        let force = self.cluster_dir.owner_identity().is_some();
         match self.open().and_then(|mut server| server.call(&ServerRequest::Erase { force })) {
             Ok(_) | Err(Error::ServerUnreachable { .. } | Error::ServerEmpty { .. }) => {}
             Err(e) => {
                 tracing::warn!("{} is removed, but its data is not erased: {e}", self.hsm.hsm_id)
             }
         }
-        Supervisor { region: self.region, hsm: self.hsm }.erase()
+        Supervisor::new(self.cluster_dir, self.hsm).erase()
     }
 
     fn has_exited(&self) -> bool {
         false
+    }
+
+    fn refresh_files(&self) -> Result {
+        self.call(&ServerRequest::Describe).map(drop)
     }
 
     fn report(&self) -> Result<HostReport> {

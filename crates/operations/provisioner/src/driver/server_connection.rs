@@ -1,11 +1,13 @@
 //! One connection to a server's port 2226, and who has answered there.
 
+use std::fmt;
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use strongroom_pki::Certificate;
 use strongroom_wire::PORT_SUPERVISOR;
 
@@ -14,7 +16,8 @@ use super::server_protocol::{
     TokenProof, channel_binding, read_line, write_line,
 };
 use crate::certificates::{self, pinned_tls};
-use crate::directory::{Region, ServerLocation};
+use crate::directory::{ClusterDir, OwnerDir, ServerLocation};
+use crate::kit::RecoveryKit;
 use crate::kit::certificates::{CallerRole, claimed_hsm_id};
 use crate::{Error, Result, usage};
 
@@ -49,14 +52,14 @@ pub struct ServerConnection {
 }
 
 impl ServerConnection {
-    /// Connects as the owner if the kit is open, else as the directory's operator or viewer.
+    /// Connects as the owner after [`OwnerDir::as_owner`], else as the directory's operator or viewer.
     ///
     /// # Errors
     /// If nothing answers, or the server has another owner or refuses the caller.
-    pub fn open(region: &Region, location: &ServerLocation) -> Result<Self> {
+    pub fn open(cluster_dir: &ClusterDir, location: &ServerLocation) -> Result<Self> {
         let server = location.to_string();
         let unreachable = |e: io::Error| unreachable(&server, &e);
-        let (customer_ca, tls) = credentials(region)?;
+        let CallerIdentity { customer_ca, tls } = identity(cluster_dir)?;
         let socket = connect(location).map_err(unreachable)?;
         let address = socket.peer_addr().map_err(unreachable)?.ip().to_canonical();
         let connection = ClientConnection::new(tls, ServerName::IpAddress(address.into()))
@@ -152,15 +155,37 @@ impl ServerConnection {
     }
 }
 
-fn credentials(region: &Region) -> Result<(Certificate, std::sync::Arc<rustls::ClientConfig>)> {
-    if let Some(kit) = region.kit() {
+/// A caller's certificate and key, and the CA by which it recognises its servers.
+#[derive(Clone)]
+pub(crate) struct CallerIdentity {
+    customer_ca: Certificate,
+    tls: Arc<ClientConfig>,
+}
+
+impl CallerIdentity {
+    /// The owner's, which exists only in memory.
+    pub(crate) fn of_owner(kit: &RecoveryKit) -> Result<Self> {
         let owner = kit.issue_caller(CallerRole::Owner)?;
         let tls = pinned_tls::unpinned_client(&owner.certificate, &owner.key)?;
-        return Ok((kit.customer_ca().certificate.clone(), tls));
+        Ok(Self { customer_ca: kit.customer_ca().certificate.clone(), tls })
     }
-    let identities = [CallerRole::Operator, CallerRole::Viewer].map(|role| region.caller(role));
+}
+
+impl fmt::Debug for CallerIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CallerIdentity").finish_non_exhaustive()
+    }
+}
+
+/// The owner's identity if the command has it, else that of the directory's operator or viewer.
+fn identity(cluster_dir: &ClusterDir) -> Result<CallerIdentity> {
+    if let Some(owner) = cluster_dir.owner_identity() {
+        return Ok(owner.clone());
+    }
+    let identities = [CallerRole::Operator, CallerRole::Viewer]
+        .map(|role| OwnerDir::new(cluster_dir).caller(role));
     let files = identities.into_iter().find(|files| files.key.exists()).ok_or_else(|| {
-        let (dir, option) = (region.dir().display(), region.dir_option());
+        let (dir, option) = (cluster_dir.dir().display(), cluster_dir.dir_option());
         usage!(
             "{dir} has neither operator.key nor viewer.key: `strongroom renew{option}` writes them"
         )
@@ -170,7 +195,8 @@ fn credentials(region: &Region) -> Result<(Certificate, std::sync::Arc<rustls::C
         strongroom_files::pem::strict_certificates,
     )?;
     let tls = pinned_tls::unpinned_client(&certificate, &certificates::read_key(&files.key)?)?;
-    Ok((certificates::parse_certificate(&region.customer_ca().certificate)?, tls))
+    let customer_ca = certificates::parse_certificate(&cluster_dir.customer_ca().certificate)?;
+    Ok(CallerIdentity { customer_ca, tls })
 }
 
 /// Connects to the first of the server's addresses that answers.

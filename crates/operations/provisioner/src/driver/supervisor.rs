@@ -16,7 +16,7 @@ use super::process::{has_process_lock, is_locked};
 use super::{Driver, Process, StartOutcome};
 use crate::admin::AdminClient;
 use crate::directory::{
-    ClusterDescription, HsmDescription, Region, StoredSecret, copies, create_private_dir, markers,
+    ClusterDescription, HostDir, HsmDescription, StoredSecret, copies, create_private_dir, markers,
     shell_quote,
 };
 use crate::seal::SealSetting;
@@ -29,39 +29,37 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs one HSM as a process on this machine.
 pub struct Supervisor<'a> {
-    /// The directory that holds its data.
-    pub region: &'a Region,
-    /// The HSM.
-    pub hsm: &'a HsmDescription,
+    host_dir: &'a HostDir,
+    hsm: &'a HsmDescription,
 }
 
 impl Driver for Supervisor<'_> {
     fn connect(&self) -> Result<AdminClient> {
         // Before and after: the HSM may be stopping or starting.
         let was_own = self.holds_directory();
-        let mut admin = AdminClient::connect(self.region, self.hsm, CONNECT_TIMEOUT)?;
+        let mut admin = AdminClient::connect(self.host_dir, self.hsm, CONNECT_TIMEOUT)?;
         if was_own || self.owns_responding_hsm() {
             return Ok(admin);
         }
-        Err(copies::foreign_hsm(self.region, self.hsm, admin.status()?.process_id))
+        Err(copies::foreign_hsm(self.host_dir, self.hsm, admin.status()?.process_id))
     }
 
     fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome> {
-        let Self { region, hsm } = self;
+        let Self { host_dir, hsm } = self;
         if self.is_running()? {
             if foreground {
                 bail!(
                     "{} is already running; `strongroom down{}` stops it",
                     hsm.hsm_id,
-                    region.dir_option()
+                    host_dir.dir_option()
                 );
             }
             return Ok(StartOutcome::AlreadyRunning);
         }
         check_seal(&cluster.seal)?;
-        let log = region.hsm_log(hsm);
+        let log = host_dir.hsm_log(hsm);
         let log = if foreground { LogDestination::Inherited } else { LogDestination::File(&log) };
-        self.spawn(cluster, &region.provisioner().certificate, log).map(StartOutcome::Spawned)
+        self.spawn(cluster, &host_dir.provisioner().certificate, log).map(StartOutcome::Spawned)
     }
 
     fn stop(&self) -> Result<bool> {
@@ -97,14 +95,14 @@ impl Driver for Supervisor<'_> {
     }
 
     fn erase(&self) -> Result {
-        let data = self.region.hsm_dir(self.hsm);
+        let data = self.host_dir.hsm_dir(self.hsm);
         // The process would go on serving from memory.
         if is_locked(&data.join("lock")) {
             return Err(Error::file(&data)(
                 "cannot erase the directory while an HSM is using it: stop that process first",
             ));
         }
-        for dir in [&data, self.region.rollback_marker(self.hsm).folder()] {
+        for dir in [&data, self.host_dir.rollback_marker(self.hsm).folder()] {
             match std::fs::remove_dir_all(dir) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::file(dir)(e)),
                 _ => {}
@@ -117,8 +115,12 @@ impl Driver for Supervisor<'_> {
         self.process().is_none() && matches!(self.connect(), Err(Error::NotRunning(_)))
     }
 
+    fn refresh_files(&self) -> Result {
+        Ok(())
+    }
+
     fn report(&self) -> Result<HostReport> {
-        let (dir, log) = (self.region.hsm_dir(self.hsm), self.region.hsm_log(self.hsm));
+        let (dir, log) = (self.host_dir.hsm_dir(self.hsm), self.host_dir.hsm_log(self.hsm));
         let disk = rustix::fs::statvfs(&dir).map_err(Error::file(&dir))?;
         Ok(HostReport {
             disk_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
@@ -133,7 +135,12 @@ impl Driver for Supervisor<'_> {
     }
 }
 
-impl Supervisor<'_> {
+impl<'a> Supervisor<'a> {
+    /// The supervisor of an HSM whose data is in this directory.
+    pub fn new(host_dir: &'a HostDir, hsm: &'a HsmDescription) -> Self {
+        Self { host_dir, hsm }
+    }
+
     /// Starts the process. It obeys the holder of the key of the certificate in `provisioner`.
     pub fn spawn(
         &self,
@@ -164,24 +171,27 @@ impl Supervisor<'_> {
         mut more_arguments: Vec<OsString>,
         passphrase_fd: Option<u32>,
     ) -> Result<Child> {
-        let Self { region, hsm } = self;
+        let Self { host_dir, hsm } = self;
         if let Some(number) = passphrase_fd {
             more_arguments.extend(["--passphrase-fd".into(), number.to_string().into()]);
         }
         let check_backup_key = || {
-            cluster.backup_key_dir.iter().try_for_each(|dir| markers::check_backup_key(region, dir))
+            cluster
+                .backup_key_dir
+                .iter()
+                .try_for_each(|dir| markers::check_backup_key(host_dir, dir))
         };
         check_backup_key()?;
-        create_private_dir(&region.hsm_dir(hsm))?;
-        create_private_dir(region.rollback_marker(hsm).folder())?;
+        create_private_dir(&host_dir.hsm_dir(hsm))?;
+        create_private_dir(host_dir.rollback_marker(hsm).folder())?;
         self.remove_pid_file();
-        let arguments = [arguments(region, cluster, hsm, provisioner), more_arguments].concat();
+        let arguments = [arguments(host_dir, cluster, hsm, provisioner), more_arguments].concat();
         let seal = &cluster.seal;
-        let child = try_seal_once(region, seal, || {
+        let child = try_seal_once(host_dir, seal, || {
             Ok(start_detached(arguments, passphrase_fd, log, seal.environment())?)
         })?;
         // For people and scripts. On a full disk the HSM runs without it.
-        let _ = write_atomically(&region.pid_file(hsm), child.id().to_string().as_bytes());
+        let _ = write_atomically(&host_dir.pid_file(hsm), child.id().to_string().as_bytes());
         // The HSM may have created the region's first one.
         check_backup_key()?;
         Ok(child)
@@ -189,21 +199,21 @@ impl Supervisor<'_> {
 
     /// Its process, if it has one.
     pub fn process(&self) -> Option<Process> {
-        let Self { region, hsm } = self;
-        Process::holding(&region.rollback_marker(hsm).process_lock()).or_else(|| {
-            Process::from_pid_file(&region.pid_file(hsm), &region.hsm_dir(hsm).join("lock"))
+        let Self { host_dir, hsm } = self;
+        Process::holding(&host_dir.rollback_marker(hsm).process_lock()).or_else(|| {
+            Process::from_pid_file(&host_dir.pid_file(hsm), &host_dir.hsm_dir(hsm).join("lock"))
         })
     }
 
     /// Whether a process runs the HSM from this directory.
     pub(crate) fn holds_directory(&self) -> bool {
-        has_process_lock(&self.region.rollback_marker(self.hsm).process_lock())
+        has_process_lock(&self.host_dir.rollback_marker(self.hsm).process_lock())
     }
 
     /// The same once the HSM has responded. Version 0.1.0, and an HSM with other `--notes`, lock only their data. Testing
     /// that lock takes it for a moment, which would fail an HSM that is starting.
     pub(crate) fn owns_responding_hsm(&self) -> bool {
-        self.holds_directory() || is_locked(&self.region.hsm_dir(self.hsm).join("lock"))
+        self.holds_directory() || is_locked(&self.host_dir.hsm_dir(self.hsm).join("lock"))
     }
 
     /// Waits for a process that was told to stop.
@@ -231,7 +241,7 @@ impl Supervisor<'_> {
                 (Err(e @ (Error::NotRunning(_) | Error::Unreachable { .. })), Some(process)) => {
                     // Wait only briefly: it may be about to listen.
                     if !process.wait_for_exit(POLL_INTERVAL)? && Instant::now() > deadline {
-                        let (id, option) = (&self.hsm.hsm_id, self.region.dir_option());
+                        let (id, option) = (&self.hsm.hsm_id, self.host_dir.dir_option());
                         let cause = if matches!(e, Error::NotRunning(_)) {
                             String::new()
                         } else {
@@ -251,13 +261,13 @@ impl Supervisor<'_> {
     }
 
     fn remove_pid_file(&self) {
-        let _ = std::fs::remove_file(self.region.pid_file(self.hsm));
+        let _ = std::fs::remove_file(self.host_dir.pid_file(self.hsm));
     }
 }
 
 /// Checks a change of the seal. A region can't go back to a weaker one, so a new token must work before it is saved.
 pub fn check_seal_change(
-    region: &Region,
+    host_dir: &HostDir,
     cluster: &ClusterDescription,
     new: &SealSetting,
 ) -> Result {
@@ -267,7 +277,7 @@ pub fn check_seal_change(
             "cannot change to --seal {}: the HSMs already have a stronger seal",
             new.name()
         )),
-        (old, Token(uri)) if old != new => try_seal_once(region, new, || {
+        (old, Token(uri)) if old != new => try_seal_once(host_dir, new, || {
             Ok(uri.token().open(None, &cluster.cluster_id).map(drop)?)
         }),
         _ => check_seal(new),
@@ -276,12 +286,12 @@ pub fn check_seal_change(
 
 /// Runs `open`, which opens the seal, unless its token has refused the PIN before.
 fn try_seal_once<T>(
-    region: &Region,
+    host_dir: &HostDir,
     seal: &SealSetting,
     open: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
     match seal {
-        SealSetting::Token(uri) => StoredSecret::seal_pin(region, &uri.pin_file).try_once(open),
+        SealSetting::Token(uri) => StoredSecret::seal_pin(host_dir, &uri.pin_file).try_once(open),
         SealSetting::File | SealSetting::Passphrase => open(),
     }
 }
@@ -302,8 +312,8 @@ pub fn check_seal(seal: &SealSetting) -> Result {
 }
 
 /// Describes a problem with the disk of an HSM on this machine. Neither harms its data.
-pub fn disk_problem(region: &Region, hsm: &HsmDescription) -> Option<&'static str> {
-    let folder = region.hsm_dir(hsm);
+pub fn disk_problem(host_dir: &HostDir, hsm: &HsmDescription) -> Option<&'static str> {
+    let folder = host_dir.hsm_dir(hsm);
     let disk = rustix::fs::statvfs(&folder).ok().filter(|_| hsm.host.is_none())?;
     if disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
         return Some("its disk is read-only");
@@ -312,7 +322,7 @@ pub fn disk_problem(region: &Region, hsm: &HsmDescription) -> Option<&'static st
 }
 
 fn arguments(
-    region: &Region,
+    host_dir: &HostDir,
     description: &ClusterDescription,
     hsm: &HsmDescription,
     provisioner: &Path,
@@ -320,7 +330,7 @@ fn arguments(
     let mut arguments: Vec<OsString> = vec![
         "hsm".into(),
         "--dir".into(),
-        region.hsm_dir(hsm).into(),
+        host_dir.hsm_dir(hsm).into(),
         "--listen".into(),
         hsm.address.to_string().into(),
         "--port-offset".into(),

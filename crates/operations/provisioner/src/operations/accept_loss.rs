@@ -2,27 +2,27 @@
 
 use strongroom_wire::position::DiskPosition;
 
-use crate::directory::{Region, clusters, markers};
+use crate::directory::{ClusterDir, clusters, markers};
 use crate::{Error, Progress, Result, driver, usage};
 
 /// From their next start on these HSMs take part with the disks that they have.
 ///
 /// # Errors
 /// If one is unknown, or runs on a current disk.
-pub fn run(region: &Region, hsm_ids: &[String], progress: &Progress) -> Result {
+pub fn run(cluster_dir: &ClusterDir, hsm_ids: &[String], progress: &Progress) -> Result {
     for id in hsm_ids {
-        let region = &clusters::of_hsm(region, id)?;
-        let description = region.description()?;
+        let cluster_dir = &clusters::of_hsm(cluster_dir, id)?;
+        let description = cluster_dir.description()?;
         let hsm = description.hsm(id)?;
         let current = || usage!("{id} has a current disk: there is no loss to accept");
-        let noted = region.rollback_marker(hsm).position().ok_or_else(current)?;
-        let lost = match driver::connect(region, hsm).and_then(|mut hsm| hsm.status()) {
+        let noted = cluster_dir.rollback_marker(hsm).position().ok_or_else(current)?;
+        let lost = match driver::connect(cluster_dir, hsm).and_then(|mut hsm| hsm.status()) {
             Ok(status) => format!("at least {} log entries", status.older_by.ok_or_else(current)?),
             Err(Error::NotRunning(_)) => "the log entries that its disk lacks".to_owned(),
             Err(e) => return Err(e),
         };
-        markers::save(region, hsm, &DiskPosition { loss_accepted: true, ..noted })?;
-        driver::of(region, hsm).stop()?;
+        markers::save(cluster_dir, hsm, &DiskPosition { loss_accepted: true, ..noted })?;
+        driver::of(cluster_dir, hsm).stop()?;
         progress.line(format_args!(
             "accepted: {id} continues without {lost}, up to entry {}",
             noted.last

@@ -5,7 +5,7 @@ use std::path::Path;
 use strongroom_pki::calendar;
 
 use crate::admin::{CLOCK_SKEW_SECONDS_MAX, clock_offset};
-use crate::directory::{Region, clusters};
+use crate::directory::{ClusterDir, clusters};
 use crate::reconcile::members;
 use crate::{Progress, Result, bail, driver};
 
@@ -15,12 +15,12 @@ use crate::{Progress, Result, bail, driver};
 /// # Errors
 /// If a cluster does not answer, or its clock differs from this machine's.
 pub fn run(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     confirm_control_plane: impl FnOnce(&Path) -> Result,
     progress: &Progress,
 ) -> Result {
     let mut confirmable = Vec::new();
-    for (cluster, description) in clusters::all(region)? {
+    for (cluster, description) in clusters::all(cluster_dir)? {
         if description.hsms.is_empty() || clusters::parked_marker(&cluster).exists() {
             continue;
         }
@@ -41,7 +41,7 @@ pub fn run(
             hsm.confirm_clock()?;
         }
     }
-    let control = clusters::region_of(region).control();
+    let control = cluster_dir.region().control();
     if control.exists() {
         confirm_control_plane(&control)?;
     }

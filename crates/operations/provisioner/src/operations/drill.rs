@@ -11,7 +11,7 @@ use strongroom_wire::backup::BackupContents;
 
 use super::temporary_cluster::TemporaryCluster;
 use crate::admin::BackupTransfer;
-use crate::directory::{Region, write_json};
+use crate::directory::{ClusterDir, write_json};
 use crate::kit::RecoveryKit;
 use crate::reconcile::{members, servers};
 use crate::{Error, Progress, Result};
@@ -20,27 +20,37 @@ use crate::{Error, Progress, Result};
 ///
 /// # Errors
 /// If it does not restore, or is not the same afterwards: then the region could not be restored either.
-pub fn run(region: &Region, file: &Path, progress: &Progress) -> Result {
-    let outcome = restore_and_compare(region, file, progress);
+pub fn run(
+    cluster_dir: &ClusterDir,
+    file: &Path,
+    kit: Option<&RecoveryKit>,
+    progress: &Progress,
+) -> Result {
+    let outcome = restore_and_compare(cluster_dir, file, kit, progress);
     let drill = DrillResult {
         time: calendar::now(),
         failure: outcome.as_ref().err().map(Error::to_string),
     };
-    outcome.and(write_json(&region.last_drill(), &drill))
+    outcome.and(write_json(&cluster_dir.last_drill(), &drill))
 }
 
-fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Result {
-    let description = region.description()?;
+fn restore_and_compare(
+    cluster_dir: &ClusterDir,
+    file: &Path,
+    kit: Option<&RecoveryKit>,
+    progress: &Progress,
+) -> Result {
+    let description = cluster_dir.description()?;
     let backup = describe_backup(file).map_err(Error::other)?;
     let age = backup_age(&backup);
     progress.step(format_args!("{}: {age} old", file.display()));
 
-    let file_key = region.kit().map(|kit| kit_file_key(kit, file)).transpose()?;
+    let file_key = kit.map(|kit| kit_file_key(kit, file)).transpose()?;
     let transfer =
         |restore| BackupTransfer { restore, file_key: file_key.as_ref(), successor: None };
-    let temporary = TemporaryCluster::new(region, &description)?;
+    let temporary = TemporaryCluster::new(cluster_dir, &description)?;
     let contents = temporary.restore(file, &transfer(true))?;
-    if let Some(kit) = region.kit() {
+    if let Some(kit) = kit {
         servers::verify_backup(&contents, &kit.customer_ca().certificate, kit.cluster_id())?;
     }
     let BackupContents { users, objects, digest, .. } = &contents;
@@ -62,7 +72,7 @@ fn restore_and_compare(region: &Region, file: &Path, progress: &Progress) -> Res
     progress.step("compared: the restored cluster matches the backup");
     drop(temporary);
 
-    let live = members::connect_to_leader(region, &description.hsms)
+    let live = members::connect_to_leader(cluster_dir, &description.hsms)
         .and_then(|(mut hsm, _)| hsm.transfer_backup(file, &transfer(false)));
     match live {
         Ok(live) if live.differences.is_empty() => {

@@ -8,7 +8,9 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, RecoverySignature, RecoveryStatementReply, StatusReply};
 
 use crate::admin::AdminClient;
-use crate::directory::{HsmDescription, Region, clusters, read_file};
+use crate::directory::{ClusterDir, HsmDescription, clusters, read_file};
+use crate::driver::OperatorCommands;
+use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, certificates, driver, usage};
 
 /// What the operator asks for.
@@ -19,7 +21,9 @@ pub struct RecoveryRequest<'a> {
     pub signing_keys: &'a [PathBuf],
     /// Signatures made elsewhere: `PUBLIC-KEY.pem:SIGNATURE`.
     pub signatures: &'a [String],
-    /// Asked before the recovery kit signs, which it does if there is no other signature.
+    /// For a cluster of servers. It signs if there is no other signature.
+    pub kit: Option<&'a RecoveryKit>,
+    /// Asked before the kit signs.
     pub confirm: &'a dyn Fn(&str) -> Result,
 }
 
@@ -28,14 +32,14 @@ pub struct RecoveryRequest<'a> {
 /// # Errors
 /// If no HSM is left, or the one with the newest state refuses.
 pub fn run(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     request: &RecoveryRequest<'_>,
     progress: &Progress,
 ) -> Result<Vec<String>> {
-    let region = clusters::default(region)?;
-    let description = region.description()?;
-    let statuses = driver::statuses(&region, &description.hsms);
-    if region.recovery_statement().exists()
+    let cluster_dir = clusters::default(cluster_dir)?;
+    let description = cluster_dir.description()?;
+    let statuses = driver::statuses(&cluster_dir, &description.hsms);
+    if cluster_dir.recovery_statement().exists()
         && let Some(members) = recovered_members(&statuses, request.survivors)
     {
         progress.line(
@@ -44,9 +48,9 @@ pub fn run(
         return Ok(members);
     }
     let survivors = survivors(&description.hsms, statuses, request.survivors)?;
-    let (mut admin, reply) = prepare(&region, &survivors)?;
+    let (mut admin, reply) = prepare(&cluster_dir, &survivors)?;
     let signed_before = !request.signatures.is_empty();
-    let file = region.recovery_statement();
+    let file = cluster_dir.recovery_statement();
     for line in &reply.explanation {
         progress.line(format_args!("  {line}"));
     }
@@ -65,13 +69,13 @@ pub fn run(
     for pair in request.signatures {
         signatures.push(signature_from(pair)?);
     }
-    if let Some(kit) = region.kit().filter(|_| signatures.is_empty()) {
+    if let Some(kit) = request.kit.filter(|_| signatures.is_empty()) {
         (request.confirm)("Continue without the other servers, for good?")?;
         let (key, signature) = kit.customer_ca().sign_message(&statement)?;
         signatures.push(RecoverySignature { key, signature });
     }
     if signatures.is_empty() {
-        progress.line(how_to_sign(&region, &file, reply.threshold));
+        progress.line(how_to_sign(&cluster_dir, &file, reply.threshold));
         return Ok(Vec::new());
     }
     admin.recover(statement, signatures)?;
@@ -79,8 +83,8 @@ pub fn run(
         "The cluster continues with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
-        clusters::how_to_replace(&region, "HSM-ID"),
-        option = region.dir_option(),
+        OperatorCommands::of(&cluster_dir).replace_hsm("HSM-ID"),
+        option = cluster_dir.dir_option(),
     ));
     Ok(survivors.into_iter().map(|hsm| hsm.hsm_id).collect())
 }
@@ -99,14 +103,14 @@ fn recovered_members(statuses: &[Result<StatusReply>], named: &[String]) -> Opti
 
 /// Gets the statement from the most advanced survivor. The others refuse.
 fn prepare(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     survivors: &[HsmDescription],
 ) -> Result<(AdminClient, RecoveryStatementReply)> {
     let ids: Vec<String> = survivors.iter().map(|hsm| hsm.hsm_id.clone()).collect();
     let nothing = "cannot recover: no HSM of the region responds. Start one, or restore a backup";
     let mut refused = Error::NoLeader(nothing.to_owned());
     for hsm in survivors {
-        let mut admin = driver::connect(region, hsm)?;
+        let mut admin = driver::connect(cluster_dir, hsm)?;
         match admin.recovery_statement(ids.clone()) {
             Ok(reply) => return Ok((admin, reply)),
             Err(e @ Error::Refused(_)) => refused = e,
@@ -156,8 +160,8 @@ fn signature_from(pair: &str) -> Result<RecoverySignature> {
     Ok(RecoverySignature { key: certificates::read_public_key(&key)?, signature })
 }
 
-fn how_to_sign(region: &Region, statement: &Path, threshold: u32) -> String {
-    let option = region.dir_option();
+fn how_to_sign(cluster_dir: &ClusterDir, statement: &Path, threshold: u32) -> String {
+    let option = cluster_dir.dir_option();
     format!(
         "\nNothing has changed yet. Recovery needs the signatures of {threshold} of the recovery keys (of \
          customerCA if none are set) over {file}:\n  \

@@ -4,39 +4,45 @@ use strongroom_hsm::new_hsm_id;
 use strongroom_wire::admin::{HsmState, StatusReply};
 
 use crate::admin::impairment;
-use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region, clusters};
-use crate::driver::ServerClient;
-use crate::driver::server_protocol::ServerRequest;
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, PendingRemoval};
+use crate::driver::{OperatorCommands, ServerClient};
+use crate::kit::RecoveryKit;
 use crate::reconcile::{Reconciler, removal};
 use crate::{Error, Progress, Result, bail, driver};
 
 /// Removes an HSM, by its id or its server's name. With `force`, the cluster takes no receipt and gets a new key.
-/// Other HSMs that are down stay so, and are only reported.
-pub fn leave(region: &Region, hsm: &str, force: bool, progress: &Progress) -> Result {
-    let mut description = region.description()?;
+/// Other HSMs that are down stay so, and are only reported. On servers, `kit` signs that key.
+pub fn leave(
+    cluster_dir: &ClusterDir,
+    hsm: &str,
+    force: bool,
+    kit: Option<&RecoveryKit>,
+    progress: &Progress,
+) -> Result {
+    let mut description = cluster_dir.description()?;
     match description.find_hsm(hsm).map(|hsm| hsm.hsm_id.clone()) {
         Some(hsm_id) => {
             let leaving = PendingRemoval { force, distrusted: force, successor: None };
             description.mark_for_removal(&hsm_id, leaving);
-            region.save_description(&description)?;
-            removal::run(region, &mut description, progress)?;
+            cluster_dir.save_description(&description)?;
+            removal::run(cluster_dir, &mut description, progress)?;
         }
         None => {
             let departed = description.find_departed(hsm).ok_or_else(|| Error::unknown_hsm(hsm))?;
-            report_departed(region, departed, force, progress)?;
+            report_departed(cluster_dir, departed, force, progress)?;
         }
     }
-    Reconciler::new(region, progress, false).finish_removal(&mut description)
+    Reconciler::new(cluster_dir, progress, false).with_kit(kit).finish_removal(&mut description)
 }
 
 /// Replaces an HSM with a new one at the same address. The keys come from the others, who need a majority.
-pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) -> Result {
-    let mut description = region.description()?;
-    let mut reconciler = Reconciler::new(region, progress, false);
+pub fn replace(cluster_dir: &ClusterDir, hsm_id: &str, force: bool, progress: &Progress) -> Result {
+    let mut description = cluster_dir.description()?;
+    let mut reconciler = Reconciler::new(cluster_dir, progress, false);
     if let Some(departed) = description.find_departed(hsm_id) {
-        report_departed(region, departed, force, progress)?;
+        report_departed(cluster_dir, departed, force, progress)?;
         if departed.leaving.as_ref().is_none_or(|leaving| leaving.successor.is_none()) {
-            let (count, option) = (description.serving().len() + 1, region.dir_option());
+            let (count, option) = (description.serving().len() + 1, cluster_dir.dir_option());
             bail!(
                 "{hsm_id} has left without a successor: `strongroom up --hsms {count}{option}` adds one"
             );
@@ -50,12 +56,12 @@ pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
     if !hsm.witness && description.hsms.iter().all(|other| other.witness || other == hsm) {
         bail!(
             "{hsm_id} is the only HSM, so replacing it would lose the keys. {}",
-            clusters::how_to_add(region)
+            OperatorCommands::of(cluster_dir).add_second_hsm()
         );
     }
     // A working HSM gives a receipt for its secrets.
     let serves =
-        driver::status(region, hsm).is_ok_and(|status| status.state() == HsmState::Serving);
+        driver::status(cluster_dir, hsm).is_ok_and(|status| status.state() == HsmState::Serving);
     let successor = new_hsm_id()?;
     let leaving = PendingRemoval {
         force: force || !serves,
@@ -63,7 +69,7 @@ pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
         successor: Some(successor.clone()),
     };
     description.mark_for_removal(hsm_id, leaving);
-    region.save_description(&description)?;
+    cluster_dir.save_description(&description)?;
     reconciler.reconcile(&mut description)?;
     if let Some(failure) = reconciler.failure(&successor) {
         bail!("{failure}");
@@ -74,7 +80,7 @@ pub fn replace(region: &Region, hsm_id: &str, force: bool, progress: &Progress) 
 
 /// For a repeated command. `force` comes too late for an HSM that has given a receipt.
 pub fn report_departed(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsm: &HsmDescription,
     force: bool,
     progress: &Progress,
@@ -90,11 +96,11 @@ pub fn report_departed(
     if force && let Some(problem) = problem {
         bail!(
             "{name} has left {problem}. For a new key, run `strongroom replace HSM --force{}` on any member",
-            region.dir_option()
+            cluster_dir.dir_option()
         );
     }
     progress.step(format_args!("{name} has left the cluster already"));
-    if ServerClient::of(region, hsm).is_some_and(|server| server.open().is_ok()) {
+    if ServerClient::of(cluster_dir, hsm).is_some_and(|server| server.open().is_ok()) {
         progress.step(format_args!(
             "! {name} is not erased, and may have old keys. If nobody needs them, stop the server and empty its --dir"
         ));
@@ -103,8 +109,13 @@ pub fn report_departed(
 }
 
 /// Has an HSM destroy its secrets at once. Unless another one with all keys responds now, that needs `force`.
-pub fn zeroise(region: &Region, id_or_name: &str, force: bool, progress: &Progress) -> Result {
-    let description = region.description()?;
+pub fn zeroise(
+    cluster_dir: &ClusterDir,
+    id_or_name: &str,
+    force: bool,
+    progress: &Progress,
+) -> Result {
+    let description = cluster_dir.description()?;
     let hsm = description.find_hsm(id_or_name).ok_or_else(|| Error::unknown_hsm(id_or_name))?;
     let hsm_id = &hsm.hsm_id;
     let needs_force = |problem: &str| {
@@ -112,21 +123,15 @@ pub fn zeroise(region: &Region, id_or_name: &str, force: bool, progress: &Progre
             "cannot zeroise {hsm_id}: {problem}. Add --force to destroy its keys anyway, perhaps for ever"
         )
     };
-    let record = region.zeroised_record(hsm);
-    let result = driver::connect(region, hsm).and_then(|mut admin| {
-        if !force && !is_expendable(region, &description, hsm, &admin.status()?) {
+    let record = cluster_dir.zeroised_record(hsm);
+    let result = driver::connect(cluster_dir, hsm).and_then(|mut admin| {
+        if !force && !is_expendable(cluster_dir, &description, hsm, &admin.status()?) {
             bail!("{}", needs_force("it is the only HSM that responds and has all keys"));
         }
         admin.zeroise(&record, !force)
     });
-    // A server's HSM leaves its record there.
-    if let Some(server) = ServerClient::of(region, hsm) {
-        let _ = server.call(&ServerRequest::Describe);
-    }
-    // So does an HSM on a host.
-    if let Some(host) = &hsm.host {
-        let _ = driver::AgentClient { region, hsm, host }.refresh();
-    }
+    // An HSM on another machine leaves its record there.
+    let _ = driver::of(cluster_dir, hsm).refresh_files();
     match result {
         _ if record.exists() => {}
         Err(Error::Refused(reason)) if !force => bail!("{}", needs_force(&reason)),
@@ -135,14 +140,14 @@ pub fn zeroise(region: &Region, id_or_name: &str, force: bool, progress: &Progre
     progress.line(format_args!(
         "{hsm_id} has destroyed its secrets; its signed receipt is in {}\n{}",
         record.display(),
-        clusters::how_to_replace(region, hsm_id),
+        OperatorCommands::of(cluster_dir).replace_hsm(hsm_id),
     ));
     Ok(())
 }
 
 /// Whether an HSM has no keys, or another one responds that has applied all that it has.
 fn is_expendable(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     hsm: &HsmDescription,
     status: &StatusReply,
@@ -158,7 +163,7 @@ fn is_expendable(
             HsmState::CutOff => other.log_index >= status.log_index.max(1),
             HsmState::Waiting | HsmState::CatchingUp | HsmState::Retired => false,
         };
-        is_current && status.ahead_by == 0 && impairment(region, other).is_none()
+        is_current && status.ahead_by == 0 && impairment(cluster_dir, other).is_none()
     };
-    driver::statuses(region, &others).iter().flatten().any(has_all_keys)
+    driver::statuses(cluster_dir, &others).iter().flatten().any(has_all_keys)
 }

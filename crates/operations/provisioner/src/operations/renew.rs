@@ -17,7 +17,7 @@ use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{Certificate, calendar};
 
 use crate::certificates::{expiry, resign};
-use crate::directory::{ClusterDescription, Region, clusters};
+use crate::directory::{ClusterDescription, ClusterDir, clusters};
 use crate::reconcile::{client_config, members};
 use crate::{Error, Progress, Result, bail, certificates, driver};
 
@@ -39,14 +39,14 @@ pub enum RenewalSource {
 /// # Errors
 /// They fit nothing, or a file or a cluster could not be renewed. The others are renewed all the same.
 pub fn run(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     source: &RenewalSource,
     ca_files: &[PathBuf],
     progress: &Progress,
 ) -> Result {
-    let mut clusters = match clusters::all(region) {
+    let mut clusters = match clusters::all(cluster_dir) {
         // A client's machine has only the file.
-        Err(Error::NoRegion(_)) if region.is_default() => Vec::new(),
+        Err(Error::NoRegion(_)) if cluster_dir.is_default() => Vec::new(),
         found => found?,
     };
     clusters.retain(|(folder, _)| folder.customer_ca().certificate.exists());
@@ -63,7 +63,7 @@ pub fn run(
         bail!(
             "nothing was renewed: no certificate of the region in {} or of client.json has this key and name. \
              Check the file that you gave, or add --dir or --ca",
-            region.dir().display()
+            cluster_dir.dir().display()
         );
     }
     Ok(())
@@ -84,7 +84,7 @@ enum CaCopy {
 /// The copies of customerCA certificates that this machine knows.
 fn copies(
     ca_files: &[PathBuf],
-    clusters: &[(Region, ClusterDescription)],
+    clusters: &[(ClusterDir, ClusterDescription)],
     progress: &Progress,
 ) -> BTreeSet<CaCopy> {
     let mut copies: BTreeSet<_> = ca_files.iter().map(|file| CaCopy::File(resolve(file))).collect();
@@ -157,7 +157,7 @@ impl CaCopy {
 
 /// Returns whether the source fits this cluster's certificate.
 fn renew_cluster(
-    folder: &Region,
+    folder: &ClusterDir,
     cluster: &ClusterDescription,
     source: &RenewalSource,
     progress: &Progress,

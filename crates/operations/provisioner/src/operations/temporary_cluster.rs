@@ -20,7 +20,9 @@ use strongroom_wire::backup::BackupContents;
 use zeroize::Zeroizing;
 
 use crate::admin::{AdminClient, BackupTransfer};
-use crate::directory::{ClusterDescription, HsmDescription, Region, addresses, create_private_dir};
+use crate::directory::{
+    ClusterDescription, ClusterDir, HsmDescription, addresses, create_private_dir,
+};
 use crate::driver::{self, Process, Supervisor};
 use crate::seal::SealSetting;
 use crate::{Error, Result, bail, certificates, usage};
@@ -34,25 +36,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The cluster. Dropping it ends the HSM and deletes its files.
 pub(super) struct TemporaryCluster {
-    region: Region,
+    cluster_dir: ClusterDir,
     hsm: HsmDescription,
     cleaner: Child,
 }
 
 impl TemporaryCluster {
     /// Starts the HSM. Call it on the main thread: the HSM ends with the thread that has started it.
-    pub(super) fn new(of: &Region, description: &ClusterDescription) -> Result<Self> {
+    pub(super) fn new(of: &ClusterDir, description: &ClusterDescription) -> Result<Self> {
         // On an owner's laptop the keys should not reach a disk, even for a moment.
         let in_memory = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
         let parent = in_memory.filter(|dir| description.has_servers() && dir.is_dir());
         let parent = parent.as_deref().unwrap_or(of.dir());
         remove_abandoned(parent);
-        let region = Region::at(&parent.join(format!("{PREFIX}{}", std::process::id())));
+        let cluster_dir = ClusterDir::at(&parent.join(format!("{PREFIX}{}", std::process::id())));
         let port_offset = description.hsms.first().map_or(0, |hsm| hsm.port_offset);
         let hsm = HsmDescription::new(new_hsm_id()?, free_address(port_offset)?, port_offset, "");
-        let temporary = Self { cleaner: spawn_cleaner(&region)?, region, hsm };
-        create_private_dir(temporary.region.dir())?;
-        certificates::create_provisioner_identity(&temporary.region.provisioner())?;
+        let temporary = Self { cleaner: spawn_cleaner(&cluster_dir)?, cluster_dir, hsm };
+        create_private_dir(temporary.cluster_dir.dir())?;
+        certificates::create_provisioner_identity(&temporary.cluster_dir.provisioner())?;
         temporary.start(&ClusterDescription {
             seal: SealSetting::Passphrase,
             backup_key_dir: description.backup_key_dir.clone(),
@@ -62,7 +64,7 @@ impl TemporaryCluster {
     }
 
     fn start(&self, description: &ClusterDescription) -> Result {
-        let Self { region, hsm, .. } = self;
+        let Self { cluster_dir, hsm, .. } = self;
         let mut random = Zeroizing::new([0; 32]);
         strongroom_crypto::random(&mut *random).map_err(Error::other)?;
         let passphrase = Zeroizing::new(strongroom_files::hex(&*random));
@@ -73,8 +75,8 @@ impl TemporaryCluster {
             Ok::<_, io::Error>(reader)
         };
         let pipe = fill_pipe().map_err(Error::io("cannot pass a passphrase to the drill's HSM"))?;
-        let (provisioner, log) = (region.provisioner().certificate, region.hsm_log(hsm));
-        Supervisor { region, hsm }
+        let (provisioner, log) = (cluster_dir.provisioner().certificate, cluster_dir.hsm_log(hsm));
+        Supervisor::new(cluster_dir, hsm)
             .spawn_with_passphrase(
                 description,
                 &provisioner,
@@ -104,7 +106,7 @@ impl TemporaryCluster {
     }
 
     pub(super) fn connect(&self) -> Result<AdminClient> {
-        driver::connect(&self.region, &self.hsm)
+        driver::connect(&self.cluster_dir, &self.hsm)
     }
 }
 
@@ -140,11 +142,11 @@ pub fn clean_up_after_parent(dir: &Path) -> Result {
     remove(dir)
 }
 
-fn spawn_cleaner(region: &Region) -> Result<Child> {
+fn spawn_cleaner(cluster_dir: &ClusterDir) -> Result<Child> {
     Command::new(installed_program()?)
         .arg0("strongroom")
         .arg("drill-cleaner")
-        .arg(region.dir())
+        .arg(cluster_dir.dir())
         .env_clear()
         .envs(child_environment(false))
         .stdin(Stdio::piped())
@@ -161,7 +163,7 @@ fn remove_abandoned(parent: &Path) {
         |id: i32| id.unsigned_abs() == std::process::id() || Process::with_id(id).is_none();
     for dir in std::fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path()) {
         if drill_process_id(&dir).is_some_and(has_ended)
-            && Region::at(&dir).provisioner().key.exists()
+            && ClusterDir::at(&dir).provisioner().key.exists()
             && let Err(e) = remove(&dir)
         {
             tracing::warn!("cannot delete the files of an earlier drill: {e}");
@@ -170,7 +172,7 @@ fn remove_abandoned(parent: &Path) {
 }
 
 fn remove(dir: &Path) -> Result {
-    for (_, process) in Region::at(dir).hsm_processes() {
+    for (_, process) in ClusterDir::at(dir).hsm_processes() {
         process.kill()?;
         process.wait_for_exit(EXIT_TIMEOUT)?;
     }

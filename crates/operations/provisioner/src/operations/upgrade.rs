@@ -7,10 +7,10 @@ use strongroom_wire::admin::{MemberStatus, StatusReply};
 use strongroom_wire::message::MemberRole;
 
 use super::upgrade_lock::UpgradeLock;
-use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
 use crate::driver::supervisor;
 use crate::reconcile::members;
-use crate::{Error, Progress, Result, bail, driver, service_health, usage};
+use crate::{Error, Progress, Result, bail, driver, service_health};
 
 /// The time for HSMs to report their new software's level, and for the leader to hear its members.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,38 +23,38 @@ const SILENCE_MS_MAX: u64 = 2_000;
 /// # Errors
 /// Before a restart that would cost the majority or a gateway, and at the first HSM or gateway that does not come back.
 pub fn rolling_restart(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     hsms: &[HsmDescription],
     progress: &Progress,
 ) -> Result {
     let wait_until_ready = || {
-        members::wait_until_ready(region, &description.cluster_id, hsms, progress)?;
+        members::wait_until_ready(cluster_dir, &description.cluster_id, hsms, progress)?;
         match description.has_servers() {
-            true => service_health::wait_for_gateways(region, description),
+            true => service_health::wait_for_gateways(cluster_dir, description),
             false => Ok(()),
         }
     };
     let mut lock = UpgradeLock::default();
     let mut begin = || {
-        lock.take(region, hsms)?;
+        lock.take(cluster_dir, hsms)?;
         wait_until_ready()?;
-        members::connect_to_leader(region, hsms)
+        members::connect_to_leader(cluster_dir, hsms)
     };
     let (_, status) = begin().map_err(stopped(description, "before its first restart".into()))?;
     let leads = |hsm: &&HsmDescription| hsm.hsm_id == status.leader;
     let following = hsms.iter().filter(|hsm| !leads(hsm));
     for hsm in following.chain(hsms.iter().filter(leads)) {
         let mut prepare = || {
-            lock.take(region, hsms)?;
-            wait_until_dispensable(region, hsms, hsm)?;
-            driver::status(region, hsm)
+            lock.take(cluster_dir, hsms)?;
+            wait_until_dispensable(cluster_dir, hsms, hsm)?;
+            driver::status(cluster_dir, hsm)
         };
         let id = &hsm.hsm_id;
         let before = prepare().map_err(stopped(description, format!("before restarting {id}")))?;
-        let after = restart(region, description, hsm)
+        let after = restart(cluster_dir, description, hsm)
             .and_then(|()| wait_until_ready())
-            .and_then(|()| driver::status(region, hsm))
+            .and_then(|()| driver::status(cluster_dir, hsm))
             .map_err(stopped(description, format!("at the restart of {id}")))?;
         lock.forget(hsm);
         let (old, new) = (before.release(), after.release());
@@ -63,8 +63,12 @@ pub fn rolling_restart(
     Ok(())
 }
 
-fn restart(region: &Region, description: &ClusterDescription, hsm: &HsmDescription) -> Result {
-    let driver = driver::of(region, hsm);
+fn restart(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    hsm: &HsmDescription,
+) -> Result {
+    let driver = driver::of(cluster_dir, hsm);
     driver.stop()?;
     let start = || driver.start(description, false);
     // The control plane may have been as quick: then the second look finds it running.
@@ -83,13 +87,13 @@ fn restart(region: &Region, description: &ClusterDescription, hsm: &HsmDescripti
 /// Waits until the cluster has a majority without `hsm`. It asks the leader, because the directory may lack a member or
 /// list it as leaving, and a member that answers this command may be out of the leader's reach.
 fn wait_until_dispensable(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsms: &[HsmDescription],
     hsm: &HsmDescription,
 ) -> Result {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let (_, leader) = members::connect_to_leader(region, hsms)?;
+        let (_, leader) = members::connect_to_leader(cluster_dir, hsms)?;
         let missing = missing_for_majority(&leader, &hsm.hsm_id);
         if missing.is_empty() {
             return Ok(());
@@ -100,7 +104,7 @@ fn wait_until_dispensable(
                 "that would cost the majority, because the leader gets no vote from {}. `strongroom status{}` names \
                  the cure",
                 ids.join(", "),
-                region.dir_option()
+                cluster_dir.dir_option()
             );
         }
         thread::sleep(POLL_INTERVAL);
@@ -134,13 +138,13 @@ fn stopped(description: &ClusterDescription, when: String) -> impl FnOnce(Error)
             let named = format!("{} (server {})", hsm.hsm_id, hsm.whereabouts());
             message = message.replacen(&hsm.hsm_id, &named, 1);
         }
-        usage!("{message}")
+        Error::Failed(message)
     }
 }
 
 /// Says whether the cluster's log could use this version's new features; with `raise`, it does.
 pub fn raise_level(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsms: &[HsmDescription],
     raise: bool,
     progress: &Progress,
@@ -148,7 +152,7 @@ pub fn raise_level(
     let with_keys: Vec<_> = hsms.iter().filter(|hsm| !hsm.witness).cloned().collect();
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let statuses = driver::statuses(region, &with_keys);
+        let statuses = driver::statuses(cluster_dir, &with_keys);
         let statuses = statuses.into_iter().collect::<Result<Vec<_>, _>>()?;
         let level = statuses.iter().map(|status| status.level).max().unwrap_or_default();
         let known = statuses.iter().map(|status| status.level_known).min().unwrap_or_default();
@@ -172,11 +176,11 @@ pub fn raise_level(
             progress.step(format_args!(
                 "the log stays at level {level}, so that you can still downgrade; `strongroom \
              upgrade --raise{}` raises it to level {known}",
-                region.dir_option()
+                cluster_dir.dir_option()
             ));
             return Ok(());
         }
-        let (mut leader, _) = members::connect_to_leader(region, &with_keys)?;
+        let (mut leader, _) = members::connect_to_leader(cluster_dir, &with_keys)?;
         leader.raise_level()?;
         if Instant::now() > deadline {
             let problem = format!("the HSMs have not agreed on level {known}");

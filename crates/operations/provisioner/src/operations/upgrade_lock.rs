@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustls::{ClientConnection, StreamOwned};
 
-use crate::directory::{HsmDescription, Region};
+use crate::directory::{ClusterDir, HsmDescription};
 use crate::driver::ServerClient;
 use crate::driver::server_protocol::ServerRequest;
 use crate::{Error, Result};
@@ -29,7 +29,7 @@ pub(super) struct UpgradeLock {
 
 impl UpgradeLock {
     /// Takes the locks that it lacks, and keeps the others from timing out.
-    pub(super) fn take(&mut self, region: &Region, hsms: &[HsmDescription]) -> Result {
+    pub(super) fn take(&mut self, cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Result {
         self.held.retain(|_, stream| stream.write_all(b"\n").and_then(|()| stream.flush()).is_ok());
         let timeout = if self.held.is_empty() { Duration::ZERO } else { RETAKE_TIMEOUT };
         let deadline = Instant::now() + timeout;
@@ -38,7 +38,7 @@ impl UpgradeLock {
         // With one order, one of two commands gets them all.
         missing.sort_by_key(|hsm| &hsm.hsm_id);
         for hsm in missing {
-            let Some(server) = ServerClient::of(region, hsm) else { continue };
+            let Some(server) = ServerClient::of(cluster_dir, hsm) else { continue };
             if server.call(&ServerRequest::Describe)?.is_version_0_3() {
                 continue;
             }

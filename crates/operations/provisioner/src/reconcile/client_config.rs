@@ -16,7 +16,7 @@ use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ClusterPhase, Personality};
 
 use super::{members, users};
-use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a rotation after a removal.
@@ -26,10 +26,10 @@ const COMMAND_PING_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The region's own cluster, even if `add-cluster` has put others into the file.
-pub fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
-    let own = region.find().ok().flatten();
+pub fn read(cluster_dir: &ClusterDir) -> Result<Config, strongroom_client::Error> {
+    let own = cluster_dir.find().ok().flatten();
     let cluster_id = own.as_ref().map(|description| description.cluster_id.as_str());
-    let mut config = Config::read_for(&region.client_config(), cluster_id)?;
+    let mut config = Config::read_for(&cluster_dir.client_config(), cluster_id)?;
     config.ping_timeout = config.ping_timeout.max(COMMAND_PING_TIMEOUT);
     if let (Some(own), ConnectTarget::Cluster(cluster)) =
         (own.filter(ClusterDescription::has_servers), &mut config.target)
@@ -48,12 +48,12 @@ pub fn read(region: &Region) -> Result<Config, strongroom_client::Error> {
 /// # Errors
 /// An HSM does not answer or is not trusted, or the file can't be written.
 pub(crate) fn complete(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     progress: &Progress,
 ) -> Result {
-    let path = region.client_config();
-    let (mut document, problem) = open_own(region, description);
+    let path = cluster_dir.client_config();
+    let (mut document, problem) = open_own(cluster_dir, description);
     let found = document.clone();
     let hsms = description.serving();
     if found == ConfigDocument::new(&path) {
@@ -63,7 +63,7 @@ pub(crate) fn complete(
             document.set_option(ClusterFlag::DisableKeyAvailabilityCheck, true);
         }
     }
-    document.set_hsm_ca_file(&region.customer_ca().certificate);
+    document.set_hsm_ca_file(&cluster_dir.customer_ca().certificate);
     document.set_servers(&hsms.iter().map(server).collect::<Vec<_>>());
     document.set_cluster_id(Some(&description.cluster_id));
     pin(&mut document, progress)?;
@@ -88,8 +88,8 @@ pub(super) fn write(document: &ConfigDocument) -> Result {
 }
 
 /// The file, ready to edit the region's own cluster.
-fn open(region: &Region, description: &ClusterDescription) -> Result<ConfigDocument> {
-    let mut document = ConfigDocument::open(region.client_config())?;
+fn open(cluster_dir: &ClusterDir, description: &ClusterDescription) -> Result<ConfigDocument> {
+    let mut document = ConfigDocument::open(cluster_dir.client_config())?;
     if document.clusters().len() > 1 {
         document.add_cluster(&description.cluster_id)?;
     }
@@ -97,11 +97,14 @@ fn open(region: &Region, description: &ClusterDescription) -> Result<ConfigDocum
 }
 
 /// The same without anything that belongs to another cluster, and what was wrong with the file.
-fn open_own(region: &Region, description: &ClusterDescription) -> (ConfigDocument, Option<String>) {
-    let mut document = match open(region, description) {
+fn open_own(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+) -> (ConfigDocument, Option<String>) {
+    let mut document = match open(cluster_dir, description) {
         Ok(document) => document,
         Err(error) => {
-            return (ConfigDocument::new(region.client_config()), Some(error.to_string()));
+            return (ConfigDocument::new(cluster_dir.client_config()), Some(error.to_string()));
         }
     };
     let named = document.clusters();
@@ -118,14 +121,18 @@ fn open_own(region: &Region, description: &ClusterDescription) -> (ConfigDocumen
 ///
 /// # Errors
 /// If the cluster refuses, or a file does not read.
-pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
+pub fn renew(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    progress: &Progress,
+) -> Result {
     let hsms = description.serving();
     let is_newer =
         |status: StatusReply| status.generation > 1 && status.phase() == ClusterPhase::Active;
-    if !driver::statuses(region, &hsms).into_iter().flatten().any(is_newer) {
+    if !driver::statuses(cluster_dir, &hsms).into_iter().flatten().any(is_newer) {
         return Ok(());
     }
-    let (mut leader, status) = members::connect_to_leader(region, &hsms)?;
+    let (mut leader, status) = members::connect_to_leader(cluster_dir, &hsms)?;
     // The key comes with new secrets, which are being agreed on.
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     let request = loop {
@@ -134,10 +141,10 @@ pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progr
             other => break other?,
         }
     };
-    let certificate = certificates::sign_cluster(&region.customer_ca(), &request)?;
+    let certificate = certificates::sign_cluster(&cluster_dir.customer_ca(), &request)?;
     let key = certificates::key_of(&certificate)?;
 
-    let mut document = open(region, description)?;
+    let mut document = open(cluster_dir, description)?;
     let ConnectTarget::Cluster(cluster) = document.config()?.target else { return Ok(()) };
     let mut unpinned = cluster.clone();
     unpinned.cluster_keys.clear();
@@ -151,7 +158,7 @@ pub fn renew(region: &Region, description: &ClusterDescription, progress: &Progr
         pins.push(key);
         document.set_cluster_keys(&pins);
         write(&document)?;
-        users::install_certificate(region, certificate)?;
+        users::install_certificate(cluster_dir, certificate)?;
         progress.step(format_args!(
             "the cluster's new key, of generation {}, signed with customerCA",
             status.generation

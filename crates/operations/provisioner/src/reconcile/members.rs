@@ -12,7 +12,8 @@ use strongroom_wire::message::{JoinPolicy, MemberRole};
 
 use super::mismatches;
 use crate::admin::{AdminClient, impairment, state_text};
-use crate::directory::{ClusterDescription, HsmDescription, Region};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// The time for a cluster to find a leader, or an HSM to be let in.
@@ -28,12 +29,12 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// [`Error::NoLeader`] if none does.
 pub fn connect_to_leader(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsms: &[HsmDescription],
 ) -> Result<(AdminClient, StatusReply)> {
     let started = Instant::now();
     loop {
-        let statuses = driver::statuses(region, hsms);
+        let statuses = driver::statuses(cluster_dir, hsms);
         let is_down = |error: &Error| {
             matches!(
                 error,
@@ -55,7 +56,7 @@ pub fn connect_to_leader(
         let knows = |status: &StatusReply| !status.leader.is_empty() && status.cut_off_ms == 0;
         let leader = found.iter().find(|(_, status)| leads(status) && knows(status));
         if let Some((hsm, _)) = leader.or_else(|| found.iter().find(|(_, status)| knows(status))) {
-            match driver::connect(region, hsm).and_then(|mut it| Ok((it.status()?, it))) {
+            match driver::connect(cluster_dir, hsm).and_then(|mut it| Ok((it.status()?, it))) {
                 Ok((status, admin)) => return Ok((admin, status)),
                 // It may just have left.
                 Err(e) if e.is_connection_failure() && started.elapsed() < timeout => {}
@@ -64,7 +65,7 @@ pub fn connect_to_leader(
         }
         if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
-            let option = region.dir_option();
+            let option = cluster_dir.dir_option();
             let cure = if hsms.iter().any(|hsm| hsm.server.is_some()) {
                 "Start the stopped servers, and check that they reach one another on port 2225"
                     .to_owned()
@@ -90,11 +91,16 @@ pub(super) fn is_member(status: &StatusReply) -> bool {
 ///
 /// # Errors
 /// If the cluster refuses one, or it waits for its admins.
-pub fn join(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
+pub fn join(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    kit: Option<&RecoveryKit>,
+    progress: &Progress,
+) -> Result {
     let hsms = description.staying();
     let waiting: Vec<HsmDescription> = hsms
         .iter()
-        .zip(driver::statuses(region, &hsms))
+        .zip(driver::statuses(cluster_dir, &hsms))
         .filter(|(_, status)| {
             status.as_ref().is_ok_and(|status| status.state() == HsmState::Waiting)
         })
@@ -103,19 +109,21 @@ pub fn join(region: &Region, description: &ClusterDescription, progress: &Progre
     if waiting.is_empty() {
         return Ok(());
     }
-    let (mut leader, status) = connect_to_leader(region, &description.hsms)?;
+    let (mut leader, status) = connect_to_leader(cluster_dir, &description.hsms)?;
     let welcomers: Vec<Vec<u8>> =
         status.members.iter().map(|member| member.fingerprint.clone()).collect();
-    let trust_anchor = trust_anchor(region)?;
+    let trust_anchor = trust_anchor(cluster_dir)?;
     let by_owner = status.join_policy.is_some_and(|policy| policy.policy() == JoinPolicy::Owner);
     let mut approvals = Vec::new();
     for hsm in &waiting {
-        let mut newcomer = driver::connect(region, hsm)?;
-        if let Some(problem) = mismatches::too_old(region, hsm, &newcomer.status()?, status.level) {
+        let mut newcomer = driver::connect(cluster_dir, hsm)?;
+        if let Some(problem) =
+            mismatches::too_old(cluster_dir, hsm, &newcomer.status()?, status.level)
+        {
             let unfinished = "If this command is `init` or `restore`, repeat it instead of `add`";
             return Err(Error::Multiple(vec![problem, unfinished.to_owned()]));
         }
-        let certificate = certificates::read_certificate(&region.device_certificate(hsm))?;
+        let certificate = certificates::read_certificate(&cluster_dir.device_certificate(hsm))?;
         let known = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
         if let Some(known) = known
             && known.fingerprint != certificates::key_of_device(&certificate)?
@@ -124,13 +132,16 @@ pub fn join(region: &Region, description: &ClusterDescription, progress: &Progre
                 "{id} has lost its data, and its new device key is unknown to the cluster: `strongroom \
                  replace {id}{option}` creates a new HSM in its place",
                 id = hsm.hsm_id,
-                option = region.dir_option()
+                option = cluster_dir.dir_option()
             )]));
         }
         let device = newcomer.device()?;
         newcomer.join(&description.cluster_id, welcomers.clone(), trust_anchor.clone())?;
-        let endorsement =
-            if by_owner { certificates::endorse(region, &certificate)? } else { Vec::new() };
+        let endorsement = if by_owner {
+            certificates::endorse(cluster_dir, kit, &certificate)?
+        } else {
+            Vec::new()
+        };
         let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             let reply = leader.add(device.clone(), endorsement.clone())?;
@@ -158,7 +169,7 @@ pub fn join(region: &Region, description: &ClusterDescription, progress: &Progre
 /// # Errors
 /// If one does not get there; at once if its process has ended.
 pub(crate) fn wait_until_ready(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     cluster_id: &str,
     hsms: &[HsmDescription],
     progress: &Progress,
@@ -168,9 +179,9 @@ pub(crate) fn wait_until_ready(
     // The commit index when a leader was first seen. Under load the log never stands still.
     let mut goal = None;
     loop {
-        let statuses = driver::statuses(region, hsms);
+        let statuses = driver::statuses(cluster_dir, hsms);
         let mut silent = hsms.iter().zip(&statuses).filter(|(_, status)| status.is_err());
-        if let Some((hsm, _)) = silent.find(|(hsm, _)| driver::of(region, hsm).has_exited()) {
+        if let Some((hsm, _)) = silent.find(|(hsm, _)| driver::of(cluster_dir, hsm).has_exited()) {
             return Err(Error::NotRunning(hsm.hsm_id.clone()));
         }
         let known = || statuses.iter().flatten();
@@ -180,7 +191,8 @@ pub(crate) fn wait_until_ready(
         let stuck = known().filter(|status| {
             status.older_by.is_none() || (leader.is_none() && started.elapsed() > ELECTION_TIMEOUT)
         });
-        let impairments: Vec<_> = stuck.filter_map(|status| impairment(region, status)).collect();
+        let impairments: Vec<_> =
+            stuck.filter_map(|status| impairment(cluster_dir, status)).collect();
         if !impairments.is_empty() {
             return Err(Error::Multiple(impairments));
         }
@@ -189,7 +201,9 @@ pub(crate) fn wait_until_ready(
         let catches_up = known().any(|status| status.state() == HsmState::CatchingUp);
         let timeout = if catches_up { CATCH_UP_TIMEOUT } else { LEADER_TIMEOUT };
         for hsm in with_outdated_membership(hsms, &statuses) {
-            if !reintroduced.contains(&hsm.hsm_id) && reintroduce(region, cluster_id, hsm, hsms)? {
+            if !reintroduced.contains(&hsm.hsm_id)
+                && reintroduce(cluster_dir, cluster_id, hsm, hsms)?
+            {
                 reintroduced.insert(hsm.hsm_id.clone());
                 progress.step(format_args!("{} received the current member list", hsm.hsm_id));
             }
@@ -229,9 +243,9 @@ pub(crate) fn wait_until_ready(
 }
 
 /// Waits until no change of the voters is in progress.
-pub(super) fn wait_for_stable_voters(region: &Region, hsms: &[HsmDescription]) -> Result {
+pub(super) fn wait_for_stable_voters(cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Result {
     let deadline = Instant::now() + LEADER_TIMEOUT;
-    while connect_to_leader(region, hsms)?.1.changing && Instant::now() < deadline {
+    while connect_to_leader(cluster_dir, hsms)?.1.changing && Instant::now() < deadline {
         thread::sleep(POLL_INTERVAL);
     }
     Ok(())
@@ -268,22 +282,22 @@ fn with_outdated_membership<'a>(
 
 /// Welcomes such a member again. Returns whether it accepted.
 fn reintroduce(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     cluster_id: &str,
     hsm: &HsmDescription,
     hsms: &[HsmDescription],
 ) -> Result<bool> {
-    let (mut leader, status) = connect_to_leader(region, hsms)?;
-    let mut lost = driver::connect(region, hsm)?;
+    let (mut leader, status) = connect_to_leader(cluster_dir, hsms)?;
+    let mut lost = driver::connect(cluster_dir, hsm)?;
     let welcomers = status.members.iter().map(|member| member.fingerprint.clone()).collect();
-    lost.join(cluster_id, welcomers, trust_anchor(region)?)?;
+    lost.join(cluster_id, welcomers, trust_anchor(cluster_dir)?)?;
     let reply = leader.add(lost.device()?, Vec::new())?;
     Ok(reply.admission() == Admission::Welcomed)
 }
 
 /// customerCA's certificate, PEM; empty if the cluster has no owner yet.
-fn trust_anchor(region: &Region) -> Result<String> {
-    let path = region.customer_ca().certificate;
+fn trust_anchor(cluster_dir: &ClusterDir) -> Result<String> {
+    let path = cluster_dir.customer_ca().certificate;
     match strongroom_files::read(&path, strongroom_files::pem::strict_certificates) {
         Ok(pem) => Ok(pem),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
@@ -293,8 +307,8 @@ fn trust_anchor(region: &Region) -> Result<String> {
 
 /// Tells members where the others listen now. Each finds its own address by itself, but if all have moved at once, none
 /// can tell another.
-pub fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result {
-    for (to, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
+pub fn update_addresses(cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Result {
+    for (to, status) in hsms.iter().zip(driver::statuses(cluster_dir, hsms)) {
         let Ok(status) = status else { continue };
         let moved = |hsm: &&HsmDescription| {
             status.members.iter().any(|member| {
@@ -309,7 +323,7 @@ pub fn update_addresses(region: &Region, hsms: &[HsmDescription]) -> Result {
         if moved.is_empty() {
             continue;
         }
-        let mut admin = driver::connect(region, to)?;
+        let mut admin = driver::connect(cluster_dir, to)?;
         for hsm in moved {
             admin.update_address(hsm)?;
         }

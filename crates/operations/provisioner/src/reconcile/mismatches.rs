@@ -2,22 +2,22 @@
 
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 
-use crate::directory::{HsmDescription, Region, ServerLocation, shell_quote};
+use crate::directory::{ClusterDir, HsmDescription, ServerLocation, shell_quote};
 
 /// Describes a server that the directory has and the cluster does not list, with the cure.
-pub fn unlisted_server(region: &Region, hsm: &HsmDescription) -> String {
+pub fn unlisted_server(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> String {
     format!(
         "the cluster no longer lists {name}. If another copy of this directory has removed it, run `strongroom leave \
          {}{}`",
         shell_quote(&hsm.name()),
-        region.dir_option(),
+        cluster_dir.dir_option(),
         name = hsm.name(),
     )
 }
 
 /// If this member has a leader and lists a server that the directory lacks: that problem, with the cure.
 pub fn unknown_servers(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsms: &[HsmDescription],
     status: &StatusReply,
 ) -> Option<String> {
@@ -31,13 +31,13 @@ pub fn unknown_servers(
         "this directory is out of date: too few of its servers are left to confirm the cluster's new ones. If these are \
          your servers, run `strongroom init {}{}`",
         named().map(location).collect::<Vec<_>>().join(" "),
-        region.dir_option()
+        cluster_dir.dir_option()
     ))
 }
 
 /// If this server waits to join a cluster whose `level` it does not support: that problem, with the cures.
 pub fn too_old(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     hsm: &HsmDescription,
     status: &StatusReply,
     level: u32,
@@ -49,14 +49,14 @@ pub fn too_old(
          run `strongroom add {name}{option}`. Or give it up: `strongroom leave {name}{option}`",
         status.release(),
         env!("CARGO_PKG_VERSION"),
-        option = region.dir_option()
+        option = cluster_dir.dir_option()
     ))
 }
 
 /// The cure for a directory that knows none of the cluster's servers.
-pub fn replaced_servers_cure(region: &Region) -> String {
+pub fn replaced_servers_cure(cluster_dir: &ClusterDir) -> String {
     format!(
         "If another copy of this directory has replaced its servers, run `strongroom init SERVER…{}` with today's names",
-        region.dir_option()
+        cluster_dir.dir_option()
     )
 }

@@ -18,14 +18,17 @@ use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
 use crate::admin::{impairment, state_text};
-use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, read_file};
 use crate::driver::{StartOutcome, crashes, supervisor};
+use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, certificates, driver};
 
 /// Reconciles one cluster, and keeps the processes that it starts.
 pub struct Reconciler<'a> {
-    region: &'a Region,
+    cluster_dir: &'a ClusterDir,
     progress: &'a Progress,
+    /// It signs for a cluster of servers. Without it, none joins and no new key is certified.
+    kit: Option<&'a RecoveryKit>,
     /// The HSMs that this process has started.
     pub children: Vec<(HsmDescription, Child)>,
     /// The problem of each HSM that takes no part, by id.
@@ -36,8 +39,21 @@ pub struct Reconciler<'a> {
 
 impl<'a> Reconciler<'a> {
     /// With `foreground`, the HSMs log to this process's standard error, and none may be running yet.
-    pub fn new(region: &'a Region, progress: &'a Progress, foreground: bool) -> Self {
-        Self { region, progress, children: Vec::new(), failures: BTreeMap::new(), foreground }
+    pub fn new(cluster_dir: &'a ClusterDir, progress: &'a Progress, foreground: bool) -> Self {
+        Self {
+            cluster_dir,
+            progress,
+            kit: None,
+            children: Vec::new(),
+            failures: BTreeMap::new(),
+            foreground,
+        }
+    }
+
+    /// The same for the owner of a cluster of servers.
+    #[must_use]
+    pub fn with_kit(self, kit: Option<&'a RecoveryKit>) -> Self {
+        Self { kit, ..self }
     }
 
     /// Starts the HSMs that do not run.
@@ -45,7 +61,7 @@ impl<'a> Reconciler<'a> {
     /// # Errors
     /// If none runs then. If some do, the region goes on without the others.
     pub fn start(&mut self, description: &ClusterDescription) -> Result {
-        let Self { region, progress, foreground, .. } = *self;
+        let Self { cluster_dir, progress, foreground, .. } = *self;
         self.children.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
         let is_child = |hsm: &HsmDescription| {
             self.children.iter().any(|(child, _)| child.hsm_id == hsm.hsm_id)
@@ -55,7 +71,8 @@ impl<'a> Reconciler<'a> {
         let mut first_error = None;
         let mut any = !self.children.is_empty();
         self.failures.clear();
-        let start = |hsm: &HsmDescription| driver::of(region, hsm).start(description, foreground);
+        let start =
+            |hsm: &HsmDescription| driver::of(cluster_dir, hsm).start(description, foreground);
         for (hsm, started) in hsms.iter().zip(driver::in_parallel(hsms, start)) {
             let address = hsm.whereabouts();
             match started {
@@ -76,7 +93,7 @@ impl<'a> Reconciler<'a> {
                 Err(_) if hsm.leaving.is_some() => {}
                 Err(e @ Error::Usage(_)) => return Err(e),
                 Err(e) => {
-                    self.failures.insert(hsm.hsm_id.clone(), start_failure(region, hsm, &e));
+                    self.failures.insert(hsm.hsm_id.clone(), start_failure(cluster_dir, hsm, &e));
                     first_error = first_error.or(Some(e));
                 }
             }
@@ -89,7 +106,7 @@ impl<'a> Reconciler<'a> {
 
     /// Whether an HSM that ran at the last [`Reconciler::start`] has ended since.
     pub fn has_exited_hsm(&self, description: &ClusterDescription) -> bool {
-        self.started(description).iter().any(|hsm| driver::of(self.region, hsm).has_exited())
+        self.started(description).iter().any(|hsm| driver::of(self.cluster_dir, hsm).has_exited())
     }
 
     /// Puts the panics and crashes of HSMs before an error that they may have caused.
@@ -99,7 +116,7 @@ impl<'a> Reconciler<'a> {
             if let Ok(Some(status)) = child.try_wait()
                 && !status.success()
             {
-                let file = self.region.hsm_log(hsm);
+                let file = self.cluster_dir.hsm_log(hsm);
                 let log = if self.foreground {
                     LogDestination::Inherited
                 } else {
@@ -108,7 +125,7 @@ impl<'a> Reconciler<'a> {
                 messages.push(format!("{} ended ({status}); {}", hsm.hsm_id, log.location()));
             }
         }
-        let error = crashes::with_crashes(self.region, &self.started(description), error);
+        let error = crashes::with_crashes(self.cluster_dir, &self.started(description), error);
         if messages.is_empty() {
             return error;
         }
@@ -136,14 +153,16 @@ impl<'a> Reconciler<'a> {
 
     /// HSMs that a recovery has given up may still run, but never serve again: nothing waits for them.
     fn exclude_retired(&mut self, description: &ClusterDescription) {
-        let region = self.region;
-        let statuses: Vec<_> =
-            driver::statuses(region, &self.started(description)).into_iter().flatten().collect();
+        let cluster_dir = self.cluster_dir;
+        let statuses: Vec<_> = driver::statuses(cluster_dir, &self.started(description))
+            .into_iter()
+            .flatten()
+            .collect();
         let Some(leader) = statuses.iter().find(|status| status.leader == status.hsm_id) else {
             return;
         };
         for status in statuses.iter().filter(|status| status.state() == HsmState::Retired) {
-            let (id, option) = (&status.hsm_id, region.dir_option());
+            let (id, option) = (&status.hsm_id, cluster_dir.dir_option());
             if leader.members.iter().all(|member| member.hsm_id != *id) {
                 let message = format!(
                     "{id} is no longer a member: `strongroom replace {id}{option}` creates a new HSM in its place"
@@ -163,18 +182,18 @@ impl<'a> Reconciler<'a> {
 
     /// Makes the region match its description: the cluster has its owner, its members and users, and clients know them.
     pub fn reconcile(&mut self, description: &mut ClusterDescription) -> Result {
-        let Self { region, progress, .. } = *self;
-        initialise(region, description, progress)?;
+        let Self { cluster_dir, progress, .. } = *self;
+        initialise(cluster_dir, description, self.kit, progress)?;
         self.reconcile_members(description)?;
         self.configure_clients(description)
     }
 
     /// After a removal: waits for the voters, reports the members that don't serve, and updates the clients' configuration.
     pub(crate) fn finish_removal(&self, description: &mut ClusterDescription) -> Result {
-        let Self { region, progress, .. } = *self;
-        members::wait_for_stable_voters(region, &description.hsms)?;
+        let Self { cluster_dir, progress, .. } = *self;
+        members::wait_for_stable_voters(cluster_dir, &description.hsms)?;
         let hsms = &description.hsms;
-        for (hsm, status) in hsms.iter().zip(driver::statuses(region, hsms)) {
+        for (hsm, status) in hsms.iter().zip(driver::statuses(cluster_dir, hsms)) {
             match status.map(|status| status.state()) {
                 Ok(HsmState::Serving) => {}
                 Ok(state) => {
@@ -188,46 +207,46 @@ impl<'a> Reconciler<'a> {
 
     /// Gets the cluster's newest key signed, and writes what clients need.
     fn configure_clients(&self, description: &mut ClusterDescription) -> Result {
-        let Self { region, progress, .. } = *self;
+        let Self { cluster_dir, progress, .. } = *self;
         if description.has_servers() {
             // Their users' passwords are the owner's to choose.
-            return servers::complete(region, description, progress);
+            return servers::complete(cluster_dir, description, self.kit, progress);
         }
-        client_config::complete(region, description, progress)?;
+        client_config::complete(cluster_dir, description, progress)?;
         // Before the users: this program's own client is pinned too.
-        client_config::renew(region, description, progress)?;
-        users::create_first(region, progress)?;
-        client_config::renew(region, description, progress)
+        client_config::renew(cluster_dir, description, progress)?;
+        users::create_first(cluster_dir, progress)?;
+        client_config::renew(cluster_dir, description, progress)
     }
 
     /// Makes the members match the description, and waits until all have the cluster's state. This is the control
     /// plane's way too.
     pub fn reconcile_members(&mut self, description: &mut ClusterDescription) -> Result {
-        let Self { region, progress, .. } = *self;
+        let Self { cluster_dir, progress, .. } = *self;
         if description.hsms.iter().any(|hsm| !hsm.joins) {
             // From here on there is a cluster: an HSM that loses its directory must not make another.
             description.hsms.iter_mut().for_each(|hsm| hsm.joins = true);
-            region.save_description(description)?;
+            cluster_dir.save_description(description)?;
         }
         let ids = |description: &ClusterDescription| -> Vec<String> {
             description.hsms.iter().map(|hsm| hsm.hsm_id.clone()).collect()
         };
         let before = ids(description);
-        removal::run(region, description, progress)?;
+        removal::run(cluster_dir, description, progress)?;
         if ids(description).iter().any(|id| !before.contains(id)) {
             self.start(description)?;
         }
-        members::join(region, description, progress)?;
+        members::join(cluster_dir, description, self.kit, progress)?;
         self.exclude_retired(description);
         let running = self.started(description);
-        members::update_addresses(region, &running)?;
+        members::update_addresses(cluster_dir, &running)?;
         if running.len() > 1 {
-            members::wait_until_ready(region, &description.cluster_id, &running, progress)?;
+            members::wait_until_ready(cluster_dir, &description.cluster_id, &running, progress)?;
             let hsms = running.iter().filter(|hsm| !hsm.witness).count();
             let and = if hsms < running.len() { ", and a witness votes" } else { "" };
             progress.step(format_args!("all {hsms} HSMs have the cluster's state{and}"));
-        } else if let Some(Ok(alone)) = driver::statuses(region, &running).pop()
-            && let Some(impairment) = impairment(region, &alone)
+        } else if let Some(Ok(alone)) = driver::statuses(cluster_dir, &running).pop()
+            && let Some(impairment) = impairment(cluster_dir, &alone)
         {
             return Err(Error::Multiple(vec![impairment]));
         }
@@ -236,12 +255,12 @@ impl<'a> Reconciler<'a> {
 }
 
 /// Why an HSM does not start, and what to do. Only an HSM whose data is lost is worth replacing.
-fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String {
-    let (id, option) = (&hsm.hsm_id, region.dir_option());
+fn start_failure(cluster_dir: &ClusterDir, hsm: &HsmDescription, error: &Error) -> String {
+    let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
     if hsm.server.is_some() {
         return error.to_string();
     }
-    let cause = supervisor::disk_problem(region, hsm)
+    let cause = supervisor::disk_problem(cluster_dir, hsm)
         .map_or_else(|| error.to_string(), |problem| format!("{problem} ({error})"));
     let remedy = match error {
         Error::Hsm(strongroom_hsm::Error::Lost(_)) => {
@@ -255,7 +274,12 @@ fn start_failure(region: &Region, hsm: &HsmDescription, error: &Error) -> String
 }
 
 /// Creates customerCA and certifies the cluster.
-fn initialise(region: &Region, description: &ClusterDescription, progress: &Progress) -> Result {
+fn initialise(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    kit: Option<&RecoveryKit>,
+    progress: &Progress,
+) -> Result {
     if description
         .hsms
         .iter()
@@ -265,7 +289,9 @@ fn initialise(region: &Region, description: &ClusterDescription, progress: &Prog
         return Ok(());
     }
     let mut founder_error = None;
-    for (hsm, status) in description.hsms.iter().zip(driver::statuses(region, &description.hsms)) {
+    for (hsm, status) in
+        description.hsms.iter().zip(driver::statuses(cluster_dir, &description.hsms))
+    {
         let status = match status {
             Ok(status) => status,
             Err(e) => {
@@ -283,11 +309,11 @@ fn initialise(region: &Region, description: &ClusterDescription, progress: &Prog
         if !founded || (hsm.server.is_some() && hsm.joins) {
             continue;
         }
-        let mut admin = driver::connect(region, hsm)?;
+        let mut admin = driver::connect(cluster_dir, hsm)?;
         if description.has_servers() {
-            return servers::initialise(region, &mut admin, progress);
+            return servers::initialise(kit, &mut admin, progress);
         }
-        let files = region.customer_ca();
+        let files = cluster_dir.customer_ca();
         certificates::create_customer_ca(&files)?;
         progress.step("customerCA created: the CA of the region's owner");
         let request = admin.cluster_request()?;

@@ -13,9 +13,9 @@ use strongroom_wire::message::MemberRole;
 
 use super::members::{LEADER_TIMEOUT, POLL_INTERVAL, connect_to_leader, is_member};
 use crate::admin::{AdminClient, impairment};
-use crate::directory::{ClusterDescription, HsmDescription, PendingRemoval, Region, clusters};
-use crate::driver::ServerClient;
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, PendingRemoval};
 use crate::driver::server_protocol::ServerRequest;
+use crate::driver::{Deployment, OperatorCommands, ServerClient};
 use crate::{Error, Progress, Result, driver};
 
 /// The time for a removed HSM to lose its vote.
@@ -35,9 +35,13 @@ const LEGACY_REMOVAL_SLOT: Duration = Duration::from_secs(2);
 /// # Errors
 /// If one does not leave. Those before it have left. After [`Error::RemovalRefused`], it and all others that respond
 /// are no longer marked.
-pub fn run(region: &Region, description: &mut ClusterDescription, progress: &Progress) -> Result {
+pub fn run(
+    cluster_dir: &ClusterDir,
+    description: &mut ClusterDescription,
+    progress: &Progress,
+) -> Result {
     let mut reconnects = 0;
-    while let Some(removal) = Removal::next(region, description, progress) {
+    while let Some(removal) = Removal::next(cluster_dir, description, progress) {
         match removal.remove_from_cluster() {
             Ok(()) => {}
             // The HSM that was asked may have failed, or have been removed by another command.
@@ -48,7 +52,7 @@ pub fn run(region: &Region, description: &mut ClusterDescription, progress: &Pro
             Err(error) => return Err(removal.withdraw_marks(description, error)?),
         }
         let Removal { hsm, leaving, .. } = removal;
-        driver::of(region, &hsm).force_stop()?;
+        driver::of(cluster_dir, &hsm).force_stop()?;
         // Remove it from the description first, or it would be restarted.
         if let Some(hsm_id) = leaving.successor {
             let at = description.hsms.iter().position(|other| other.hsm_id == hsm.hsm_id);
@@ -56,15 +60,15 @@ pub fn run(region: &Region, description: &mut ClusterDescription, progress: &Pro
             description.hsms.insert(at.unwrap_or_default(), successor);
         }
         description.retain_hsms(|other| other.hsm_id != hsm.hsm_id);
-        region.save_description(description)?;
-        driver::of(region, &hsm).erase()?;
+        cluster_dir.save_description(description)?;
+        driver::of(cluster_dir, &hsm).erase()?;
     }
     Ok(())
 }
 
 /// The removal of one HSM.
 struct Removal<'a> {
-    region: &'a Region,
+    cluster_dir: &'a ClusterDir,
     progress: &'a Progress,
     hsm: HsmDescription,
     leaving: PendingRemoval,
@@ -77,17 +81,17 @@ struct Removal<'a> {
 impl<'a> Removal<'a> {
     /// Takes a marked HSM that is down first, since that helps the majority. Otherwise it takes the last one.
     fn next(
-        region: &'a Region,
+        cluster_dir: &'a ClusterDir,
         description: &ClusterDescription,
         progress: &'a Progress,
     ) -> Option<Self> {
         let hsms = description.hsms.clone();
         hsms.iter().find(|hsm| hsm.leaving.is_some())?;
-        let statuses = member_statuses(region, &hsms);
+        let statuses = member_statuses(cluster_dir, &hsms);
         let marked = hsms.iter().filter(|hsm| hsm.leaving.is_some());
         let hsm = marked.max_by_key(|hsm| status_of(&statuses, &hsm.hsm_id).is_none())?.clone();
         let leaving = hsm.leaving.clone()?;
-        Some(Self { region, progress, hsm, leaving, hsms, statuses })
+        Some(Self { cluster_dir, progress, hsm, leaving, hsms, statuses })
     }
 
     fn own_status(&self) -> Option<&StatusReply> {
@@ -115,7 +119,7 @@ impl<'a> Removal<'a> {
         if status.hsm_id == self.hsm.hsm_id {
             // The others have come back in the meantime, and this one is about to end.
             let others: Vec<_> = self.others().cloned().collect();
-            coordinator = connect_to_leader(self.region, &others)?.0;
+            coordinator = connect_to_leader(self.cluster_dir, &others)?.0;
         }
         let result = self.remove(&mut coordinator)?;
         // As long as its vote counts it may be needed, to take that very vote away.
@@ -146,7 +150,7 @@ impl<'a> Removal<'a> {
         };
         let candidates =
             [AGREES_ON_DEPARTURES, 0].map(serving).into_iter().find(|it| !it.is_empty());
-        connect_to_leader(self.region, candidates.as_ref().unwrap_or(&self.hsms))
+        connect_to_leader(self.cluster_dir, candidates.as_ref().unwrap_or(&self.hsms))
     }
 
     /// Waits until the cluster can do without the HSM. Returns whether it is still listed.
@@ -155,7 +159,7 @@ impl<'a> Removal<'a> {
         // Under load the log never stands still, so the goal is fixed.
         let goal = coordinator.status()?.committed;
         loop {
-            let statuses = member_statuses(self.region, &self.hsms);
+            let statuses = member_statuses(self.cluster_dir, &self.hsms);
             let status = coordinator.status()?;
             if self.listed(&status).is_none() {
                 return Ok(false);
@@ -188,7 +192,7 @@ impl<'a> Removal<'a> {
         let is_available = |status: &StatusReply| {
             status.state() == HsmState::Serving
                 && (status.witness || status.applied >= goal)
-                && impairment(self.region, status).is_none()
+                && impairment(self.cluster_dir, status).is_none()
         };
         let stays =
             |member: &&MemberStatus| member.hsm_id != self.hsm.hsm_id && !member.is_released;
@@ -205,7 +209,7 @@ impl<'a> Removal<'a> {
     /// away, gets the records that came during the first.
     fn archive_audit_log(&self, coordinator: &mut AdminClient) -> Result {
         let (Some(server), Some(status)) =
-            (ServerClient::of(self.region, &self.hsm), self.own_status())
+            (ServerClient::of(self.cluster_dir, &self.hsm), self.own_status())
         else {
             return Ok(());
         };
@@ -227,7 +231,7 @@ impl<'a> Removal<'a> {
             Err(e) => Err(self.refusal(&format!(
                 "its audit log could not be archived: {e}\nFix that and repeat this command, or give up its newest \
                  records with `strongroom leave {name} --force{}`",
-                self.region.dir_option()
+                self.cluster_dir.dir_option()
             ))),
         }
         };
@@ -235,7 +239,7 @@ impl<'a> Removal<'a> {
         if self.leaving.force {
             return Ok(());
         }
-        let mut leaver = driver::connect(self.region, &self.hsm)?;
+        let mut leaver = driver::connect(self.cluster_dir, &self.hsm)?;
         if self.retry(coordinator, |_| leaver.prepare_leave())?.is_some() {
             archive()?;
         }
@@ -303,10 +307,10 @@ impl<'a> Removal<'a> {
         }
         let responding =
             self.hsms.iter().filter(|hsm| status_of(&self.statuses, &hsm.hsm_id).is_some());
-        let statuses = member_statuses(self.region, &responding.cloned().collect::<Vec<_>>());
+        let statuses = member_statuses(self.cluster_dir, &responding.cloned().collect::<Vec<_>>());
         if statuses.iter().filter_map(|status| self.listed(status)).any(|it| it.is_released) {
             // A release is final, so this is unfinished work and no refusal.
-            return Ok(Error::Usage(error.to_string()));
+            return Ok(Error::Failed(error.to_string()));
         }
         for hsm in &mut description.hsms {
             let responds = status_of(&self.statuses, &hsm.hsm_id).is_some();
@@ -314,7 +318,7 @@ impl<'a> Removal<'a> {
                 hsm.leaving = None;
             }
         }
-        self.region.save_description(description).map(|()| error)
+        self.cluster_dir.save_description(description).map(|()| error)
     }
 
     fn refusal(&self, problem: &str) -> Error {
@@ -322,9 +326,9 @@ impl<'a> Removal<'a> {
     }
 
     fn no_receipt(&self) -> String {
-        let (name, option) = (self.hsm.name(), self.region.dir_option());
+        let (name, option) = (self.hsm.name(), self.cluster_dir.dir_option());
         let problem = "it is down, cut off or yet to join, so it can't confirm that it has destroyed its secrets";
-        if clusters::is_api_managed(self.region) {
+        if self.cluster_dir.deployment() == Deployment::ControlPlane {
             return problem.to_owned();
         }
         format!(
@@ -333,11 +337,11 @@ impl<'a> Removal<'a> {
     }
 
     fn with_cure(&self, obstacle: &RemovalObstacle) -> String {
-        let option = self.region.dir_option();
+        let option = self.cluster_dir.dir_option();
         let cure = match obstacle {
-            RemovalObstacle::LastHsm => clusters::how_to_add(self.region),
+            RemovalObstacle::LastHsm => OperatorCommands::of(self.cluster_dir).add_second_hsm(),
             RemovalObstacle::NoVotingHolder => "Repeat this command in a moment".to_owned(),
-            _ if clusters::is_api_managed(self.region) => {
+            _ if self.cluster_dir.deployment() == Deployment::ControlPlane => {
                 "Repeat this when the control plane has restarted or replaced it".to_owned()
             }
             RemovalObstacle::NoHolder(names) | RemovalObstacle::NoMajority(names) => {
@@ -352,8 +356,8 @@ impl<'a> Removal<'a> {
 }
 
 /// The statuses of those HSMs that respond as members.
-fn member_statuses(region: &Region, hsms: &[HsmDescription]) -> Vec<StatusReply> {
-    driver::statuses(region, hsms).into_iter().flatten().filter(is_member).collect()
+fn member_statuses(cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Vec<StatusReply> {
+    driver::statuses(cluster_dir, hsms).into_iter().flatten().filter(is_member).collect()
 }
 
 fn status_of<'a>(statuses: &'a [StatusReply], hsm_id: &str) -> Option<&'a StatusReply> {

@@ -18,7 +18,7 @@ use strongroom_wire::message::Personality;
 use super::{client_config, members, mismatches};
 use crate::admin::AdminClient;
 use crate::certificates::csr::ClusterRequest;
-use crate::directory::{ClusterDescription, HsmDescription, Region, read_file};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, read_file};
 use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, bail, certificates, driver, usage};
 
@@ -28,11 +28,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Certifies a new cluster's first key.
 pub(super) fn initialise(
-    region: &Region,
+    kit: Option<&RecoveryKit>,
     founder: &mut AdminClient,
     progress: &Progress,
 ) -> Result {
-    let kit = required_kit(region)?;
+    let kit = kit.ok_or_else(|| {
+        usage!("this step needs the recovery kit: repeat the command that was interrupted")
+    })?;
     let certificate = kit.sign_cluster(&founder.cluster_request()?, 0)?;
     founder.initialize(certificate, kit.customer_ca().pem())?;
     progress.step("the cluster's key signed with the recovery kit");
@@ -41,11 +43,12 @@ pub(super) fn initialise(
 
 /// After the members are as described: records who has joined, certifies a new key, and writes `client.json`.
 pub(super) fn complete(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &mut ClusterDescription,
+    kit: Option<&RecoveryKit>,
     progress: &Progress,
 ) -> Result {
-    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
+    let (_, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
     for hsm in &mut description.hsms {
         let member = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
         if let (Some(server), Some(member)) = (&mut hsm.server, member) {
@@ -53,27 +56,20 @@ pub(super) fn complete(
             hsm.zone.clone_from(&member.zone);
         }
     }
-    region.save_description(description)?;
-    if region.kit().is_some() {
-        certify_newest_key(region, description, progress)?;
+    cluster_dir.save_description(description)?;
+    if let Some(kit) = kit {
+        certify_newest_key(cluster_dir, description, kit, progress)?;
     }
-    write_client_config(region, description, progress)
-}
-
-/// The kit of a command that needs it.
-pub fn required_kit(region: &Region) -> Result<&RecoveryKit> {
-    region.kit().ok_or_else(|| {
-        usage!("this step needs the recovery kit: repeat the command that was interrupted")
-    })
+    write_client_config(cluster_dir, description, progress)
 }
 
 /// Checks that a certificate is this cluster's under the directory's customerCA, whatever its dates.
 pub fn verify_cluster_certificate(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     cluster_id: &str,
     der: &[u8],
 ) -> Result<Certificate> {
-    let customer_ca = certificates::parse_certificate(&region.customer_ca().certificate)?;
+    let customer_ca = certificates::parse_certificate(&cluster_dir.customer_ca().certificate)?;
     cluster_certificate(der, &customer_ca, cluster_id).map_err(|problem| Error::Certificate {
         what: "the cluster's certificate is not its owner's",
         problem,
@@ -115,43 +111,46 @@ fn cluster_certificate(
 
 /// Signs the key that the cluster has made after it lost a server or was restored, if that is not signed yet.
 pub fn certify_newest_key(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
+    kit: &RecoveryKit,
     progress: &Progress,
 ) -> Result {
-    let kit = required_kit(region)?;
-    let (mut leader, status) = members::connect_to_leader(region, &description.hsms)?;
+    let (mut leader, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
     // After a move from another owner, the present certificate is not this kit's.
-    let present =
-        verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)
-            .ok();
+    let present = verify_cluster_certificate(
+        cluster_dir,
+        &description.cluster_id,
+        &status.cluster_certificate,
+    )
+    .ok();
     let is_listed = |hsm: &&HsmDescription| {
         hsm.server.as_ref().is_some_and(|server| server.has_joined)
             || status.members.iter().any(|member| member.hsm_id == hsm.hsm_id)
     };
     let members: Vec<_> = description.hsms.iter().filter(is_listed).cloned().collect();
-    let (key, request) = majority_request(region, &members, status.generation)?;
+    let (key, request) = majority_request(cluster_dir, &members, status.generation)?;
     if present.as_ref().is_some_and(|present| present.public_key == key) {
         return Ok(());
     }
     let last = present
         .and_then(|present| ClusterClaims::of(&present).sequence)
-        .max(configured_sequence(region));
+        .max(configured_sequence(cluster_dir));
     let certificate = kit.sign_cluster(&request, last.unwrap_or_default())?;
     let pin = certificates::key_of(&certificate)?;
     // Before any HSM shows the key, so that running programs with this file accept it.
-    edit_pins(region, |pins| pins.push(pin))?;
+    edit_pins(cluster_dir, |pins| pins.push(pin))?;
     if let Err(error) = leader.initialize(certificate, kit.customer_ca().pem()) {
         // Another command may have signed the same key meanwhile.
         let present = leader.status()?.cluster_certificate;
-        let present = verify_cluster_certificate(region, &description.cluster_id, &present);
+        let present = verify_cluster_certificate(cluster_dir, &description.cluster_id, &present);
         if !present.is_ok_and(|present| present.public_key == key) {
             return Err(error);
         }
     }
     progress.step("the cluster's new key signed with the recovery kit");
     if let Ok(ConnectTarget::Cluster(cluster)) =
-        client_config::read(region).map(|config| config.target)
+        client_config::read(cluster_dir).map(|config| config.target)
     {
         client_config::wait_until_shown(&pin, &cluster);
     }
@@ -161,14 +160,14 @@ pub fn certify_newest_key(
 /// The public key and the signing request that most members give for this generation. One member alone could offer a
 /// key of its own.
 fn majority_request(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     members: &[HsmDescription],
     generation: u64,
 ) -> Result<(Vec<u8>, String)> {
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     loop {
         let answers = driver::in_parallel(members, |hsm| {
-            let mut admin = driver::connect(region, hsm)?;
+            let mut admin = driver::connect(cluster_dir, hsm)?;
             let status = admin.status()?;
             let request = (status.generation >= generation).then(|| admin.cluster_request());
             Ok((status, request.transpose()?))
@@ -191,7 +190,7 @@ fn majority_request(
         // Too few remain to prove that, so the owner must confirm it.
         if departed.len() * 2 >= members.len() && statuses.iter().any(members::is_member) {
             let cures: Vec<_> =
-                departed.iter().map(|hsm| mismatches::unlisted_server(region, hsm)).collect();
+                departed.iter().map(|hsm| mismatches::unlisted_server(cluster_dir, hsm)).collect();
             bail!("the cluster's key was not signed: {}", cures.join("\n"));
         }
         if Instant::now() > deadline {
@@ -199,7 +198,7 @@ fn majority_request(
                 "the cluster's key was not signed, because no majority of its {} servers reports the same key: check \
                  `strongroom status{option}`, then run `strongroom renew{option}`",
                 members.len(),
-                option = region.dir_option()
+                option = cluster_dir.dir_option()
             );
         }
         thread::sleep(POLL_INTERVAL);
@@ -208,14 +207,17 @@ fn majority_request(
 
 /// Writes `client.json`, and says if clients need it. Other settings in the file stay, and so does a pin.
 pub fn write_client_config(
-    region: &Region,
+    cluster_dir: &ClusterDir,
     description: &ClusterDescription,
     progress: &Progress,
 ) -> Result {
-    let path = region.client_config();
-    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
-    let certificate =
-        verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)?;
+    let path = cluster_dir.client_config();
+    let (_, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let certificate = verify_cluster_certificate(
+        cluster_dir,
+        &description.cluster_id,
+        &status.cluster_certificate,
+    )?;
     let found = match ConfigDocument::open(&path) {
         Ok(found) => found,
         Err(problem) => {
@@ -237,11 +239,11 @@ pub fn write_client_config(
     document.set_personality(Some(Personality::CloudHsm));
     // A key is on a majority before its creation is acknowledged, also with one server.
     document.set_option(ClusterFlag::DisableKeyAvailabilityCheck, true);
-    document.set_hsm_ca(&read_file(&region.customer_ca().certificate, strict_certificates)?);
+    document.set_hsm_ca(&read_file(&cluster_dir.customer_ca().certificate, strict_certificates)?);
     document.set_servers(&servers);
     document.set_cluster_id(Some(&description.cluster_id));
     document.set_cluster_key_sequence(
-        ClusterClaims::of(&certificate).sequence.max(configured_sequence(region)),
+        ClusterClaims::of(&certificate).sequence.max(configured_sequence(cluster_dir)),
     );
     let (old_pins, key) = (pins(&found), certificate.public_key_sha256());
     if !old_pins.is_empty() {
@@ -257,6 +259,9 @@ pub fn write_client_config(
         "copy it to each client, and set STRONGROOM_CONFIG to its path".to_owned()
     } else if !old_pins.is_empty() && old_pins != [key] {
         "it pins the cluster's new key, so CLIENTS NEED IT NOW".to_owned()
+    } else if still_named == old_servers.len() && !old_pins.is_empty() {
+        // An earlier step of the same command may have changed the pin.
+        "clients need it unless their file has the same pin already".to_owned()
     } else if still_named == old_servers.len() {
         "clients need no change".to_owned()
     } else if still_named * 2 > old_servers.len() {
@@ -274,8 +279,8 @@ pub fn write_client_config(
     Ok(())
 }
 
-fn configured_sequence(region: &Region) -> Option<u64> {
-    match client_config::read(region).ok()?.target {
+fn configured_sequence(cluster_dir: &ClusterDir) -> Option<u64> {
+    match client_config::read(cluster_dir).ok()?.target {
         ConnectTarget::Cluster(cluster) => cluster.cluster_key_sequence,
         _ => None,
     }
@@ -289,8 +294,8 @@ fn pins(document: &ConfigDocument) -> Vec<[u8; 32]> {
 }
 
 /// Changes the pins of `client.json`, if it has any.
-fn edit_pins(region: &Region, edit: impl FnOnce(&mut Vec<[u8; 32]>)) -> Result {
-    let Ok(mut document) = ConfigDocument::open(region.client_config()) else { return Ok(()) };
+fn edit_pins(cluster_dir: &ClusterDir, edit: impl FnOnce(&mut Vec<[u8; 32]>)) -> Result {
+    let Ok(mut document) = ConfigDocument::open(cluster_dir.client_config()) else { return Ok(()) };
     let mut pins = pins(&document);
     if pins.is_empty() {
         return Ok(());
@@ -301,11 +306,14 @@ fn edit_pins(region: &Region, edit: impl FnOnce(&mut Vec<[u8; 32]>)) -> Result {
 }
 
 /// Makes `client.json` accept only the cluster's present key, and from then on each key that the kit signs here.
-pub fn pin_cluster_key(region: &Region, description: &ClusterDescription) -> Result {
-    let (_, status) = members::connect_to_leader(region, &description.hsms)?;
-    let certificate =
-        verify_cluster_certificate(region, &description.cluster_id, &status.cluster_certificate)?;
-    let mut document = ConfigDocument::open(region.client_config())?;
+pub fn pin_cluster_key(cluster_dir: &ClusterDir, description: &ClusterDescription) -> Result {
+    let (_, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let certificate = verify_cluster_certificate(
+        cluster_dir,
+        &description.cluster_id,
+        &status.cluster_certificate,
+    )?;
+    let mut document = ConfigDocument::open(cluster_dir.client_config())?;
     document.set_cluster_keys(&[certificate.public_key_sha256()]);
     client_config::write(&document)
 }

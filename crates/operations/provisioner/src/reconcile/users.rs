@@ -7,7 +7,7 @@ use strongroom_wire::message::{
 };
 
 use super::client_config;
-use crate::directory::{DevCredentials, Login, Region, log_in_admin};
+use crate::directory::{ClusterDir, DevCredentials, Login, log_in_admin};
 use crate::{Error, Progress, Result, usage};
 
 /// The first admin of a CloudHSM cluster has this name.
@@ -25,14 +25,14 @@ const PASSWORD_CHARS: usize = 19;
 ///
 /// # Errors
 /// If the region has users with other passwords.
-pub fn expect_test_password(region: &Region) -> Result {
-    match region.credentials()? {
-        None if region.is_set_up() => Err(missing(region)),
-        None => region.save_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
+pub fn expect_test_password(cluster_dir: &ClusterDir) -> Result {
+    match cluster_dir.credentials()? {
+        None if cluster_dir.is_set_up() => Err(missing(cluster_dir)),
+        None => cluster_dir.save_credentials(&credentials(|| Ok(TEST_PASSWORD.to_owned()))?),
         Some(found) if found.crypto_user.password == TEST_PASSWORD => Ok(()),
         Some(_) => Err(usage!(
             "the region in {} already has other passwords: --test-credentials needs a new region, so choose another --dir",
-            region.dir().display()
+            cluster_dir.dir().display()
         )),
     }
 }
@@ -42,14 +42,14 @@ pub fn expect_test_password(region: &Region) -> Result {
 ///
 /// # Errors
 /// If a file does not read, or the cluster refuses.
-pub(crate) fn create_first(region: &Region, progress: &Progress) -> Result {
-    let client = Client::open(client_config::read(region)?, PROGRAM)?;
-    let credentials = match region.credentials()? {
+pub(crate) fn create_first(cluster_dir: &ClusterDir, progress: &Progress) -> Result {
+    let client = Client::open(client_config::read(cluster_dir)?, PROGRAM)?;
+    let credentials = match cluster_dir.credentials()? {
         Some(credentials) => credentials,
-        None if client.info().phase == ClusterPhase::Active => return Err(missing(region)),
+        None if client.info().phase == ClusterPhase::Active => return Err(missing(cluster_dir)),
         None => {
             let credentials = credentials(new_password)?;
-            region.save_credentials(&credentials)?;
+            cluster_dir.save_credentials(&credentials)?;
             credentials
         }
     };
@@ -58,15 +58,15 @@ pub(crate) fn create_first(region: &Region, progress: &Progress) -> Result {
         client.session(0).activate_cluster(ActivateCluster { password })?;
         progress.step(format_args!("cluster activated: admin `{ADMIN}` has a password"));
     }
-    match log_in_admin(region, &client, &credentials.admin) {
+    match log_in_admin(cluster_dir, &client, &credentials.admin) {
         // A region that is set up runs without its admin.
-        Err(e) if region.is_set_up() && is_login_refusal(&e) => {
+        Err(e) if cluster_dir.is_set_up() && is_login_refusal(&e) => {
             progress.step(format_args!("! {e}"));
             return Ok(());
         }
         result => result?,
     }
-    if !region.is_set_up() && create(&client, &credentials.crypto_user)? {
+    if !cluster_dir.is_set_up() && create(&client, &credentials.crypto_user)? {
         progress.step(format_args!("crypto user `{CRYPTO_USER}` created"));
     }
     client.logout()?;
@@ -77,8 +77,8 @@ pub(crate) fn create_first(region: &Region, progress: &Progress) -> Result {
 ///
 /// # Errors
 /// If there is no admin, or the cluster refuses.
-pub(crate) fn install_certificate(region: &Region, certificate: String) -> Result {
-    let client = as_admin(region)?;
+pub(crate) fn install_certificate(cluster_dir: &ClusterDir, certificate: String) -> Result {
+    let client = as_admin(cluster_dir)?;
     let install = InstallClusterCertificate { signed_certificate: certificate };
     client.session(0).install_cluster_certificate(install)?;
     client.logout()?;
@@ -86,16 +86,16 @@ pub(crate) fn install_certificate(region: &Region, certificate: String) -> Resul
 }
 
 /// Makes one more crypto user, unless it exists.
-pub fn add_crypto_user(region: &Region, login: &Login) -> Result {
-    let client = as_admin(region)?;
+pub fn add_crypto_user(cluster_dir: &ClusterDir, login: &Login) -> Result {
+    let client = as_admin(cluster_dir)?;
     let created = create(&client, login);
     client.logout()?;
     created.map(drop)
 }
 
 /// As the region's admin, sets a locked crypto user's password again, which unlocks the user.
-pub fn unlock_crypto_user(region: &Region, login: &Login) -> Result {
-    let client = as_admin(region)?;
+pub fn unlock_crypto_user(cluster_dir: &ClusterDir, login: &Login) -> Result {
+    let client = as_admin(cluster_dir)?;
     let changed = client.session(0).change_password(ChangePassword {
         user: login.user.clone(),
         role: Role::CryptoUser.into(),
@@ -109,14 +109,15 @@ pub fn unlock_crypto_user(region: &Region, login: &Login) -> Result {
 }
 
 /// Whether the cluster has a user of this name.
-pub fn user_exists(region: &Region, name: &str) -> Result<bool> {
-    has_user(&Client::open(client_config::read(region)?, PROGRAM)?, name)
+pub fn user_exists(cluster_dir: &ClusterDir, name: &str) -> Result<bool> {
+    has_user(&Client::open(client_config::read(cluster_dir)?, PROGRAM)?, name)
 }
 
-fn as_admin(region: &Region) -> Result<Client> {
-    let credentials = region.credentials()?.ok_or_else(|| Error::NoRegion(region.dir().into()))?;
-    let client = Client::open(client_config::read(region)?, PROGRAM)?;
-    log_in_admin(region, &client, &credentials.admin)?;
+fn as_admin(cluster_dir: &ClusterDir) -> Result<Client> {
+    let credentials =
+        cluster_dir.credentials()?.ok_or_else(|| Error::NoRegion(cluster_dir.dir().into()))?;
+    let client = Client::open(client_config::read(cluster_dir)?, PROGRAM)?;
+    log_in_admin(cluster_dir, &client, &credentials.admin)?;
     Ok(client)
 }
 
@@ -137,8 +138,8 @@ pub fn create(client: &Client, login: &Login) -> Result<bool> {
 }
 
 /// New passwords would be wrong ones, and would lock the users out.
-fn missing(region: &Region) -> Error {
-    Error::file(&region.credentials_file())(
+fn missing(cluster_dir: &ClusterDir) -> Error {
+    Error::file(&cluster_dir.credentials_file())(
         "the file with the users' passwords is missing: restore it from a copy. The HSMs are running",
     )
 }

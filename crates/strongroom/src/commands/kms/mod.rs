@@ -35,7 +35,7 @@ pub(crate) fn run(options: &KmsOptions) -> Result {
 
 fn bind(options: &GatewayOptions, process: &GatewayProcess) -> Result<(BoundGateway, String)> {
     let config = Config {
-        is_emulator: process.region.as_ref().is_some_and(is_emulator),
+        is_emulator: process.target.as_ref().is_some_and(|it| is_emulator(it.dir())),
         ..config(options)?
     };
     let urls = config.kms.iter().chain(&config.xks);
