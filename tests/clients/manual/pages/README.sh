@@ -4,7 +4,7 @@ means 'cargo xtask up' 'strongroom up --hsms 3'
 run
 @ cargo xtask test
 skip "it runs this test"
-@ sign()
+@ hash-function
 run
 @ kill -9
 killed=$(strongroom status --json | jq -r '.hsms[] | select(.role == "leader") | ."hsm-id"')
