@@ -48,6 +48,19 @@ fn wrong_tokens_false_servers_and_removed_servers_are_refused() {
 }
 
 #[test]
+fn status_names_the_kind_of_each_fault() {
+    run("problem_kinds");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn status_names_the_kinds_of_released_servers_too() {
+    let scratch = Scratch::new("kinds-released");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    run_with("problem_kinds", |script| script.env("SERVER_PROGRAM", &old));
+}
+
+#[test]
 fn init_add_replace_and_restore_finish_after_being_killed() {
     run("kills");
 }
