@@ -72,6 +72,8 @@ mod tests {
 
     use super::*;
 
+    const ARGUMENTS_HEADER: &str = "\n| argument | meaning |\n|---|---|\n";
+
     #[test]
     fn every_visible_command_is_in_one_group() {
         let grouped: Vec<&str> =
@@ -96,8 +98,11 @@ mod tests {
                 names.iter().map(|name| format!("[`{name}`](#strongroom-{name})")).collect();
             writeln!(page, "| {title} | {} |", links.join(", ")).unwrap();
         }
+        let arguments = root.find_subcommand("confirm-clock").unwrap().get_arguments();
+        let common: Vec<_> = arguments.filter(|it| it.get_id() != "help").map(row).collect();
+        write!(page, "\n## Common options\n{ARGUMENTS_HEADER}{}", common.concat()).unwrap();
         for name in GROUPS.iter().flat_map(|(_, names)| names.iter()) {
-            describe(root.find_subcommand_mut(name).unwrap(), "##", &mut page);
+            describe(root.find_subcommand_mut(name).unwrap(), "##", &common, &mut page);
         }
         let path =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/manual/reference/commands.md");
@@ -110,10 +115,7 @@ mod tests {
         );
     }
 
-    fn describe(command: &mut clap::Command, heading: &str, page: &mut String) {
-        let text = |text: String| {
-            text.replace('\n', " ").replace('|', "\\|").replace('<', "&lt;").replace('*', "\\*")
-        };
+    fn describe(command: &mut clap::Command, heading: &str, common: &[String], page: &mut String) {
         let usage =
             command.render_usage().to_string().replace("Usage: ", "").replace("\n       ", "\n");
         let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
@@ -124,43 +126,51 @@ mod tests {
             text(about.replace("\n\n", ". ")).trim_end_matches('.')
         )
         .unwrap();
-        let mut arguments = command
-            .get_arguments()
-            .filter(|it| !it.is_hide_set() && it.get_id() != "help")
-            .peekable();
-        if arguments.peek().is_some() {
-            page.push_str("\n| argument | meaning |\n|---|---|\n");
+        let arguments =
+            command.get_arguments().filter(|it| !it.is_hide_set() && it.get_id() != "help");
+        let (shared, own): (Vec<_>, Vec<_>) = arguments.partition(|it| common.contains(&row(it)));
+        if !own.is_empty() {
+            page.push_str(ARGUMENTS_HEADER);
+            page.extend(own.into_iter().map(row));
         }
-        for argument in arguments {
-            let mut notes =
-                vec![argument.get_help().expect("every argument has a help text").to_string()];
-            if argument.get_action().takes_values() {
-                let values: Vec<_> = argument
-                    .get_possible_values()
-                    .iter()
-                    .map(|it| format!("`{}`", it.get_name()))
-                    .collect();
-                notes.extend(
-                    (!values.is_empty()).then(|| format!("[values: {}]", values.join(", "))),
-                );
-                let defaults = argument.get_default_values().iter().filter(|it| !it.is_empty());
-                notes.extend(defaults.map(|it| format!("[default: {}]", it.display())));
-            }
-            notes.extend(argument.get_env().map(|it| format!("[variable: {}]", it.display())));
-            notes.extend(
-                argument
-                    .get_visible_aliases()
-                    .into_iter()
-                    .flatten()
-                    .map(|it| format!("[also: `--{it}`]")),
-            );
-            writeln!(page, "| `{argument}` | {} |", text(notes.join(" "))).unwrap();
+        if !shared.is_empty() {
+            let names: Vec<_> =
+                shared.iter().map(|it| format!("`--{}`", it.get_long().unwrap())).collect();
+            writeln!(page, "\n[Common options](#common-options): {}.", names.join(", ")).unwrap();
         }
         if let Some(more) = command.get_after_help() {
             writeln!(page, "\n{}", text(more.to_string())).unwrap();
         }
         for subcommand in command.get_subcommands_mut().filter(|it| !it.is_hide_set()) {
-            describe(subcommand, "###", page);
+            describe(subcommand, "###", common, page);
         }
+    }
+
+    fn row(argument: &clap::Arg) -> String {
+        let mut notes =
+            vec![argument.get_help().expect("every argument has a help text").to_string()];
+        if argument.get_action().takes_values() {
+            let values: Vec<_> = argument
+                .get_possible_values()
+                .iter()
+                .map(|it| format!("`{}`", it.get_name()))
+                .collect();
+            notes.extend((!values.is_empty()).then(|| format!("[values: {}]", values.join(", "))));
+            let defaults = argument.get_default_values().iter().filter(|it| !it.is_empty());
+            notes.extend(defaults.map(|it| format!("[default: {}]", it.display())));
+        }
+        notes.extend(argument.get_env().map(|it| format!("[variable: {}]", it.display())));
+        notes.extend(
+            argument
+                .get_visible_aliases()
+                .into_iter()
+                .flatten()
+                .map(|it| format!("[also: `--{it}`]")),
+        );
+        format!("| `{argument}` | {} |\n", text(notes.join(" ")))
+    }
+
+    fn text(text: String) -> String {
+        text.replace('\n', " ").replace('|', "\\|").replace('<', "&lt;").replace('*', "\\*")
     }
 }
