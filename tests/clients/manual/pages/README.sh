@@ -9,7 +9,7 @@ run
 @ kill -9
 killed=$(strongroom status --json | jq -r '.hsms[] | select(.role == "leader") | ."hsm-id"')
 run
-await '{ strongroom status --json || true; } | jq -e ".hsms[] | select(.\"hsm-id\" == \"$killed\") | .running == false"'
+await "{ strongroom status || true; } | grep '$killed.*not running'"
 @ sign
 run | tee signature
 [ "$(base64 -d signature | wc -c)" = 64 ]
