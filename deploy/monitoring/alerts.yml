@@ -89,7 +89,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.cluster_id }} has lost an HSM that may still hold its key, and the new key is not signed.'
-          cure: 'On servers, run `strongroom renew`. Otherwise sign the new request with customerCA, as the manual''s page on clusters says.'
+          cure: 'On servers, run `strongroom renew`. Otherwise sign the new request with customerCA, as the manual''s page on ownership says.'
           runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#cluster-key-unsigned'
 
       - alert: StrongroomNoBackup
