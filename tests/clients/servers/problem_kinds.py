@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import stat
 import sys
 from pathlib import Path
@@ -26,7 +27,7 @@ def expect(*kinds):
 
 
 a, b, c = (Server(program=PROGRAM) for _ in range(3))
-strongroom("init", a, b, c, *DIR, *INIT)
+strongroom("init", a, b, c, *DIR, *INIT, "--kms")
 
 with case("client_config_is_readable_by_all"):
     assert stat.S_IMODE(os.stat("prod/client.json").st_mode) == 0o644
@@ -36,6 +37,14 @@ with case("setup_choices"):
     assert SETUP.items() <= found.items() and "region-opens-backups" not in found, found
     last_line = strongroom("status", *DIR).splitlines()[-1]
     assert last_line.startswith("  runbook: ") and all(kind in last_line for kind in SETUP), last_line
+
+# A release does not report crashes.
+if PROGRAM == STRONGROOM:
+    with case("restarted_gateway_is_no_outage"):
+        gateway, = (it for it in a.children() if b"\0kms\0" in Path(f"/proc/{it}/cmdline").read_bytes())
+        os.kill(gateway, signal.SIGABRT)
+        expect("hsm-panic")
+        wait_for("the cluster is ready", lambda: attempt("status", "--ready", *DIR).returncode == 0, seconds=30)
 
 with case("locked_crypto_user"):
     wrong = {"STRONGROOM_CONFIG": "prod/client.json", "CLOUDHSM_ROLE": "crypto-user", "CLOUDHSM_PIN": "crypto_user:wrong-one"}

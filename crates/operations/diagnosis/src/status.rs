@@ -19,6 +19,16 @@ use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPoli
 use crate::health::ClientView;
 use crate::{cures, health};
 
+/// The kinds that cause others, in the order in which to cure them.
+const CAUSES: [ProblemKind; 7] = [
+    ProblemKind::OlderDisk,
+    ProblemKind::AheadOfCluster,
+    ProblemKind::ServerUnreachable,
+    ProblemKind::NoServerResponds,
+    ProblemKind::HsmDown,
+    ProblemKind::NoLeader,
+    ProblemKind::HsmDataLost,
+];
 /// How well the keys are protected.
 const SOFTWARE: &str = "software, not FIPS-validated";
 const FILE_SEAL: &str =
@@ -412,7 +422,9 @@ impl<'a> ClusterStatus<'a> {
         }
         let kinds: BTreeSet<_> = problems.iter().map(Problem::kind).collect();
         if !kinds.is_empty() {
-            let names: Vec<_> = kinds.into_iter().map(ProblemKind::name).collect();
+            let first = CAUSES.into_iter().filter(|kind| kinds.contains(kind));
+            let rest = kinds.iter().copied().filter(|kind| !CAUSES.contains(kind));
+            let names: Vec<_> = first.chain(rest).map(ProblemKind::name).collect();
             output.line(format_args!("  runbook: {}", names.join(", ")));
         }
     }

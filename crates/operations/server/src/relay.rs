@@ -92,8 +92,12 @@ pub(crate) fn refusal(role: CallerRole, required: Option<CallerRole>) -> String 
 
 /// The server's own problems, which `status`, `doctor` and the console show with its HSM's.
 fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> {
-    let failure =
-        |task: ServerTask| Some((task.problem_kind(), lock(&server.health).problem(task)?));
+    let failure = |task: ServerTask| {
+        let health = lock(&server.health);
+        // A child that has crashed and runs again is no outage.
+        let kind = health.failure(task).map_or(ProblemKind::HsmPanic, |_| task.problem_kind());
+        Some((kind, health.problem(task)?))
+    };
     let mut found: Vec<_> = ServerTask::ALL.into_iter().filter_map(failure).collect();
     // These are warnings too: an older console would take an outage for one of the HSM.
     for outage in gateway::outages(server).into_iter().filter_map(|(_, outage)| outage) {

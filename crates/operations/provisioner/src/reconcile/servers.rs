@@ -259,6 +259,12 @@ pub fn write_client_config(
         "copy it to each client, and set STRONGROOM_CONFIG to its path".to_owned()
     } else if !old_pins.is_empty() && old_pins != [key] {
         "it pins the cluster's new key, so CLIENTS NEED IT NOW".to_owned()
+    } else if still_named == old_servers.len() && still_named * 2 <= servers.len() {
+        format!(
+            "clients work on, but their file names only {still_named} of the {} servers. Give them this one, so that \
+             they can start while a server is down",
+            servers.len()
+        )
     } else if still_named == old_servers.len() && !old_pins.is_empty() {
         // An earlier step of the same command may have changed the pin.
         "clients need it unless their file has the same pin already".to_owned()
