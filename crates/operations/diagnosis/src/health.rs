@@ -223,15 +223,13 @@ pub(crate) fn of_services(cluster_dir: &ClusterDir) -> Vec<Problem> {
 
 /// A notice if the cluster's next backup is also sealed to its region's key.
 pub(crate) fn of_backup_key(cluster_dir: &ClusterDir) -> Option<Problem> {
-    let dir = cluster_dir.find().ok()??.backup_key_dir?;
+    cluster_dir.find().ok()??.backup_key_dir?;
     // The cluster of `up` keeps its key even if the region file names none.
     if cluster_dir.deployment() == Deployment::ControlPlane {
         RegionApi::of(cluster_dir).ok()??.access().ok()?.backup_key_dir()?;
     }
-    let message = format!(
-        "the region's backup key opens this cluster's backups: anyone who can read {} and a backup can read the keys",
-        dir.display()
-    );
+    let message = "the region's backup key opens this cluster's backups: anyone who can read its `fleet` directory and \
+                   a backup can read the keys";
     Some(Problem::new(ProblemKind::RegionOpensBackups, message))
 }
 
