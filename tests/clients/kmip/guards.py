@@ -182,8 +182,11 @@ def bad_messages_get_an_error_at_once():
     assert "3200" in refusal(db.register, bytes(3201), secret_type=1).message
     assert "contradicts" in refusal(db.register, bytes(32), attribute("Cryptographic Length", 128)).message
     add_client("greedy")
-    held = [Client("greedy") for _ in range(256)]
-    held[-1].call("LOCATE")
+    held = []
+    for _ in range(256):
+        held.append(Client("greedy"))
+        # The gateway soon closes a connection that has sent no request.
+        held[-1].call("LOCATE")
     assert "256 connections" in refusal(Client("greedy").locate).message
     app.locate()
 
