@@ -86,7 +86,8 @@ fn memory_of_a_client(region: &Region, pin: &str) -> Vec<u8> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the client");
     use std::io::{BufRead as _, Write as _};
     let mut stdin = child.stdin.take().expect("a pipe");
-    stdin.write_all(pin.as_bytes()).and_then(|()| stdin.write_all(b"\n")).expect("a PIN");
+    // In one write, because the client reads only once.
+    stdin.write_all(format!("{pin}\n").as_bytes()).expect("a PIN");
     let mut line = String::new();
     std::io::BufReader::new(child.stdout.take().expect("a pipe"))
         .read_line(&mut line)
