@@ -44,7 +44,35 @@ pub enum Error {
     Start(String),
 }
 
+/// The checks of an HSM's certificates that have a cure of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TrustFailure {
+    /// The cluster's certificate has expired.
+    ClusterExpired,
+    /// Another certificate has expired, or one is not valid yet.
+    Validity,
+    /// The cluster's key is older than one that this client has seen.
+    KeySequence,
+    /// Any other check.
+    Other,
+}
+
 impl Error {
+    /// The check that has failed, if this is [`Error::Trust`]. That released variant has no field for it, so its text
+    /// names the check.
+    #[must_use]
+    pub fn trust_failure(&self) -> Option<TrustFailure> {
+        let Self::Trust(why) = self else { return None };
+        let checks = [
+            ("validity: the cluster's certificate expired", TrustFailure::ClusterExpired),
+            ("validity: ", TrustFailure::Validity),
+            ("key sequence: ", TrustFailure::KeySequence),
+        ];
+        let found = checks.into_iter().find(|(name, _)| why.contains(name));
+        Some(found.map_or(TrustFailure::Other, |(_, failure)| failure))
+    }
+
     /// The value that a PKCS#11 function returns for this error.
     #[must_use]
     pub fn ckr(&self) -> u64 {

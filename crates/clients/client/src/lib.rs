@@ -45,7 +45,7 @@ pub use client::{CallOptions, Client, ClientOptions, HsmIdentity, Session, Store
 #[cfg(unix)]
 pub use client::{Pipeline, PipelineReply};
 pub use config::{Config, named_keys};
-pub use error::{Error, UnexpectedReply};
+pub use error::{Error, TrustFailure, UnexpectedReply};
 pub use operations::{Call, FromOutcome, NewKey, Search, WrappedKey, read_audit_records};
 pub use state::watermarks::{IndexWatermarks, RequestIndices};
 pub use transport::{greet::greet, stream::identify};

@@ -18,7 +18,7 @@ use strongroom_provisioner::directory::{
     ClusterDescription, HostDir, HsmDescription, create_private_dir, markers, read_json, write_json,
 };
 use strongroom_provisioner::driver::agent_protocol::HostBackupKey;
-use strongroom_provisioner::driver::{Backoff, BackoffReset, Process, Supervisor, host_backup_key};
+use strongroom_provisioner::driver::{Backoff, Process, Supervisor, host_backup_key};
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::write_atomically;
@@ -313,7 +313,7 @@ impl RestartState {
 
 impl Default for RestartState {
     fn default() -> Self {
-        let backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX, BackoffReset::AfterPause(BACKOFF_MAX));
+        let backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         Self { child: None, has_run: false, backoff, is_refused: false }
     }
 }

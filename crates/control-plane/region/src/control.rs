@@ -21,7 +21,7 @@ use strongroom_provisioner::directory::addresses::{ZONES, hsm_location};
 use strongroom_provisioner::directory::{
     ClusterDescription, ClusterDir, Region, clusters, create_private_dir,
 };
-use strongroom_provisioner::driver::{Deployment, Process};
+use strongroom_provisioner::driver::{DeploymentMode, Process};
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::health::{Problem, ProblemKind};
@@ -270,10 +270,10 @@ pub fn running_api(folder: &ClusterDir) -> Result<RegionApi> {
 pub fn how_to_start(folder: &ClusterDir) -> String {
     let region = folder.region();
     match folder.deployment() {
-        Deployment::ControlPlane if is_running(&region) => {
+        DeploymentMode::ControlPlane if is_running(&region) => {
             "the control plane restarts it".to_owned()
         }
-        Deployment::Servers => "its server restarts it, and logs why it stopped".to_owned(),
+        DeploymentMode::Servers => "its server restarts it, and logs why it stopped".to_owned(),
         _ if region.find().is_ok_and(|own| own.is_some()) => {
             format!("`strongroom up{}` starts it", region.dir_option())
         }

@@ -1,7 +1,7 @@
 //! `strongroom env`: the variables that a shell needs to use a region.
 
 use strongroom_provisioner::directory::{ClusterDir, StoredSecret, clusters};
-use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Result};
 
 use crate::api::RegionApi;
@@ -23,7 +23,7 @@ pub fn variables(
         ("STRONGROOM_PKCS11", text(&libraries::module(cluster_dir, embedded)?)),
     ];
     // Only `up` knows a user's password.
-    if has_cluster && cluster_dir.deployment() == Deployment::Up {
+    if has_cluster && cluster_dir.deployment() == DeploymentMode::Up {
         let credentials =
             cluster_dir.credentials()?.ok_or_else(|| Error::NoRegion(cluster_dir.dir().into()))?;
         let user = &credentials.crypto_user.user;

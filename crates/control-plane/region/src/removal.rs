@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use strongroom_provisioner::directory::{ClusterDir, clusters};
-use strongroom_provisioner::driver::{Deployment, OperatorCommands};
+use strongroom_provisioner::driver::{DeploymentMode, OperatorCommands};
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Progress, Result, bail};
 
@@ -33,12 +33,12 @@ pub fn run(
 ) -> Result {
     let cluster = clusters::of_hsm(cluster_dir, hsm_id)?;
     match removal {
-        _ if cluster.deployment() == Deployment::ControlPlane && force => bail!(
+        _ if cluster.deployment() == DeploymentMode::ControlPlane && force => bail!(
             "the control plane runs {hsm_id}, and removes it by force only when it is lost. If you distrust it, run \
              `strongroom zeroise {hsm_id}{}`: it is then replaced, and the cluster gets a new key",
             cluster_dir.dir_option()
         ),
-        _ if cluster.deployment() == Deployment::ControlPlane => {
+        _ if cluster.deployment() == DeploymentMode::ControlPlane => {
             through_api(&cluster, hsm_id, removal, progress)
         }
         RemovalKind::Leave => remove::leave(&cluster, hsm_id, force, None, progress),

@@ -4,10 +4,9 @@
 //! the commands are completed here.
 
 use strongroom_provisioner::directory::{ClusterDir, GatewayKind, shell_quote};
-use strongroom_provisioner::driver::{Deployment, OperatorCommands};
-use strongroom_provisioner::service_health::{
-    LOCKED_CRYPTO_USERS, gateway_lock_out, locked_crypto_users, with_gateway_cure,
-};
+use strongroom_provisioner::driver::{DeploymentMode, OperatorCommands};
+use strongroom_provisioner::message_kinds::{LockedUsers, lock_out_prefix, with_gateway_cure};
+use strongroom_provisioner::service_health::{gateway_lock_out, locked_crypto_users};
 use strongroom_region::gateway::LocalGateway;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::{Problem, ProblemKind};
@@ -18,8 +17,6 @@ pub(crate) const RENEW: &str = "have the owner run `strongroom renew`; without s
                                 Then copy customerCA.crt to the clients, or client.json if it contains the CA";
 pub(crate) const ADD_HSM: &str = "add another HSM: `strongroom add SERVER`, `aws cloudhsmv2 create-hsm`, or `strongroom up --hsms 3`";
 
-const LOCKED_ADMINS: &str = "failed logins have locked the admin ";
-const LOCKED_AUDITORS: &str = "failed logins have locked the auditor ";
 const EXPORT_AUDIT: &str = "run `strongroom audit export --archive DIR --prune`";
 /// Commands that lack only `--dir`.
 const COMMANDS: [&str; 8] = [
@@ -56,23 +53,22 @@ pub(crate) fn fit_to_hsm(
     if kind == ProblemKind::CryptoUserLocked {
         let describe = |user: String| match gateway_of(cluster_dir, &user) {
             Some(kind) => gateway_lock_out(cluster_dir, kind),
-            None => format!("{LOCKED_CRYPTO_USERS}{user}: {}", new_password(&user, "crypto-user")),
+            None => lock_out("crypto user", &user, &new_password(&user, "crypto-user")),
         };
         return locked_crypto_users(cluster_dir, status).into_iter().map(describe).collect();
     }
     if kind == ProblemKind::AdminLocked && !status.locked_admins.is_empty() {
         let names = status.locked_admins.iter().map(|admin| &admin.name);
         return names
-            .map(|name| format!("{LOCKED_ADMINS}{name}: {}", unlock(cluster_dir, status, name)))
+            .map(|name| lock_out("admin", name, &unlock(cluster_dir, status, name)))
             .collect();
     }
-    let auditors = message.strip_prefix(LOCKED_AUDITORS).and_then(|rest| rest.split_once(": "));
-    if let Some((names, _)) = auditors.filter(|(names, _)| !names.contains(" and ")) {
-        let describe = |name| format!("{LOCKED_AUDITORS}{name}: {}", new_password(name, "auditor"));
-        return names.split(", ").map(describe).collect();
+    if let Some(auditors) = LockedUsers::of(problem).filter(|it| it.is_complete) {
+        let describe = |name: &String| lock_out("auditor", name, &new_password(name, "auditor"));
+        return auditors.names.iter().map(describe).collect();
     }
     if kind == ProblemKind::ClusterKeyUnsigned
-        && cluster_dir.deployment() == Deployment::Up
+        && cluster_dir.deployment() == DeploymentMode::Up
         && cluster_dir.customer_ca().key.exists()
         && let Some((cause, _)) = message.split_once("; ")
     {
@@ -109,12 +105,12 @@ fn replacements(cluster_dir: &ClusterDir, message: &str) -> Vec<(&'static str, S
     }
     all.push((ADD_HSM, OperatorCommands::of(cluster_dir).add_hsms()));
     match cluster_dir.deployment() {
-        Deployment::Servers => {
+        DeploymentMode::Servers => {
             let prunes =
                 "its server prunes it as soon as it can write its audit archive, so fix that error";
             all.push((EXPORT_AUDIT, prunes.to_owned()));
         }
-        Deployment::Up => {
+        DeploymentMode::Up => {
             let archive =
                 shell_quote(&cluster_dir.dir().join("audit-archive").display().to_string());
             let export =
@@ -128,7 +124,7 @@ fn replacements(cluster_dir: &ClusterDir, message: &str) -> Vec<(&'static str, S
                 ),
             ]);
         }
-        Deployment::ControlPlane => {}
+        DeploymentMode::ControlPlane => {}
     }
     all
 }
@@ -138,6 +134,10 @@ fn unlock(cluster_dir: &ClusterDir, status: &StatusReply, admin: &str) -> String
         return new_password(admin, "admin");
     }
     format!("run {}", OperatorCommands::of(cluster_dir).unlock_admin(admin))
+}
+
+fn lock_out(role: &str, user: &str, cure: &str) -> String {
+    format!("{}{user}: {cure}", lock_out_prefix(role))
 }
 
 fn new_password(user: &str, role: &str) -> String {
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn each_locked_user_gets_a_complete_command() {
-        let message = format!("{LOCKED_CRYPTO_USERS}alice, bob: have an admin set a new password");
+        let message = lock_out("crypto user", "alice, bob", "have an admin set a new password");
         let problems = vec![Problem::new(ProblemKind::CryptoUserLocked, message)];
         let status = StatusReply { problems, ..StatusReply::default() };
         let fitted = fit_to_hsm(&ClusterDir::at("/region".as_ref()), &status, &status.problems[0]);

@@ -8,19 +8,19 @@ use strongroom_provisioner::admin::{
 };
 use strongroom_provisioner::certificates::expiry;
 use strongroom_provisioner::directory::{
-    ClusterDescription, ClusterDir, GatewayKind, HsmDescription, OwnerDir, shell_quote,
+    ClusterDescription, ClusterDir, GatewayKind, HsmDescription, OwnerDir,
 };
 use strongroom_provisioner::driver::crashes::logged_errors;
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
-use strongroom_provisioner::driver::{Deployment, ServerClient};
+use strongroom_provisioner::driver::{DeploymentMode, ServerClient};
 use strongroom_provisioner::kit::certificates::CallerRole;
-use strongroom_provisioner::reconcile::{client_config, mismatches};
+use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway};
 use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
-use strongroom_wire::message::{ClusterPhase, MemberRole};
+use strongroom_wire::message::ClusterPhase;
 
 use crate::cures;
 
@@ -93,108 +93,6 @@ pub(crate) fn of_gateway_set_up(
     description.gateway_kinds().filter_map(problem).collect()
 }
 
-/// What to do about an HSM that is no working member, if its error does not say. `role` is the one that the leader lists:
-/// all these commands need a leader. `level` is the cluster's.
-pub(crate) fn member_cure(
-    cluster_dir: &ClusterDir,
-    hsm: &HsmDescription,
-    status: &Result<StatusReply>,
-    role: Option<MemberRole>,
-    level: u32,
-) -> Option<Problem> {
-    let state = status.as_ref().ok().map(StatusReply::state);
-    // A member's first role is that of a learner, before it has any data.
-    let is_joining =
-        state == Some(HsmState::Waiting) && role.is_none_or(|it| it == MemberRole::Learner);
-    if let Some(server) = &hsm.server {
-        if server.has_joined && role.is_none() && hsm.leaving.is_none() {
-            return Some(Problem::new(
-                ProblemKind::DirectoryOutdated,
-                mismatches::unlisted_server(cluster_dir, hsm),
-            ));
-        }
-        if let Some(message) =
-            status.as_ref().ok().and_then(|it| mismatches::too_old(cluster_dir, hsm, it, level))
-        {
-            return Some(Problem::new(ProblemKind::VersionTooOld, message));
-        }
-        return server_cure(cluster_dir, hsm, status, is_joining || !server.has_joined);
-    }
-    let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
-    let cause = match state {
-        // The control plane needs no command.
-        _ if cluster_dir.deployment() == Deployment::ControlPlane => return None,
-        _ if is_joining || hsm.leaving.is_some() => {
-            let kind = if is_joining {
-                ProblemKind::JoinUnfinished
-            } else {
-                ProblemKind::RemovalUnfinished
-            };
-            return Some(Problem::new(
-                kind,
-                format!("{id} is yet to join or leave: run `strongroom up{option}`"),
-            ));
-        }
-        Some(HsmState::Waiting) => "has lost its data",
-        Some(HsmState::Retired) if role.is_none() => "is not a member",
-        None if cluster_dir.zeroised_record(hsm).exists() => "is zeroised",
-        _ => return None,
-    };
-    Some(Problem::new(
-        ProblemKind::HsmDataLost,
-        format!("{id} {cause}: run `strongroom replace {id}{option}`"),
-    ))
-}
-
-fn server_cure(
-    cluster_dir: &ClusterDir,
-    hsm: &HsmDescription,
-    status: &Result<StatusReply>,
-    is_joining: bool,
-) -> Option<Problem> {
-    let name = hsm.location()?;
-    let command = |verb| {
-        format!(
-            "`strongroom {verb} {}{}`",
-            shell_quote(&name.to_string()),
-            cluster_dir.dir_option()
-        )
-    };
-    let (add, leave, replace) = (command("add"), command("leave"), command("replace"));
-    let (kind, message) = match status {
-        _ if hsm.leaving.is_some() => (
-            ProblemKind::RemovalUnfinished,
-            format!("the removal of {name} is not finished: run {leave}"),
-        ),
-        _ if is_joining => (
-            ProblemKind::JoinUnfinished,
-            format!("{name} has not joined the cluster yet: run {add}"),
-        ),
-        Ok(status) if status.state() == HsmState::Waiting => (
-            ProblemKind::HsmDataLost,
-            format!("the HSM of {name} has lost its data: run {replace}"),
-        ),
-        Err(Error::ServerUnreachable { .. }) => (
-            ProblemKind::ServerUnreachable,
-            format!(
-                "if {name} is lost for good, set up a new server under that name, and run {replace}"
-            ),
-        ),
-        // Port 2226 carries a refusal as text, which may name the cure already.
-        Err(Error::Server { problem, .. })
-            if problem.starts_with("its HSM does not start")
-                && !problem.contains("`strongroom replace") =>
-        {
-            (
-                ProblemKind::HsmDown,
-                format!("if the HSM of {name} is zeroised or its data is damaged, run {replace}"),
-            )
-        }
-        _ => return None,
-    };
-    Some(Problem::new(kind, message))
-}
-
 /// The problems of an HSM that does not respond.
 pub(crate) fn of_silent_hsm(cluster_dir: &ClusterDir, hsm: &HsmDescription) -> Vec<Problem> {
     Vec::from_iter(
@@ -225,7 +123,7 @@ pub(crate) fn of_services(cluster_dir: &ClusterDir) -> Vec<Problem> {
 pub(crate) fn of_backup_key(cluster_dir: &ClusterDir) -> Option<Problem> {
     cluster_dir.find().ok()??.backup_key_dir?;
     // The cluster of `up` keeps its key even if the region file names none.
-    if cluster_dir.deployment() == Deployment::ControlPlane {
+    if cluster_dir.deployment() == DeploymentMode::ControlPlane {
         RegionApi::of(cluster_dir).ok()??.access().ok()?.backup_key_dir()?;
     }
     let message = "the region's backup key opens this cluster's backups: anyone who can read its `fleet` directory and \

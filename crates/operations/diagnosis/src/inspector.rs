@@ -14,7 +14,7 @@ use strongroom_provisioner::admin::{AdminClient, impairment};
 use strongroom_provisioner::directory::{
     ClusterDir, HsmDescription, Region, read_json, shell_quote,
 };
-use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Result, certificates, driver, usage};
 use strongroom_wire::admin::LoadReply;
 
@@ -150,9 +150,9 @@ impl AdminSampler {
 
 fn manager(cluster_dir: &ClusterDir) -> ClusterManager {
     match cluster_dir.deployment() {
-        Deployment::Up => ClusterManager::Up,
-        Deployment::ControlPlane => ClusterManager::Api,
-        Deployment::Servers => ClusterManager::Owner,
+        DeploymentMode::Up => ClusterManager::Up,
+        DeploymentMode::ControlPlane => ClusterManager::Api,
+        DeploymentMode::Servers => ClusterManager::Owner,
     }
 }
 

@@ -9,6 +9,7 @@ mod cures;
 pub mod doctor;
 mod health;
 pub mod inspector;
+mod member_cures;
 #[cfg(test)]
 mod runbook_tests;
 pub mod status;

@@ -17,6 +17,7 @@ use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
 use crate::health::ClientView;
+use crate::member_cures::MemberState;
 use crate::{cures, health};
 
 /// The kinds that cause others, in the order in which to cure them.
@@ -201,11 +202,13 @@ impl<'a> ClusterStatus<'a> {
         hsm: &HsmDescription,
         error: &Error,
     ) -> String {
-        let message = error.to_string();
         let is_replaceable = self.leader().is_some() && self.member(&hsm.hsm_id).is_some();
-        match message.split_once(": run `strongroom replace") {
-            Some((cause, _)) if !is_replaceable => cause.to_owned(),
-            _ => cures::fit(cluster_dir, &message),
+        match error {
+            Error::ServerEmpty { server, hsm_id, .. } if !is_replaceable => {
+                Error::ServerEmpty { server: server.clone(), hsm_id: hsm_id.clone(), cure: None }
+                    .to_string()
+            }
+            _ => cures::fit(cluster_dir, &error.to_string()),
         }
     }
 
@@ -254,13 +257,9 @@ impl<'a> ClusterStatus<'a> {
         let active = self.best.filter(|best| best.phase() == ClusterPhase::Active);
         if let Some(best) = active.filter(|_| is_current && self.leader().is_some()) {
             let role = self.member(&found.hsm.hsm_id).map(MemberStatus::role);
-            problems.extend(health::member_cure(
-                cluster_dir,
-                &found.hsm,
-                &found.status,
-                role,
-                best.level,
-            ));
+            let HsmStatus { hsm, status, .. } = found;
+            problems
+                .extend(MemberState { cluster_dir, hsm, status, role, level: best.level }.cure());
         }
         match &found.status {
             Ok(status) if status.seal == "file" => {

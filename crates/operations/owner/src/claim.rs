@@ -48,7 +48,7 @@ impl VerifiedServer {
         }
         let problem = "it does not have this token. Either the token is wrong (the server's log names its file), or \
                        another machine answers under this name";
-        Err(Error::Server { server: location.to_string(), problem: problem.to_owned() })
+        Err(Error::of_server(location, problem))
     }
 
     /// Has the owner confirm the server, unless its token names it. Whoever took a lost server may have a shared token.

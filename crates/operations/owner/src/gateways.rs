@@ -13,8 +13,9 @@ use strongroom_provisioner::driver::server_protocol::{
 };
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
+use strongroom_provisioner::message_kinds::failed_gateway;
 use strongroom_provisioner::reconcile::{client_config, members, users};
-use strongroom_provisioner::service_health::{failed_gateway, wait_for_gateways};
+use strongroom_provisioner::service_health::wait_for_gateways;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
@@ -110,7 +111,7 @@ pub fn restart_failed(session: &OwnerSession, progress: &Progress) -> Result {
             continue;
         };
         let has_failed = |gateway: &GatewayInfo| {
-            status.problems.iter().any(|it| failed_gateway(&it.message) == Some(gateway.kind))
+            status.problems.iter().any(|it| failed_gateway(it) == Some(gateway.kind))
         };
         for GatewayInfo { kind, generation, names, .. } in
             info.gateways.into_iter().filter(has_failed)

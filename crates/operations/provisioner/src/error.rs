@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::message_kinds::ServerFailure;
+
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each message explains its fields")]
@@ -48,6 +50,9 @@ pub enum Error {
     /// The HSM refused a request on port 2224.
     #[error("the HSM refused the request: {0}")]
     Refused(String),
+    /// The HSM refused to make a backup, because no key could open it.
+    #[error("the HSM refused the request: {0}")]
+    NoBackupRecipient(String),
     /// The cluster keeps an HSM that was to leave. It stays a member, and is no longer marked.
     #[error("{0}")]
     RemovalRefused(String),
@@ -67,11 +72,14 @@ pub enum Error {
     #[error("cannot reach the server {server}: {problem}")]
     ServerUnreachable { server: String, problem: String },
     /// A member's server answers as an unclaimed one, so its HSM is lost.
-    #[error("cannot reach the server {server}: {problem}")]
-    ServerEmpty { server: String, problem: String },
+    #[error(
+        "cannot reach the server {server}: the server there is empty, so {hsm_id} is lost{}",
+        cure.as_ref().map(|cure| format!(": run {cure}")).unwrap_or_default()
+    )]
+    ServerEmpty { server: String, hsm_id: String, cure: Option<String> },
     /// A server's supervisor refused or failed a request.
     #[error("the server {server}: {problem}")]
-    Server { server: String, problem: String },
+    Server { server: String, kind: ServerFailure, problem: String },
     /// One message for each part that failed.
     #[error("{}", .0.join("\n"))]
     Multiple(Vec<String>),
@@ -125,6 +133,12 @@ impl Error {
     /// For `map_err`: another crate's error.
     pub fn other(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Other(Box::new(error))
+    }
+
+    /// A server's refusal or failure.
+    pub fn of_server(server: impl ToString, problem: impl Into<String>) -> Self {
+        let problem = problem.into();
+        Self::Server { server: server.to_string(), kind: ServerFailure::of(&problem), problem }
     }
 
     /// Fails with these messages, if there are any.

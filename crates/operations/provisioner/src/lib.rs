@@ -9,7 +9,7 @@
 //! 1. [`seal`], [`kit`]: the setting `--seal`, and the recovery kit of a cluster of servers.
 //! 2. [`directory`]: a region's files.
 //! 3. [`certificates`]: customerCA, and the identities of processes.
-//! 4. [`admin`]: the client of port 2224.
+//! 4. [`message_kinds`], [`admin`]: the kinds of refusals that arrive as text, and the client of port 2224.
 //! 5. [`driver`]: starts, stops, erases and connects to one HSM, here, on a host or on a server.
 //! 6. [`reconcile`]: makes a cluster match its description.
 //! 7. [`service_health`]: whether the gateways beside the HSMs work.
@@ -23,6 +23,7 @@ pub mod directory;
 pub mod driver;
 mod error;
 pub mod kit;
+pub mod message_kinds;
 pub mod operations;
 mod progress;
 pub mod reconcile;

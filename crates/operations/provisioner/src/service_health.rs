@@ -1,6 +1,4 @@
 //! Whether the services beside the HSMs work: the gateways, and the control plane's API.
-//!
-//! HSMs and servers report these problems as text, and those of version 0.3.0 use the same words.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -14,13 +12,9 @@ use strongroom_wire::message::Role;
 
 use crate::directory::{ClusterDescription, ClusterDir, GatewayKind};
 use crate::driver::OperatorCommands;
+use crate::message_kinds::{LockedUsers, RENEW_CURE, with_gateway_cure};
 use crate::reconcile::client_config;
 use crate::{Error, Result, driver};
-
-/// How an HSM's problem begins that lists the locked crypto users.
-pub const LOCKED_CRYPTO_USERS: &str = "failed logins have locked the crypto user ";
-/// Ends a server's message about a gateway that new credentials and a restart repair.
-pub const RENEW_CURE: &str = "run `strongroom renew`";
 
 const PROGRAM: &str = concat!("strongroom ", env!("CARGO_PKG_VERSION"));
 /// The time for a gateway to log in and listen, with a few failed starts on a slow machine.
@@ -30,43 +24,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 const HTTP_ANSWER_BYTES_MAX: u64 = 4096;
 
-/// How a server's message begins if this gateway serves no client. "start", "answer" or "work" follows.
-pub fn gateway_failure_prefix(kind: GatewayKind) -> String {
-    format!("its {} gateway does not ", kind.command().to_uppercase())
-}
-
-/// The gateway that a server's message reports as failed.
-pub fn failed_gateway(message: &str) -> Option<GatewayKind> {
-    let (_, own) = message.strip_prefix("the server ")?.split_once(": ")?;
-    GatewayKind::ALL.into_iter().find(|kind| own.starts_with(&gateway_failure_prefix(*kind)))
-}
-
-/// Corrects the cure in a message about a failed start. The HSM's advice for a locked user does not help a gateway,
-/// whose password only the recovery kit knows.
-pub fn with_gateway_cure(message: &str) -> String {
-    let Some((before, _)) = message.split_once(" does not start: ") else {
-        return message.to_owned();
-    };
-    let cause = if message.contains("locked after too many failed logins") {
-        "its user is locked"
-    } else if message.contains("its password is outdated") {
-        "its password is outdated"
-    } else {
-        return message.to_owned();
-    };
-    format!("{before} does not start: {cause}: {RENEW_CURE}")
-}
-
 /// The crypto users that failed logins have locked, as far as they can be found out.
 pub fn locked_crypto_users(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<String> {
-    let names = status.problems.iter().find_map(|problem| {
-        Some(problem.message.strip_prefix(LOCKED_CRYPTO_USERS)?.split_once(": ")?.0)
-    });
-    let Some(names) = names else { return Vec::new() };
-    // An HSM names only the first few, and then how many more there are.
-    let cut = names.split_once(" and ");
-    let named = || cut.map_or(names, |(first, _)| first).split(", ").map(str::to_owned).collect();
-    cut.and_then(|_| list_locked_crypto_users(cluster_dir).ok()).unwrap_or_else(named)
+    let Some(named) =
+        status.problems_of(ProblemKind::CryptoUserLocked).find_map(|it| LockedUsers::of(&it))
+    else {
+        return Vec::new();
+    };
+    match named.is_complete {
+        true => named.names,
+        false => list_locked_crypto_users(cluster_dir).unwrap_or(named.names),
+    }
 }
 
 /// The same from port 2223.
@@ -93,6 +61,9 @@ pub fn gateway_lock_out(cluster_dir: &ClusterDir, kind: GatewayKind) -> String {
 /// # Errors
 /// The failures that remain. At once if a gateway's user is locked, because a restart would stop that gateway for good.
 pub fn wait_for_gateways(cluster_dir: &ClusterDir, description: &ClusterDescription) -> Result {
+    if description.gateway_kinds().next().is_none() {
+        return Ok(());
+    }
     let deadline = Instant::now() + GATEWAY_START_TIMEOUT;
     loop {
         let statuses = driver::statuses(cluster_dir, &description.staying());
@@ -147,21 +118,4 @@ pub fn http_get(address: SocketAddr, path: &str) -> io::Result<HttpAnswer> {
         _ => e,
     })?;
     HttpAnswer::parse(&answer).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn released_servers_message_is_recognised_and_gets_a_working_cure() {
-        let released = "the server a: its KMIP gateway does not start: the user is locked after too many failed \
-                        logins: ask an admin (or the SO) to set a new password";
-        assert_eq!(failed_gateway(released), Some(GatewayKind::Kmip));
-        assert_eq!(
-            with_gateway_cure(released),
-            "the server a: its KMIP gateway does not start: its user is locked: run `strongroom renew`"
-        );
-        assert_eq!(failed_gateway("the server a: its KMS gateway's certificate is valid"), None);
-    }
 }

@@ -7,12 +7,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom_provisioner::Result;
-use strongroom_provisioner::driver::{Backoff, BackoffReset};
+use strongroom_provisioner::driver::Backoff;
 
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A process that has run this long starts again without a pause.
-const STABLE_AFTER: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -27,7 +25,7 @@ pub(crate) struct SupervisedChild {
 
 impl SupervisedChild {
     pub(crate) fn new(program: &'static str) -> Self {
-        let backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX, BackoffReset::AfterAttempt(STABLE_AFTER));
+        let backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         Self { program, child: None, backoff, crash: None }
     }
 

@@ -4,7 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use strongroom_provisioner::directory::GatewayKind;
 use strongroom_provisioner::driver::server_protocol::{PORT_GATEWAY_METRICS, PORT_KMIP_METRICS};
-use strongroom_provisioner::service_health::{RENEW_CURE, gateway_failure_prefix, http_get};
+use strongroom_provisioner::message_kinds::{
+    RENEW_CURE, gateway_failure_prefix, refused_gateway_login,
+};
+use strongroom_provisioner::service_health::http_get;
 
 use crate::ServerSettings;
 
@@ -27,11 +30,9 @@ pub(crate) fn ping(settings: &ServerSettings, kind: GatewayKind) -> Result<(), S
     let problem = match http_get(address, "/ping") {
         Ok(answer) if answer.is_ok => return Ok(()),
         // Its own cure is for somebody who knows its password.
-        Ok(answer) => match answer.text.split_once(": ") {
-            Some((cause, cure)) if cure.contains("restart") => {
-                format!("work: {cause}: {RENEW_CURE}")
-            }
-            _ => format!("work: {}", answer.text),
+        Ok(answer) => match refused_gateway_login(&answer.text) {
+            Some(cause) => format!("work: {cause}: {RENEW_CURE}"),
+            None => format!("work: {}", answer.text),
         },
         Err(e) => format!("answer on {address} ({e}): {RENEW_CURE}, which restarts it"),
     };

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::GatewayKind;
-use strongroom_provisioner::service_health::{gateway_failure_prefix, with_gateway_cure};
+use strongroom_provisioner::message_kinds::{
+    HSM_START_FAILURE, gateway_failure_prefix, with_gateway_cure,
+};
 use strongroom_wire::admin::{HsmState, LoadReply, StatusReply};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
@@ -61,7 +63,7 @@ impl ServerTask {
 
     fn failure(self) -> &'static str {
         match self {
-            Self::Hsm => "its HSM does not start",
+            Self::Hsm => HSM_START_FAILURE,
             Self::KmsGateway => "its KMS gateway does not start",
             Self::KmipGateway => "its KMIP gateway does not start",
             Self::Backup => "it cannot make backups",

@@ -8,7 +8,7 @@ use strongroom_files::text;
 use strongroom_owner::OwnerSession;
 use strongroom_owner::directory::{self, RefreshOutcome};
 use strongroom_provisioner::directory::{ClusterDir, OwnerDir, Region, copies, read_file};
-use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::{Error, Progress, Result, bail, certificates};
 
@@ -136,7 +136,7 @@ impl KitOptions {
             directory::rebuild(&session, &[], &progress)?;
             return Ok((Target::Owner(session.into()), RefreshOutcome::Confirmed));
         }
-        if region.deployment() != Deployment::Servers {
+        if region.deployment() != DeploymentMode::Servers {
             copies::check(&region)?;
             return Ok((Target::Region(region), RefreshOutcome::Confirmed));
         }

@@ -9,7 +9,7 @@ use strongroom_cli::ControlPlane;
 use strongroom_console::StandaloneConsole;
 use strongroom_diagnosis::inspector::RegionInspector;
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_region::control;
 use strongroom_region::signals::catch_stop_signals;
@@ -32,7 +32,7 @@ pub(crate) struct ConsoleOptions {
 /// Prints only the link on standard output, so that you can hand it to a browser.
 pub(crate) fn run(options: &ConsoleOptions) -> Result {
     let region = options.region.region();
-    if region.deployment() == Deployment::Servers {
+    if region.deployment() == DeploymentMode::Servers {
         return serve(region, options);
     }
     if options.listen.is_some() {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use strongroom_diagnosis::status::StatusReport;
 use strongroom_provisioner::Result;
 use strongroom_provisioner::directory::{ClusterDir, clusters};
-use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_region::api::RegionApi;
 use strongroom_region::{control, gateway, services};
 
@@ -41,7 +41,7 @@ pub(crate) fn run(
         }
         if folder.dir() == cluster_dir.dir() {
             // Only `up` marks a directory as set up.
-            let has_finished = cluster_dir.deployment() != Deployment::Up
+            let has_finished = cluster_dir.deployment() != DeploymentMode::Up
                 || (cluster_dir.is_set_up() && !strongroom_region::up::is_in_progress(cluster_dir));
             is_well = if ready { is_ready && has_finished } else { answers };
             whole = json;

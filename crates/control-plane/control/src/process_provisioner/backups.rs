@@ -6,13 +6,13 @@ use crate::{
     BackupMetadata, BackupOperations, HsmPlacement, JoinPolicy, ProvisionError, stop_point,
 };
 use strongroom_files::pem;
-use strongroom_hsm::{NO_BACKUP_RECIPIENT, describe_backup, mode_name};
+use strongroom_hsm::{describe_backup, mode_name};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::HsmState;
 
 use super::{ProcessProvisioner, TaskResult, final_if_refused};
 use strongroom_provisioner::admin::state_text;
-use strongroom_provisioner::driver::Deployment;
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::{Error, driver};
 
 impl BackupOperations for ProcessProvisioner {
@@ -21,12 +21,10 @@ impl BackupOperations for ProcessProvisioner {
         let (mut hsm, _) = self.connect_to_serving_hsm(&cluster_dir)?;
         // The cluster of `up` has a backup key of its own, even if the region file names none.
         let is_allowed = self.settings.backup_key_dir.is_some()
-            || cluster_dir.deployment() != Deployment::ControlPlane;
+            || cluster_dir.deployment() != DeploymentMode::ControlPlane;
         let fleet = is_allowed && cluster_dir.description()?.backup_key_dir.is_some();
         hsm.back_up(file, fleet).map_err(|error| match error {
-            Error::Refused(message) if message.starts_with(NO_BACKUP_RECIPIENT) => {
-                ProvisionError::NoBackupKey(message)
-            }
+            Error::NoBackupRecipient(message) => ProvisionError::NoBackupKey(message),
             Error::File { .. } => ProvisionError::Storage(error.to_string()),
             other => final_if_refused(other),
         })

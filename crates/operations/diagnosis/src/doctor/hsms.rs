@@ -1,5 +1,6 @@
 //! Each HSM as a client meets it: its certificates, its clock and its version.
 
+use strongroom_client::TrustFailure;
 use strongroom_client::config::{ClusterConfig, ServerAddress};
 use strongroom_client::{Error, greet, identify};
 use strongroom_pki::{Certificate, calendar};
@@ -95,14 +96,13 @@ fn clock(hello: &HelloReply) -> Finding {
 fn refusal(error: Error) -> Vec<Finding> {
     let chain = |why: String, remedy| vec![Finding::failed("certificate chain", why, remedy)];
     let signed = Finding::good("certificate chain", "signed by customerCA");
+    let failure = error.trust_failure();
     match error {
-        Error::Trust(why) if why.contains("validity: the cluster's certificate expired") => {
-            chain(why, RENEW)
-        }
-        Error::Trust(why) if why.contains("validity: ") => {
+        Error::Trust(why) if failure == Some(TrustFailure::ClusterExpired) => chain(why, RENEW),
+        Error::Trust(why) if failure == Some(TrustFailure::Validity) => {
             vec![signed, Finding::failed("clock", why, SET_CLOCK)]
         }
-        Error::Trust(why) if why.contains("key sequence: ") => chain(
+        Error::Trust(why) if failure == Some(TrustFailure::KeySequence) => chain(
             why,
             "make the server's name lead to a present member, or get the cluster's current client.json",
         ),

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use strongroom_hsm::PANIC_PREFIX;
 use strongroom_wire::admin::{
     AddHsm, AddHsmReply, AdminOperation, AdminReply, AdminRequest, ConfirmClock, DeviceInfo,
     Initialize, Join, Leave, Load, LoadReply, ManagementLog, ManagementLogReply, RaiseLevel,
@@ -32,6 +31,7 @@ pub use self::status::{
 };
 use crate::certificates::pinned_tls;
 use crate::directory::{HostDir, HsmDescription};
+use crate::message_kinds::AdminFailure;
 use crate::{Error, Result, certificates};
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -256,12 +256,14 @@ impl AdminClient {
     pub(crate) fn call(&mut self, operation: AdminOperation) -> Result<AdminReply> {
         let reply =
             self.exchange(&AdminRequest { api_level: API_LEVEL_MAX, operation: Some(operation) })?;
-        match reply.error.as_str() {
-            "" => Ok(reply),
-            // No refusal: the request may have taken effect, and the connection is closed.
-            panic if panic.starts_with(PANIC_PREFIX) => Err(unreachable(&self.hsm, &panic)),
-            _ => Err(Error::Refused(reply.error)),
+        if reply.error.is_empty() {
+            return Ok(reply);
         }
+        Err(match AdminFailure::of(&reply.error) {
+            AdminFailure::Panic => unreachable(&self.hsm, &reply.error),
+            AdminFailure::NoBackupRecipient => Error::NoBackupRecipient(reply.error),
+            AdminFailure::Refused => Error::Refused(reply.error),
+        })
     }
 
     /// Sends any request, and returns the reply even if it is a refusal.

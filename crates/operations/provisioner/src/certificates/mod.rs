@@ -23,9 +23,9 @@ use zeroize::Zeroizing;
 
 use crate::certificates::csr::{ClusterRequest, P256PublicKey, distinguished_name};
 use crate::directory::{ClusterDir, KeyFiles, read_file};
-use crate::driver::Deployment;
+use crate::driver::OperatorCommands;
 use crate::kit::RecoveryKit;
-use crate::{Error, Result, bail};
+use crate::{Error, Result};
 
 /// The validity of a trial region's certificates.
 const FIRST_YEAR: i32 = 2020;
@@ -126,17 +126,7 @@ pub(crate) fn endorse(
         return Ok(chain);
     }
     if kit.is_none() && !owner.key.exists() {
-        if cluster_dir.deployment() == Deployment::Servers {
-            bail!(
-                "a server is waiting to join, which needs the recovery kit: repeat `strongroom add`"
-            );
-        }
-        bail!(
-            "cannot add an HSM: the join policy is `owner`, and customerCA.key is not here. Have the owner \
-             enrol this host with the files {} and {}",
-            host.certificate.display(),
-            host.key.display(),
-        );
+        return Err(Error::Usage(OperatorCommands::of(cluster_dir).sign_join()));
     }
     let mut join = params_named(strongroom_pki::chain::JOIN_NAME);
     join.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{ClusterDescription, DevCredentials, HostDir, KeyFiles, read_json, write_json};
-use crate::driver::{CallerIdentity, Deployment};
+use crate::driver::{CallerIdentity, DeploymentMode};
 use crate::{Error, Result};
 
 /// The file of the signature that `up` makes, in [`ClusterDir::first_signature`].
@@ -46,13 +46,13 @@ impl ClusterDir {
     }
 
     /// How the cluster is run. One that does not exist yet counts as that of `up`.
-    pub fn deployment(&self) -> Deployment {
+    pub fn deployment(&self) -> DeploymentMode {
         if self.parent_region().is_some() {
-            Deployment::ControlPlane
+            DeploymentMode::ControlPlane
         } else if self.find().is_ok_and(|found| found.is_some_and(|it| it.has_servers())) {
-            Deployment::Servers
+            DeploymentMode::Servers
         } else {
-            Deployment::Up
+            DeploymentMode::Up
         }
     }
 

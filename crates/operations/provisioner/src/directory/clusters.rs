@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterDescription, ClusterDir, read_json, write_json};
 use crate::directory::Region;
-use crate::driver::Deployment;
+use crate::driver::DeploymentMode;
 use crate::{Error, Result, usage};
 
 /// What the control plane has failed to do for a cluster.
@@ -59,7 +59,7 @@ pub fn of_hsm(cluster_dir: &ClusterDir, hsm_id: &str) -> Result<ClusterDir> {
 
 /// The cluster's id in the API. A restored cluster's description has the id of the cluster that was backed up.
 pub fn id(folder: &ClusterDir) -> Result<String> {
-    match folder.dir().file_name().filter(|_| folder.deployment() == Deployment::ControlPlane) {
+    match folder.dir().file_name().filter(|_| folder.deployment() == DeploymentMode::ControlPlane) {
         Some(name) => Ok(name.to_string_lossy().into_owned()),
         None => Ok(folder.description()?.cluster_id),
     }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::{ClusterDir, KeyFiles};
 use crate::Result;
-use crate::driver::{CallerIdentity, Deployment};
+use crate::driver::{CallerIdentity, DeploymentMode};
 use crate::kit::RecoveryKit;
 use crate::kit::certificates::CallerRole;
 
@@ -31,7 +31,7 @@ impl OwnerDir {
 
     /// `None` unless the directory describes a cluster of servers.
     pub fn of(cluster_dir: &ClusterDir) -> Option<Self> {
-        (cluster_dir.deployment() == Deployment::Servers).then(|| Self::new(cluster_dir))
+        (cluster_dir.deployment() == DeploymentMode::Servers).then(|| Self::new(cluster_dir))
     }
 
     /// The same whatever it describes, as before `init` or a rebuild.

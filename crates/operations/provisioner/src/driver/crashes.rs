@@ -1,9 +1,10 @@
 //! Finds the panics and crashes of HSMs behind a failed command. Their clients see only a closed connection.
 
-use strongroom_hsm::{PANIC_PREFIX, final_errors};
+use strongroom_hsm::final_errors;
 
 use crate::Error;
 use crate::directory::{ClusterDir, HsmDescription};
+use crate::message_kinds::mentions_panic;
 
 /// Puts the HSMs' panics and fatal errors before a command's own error.
 pub fn with_crashes(cluster_dir: &ClusterDir, hsms: &[HsmDescription], error: Error) -> Error {
@@ -16,8 +17,7 @@ pub fn with_crashes(cluster_dir: &ClusterDir, hsms: &[HsmDescription], error: Er
             Ok(status) => status.problems.iter().map(|it| it.message.clone()).collect(),
             Err(e) => vec![e.to_string()],
         };
-        let mut found: Vec<_> =
-            reported.into_iter().filter(|it| it.contains(PANIC_PREFIX)).collect();
+        let mut found: Vec<_> = reported.into_iter().filter(|it| mentions_panic(it)).collect();
         if found.is_empty() && status.is_err() {
             found.extend(logged_errors(cluster_dir, hsm));
         }

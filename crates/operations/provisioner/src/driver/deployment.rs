@@ -1,11 +1,11 @@
 //! The three ways in which a cluster is run, and the commands by which its operator cures a problem in each.
 
-use self::Deployment::{ControlPlane, Servers, Up};
+use self::DeploymentMode::{ControlPlane, Servers, Up};
 use crate::directory::{ClusterDir, shell_quote};
 
 /// Who starts a cluster's HSMs and decides on its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deployment {
+pub enum DeploymentMode {
     /// `strongroom up`, which has customerCA's key in the directory.
     Up,
     /// A control plane, on requests of AWS's API.
@@ -17,7 +17,7 @@ pub enum Deployment {
 /// Parts of messages that tell the operator what to run for one cluster.
 pub struct OperatorCommands<'a> {
     cluster_dir: &'a ClusterDir,
-    deployment: Deployment,
+    deployment: DeploymentMode,
     /// ` --dir DIR`, or nothing.
     option: String,
 }
@@ -57,6 +57,42 @@ impl<'a> OperatorCommands<'a> {
                 "The control plane replaces a lost HSM if another one has the keys".to_owned()
             }
             Servers => format!("`strongroom replace OLD NEW{option}` replaces a lost server"),
+        }
+    }
+
+    /// A sentence on starting HSMs that are down.
+    pub fn start_hsms(&self) -> String {
+        match self.deployment {
+            Up | ControlPlane => format!("`strongroom up{}` starts stopped HSMs", self.option),
+            Servers => {
+                "Start the stopped servers, and check that they reach one another on port 2225"
+                    .to_owned()
+            }
+        }
+    }
+
+    /// The command that removes a lost HSM; `None` if that happens by itself.
+    pub fn remove_lost_hsm(&self, name: &str) -> Option<String> {
+        match self.deployment {
+            Up | Servers => Some(format!("`strongroom leave {name} --force{}`", self.option)),
+            ControlPlane => None,
+        }
+    }
+
+    /// Why an HSM can't join without the owner's signature, and how to get that.
+    pub fn sign_join(&self) -> String {
+        let host = self.cluster_dir.host();
+        match self.deployment {
+            Up | ControlPlane => format!(
+                "cannot add an HSM: the join policy is `owner`, and customerCA.key is not here. Have the owner \
+                 enrol this host with the files {} and {}",
+                host.certificate.display(),
+                host.key.display(),
+            ),
+            Servers => {
+                "a server is waiting to join, which needs the recovery kit: repeat `strongroom add`"
+                    .to_owned()
+            }
         }
     }
 

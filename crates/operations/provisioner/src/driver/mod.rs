@@ -28,8 +28,8 @@ use strongroom_monitoring::HostReport;
 use strongroom_wire::admin::StatusReply;
 
 pub use self::agent_client::AgentClient;
-pub use self::backoff::{Backoff, BackoffReset};
-pub use self::deployment::{Deployment, OperatorCommands};
+pub use self::backoff::Backoff;
+pub use self::deployment::{DeploymentMode, OperatorCommands};
 pub use self::gateway::{GatewayDirectory, GatewayListeners, GatewayLogin};
 pub use self::hosts::{EnrolledHost, HostRegistry};
 pub use self::process::Process;
@@ -39,7 +39,7 @@ pub(crate) use self::server_connection::CallerIdentity;
 pub use self::server_connection::{ServerConnection, ServerIdentity};
 pub use self::supervisor::Supervisor;
 use crate::admin::AdminClient;
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::directory::{ClusterDescription, ClusterDir, HostDir, HsmDescription};
 use crate::{Error, Result};
 
 /// Controls one HSM. Each method is safe to repeat.
@@ -49,6 +49,9 @@ pub trait Driver {
 
     /// Starts it, unless it runs. With `foreground`, it logs to this process's standard error.
     fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome>;
+
+    /// Why [`Driver::start`] has failed, and what to do.
+    fn explain_start_failure(&self, error: &Error) -> String;
 
     /// Stops it cleanly, and returns whether it was running.
     fn stop(&self) -> Result<bool>;
@@ -128,6 +131,20 @@ pub fn in_parallel<T: Send>(
             .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
     })
+}
+
+/// The message for an HSM that `up` has failed to start. Only one whose data is lost is worth replacing.
+fn start_failure(host_dir: &HostDir, hsm: &HsmDescription, cause: &str, error: &Error) -> String {
+    let (id, option) = (&hsm.hsm_id, host_dir.dir_option());
+    let remedy = match error {
+        Error::Hsm(strongroom_hsm::Error::Lost(_)) => {
+            format!("`strongroom replace {id}{option}` creates a new HSM in its place")
+        }
+        _ => {
+            format!("Its data is untouched. Fix the cause, then run `strongroom up{option}` again")
+        }
+    };
+    format!("{id} failed to start: {cause}\n{remedy}")
 }
 
 /// Makes a local file match its original on another machine.

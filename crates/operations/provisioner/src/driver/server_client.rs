@@ -58,10 +58,8 @@ impl<'a> ServerClient<'a> {
                 Err(Error::ServerUnreachable { server, problem })
             }
             ServerIdentity::Unclaimed => {
-                let problem = format!(
-                    "the server there is empty, so {id} is lost: run `strongroom replace {server}{option}`"
-                );
-                Err(Error::ServerEmpty { server, problem })
+                let cure = Some(format!("`strongroom replace {server}{option}`"));
+                Err(Error::ServerEmpty { server, hsm_id: id.clone(), cure })
             }
         }
     }
@@ -95,6 +93,11 @@ impl Driver for ServerClient<'_> {
 
     fn start(&self, _cluster: &ClusterDescription, _foreground: bool) -> Result<StartOutcome> {
         self.call(&ServerRequest::Start { founds: !self.hsm.joins }).map(|_| StartOutcome::Remote)
+    }
+
+    /// The server has named the cure.
+    fn explain_start_failure(&self, error: &Error) -> String {
+        error.to_string()
     }
 
     /// A server never leaves its HSM stopped. It restarts, and this waits until it answers again.

@@ -70,7 +70,7 @@ impl ServerConnection {
         let certificate = shown
             .and_then(|der| Certificate::from_der(der).ok())
             .ok_or_else(|| unreachable(io::Error::other("it shows no certificate")))?;
-        let refused = |problem| Error::Server { server: server.clone(), problem };
+        let refused = |problem: String| Error::of_server(&server, problem);
         let identity = match (greeting, claimed_hsm_id(&certificate, &customer_ca)) {
             (ServerGreeting::Unclaimed, _) => ServerIdentity::Unclaimed,
             (ServerGreeting::Ready, Some(hsm_id)) => ServerIdentity::Claimed(hsm_id),
@@ -120,9 +120,7 @@ impl ServerConnection {
             read_line(&mut self.stream)
         };
         match exchange().map_err(|e| unreachable(&self.server, &e))? {
-            ServerReply::Refused(problem) => {
-                Err(Error::Server { server: self.server.clone(), problem })
-            }
+            ServerReply::Refused(problem) => Err(Error::of_server(&self.server, problem)),
             reply => Ok(reply),
         }
     }
@@ -146,7 +144,7 @@ impl ServerConnection {
     /// The error for a reply of the wrong kind.
     pub fn unexpected_reply(&self) -> Error {
         let problem = "its reply is unexpected; check that both machines run the same version";
-        Error::Server { server: self.server.clone(), problem: problem.to_owned() }
+        Error::of_server(&self.server, problem)
     }
 
     /// The stream, for what follows the reply.

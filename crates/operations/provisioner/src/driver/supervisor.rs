@@ -62,6 +62,12 @@ impl Driver for Supervisor<'_> {
         self.spawn(cluster, &host_dir.provisioner().certificate, log).map(StartOutcome::Spawned)
     }
 
+    fn explain_start_failure(&self, error: &Error) -> String {
+        let cause = disk_problem(self.host_dir, self.hsm)
+            .map_or_else(|| error.to_string(), |problem| format!("{problem} ({error})"));
+        super::start_failure(self.host_dir, self.hsm, &cause, error)
+    }
+
     fn stop(&self) -> Result<bool> {
         let process = match self.connect() {
             Ok(mut admin) => {

@@ -30,10 +30,7 @@ pub fn rolling_restart(
 ) -> Result {
     let wait_until_ready = || {
         members::wait_until_ready(cluster_dir, &description.cluster_id, hsms, progress)?;
-        match description.has_servers() {
-            true => service_health::wait_for_gateways(cluster_dir, description),
-            false => Ok(()),
-        }
+        service_health::wait_for_gateways(cluster_dir, description)
     };
     let mut lock = UpgradeLock::default();
     let mut begin = || {

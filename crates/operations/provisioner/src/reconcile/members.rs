@@ -13,6 +13,7 @@ use strongroom_wire::message::{JoinPolicy, MemberRole};
 use super::mismatches;
 use crate::admin::{AdminClient, impairment, state_text};
 use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::driver::OperatorCommands;
 use crate::kit::RecoveryKit;
 use crate::{Error, Progress, Result, certificates, driver};
 
@@ -66,12 +67,7 @@ pub fn connect_to_leader(
         if found.is_empty() || started.elapsed() > timeout {
             let count = found.len();
             let option = cluster_dir.dir_option();
-            let cure = if hsms.iter().any(|hsm| hsm.server.is_some()) {
-                "Start the stopped servers, and check that they reach one another on port 2225"
-                    .to_owned()
-            } else {
-                format!("`strongroom up{option}` starts stopped HSMs")
-            };
+            let cure = OperatorCommands::of(cluster_dir).start_hsms();
             return Err(Error::NoLeader(format!(
                 "no majority: of {} HSMs, {count} respond as members, and none of them knows a leader. {cure}. If \
                  they are lost for ever, `strongroom recover{option}` continues without them{}",

@@ -6,6 +6,7 @@
 pub mod client_config;
 pub mod members;
 pub mod mismatches;
+mod owner;
 pub mod removal;
 pub mod servers;
 pub mod users;
@@ -17,11 +18,12 @@ use strongroom_hsm::LogDestination;
 use strongroom_wire::admin::HsmState;
 use strongroom_wire::message::ClusterPhase;
 
+use self::owner::ClusterOwner;
 use crate::admin::{impairment, state_text};
-use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, read_file};
-use crate::driver::{StartOutcome, crashes, supervisor};
+use crate::directory::{ClusterDescription, ClusterDir, HsmDescription};
+use crate::driver::{StartOutcome, crashes};
 use crate::kit::RecoveryKit;
-use crate::{Error, Progress, Result, certificates, driver};
+use crate::{Error, Progress, Result, driver};
 
 /// Reconciles one cluster, and keeps the processes that it starts.
 pub struct Reconciler<'a> {
@@ -93,7 +95,10 @@ impl<'a> Reconciler<'a> {
                 Err(_) if hsm.leaving.is_some() => {}
                 Err(e @ Error::Usage(_)) => return Err(e),
                 Err(e) => {
-                    self.failures.insert(hsm.hsm_id.clone(), start_failure(cluster_dir, hsm, &e));
+                    self.failures.insert(
+                        hsm.hsm_id.clone(),
+                        driver::of(cluster_dir, hsm).explain_start_failure(&e),
+                    );
                     first_error = first_error.or(Some(e));
                 }
             }
@@ -183,9 +188,9 @@ impl<'a> Reconciler<'a> {
     /// Makes the region match its description: the cluster has its owner, its members and users, and clients know them.
     pub fn reconcile(&mut self, description: &mut ClusterDescription) -> Result {
         let Self { cluster_dir, progress, .. } = *self;
-        initialise(cluster_dir, description, self.kit, progress)?;
+        initialise(cluster_dir, description, &*self.owner(description), progress)?;
         self.reconcile_members(description)?;
-        self.configure_clients(description)
+        self.owner(description).configure_clients(description, progress)
     }
 
     /// After a removal: waits for the voters, reports the members that don't serve, and updates the clients' configuration.
@@ -202,21 +207,11 @@ impl<'a> Reconciler<'a> {
                 Err(e) => progress.step(format_args!("! {e}")),
             }
         }
-        self.configure_clients(description)
+        self.owner(description).configure_clients(description, progress)
     }
 
-    /// Gets the cluster's newest key signed, and writes what clients need.
-    fn configure_clients(&self, description: &mut ClusterDescription) -> Result {
-        let Self { cluster_dir, progress, .. } = *self;
-        if description.has_servers() {
-            // Their users' passwords are the owner's to choose.
-            return servers::complete(cluster_dir, description, self.kit, progress);
-        }
-        client_config::complete(cluster_dir, description, progress)?;
-        // Before the users: this program's own client is pinned too.
-        client_config::renew(cluster_dir, description, progress)?;
-        users::create_first(cluster_dir, progress)?;
-        client_config::renew(cluster_dir, description, progress)
+    fn owner(&self, description: &ClusterDescription) -> Box<dyn ClusterOwner + 'a> {
+        owner::of(self.cluster_dir, description, self.kit)
     }
 
     /// Makes the members match the description, and waits until all have the cluster's state. This is the control
@@ -254,30 +249,11 @@ impl<'a> Reconciler<'a> {
     }
 }
 
-/// Why an HSM does not start, and what to do. Only an HSM whose data is lost is worth replacing.
-fn start_failure(cluster_dir: &ClusterDir, hsm: &HsmDescription, error: &Error) -> String {
-    let (id, option) = (&hsm.hsm_id, cluster_dir.dir_option());
-    if hsm.server.is_some() {
-        return error.to_string();
-    }
-    let cause = supervisor::disk_problem(cluster_dir, hsm)
-        .map_or_else(|| error.to_string(), |problem| format!("{problem} ({error})"));
-    let remedy = match error {
-        Error::Hsm(strongroom_hsm::Error::Lost(_)) => {
-            format!("`strongroom replace {id}{option}` creates a new HSM in its place")
-        }
-        _ => {
-            format!("Its data is untouched. Fix the cause, then run `strongroom up{option}` again")
-        }
-    };
-    format!("{id} failed to start: {cause}\n{remedy}")
-}
-
-/// Creates customerCA and certifies the cluster.
+/// Certifies a new cluster.
 fn initialise(
     cluster_dir: &ClusterDir,
     description: &ClusterDescription,
-    kit: Option<&RecoveryKit>,
+    owner: &dyn ClusterOwner,
     progress: &Progress,
 ) -> Result {
     if description
@@ -306,23 +282,9 @@ fn initialise(
         if founded && status.phase() != ClusterPhase::Uninitialized {
             return Ok(());
         }
-        if !founded || (hsm.server.is_some() && hsm.joins) {
-            continue;
+        if founded && owner.accepts_founder(hsm) {
+            return owner.initialise(&mut driver::connect(cluster_dir, hsm)?, progress);
         }
-        let mut admin = driver::connect(cluster_dir, hsm)?;
-        if description.has_servers() {
-            return servers::initialise(kit, &mut admin, progress);
-        }
-        let files = cluster_dir.customer_ca();
-        certificates::create_customer_ca(&files)?;
-        progress.step("customerCA created: the CA of the region's owner");
-        let request = admin.cluster_request()?;
-        let certificate = certificates::sign_cluster(&files, &request)?;
-        progress.step("the cluster's certificate request signed with customerCA");
-        let anchor = read_file(&files.certificate, strongroom_files::pem::strict_certificates)?;
-        admin.initialize(certificate, anchor)?;
-        progress.step("cluster initialised: it belongs to customerCA");
-        return Ok(());
     }
     // Without it there is no cluster, and the next steps would only miss its certificates.
     founder_error.map_or(Ok(()), Err)

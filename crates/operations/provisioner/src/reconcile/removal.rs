@@ -15,7 +15,7 @@ use super::members::{LEADER_TIMEOUT, POLL_INTERVAL, connect_to_leader, is_member
 use crate::admin::{AdminClient, impairment};
 use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, PendingRemoval};
 use crate::driver::server_protocol::ServerRequest;
-use crate::driver::{Deployment, OperatorCommands, ServerClient};
+use crate::driver::{OperatorCommands, ServerClient};
 use crate::{Error, Progress, Result, driver};
 
 /// The time for a removed HSM to lose its vote.
@@ -326,29 +326,29 @@ impl<'a> Removal<'a> {
     }
 
     fn no_receipt(&self) -> String {
-        let (name, option) = (self.hsm.name(), self.cluster_dir.dir_option());
         let problem = "it is down, cut off or yet to join, so it can't confirm that it has destroyed its secrets";
-        if self.cluster_dir.deployment() == Deployment::ControlPlane {
-            return problem.to_owned();
+        match OperatorCommands::of(self.cluster_dir).remove_lost_hsm(&self.hsm.name()) {
+            Some(leave) => {
+                format!("{problem}. If it is lost, run {leave}: the cluster then gets a new key")
+            }
+            None => problem.to_owned(),
         }
-        format!(
-            "{problem}. If it is lost, run `strongroom leave {name} --force{option}`: the cluster then gets a new key"
-        )
     }
 
     fn with_cure(&self, obstacle: &RemovalObstacle) -> String {
-        let option = self.cluster_dir.dir_option();
+        let commands = OperatorCommands::of(self.cluster_dir);
         let cure = match obstacle {
-            RemovalObstacle::LastHsm => OperatorCommands::of(self.cluster_dir).add_second_hsm(),
+            RemovalObstacle::LastHsm => commands.add_second_hsm(),
             RemovalObstacle::NoVotingHolder => "Repeat this command in a moment".to_owned(),
-            _ if self.cluster_dir.deployment() == Deployment::ControlPlane => {
-                "Repeat this when the control plane has restarted or replaced it".to_owned()
-            }
             RemovalObstacle::NoHolder(names) | RemovalObstacle::NoMajority(names) => {
-                let name = names.first().map_or("HSM", String::as_str);
-                format!(
-                    "Bring it back first. If it is lost, remove it first: `strongroom leave {name} --force{option}`"
-                )
+                match commands.remove_lost_hsm(names.first().map_or("HSM", String::as_str)) {
+                    Some(leave) => {
+                        format!("Bring it back first. If it is lost, remove it first: {leave}")
+                    }
+                    None => {
+                        "Repeat this when the control plane has restarted or replaced it".to_owned()
+                    }
+                }
             }
         };
         format!("{obstacle}. {cure}")
