@@ -48,6 +48,11 @@ fn wrong_tokens_false_servers_and_removed_servers_are_refused() {
 }
 
 #[test]
+fn commands_at_once_and_at_wrong_targets_do_no_harm() {
+    run("wrong_targets");
+}
+
+#[test]
 fn status_names_the_kind_of_each_fault() {
     run("problem_kinds");
 }

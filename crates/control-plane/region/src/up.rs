@@ -11,6 +11,7 @@ use strongroom_hsm::{mode_name, new_hsm_id};
 use strongroom_provisioner::directory::{
     ClusterDescription, ClusterDir, Region, copies, create_private_dir, markers, relocation,
 };
+use strongroom_provisioner::driver::DeploymentMode;
 use strongroom_provisioner::driver::supervisor;
 use strongroom_provisioner::reconcile::{Reconciler, users};
 use strongroom_provisioner::seal::SealSetting;
@@ -157,6 +158,13 @@ pub fn is_in_progress(cluster_dir: &ClusterDir) -> bool {
 /// Refuses settings that contradict each other, before anything is made.
 fn check(region: &Region, settings: &UpSettings) -> Result {
     let UpSettings { identity, kms, kms_seed, layout, .. } = settings;
+    if region.deployment() == DeploymentMode::ControlPlane {
+        bail!(
+            "{} is a cluster that a control plane runs: `aws cloudhsmv2` changes its HSMs, and `strongroom up` needs a \
+             region's own directory",
+            region.dir().display()
+        );
+    }
     if !kms && (identity.kms_emulator || kms_seed.is_some()) {
         bail!(
             "--kms-emulator and --kms-seed need the KMS gateway: remove --no-kms or STRONGROOM_NO_KMS"

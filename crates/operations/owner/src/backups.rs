@@ -9,7 +9,8 @@ use std::path::Path;
 use strongroom_provisioner::directory::OwnerDir;
 use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest, StoredBackup};
-use strongroom_provisioner::{Error, Result, usage};
+use strongroom_provisioner::kit::RecoveryKit;
+use strongroom_provisioner::{Error, Result, bail, usage};
 
 /// One backup, and the servers that have it at their destination.
 pub struct ListedBackup {
@@ -105,6 +106,9 @@ pub fn fetch(
     to: &Path,
     warn: impl Fn(Error),
 ) -> Result<StoredBackup> {
+    if RecoveryKit::is_in_file(to) {
+        bail!("{} is a recovery kit, and stays as it is: choose another --out", to.display());
+    }
     let mut listed = list(owner_dir, warn)?.into_iter().rev();
     let found = listed
         .find(|it| name.is_none_or(|name| it.backup.name == name || it.backup.location == name));

@@ -248,6 +248,13 @@ pub(crate) fn create(
     let owner_dir = &session.dir;
     let passphrase = new_kit.map(|_| prompts.secret(OwnerSecret::Passphrase, true)).transpose()?;
     create_private_dir(owner_dir.dir())?;
+    let _lock = owner_dir.lock_for_changes(progress)?;
+    if owner_dir.find()?.is_some() && owner_dir.customer_ca().certificate.exists() {
+        bail!(
+            "another command has just begun a cluster in {}: wait for its end",
+            owner_dir.dir().display()
+        );
+    }
     owner_dir.save_description(description)?;
     if let Some((file, passphrase)) = new_kit.zip(passphrase) {
         session.kit.save(file, passphrase)?;
@@ -262,6 +269,7 @@ pub(crate) fn earlier_attempt(
     kit_file: &Path,
     locations: &[ServerLocation],
 ) -> Result<Option<ClusterDescription>> {
+    owner_dir.check_not_server()?;
     let Some(found) = owner_dir.find()? else {
         if owner_dir.region().control().exists() {
             bail!("{} belongs to a control plane: choose a new --dir", owner_dir.dir().display());

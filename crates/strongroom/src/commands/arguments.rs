@@ -30,15 +30,20 @@ impl RegionOptions {
         }
     }
 
+    fn non_server_region(&self) -> Result<Region> {
+        let region = self.region();
+        region.check_not_server().map(|()| region)
+    }
+
     /// For a command that acts on the HSMs, which must not be those of the directory's original.
     pub(crate) fn checked_region(&self) -> Result<Region> {
-        let region = self.region();
+        let region = self.non_server_region()?;
         copies::check(&region).map(|()| region)
     }
 
     /// For a command that starts or stops processes itself, which it can't on servers.
     pub(crate) fn local_region(&self) -> Result<Region> {
-        let region = self.region();
+        let region = self.non_server_region()?;
         if OwnerDir::of(&region).is_some() {
             bail!(
                 "{} is the directory of a cluster of servers, and this command is not for those. Each server starts and \
@@ -161,19 +166,21 @@ pub(crate) struct ClusterOptions {
 impl ClusterOptions {
     /// For a command that can't reach a key, and so needs no kit.
     pub(crate) fn open(&self) -> Result<Target> {
-        self.kit.open(self.region.region(), false, &self.prompts())
+        self.kit.open(self.region.non_server_region()?, false, &self.prompts())
     }
 
     /// Waits for other commands that change the members. Take it before the directory is read.
     pub(crate) fn lock_for_changes(&self) -> Result<Option<std::fs::File>> {
-        let region = self.region.region();
-        // A lost directory is yet to be rebuilt from the kit.
-        region.dir().is_dir().then(|| region.lock_for_changes(&super::progress())).transpose()
+        let region = self.region.non_server_region()?;
+        // A lost directory is yet to be rebuilt from the kit, and a wrong one gets no file.
+        let is_known = region.find().is_ok_and(|found| found.is_some())
+            || OwnerDir::new(&region).kit_file().exists();
+        is_known.then(|| region.lock_for_changes(&super::progress())).transpose()
     }
 
     /// For a command that needs the kit of a cluster of servers.
     pub(crate) fn open_as_owner(&self, prompts: &TerminalPrompts) -> Result<Target> {
-        self.kit.open(self.region.region(), true, prompts)
+        self.kit.open(self.region.non_server_region()?, true, prompts)
     }
 
     /// For a command that changes or restarts the members, and so must know them all.
@@ -182,7 +189,7 @@ impl ClusterOptions {
         needs_kit: bool,
         prompts: &TerminalPrompts,
     ) -> Result<Target> {
-        match self.kit.open_and_refresh(self.region.region(), needs_kit, prompts)? {
+        match self.kit.open_and_refresh(self.region.non_server_region()?, needs_kit, prompts)? {
             (_, RefreshOutcome::Outdated(problem)) => Err(Error::Usage(problem)),
             (target, _) => Ok(target),
         }

@@ -138,6 +138,7 @@ impl BackupOptions {
         let Some(region) = target.servers().filter(|_| !is_file) else {
             return with(&backups::find(target.dir(), named)?);
         };
+        let _lock = region.lock_for_fetched_backup(&progress())?;
         let copy = region.dir().join("fetched.backup");
         let fetched = on_servers::fetch(region, named, &copy, warn)?;
         print(format_args!("fetched {}", fetched.location));

@@ -12,6 +12,7 @@ use strongroom_owner::restore::{self, RestoreSettings};
 use strongroom_provisioner::directory::{
     GatewayKind, OwnerDir, ServerLocation, shell_quote, volume,
 };
+use strongroom_provisioner::driver::OperatorCommands;
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_region::control;
@@ -242,10 +243,7 @@ pub(crate) fn add(options: &AddOptions) -> Result {
     let target = options.cluster.open_for_changes(true, &prompts)?;
     let Some(session) = target.session() else {
         target.dir().description()?;
-        bail!(
-            "this region has no servers: `strongroom up --hsms N{}` adds HSMs to it",
-            target.dir().dir_option()
-        );
+        bail!("this region has no servers; {}", OperatorCommands::of(target.dir()).add_hsms());
     };
     members::add(session, &options.servers, &prompts, &progress())
 }

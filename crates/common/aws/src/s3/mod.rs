@@ -85,7 +85,9 @@ impl Bucket {
     /// # Errors
     /// The address or a variable is invalid.
     pub fn at(url: &str) -> io::Result<Self> {
-        let path = url.strip_prefix("s3://").ok_or_else(|| {
+        let path =
+            url.strip_prefix("s3://").filter(|path| !path.is_empty() && !path.starts_with('/'));
+        let path = path.ok_or_else(|| {
             io::Error::other(format!("invalid bucket URL `{url}`: expected s3://NAME/PREFIX"))
         })?;
         let (name, prefix) = path.split_once('/').unwrap_or((path, ""));

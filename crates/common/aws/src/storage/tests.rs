@@ -8,8 +8,10 @@ use super::*;
 fn any_url_is_a_bucket_and_only_an_s3_url_opens() {
     assert!(StorageLocation::from("s3://backups/hsm").is_bucket());
     assert!(!StorageLocation::from("s3:/backups").is_bucket());
-    let error = Storage::open(&"s4://backups".into()).map(drop).unwrap_err();
-    assert!(error.to_string().contains("expected s3://NAME/PREFIX"), "{error}");
+    for url in ["s4://backups", "s3://", "s3:///backups"] {
+        let error = Storage::open(&url.into()).map(drop).unwrap_err();
+        assert!(error.to_string().contains("expected s3://NAME/PREFIX"), "{error}");
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ use strongroom_hsm::{DEVICE_CERTIFICATE_FILE, LOG_FILE, RollbackMarker, ZEROISED
 
 use super::{HsmDescription, KeyFiles, Region, shell_quote};
 use crate::driver::Process;
+use crate::{Result, bail};
 
 /// A directory from which HSMs run. That of a server or of a host's agent is no more than this: it describes no cluster.
 /// It may not exist yet.
@@ -57,6 +58,18 @@ impl HostDir {
         } else {
             format!(" --dir {}", shell_quote(&self.dir.display().to_string()))
         }
+    }
+
+    /// Refuses a server's own directory, whose processes and files only that server may touch.
+    pub fn check_not_server(&self) -> Result {
+        if self.dir.join("server.key").exists() {
+            bail!(
+                "{} is a server's own directory: give the cluster's, which `strongroom init` makes elsewhere. The \
+                 server starts and stops with its service",
+                self.dir.display()
+            );
+        }
+        Ok(())
     }
 
     /// An HSM's data.

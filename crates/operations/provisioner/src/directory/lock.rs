@@ -13,7 +13,19 @@ impl ClusterDir {
     /// # Errors
     /// If the file can't be made or locked.
     pub fn lock_for_changes(&self, progress: &Progress) -> Result<File> {
-        let path = self.dir().join("changes.lock");
+        self.wait_for_lock("changes.lock", "is changing this directory", progress)
+    }
+
+    /// Waits for the lock of `DIR/fetched.backup`, the copy of a server's backup that a command works on.
+    ///
+    /// # Errors
+    /// If the file can't be made or locked.
+    pub fn lock_for_fetched_backup(&self, progress: &Progress) -> Result<File> {
+        self.wait_for_lock("fetched.lock", "has fetched a backup into this directory", progress)
+    }
+
+    fn wait_for_lock(&self, name: &str, activity: &str, progress: &Progress) -> Result<File> {
+        let path = self.dir().join(name);
         // An existing file can be locked on a read-only disk too.
         let created = File::options().create(true).append(true).mode(0o600).open(&path);
         let file = created.or_else(|e| File::open(&path).map_err(|_| e));
@@ -21,7 +33,7 @@ impl ClusterDir {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                progress.step("waiting for another command that is changing this directory");
+                progress.step(format_args!("waiting for another command that {activity}"));
                 file.lock().map_err(Error::file(&path))?;
             }
             Err(TryLockError::Error(e)) => return Err(Error::file(&path)(e)),

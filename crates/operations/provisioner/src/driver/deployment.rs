@@ -60,6 +60,17 @@ impl<'a> OperatorCommands<'a> {
         }
     }
 
+    /// A sentence on how HSMs that a recovery has removed get successors.
+    pub fn replace_removed_hsms(&self) -> String {
+        match self.deployment {
+            Up | ControlPlane => self.replace_hsm("HSM-ID"),
+            Servers => format!(
+                "`strongroom add SERVER…{}` adds servers in place of the lost ones",
+                self.option
+            ),
+        }
+    }
+
     /// A sentence on starting HSMs that are down.
     pub fn start_hsms(&self) -> String {
         match self.deployment {

@@ -116,6 +116,11 @@ impl RecoveryKit {
         Self::parse(plaintext.as_bytes(), path)
     }
 
+    /// Whether this file is a kit, which no command may overwrite.
+    pub fn is_in_file(path: &Path) -> bool {
+        path.is_file() && strongroom_files::read(path, |file| pem::one(file, &[PEM_LABEL])).is_ok()
+    }
+
     fn parse(plaintext: &[u8], path: &Path) -> Result<Self> {
         #[derive(Deserialize)]
         struct KitHeader {

@@ -83,7 +83,7 @@ pub fn run(
         "The cluster continues with {} of {} HSMs. {}; `strongroom status{option}` lists the remaining steps.",
         survivors.len(),
         description.hsms.len(),
-        OperatorCommands::of(&cluster_dir).replace_hsm("HSM-ID"),
+        OperatorCommands::of(&cluster_dir).replace_removed_hsms(),
         option = cluster_dir.dir_option(),
     ));
     Ok(survivors.into_iter().map(|hsm| hsm.hsm_id).collect())
