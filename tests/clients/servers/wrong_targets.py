@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import INIT, KIT, STRONGROOM, Server, attempt, refused, strongroom, wait_for
+from harness import INIT, KIT, OWNER, STRONGROOM, Server, attempt, refused, strongroom, wait_for
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from cases import case, finish
@@ -32,7 +32,7 @@ with case("one_of_two_inits_at_once_succeeds"):
     assert any(code == 0 for _, code in results) and all("os error" not in output for output, _ in results), results
 
 with case("add_says_when_clients_know_too_few_servers"):
-    assert "names only 1 of the 3 servers" in strongroom("add", b, c, *DIR, *INIT[:-2])
+    assert "names only 1 of the 3 servers" in strongroom("add", b, c, *DIR, *OWNER, "--yes")
 
 with case("commands_leave_a_servers_directory_alone"):
     before = sorted(os.listdir(a.dir)), a.children()

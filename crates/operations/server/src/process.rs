@@ -129,6 +129,13 @@ fn spawn(
 /// Makes the directory, and locks it until the process ends or restarts.
 fn take_directory(settings: &ServerSettings) -> Result<File> {
     let dir = &settings.dir;
+    if dir.join("region.json").exists() && dir.join("claim.json").exists() {
+        bail!(
+            "{} also has the owner's files: move region.json, the recovery kit, operator.* and viewer.* to the \
+             owner's machine, and leave the rest",
+            dir.display()
+        );
+    }
     if dir.join("region.json").exists() || dir.join("control.json").exists() {
         bail!(
             "{} belongs to a region or a host's agent: give the server a directory of its own",

@@ -65,7 +65,7 @@ impl<'a> LocalGateway<'a> {
             );
             usage!(
                 "this region has no {name} user: `strongroom up{option}{}` creates one",
-                self.cluster_dir.dir_option()
+                self.cluster_dir.region().dir_option()
             )
         };
         let state = self.state()?.ok_or_else(missing)?;

@@ -62,7 +62,9 @@ impl HostDir {
 
     /// Refuses a server's own directory, whose processes and files only that server may touch.
     pub fn check_not_server(&self) -> Result {
-        if self.dir.join("server.key").exists() {
+        let has = |name| self.dir.join(name).exists();
+        // `server.key` alone may be any TLS key.
+        if has("server.key") && has("provisioner.key") && !has("region.json") && !has("control") {
             bail!(
                 "{} is a server's own directory: give the cluster's, which `strongroom init` makes elsewhere. The \
                  server starts and stops with its service",

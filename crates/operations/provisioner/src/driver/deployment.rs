@@ -74,7 +74,10 @@ impl<'a> OperatorCommands<'a> {
     /// A sentence on starting HSMs that are down.
     pub fn start_hsms(&self) -> String {
         match self.deployment {
-            Up | ControlPlane => format!("`strongroom up{}` starts stopped HSMs", self.option),
+            Up => format!("`strongroom up{}` starts stopped HSMs", self.option),
+            ControlPlane => {
+                "Check that the control plane runs, which starts stopped HSMs".to_owned()
+            }
             Servers => {
                 "Start the stopped servers, and check that they reach one another on port 2225"
                     .to_owned()
