@@ -397,13 +397,13 @@ impl Disk for VirtualDisk {
         let image = self.inner()?.seen.clone();
         if let Some(StoredSnapshot { position, members, secrets, chunks }) = image.kept {
             let chunks = OutgoingChunks::Sealed(Box::new(chunks.into_iter().map(Ok)));
-            return Ok(Some(SnapshotSource { position, members, secrets, chunks }));
+            return Ok(Some(SnapshotSource { position, index: None, members, secrets, chunks }));
         }
         let Some(position) = image.applied.position else { return Ok(None) };
         let members = image.applied.members.clone().unwrap_or_default();
         let chunks = chunks(&image).into_iter().map(|chunk| Ok(SecretBytes::new(chunk)));
         let chunks = OutgoingChunks::Plain(Box::new(chunks));
-        Ok(Some(SnapshotSource { position, members, secrets: Vec::new(), chunks }))
+        Ok(Some(SnapshotSource { position, index: None, members, secrets: Vec::new(), chunks }))
     }
 
     fn install(

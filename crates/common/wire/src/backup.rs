@@ -58,6 +58,114 @@ pub struct SuccessorOptions {
     /// Whether to empty the security group, which may shut the new network out.
     #[prost(bool, tag = "2")]
     pub clear_security_group: bool,
+    /// Makes it a copy, which needs `trust_anchor` too. Version 0.3.0 ignores this.
+    #[prost(message, optional, tag = "3")]
+    pub copy: Option<CopyOptions>,
+}
+
+/// The identity of a cluster that is restored to run beside its original.
+#[derive(Clone, PartialEq, Message)]
+pub struct CopyOptions {
+    /// Its own `cluster-…`.
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    /// The crypto users that lose the original's credentials.
+    #[prost(message, repeated, tag = "2")]
+    pub gateway_users: Vec<CopiedGatewayUser>,
+    /// The header and first part of a backup of the original. The copy takes that one's masking key, so that it can
+    /// replicate keys there. Empty for a masking key of its own.
+    #[prost(bytes = "vec", tag = "3")]
+    pub masking_backup: Vec<u8>,
+    /// That backup's key, sealed to the HSM.
+    #[prost(bytes = "vec", tag = "4")]
+    pub masking_backup_key: Vec<u8>,
+}
+
+/// A gateway's crypto user in a copy.
+#[derive(Clone, PartialEq, Message)]
+pub struct CopiedGatewayUser {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its new password, sealed to the HSM.
+    #[prost(bytes = "vec", tag = "2")]
+    pub sealed_password: Vec<u8>,
+    /// Its records whose names begin with one of these are left out.
+    #[prost(string, repeated, tag = "3")]
+    pub record_prefixes: Vec<String>,
+}
+
+/// A point in a cluster's history. Those of one lineage are ordered, without a clock.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct BackupPosition {
+    /// Each restore onto servers begins a lineage with a random id. A cluster's first is 0.
+    #[prost(uint64, tag = "1")]
+    pub lineage: u64,
+    /// Rises with each recovery, after which the index may be lower.
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    /// The last entry.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+}
+
+/// Where a lineage comes from.
+#[derive(Clone, PartialEq, Message)]
+pub struct LineageHistory {
+    /// The backup that began it, after those that began its ancestors.
+    #[prost(message, repeated, tag = "1")]
+    pub origins: Vec<LineageOrigin>,
+    /// When it began, in milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub restored_ms: u64,
+    /// The servers of that backup: each one's name and address, as `HOST:PORT`.
+    #[prost(string, repeated, tag = "3")]
+    pub former_servers: Vec<String>,
+}
+
+/// A backup that was restored.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct LineageOrigin {
+    /// Its position.
+    #[prost(message, optional, tag = "1")]
+    pub position: Option<BackupPosition>,
+    /// When it was made, in milliseconds since 1970. Backups of version 0.3.0 can be compared only by that.
+    #[prost(uint64, tag = "2")]
+    pub made_ms: u64,
+}
+
+/// What a server knows of the backups at its destination. Times are seconds since 1970.
+#[derive(Clone, PartialEq, Message)]
+pub struct BackupReport {
+    /// The directory or bucket.
+    #[prost(string, tag = "1")]
+    pub destination: String,
+    /// When the newest backup was made.
+    #[prost(uint64, optional, tag = "2")]
+    pub newest_time: Option<u64>,
+    /// The age of the oldest change that no backup there has, if there is such a change.
+    #[prost(uint64, optional, tag = "3")]
+    pub exposure_seconds: Option<u64>,
+    /// When a drill last passed.
+    #[prost(uint64, optional, tag = "4")]
+    pub drill_time: Option<u64>,
+    /// For each other cluster with this id that has diverged from this one: its newest backup there.
+    #[prost(message, repeated, tag = "5")]
+    pub diverged: Vec<DivergedBackup>,
+}
+
+/// A backup that may have changes that this cluster lacks. Its header is not authenticated.
+#[derive(Clone, PartialEq, Message)]
+pub struct DivergedBackup {
+    /// The file's name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its cluster's servers, as `HOST:PORT`.
+    #[prost(string, repeated, tag = "2")]
+    pub servers: Vec<String>,
+    /// Its cluster's certificate, DER.
+    #[prost(bytes = "vec", tag = "3")]
+    pub cluster_certificate: Vec<u8>,
 }
 
 /// A backup's summary.
@@ -96,6 +204,9 @@ pub struct BackupContents {
     /// The networks of its security group.
     #[prost(string, repeated, tag = "11")]
     pub security_group: Vec<String>,
+    /// The number of changes, of which `differences` may list only some. Version 0.3.0 leaves it out.
+    #[prost(uint64, optional, tag = "12")]
+    pub difference_count: Option<u64>,
 }
 
 /// To an HSM that waits for a cluster: the key that shares of a security domain are sealed to for it.

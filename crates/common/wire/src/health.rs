@@ -81,7 +81,7 @@ pub enum ProblemKind {
     AuditArchiveFailing = 22,
     /// A server cannot make or store backups.
     BackupFailing = 23,
-    /// A server has no destination for backups but its own disk.
+    /// A server's backups are on the file system of its data.
     BackupsOnOwnDisk = 24,
     /// Failed logins have locked an admin.
     AdminLocked = 25,
@@ -125,6 +125,12 @@ pub enum ProblemKind {
     ControlTaskFailed = 44,
     /// The control plane keeps expired backups because the clock has jumped.
     BackupExpiryHeld = 45,
+    /// A change has been waiting for its backup for a long time.
+    BackupOverdue = 46,
+    /// A server's destination has lost the backups that it had.
+    BackupsMissing = 47,
+    /// Another cluster with this one's id runs, or has made backups.
+    ClusterDiverged = 48,
 }
 
 impl Problem {
@@ -226,6 +232,9 @@ impl ProblemKind {
             Self::ControlPlaneFailed => "control-plane-failed",
             Self::ControlTaskFailed => "control-task-failed",
             Self::BackupExpiryHeld => "backup-expiry-held",
+            Self::BackupOverdue => "backup-overdue",
+            Self::BackupsMissing => "backups-missing",
+            Self::ClusterDiverged => "cluster-diverged",
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use prost::{Enumeration, Message};
 
+use crate::backup::{BackupPosition, BackupReport, LineageHistory};
 use crate::health::{Problem, ProblemKind};
 use crate::message::{JoinRequestInfo, MemberRole, SetJoinPolicy};
 use crate::overrides::LockedAdmin;
@@ -163,6 +164,26 @@ pub struct StatusReply {
     /// The networks of the cluster's security group, as in `10.0.0.0/8`; empty if it lets everybody in.
     #[prost(string, repeated, tag = "60")]
     pub security_group: Vec<String>,
+    /// The position that a backup would have now. Version 0.3.0 leaves out this and the next three.
+    #[prost(message, optional, tag = "200")]
+    pub backup_position: Option<BackupPosition>,
+    /// A backup has all keys, users and policies if its index is at least this.
+    #[prost(uint64, tag = "201")]
+    pub last_change: u64,
+    /// Where the cluster's lineage comes from.
+    #[prost(message, optional, tag = "202")]
+    pub lineage_history: Option<LineageHistory>,
+    /// Added by a server's supervisor.
+    #[prost(message, optional, tag = "203")]
+    pub backups: Option<BackupReport>,
+}
+
+impl StatusReply {
+    /// The cluster's [`BackupPosition::lineage`].
+    #[must_use]
+    pub fn lineage_id(&self) -> u64 {
+        self.backup_position.unwrap_or_default().lineage
+    }
 }
 
 /// An HSM's state.

@@ -203,6 +203,8 @@ pub enum OutgoingChunks {
 pub struct SnapshotSource {
     /// The last Raft entry in it.
     pub position: LogPosition,
+    /// The vault's last entry in it, if the disk knows that.
+    pub index: Option<strongroom_vault::LogIndex>,
     /// The members up to it, as [`WriteBatch::applied_to`] gave them.
     pub members: Vec<u8>,
     /// As [`Disk::keep`] was given them; empty on an HSM.
@@ -269,6 +271,7 @@ impl Disk for StoreDisk {
     fn snapshot(&mut self) -> Result<Option<SnapshotSource>, Error> {
         if let Some(kept) = self.store.kept() {
             return Ok(Some(SnapshotSource {
+                index: None,
                 position: kept.position,
                 members: kept.membership.clone(),
                 secrets: kept.secrets.clone(),
@@ -276,6 +279,7 @@ impl Disk for StoreDisk {
             }));
         }
         Ok(self.store.snapshot()?.map(|reader| SnapshotSource {
+            index: Some(reader.header().index),
             position: reader.header().position,
             members: reader.header().membership.clone(),
             secrets: Vec::new(),

@@ -47,6 +47,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use audit::reading::AuditLogStatus;
 pub use audit::uses::UseLog;
+pub use auth::password::password_verifier;
 pub use cluster::host::{EngineEnvironment, LocalCounters, LocalFailures, RaftStatus};
 pub use cluster::security_domain::DomainShare;
 pub use connection::{Channel, Connection};

@@ -46,10 +46,11 @@ mod service;
 mod softhsm2;
 
 pub use backup::{
-    BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_file_key, open_backup_key,
+    BACKUP_HEAD_BYTES_MAX, BackupDescription, BackupError, DomainDescription, NO_BACKUP_RECIPIENT,
+    describe_backup, read_backup_description,
 };
 pub use backup::{
-    BackupDescription, BackupError, DomainDescription, NO_BACKUP_RECIPIENT, describe_backup,
+    BACKUP_KEY_FILE, BACKUP_KEY_SEAL_FILE, ensure_backup_key, open_backup_file_key, open_backup_key,
 };
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};

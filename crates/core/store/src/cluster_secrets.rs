@@ -153,6 +153,17 @@ impl ClusterSecrets {
         Ok(Self { log, ticket, ..self.clone() })
     }
 
+    /// A new cluster's secrets that share only the masking domain and the newest masking key with these.
+    ///
+    /// # Errors
+    /// If the backend fails.
+    pub fn sharing_masking_key(&self) -> Result<Self, Error> {
+        let new = Self::generate()?;
+        let masking = KeyRing::from_keys([(new.epoch(), self.masking.current().bytes())])?;
+        let masking = masking.ok_or(Error::Bug("a masking key is malformed"))?;
+        Ok(Self { masking_domain: self.masking_domain, masking, ..new })
+    }
+
     /// The generation of the newest cluster key, from 1.
     ///
     /// # Panics

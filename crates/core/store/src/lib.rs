@@ -60,7 +60,9 @@ pub use retained_snapshot::RetainedSnapshot;
 pub use salvage::SalvagedStore;
 pub use sealing::BootInfo;
 pub use secrets::{RootSecrets, random_id};
-pub use snapshot::{CHUNK_BYTES_MAX, InitialContent, SnapshotHeader, SnapshotReader, read_state};
+pub use snapshot::{
+    CHUNK_BYTES_MAX, InitialContent, SnapshotHeader, SnapshotReader, read_bodies, read_state,
+};
 pub use snapshot_inbox::{
     FileChunks, IncomingSnapshot, ReceivedSnapshot, SEALED_CHUNK_BYTES_MAX, SnapshotInbox,
 };

@@ -18,7 +18,7 @@
 //! - [`level`], [`clock`], [`limits`]: mixed versions, time, and the one table of limits.
 //! - [`codec`]: entries and records as bytes.
 //! - `replicator`, [`wait`]: how an engine gets an entry agreed on, and waits for it.
-//! - `restore`, `salvage`: what survives a restore, or damage to the store.
+//! - `last_change`, `restore`, `salvage`: when a backup is due, and what survives a restore, or damage to the store.
 
 #![forbid(unsafe_code)]
 
@@ -34,6 +34,7 @@ mod command;
 #[doc(hidden)]
 pub mod guard;
 mod ids;
+mod last_change;
 pub mod level;
 pub mod limits;
 mod member;
@@ -64,7 +65,7 @@ pub use object::{AttributeFlags, Object, ObjectMetadata};
 pub use quota::Quota;
 pub use refusal::Refusal;
 pub use replicator::{CommittedEntry, MajorityContact, ReplicationError, Replicator, SharedState};
-pub use restore::{RestoreDifference, SuccessorChanges};
+pub use restore::{CopyChanges, GatewayUserReset, RestoreDifference, SuccessorChanges};
 pub use salvage::{SalvageError, SalvageLoss};
 pub use security_domain::{SecurityDomain, ShareHolder};
 pub use state::{Personality, Phase, State};

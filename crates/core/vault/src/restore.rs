@@ -2,9 +2,10 @@
 //!
 //! Users, keys, handles, quorum values and policies survive. Logins, members and remembered replies don't.
 
+use crate::apply::EntryChanges;
 use crate::codec::RecordKey;
 use crate::state::{AuditState, MemberTable, ReplyCache, digest_of};
-use crate::{Handle, JoinPolicy, Member, NodeId, Object, Role, State};
+use crate::{Handle, JoinPolicy, Member, NodeId, Object, PasswordVerifier, Role, State, User};
 
 /// A restored cluster gives no handle that a later key of its source may have had: a program that remembers one finds
 /// nothing rather than another key. A cluster has at most this many keys.
@@ -25,6 +26,19 @@ pub struct RestoreDifference {
     pub keys_lost: Vec<(Handle, String)>,
 }
 
+impl RestoreDifference {
+    /// The number of users, passwords and objects that differ.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        let Self { users_back, passwords_back, users_lost, keys_back, keys_lost } = self;
+        users_back.len()
+            + passwords_back.len()
+            + users_lost.len()
+            + keys_back.len()
+            + keys_lost.len()
+    }
+}
+
 /// What the owner changes in a cluster that is restored onto new servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SuccessorChanges {
@@ -33,6 +47,30 @@ pub struct SuccessorChanges {
     pub trust_anchor: Option<Vec<u8>>,
     /// Admits all networks again: the backup's security group may shut out the new site.
     pub clear_security_group: bool,
+    /// Random, and not 0. It tells the restored cluster from all others with its id.
+    pub lineage_id: u64,
+    /// The value of [`State::lineage_history`].
+    pub lineage_history: Vec<u8>,
+}
+
+/// What makes a restored cluster a copy, with an identity of its own.
+pub struct CopyChanges {
+    /// Its id.
+    pub cluster_id: String,
+    /// The domain under which the caller has masked all objects again.
+    pub masking_domain: [u8; 16],
+    /// Those that the state lacks are ignored.
+    pub gateway_users: Vec<GatewayUserReset>,
+}
+
+/// Takes the original's credentials from a gateway's crypto user.
+pub struct GatewayUserReset {
+    /// The user.
+    pub name: String,
+    /// Its new password.
+    pub verifier: PasswordVerifier,
+    /// Its records whose names begin with one of these are deleted, with their keys.
+    pub record_prefixes: Vec<String>,
 }
 
 impl State {
@@ -76,6 +114,8 @@ impl State {
             return;
         };
         topology.note_departure(false);
+        topology.lineage_id = changes.lineage_id;
+        topology.lineage_history = changes.lineage_history;
         if changes.clear_security_group {
             topology.security_group.clear();
         }
@@ -86,6 +126,54 @@ impl State {
                 topology.join_policy = JoinPolicy::Owner;
             }
         }
+    }
+
+    /// Call it right after [`State::prepare_successor`] for a cluster that runs beside its original, with new secrets. It
+    /// has no certificate, and so serves no client, until its own owner signs its first key.
+    pub fn prepare_copy(&mut self, changes: CopyChanges) {
+        let first_hsm = self.members.hsms().next().map(|member| member.hsm_id.clone());
+        let (Some(cluster), Some(topology)) = (&mut self.cluster, &mut self.topology) else {
+            return;
+        };
+        cluster.cluster_id = changes.cluster_id;
+        cluster.masking_domain = changes.masking_domain;
+        cluster.cluster_certificate = None;
+        (topology.generation, topology.certified_generation) = (1, 0);
+        topology.rotation_due = false;
+        topology.serial_number = first_hsm.unwrap_or_default();
+        (topology.lineage_id, topology.lineage_history) = (0, Vec::new());
+        // Shares that were given to restore the copy would open the original's backups.
+        self.security_domain = None;
+        for reset in changes.gateway_users {
+            self.reset_gateway_user(reset);
+        }
+        self.changes = EntryChanges::default();
+    }
+
+    fn reset_gateway_user(&mut self, reset: GatewayUserReset) {
+        let user = self.user_by_name(&reset.name).filter(|user| user.role == Role::CryptoUser);
+        let Some(user) = user.cloned() else { return };
+        let is_listed =
+            |name: &str| reset.record_prefixes.iter().any(|prefix| name.starts_with(prefix));
+        let records =
+            self.user_records.iter().filter(|it| it.owner == user.id && is_listed(&it.name));
+        for id in records.map(|record| record.id).collect::<Vec<_>>() {
+            self.remove_user_record(id);
+        }
+        let (verifier, epoch) = (Some(reset.verifier), user.epoch + 1);
+        self.users.put(User { verifier, epoch, previous: None, ..user.without_failures() });
+    }
+
+    /// Tells clusters with one id apart. Each restore onto servers begins a new lineage; the first is 0.
+    #[must_use]
+    pub fn lineage_id(&self) -> u64 {
+        self.topology.as_ref().map_or(0, |topology| topology.lineage_id)
+    }
+
+    /// Where the lineage comes from, as the restoring HSM has encoded it.
+    #[must_use]
+    pub fn lineage_history(&self) -> &[u8] {
+        self.topology.as_ref().map_or(&[], |topology| &topology.lineage_history)
     }
 
     /// Skips the handles that lost entries may have assigned.
@@ -209,9 +297,41 @@ mod tests {
     }
 
     #[test]
+    fn copy_keeps_the_keys_and_nothing_of_the_identity() {
+        let (vault, _, _, key) = filled();
+        let mut restored = copy(&vault.state);
+        restored.restore_to(member(9), 1, vault.time_ms);
+        restored
+            .prepare_successor(SuccessorChanges { lineage_id: 5, ..SuccessorChanges::default() });
+        let reset = |name: &str| GatewayUserReset {
+            name: name.to_owned(),
+            verifier: verifier("new"),
+            record_prefixes: Vec::new(),
+        };
+        restored.prepare_copy(CopyChanges {
+            cluster_id: "cluster-copy".to_owned(),
+            masking_domain: [9; 16],
+            gateway_users: vec![reset("alice"), reset("admin")],
+        });
+
+        let loaded = copy(&restored);
+        assert_eq!(loaded.object(key), vault.state.object(key));
+        assert_eq!((loaded.cluster_id(), loaded.serial_number()), ("cluster-copy", Some("hsm-9")));
+        assert_eq!((loaded.cluster_certificate(), loaded.lineage_id()), (None, 0));
+        assert!(!loaded.rotation_due());
+        let is_reset = |name| loaded.user_by_name(name).unwrap().verifier == Some(verifier("new"));
+        assert!(is_reset("alice") && !is_reset("admin"));
+    }
+
+    #[test]
     fn successor_needs_a_new_key_and_takes_the_owners_changes() {
         let quorum = JoinPolicy::Quorum { approvals: 1 };
-        let moved = SuccessorChanges { trust_anchor: Some(vec![7]), clear_security_group: true };
+        let moved = SuccessorChanges {
+            trust_anchor: Some(vec![7]),
+            clear_security_group: true,
+            lineage_id: 5,
+            lineage_history: vec![6],
+        };
         for (policy, changes, expected) in [
             (JoinPolicy::Automatic, SuccessorChanges::default(), JoinPolicy::Automatic),
             (JoinPolicy::Automatic, moved.clone(), JoinPolicy::Owner),
@@ -230,6 +350,8 @@ mod tests {
             assert!(loaded.rotation_due() && loaded.cluster_key_compromised());
             assert_eq!(loaded.generation(), vault.state.generation() + 1);
             assert_eq!(loaded.join_policy(), expected);
+            assert_eq!(loaded.lineage_id(), changes.lineage_id);
+            assert_eq!(loaded.lineage_history(), changes.lineage_history);
             assert_eq!(
                 loaded.trust_anchor(),
                 changes.trust_anchor.as_deref().or(vault.state.trust_anchor())

@@ -10,6 +10,9 @@ use crate::{Handle, LogIndex, NewObject, UserId};
 /// The refusal of a request whose [`VersionCondition`]s no longer hold.
 pub const CKR_RECORD_CHANGED: u64 = cryptoki_sys::CKR_VENDOR_DEFINED | 0x5352_0001;
 
+/// A record whose name begins with this only notes a use, so writing it calls for no backup.
+pub(crate) const USAGE_PREFIX: &str = "usage/";
+
 /// One record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserRecord {

@@ -19,7 +19,7 @@ use crate::objects::formats::public_key_bits;
 use crate::objects::material::plain;
 use crate::{Attempt, Cluster};
 
-const RECORD: &str = "authority";
+pub(crate) const RECORD: &str = "authority";
 const NAME: &str = "Strongroom KMIP CA";
 const KEY_BITS: u64 = 3072;
 /// It can't be renewed without a change at every client.

@@ -14,7 +14,7 @@ use crate::authority::{self, Authority, SubjectKey};
 use crate::error::{Error, Result, ResultReason, bail, quoted};
 use crate::{Attempt, Cluster};
 
-const CLIENTS: &str = "client/";
+pub(crate) const CLIENTS: &str = "client/";
 const NAME_CHARS_MAX: usize = 64;
 
 /// The record `client/NAME`, and its child `certificate/SHA256`.

@@ -25,6 +25,9 @@ pub use error::Error;
 pub use server::{BoundGateway, Config};
 pub use tls::ServerIdentity;
 
+/// How the names of the CA's and the clients' records begin. A copy of a cluster leaves these out.
+pub const CREDENTIAL_RECORD_PREFIXES: [&str; 2] = [authority::RECORD, clients::CLIENTS];
+
 #[doc(hidden)]
 pub use batch::fuzzing;
 

@@ -320,6 +320,7 @@ fn restore_on(
     transfer.successor = Some(SuccessorOptions {
         trust_anchor,
         clear_security_group: settings.clear_security_group,
+        copy: None,
     });
     server.connect()?.transfer_backup(&settings.file, &transfer)?;
     progress.step(format_args!("restored on {}", server.location()));

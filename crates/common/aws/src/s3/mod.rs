@@ -11,6 +11,7 @@ mod request;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::Deserialize;
 
@@ -77,6 +78,7 @@ pub struct Bucket {
     client: S3Client,
     name: String,
     prefix: String,
+    has_warned_of_versions: AtomicBool,
 }
 
 impl Bucket {
@@ -131,7 +133,12 @@ impl Bucket {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
         let client = S3Client::new(endpoint, &settings.name, region, provider, http)?;
-        Ok(Self { client, name: settings.name.clone(), prefix })
+        Ok(Self {
+            client,
+            name: settings.name.clone(),
+            prefix,
+            has_warned_of_versions: false.into(),
+        })
     }
 
     /// The bucket's name.
@@ -213,6 +220,12 @@ impl Bucket {
         Ok(self.client.send(&S3Request::get(&self.key(name), &[]))?.body)
     }
 
+    /// Downloads the beginning of an object that is not empty.
+    pub fn read_head(&self, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
+        let range = [("range".to_owned(), format!("bytes=0-{}", bytes_max.saturating_sub(1)))];
+        Ok(self.client.send(&S3Request::get(&self.key(name), &[]).with_headers(&range))?.body)
+    }
+
     /// Downloads an object into a file, and syncs the file.
     pub fn get(&self, name: &str, to: &Path) -> io::Result<()> {
         let key = self.key(name);
@@ -240,14 +253,19 @@ impl Bucket {
     /// Deletes an object. A missing one is not an error.
     ///
     /// A bucket with versioning or Object Lock keeps the old version. Its owner chose that to protect backups from
-    /// whoever has our credentials, so we only say so.
+    /// whoever has our credentials, so we only say so, once.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let key = self.key(name);
         match self.client.send(&S3Request::delete(&key, &[])) {
-            Ok(response) if response.is_delete_marker => tracing::warn!(
-                "deleted {key}, but the bucket keeps it as a noncurrent version that still holds the keys; add \
+            Ok(response)
+                if response.is_delete_marker
+                    && !self.has_warned_of_versions.swap(true, Ordering::Relaxed) =>
+            {
+                tracing::warn!(
+                    "deleted {key}, but the bucket keeps it as a noncurrent version that still holds the keys; add \
                  a lifecycle rule that expires such versions"
-            ),
+                )
+            }
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
             _ => {}
         }

@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -31,6 +31,19 @@ impl StorageLocation {
         match self {
             Self::Directory(path) => Self::Directory(path.components().as_path().join(name)),
             Self::Bucket(url) => Self::Bucket(format!("{}/{name}", url.trim_end_matches('/'))),
+        }
+    }
+
+    /// The location above this one, and this one's name in it. `None` for a root or a whole bucket.
+    pub fn split_last(&self) -> Option<(Self, &str)> {
+        match self {
+            Self::Directory(path) => {
+                Some((Self::Directory(path.parent()?.into()), path.file_name()?.to_str()?))
+            }
+            Self::Bucket(url) => {
+                let (parent, name) = url.trim_end_matches('/').rsplit_once('/')?;
+                (!parent.ends_with('/')).then(|| (Self::Bucket(parent.into()), name))
+            }
         }
     }
 
@@ -113,6 +126,17 @@ impl Storage {
         match self {
             Self::Directory { path, .. } => fs::copy(path.join(name), to).map(drop),
             Self::Bucket(bucket) => bucket.get(name, to),
+        }
+    }
+
+    /// The beginning of a stored file.
+    pub fn read_head(&self, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Directory { path, .. } => {
+                let mut head = Vec::new();
+                File::open(path.join(name))?.take(bytes_max).read_to_end(&mut head).map(|_| head)
+            }
+            Self::Bucket(bucket) => bucket.read_head(name, bytes_max),
         }
     }
 

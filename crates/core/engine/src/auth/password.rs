@@ -90,6 +90,13 @@ pub(crate) struct HashPermit<'a> {
     _turn: SemaphorePermit<'a>,
 }
 
+/// A verifier for a password that a restore sets, before there is an engine; `None` if the hash fails.
+#[must_use]
+pub fn password_verifier(password: &[u8], fips_mode: bool) -> Option<PasswordVerifier> {
+    let hasher = PasswordHasher::new(PasswordCost::default(), fips_mode, LowPriority::default());
+    hasher.permit().ok()?.verifier(password).ok()
+}
+
 impl PasswordHasher {
     pub(crate) fn new(cost: PasswordCost, fips_mode: bool, priority: LowPriority) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! Checks that a backup's objects open before a cluster adopts them.
+//! Checks that a backup's objects open before a cluster adopts them, and masks them again for a copy.
 
 use std::sync::Arc;
 
@@ -24,5 +24,12 @@ impl MaskedObjectChecker {
     #[must_use]
     pub fn opens(&self, object: &Object, blob: &[u8]) -> bool {
         self.masking.unmask(&self.domain, object.id, &object.meta, blob).is_ok()
+    }
+
+    /// The object's body under another cluster's masking key; `None` if it does not open.
+    #[must_use]
+    pub fn remask_for(&self, other: &Self, object: &Object, blob: &[u8]) -> Option<Vec<u8>> {
+        let content = self.masking.unmask(&self.domain, object.id, &object.meta, blob).ok()?;
+        other.masking.mask(&other.domain, object.id, &content).ok()
     }
 }

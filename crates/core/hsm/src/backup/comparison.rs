@@ -25,8 +25,9 @@ pub(super) fn compare(
             "cannot compare: this backup is from another cluster".to_owned(),
         ));
     }
-    let differences = lines(&state.if_restored(&old));
-    Ok(BackupContents { differences, ..contents(&backup.header, &old) })
+    let difference = state.if_restored(&old);
+    let (differences, difference_count) = (lines(&difference), Some(difference.count() as u64));
+    Ok(BackupContents { differences, difference_count, ..contents(&backup.header, &old) })
 }
 
 fn lines(difference: &RestoreDifference) -> Vec<String> {
@@ -69,5 +70,6 @@ mod tests {
         assert_eq!(lines[2], "key 0x0000000000000000 of alice comes back");
         assert_eq!(lines.last().unwrap(), "and 7 more: comes back");
         assert_eq!(lines.len(), 2 + LINES_MAX + 1);
+        assert_eq!(difference.count(), 2 + LINES_MAX + 7);
     }
 }

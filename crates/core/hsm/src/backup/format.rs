@@ -15,12 +15,15 @@ use prost::Message;
 use strongroom_crypto::symmetric::{AeadKey, NONCE_BYTES, TAG_BYTES, derive};
 use strongroom_crypto::{Hash, SecretBytes};
 use strongroom_store::CHUNK_BYTES_MAX;
+use strongroom_wire::backup::{BackupPosition, LineageOrigin};
 
 const MAGIC: &[u8; 9] = b"SRBACKUP\x01";
 /// The level that an HSM needs to restore this version's backups.
 pub(super) const LEVEL: u32 = 1;
 /// Room for 20 key holders with their shares, and two certificates.
 const HEADER_BYTES_MAX: usize = 128 * 1024;
+/// The header and the cluster's secrets are within this many bytes of a backup's beginning.
+pub const BACKUP_HEAD_BYTES_MAX: u64 = HEADER_BYTES_MAX as u64 + 32 * 1024;
 const RECIPIENTS_MAX: usize = 8;
 const PART_BYTES_MAX: usize = CHUNK_BYTES_MAX + TAG_BYTES;
 const PARTS: &[u8] = b"strongroom backup 1 parts";
@@ -131,6 +134,15 @@ pub struct BackupDescription {
     /// Whether the cluster's recovery kit can open it.
     #[prost(bool, tag = "13")]
     pub kit: bool,
+    /// Its place in the cluster's history. Version 0.3.0 leaves out this and the next two.
+    #[prost(message, optional, tag = "14")]
+    pub position: Option<BackupPosition>,
+    /// The backups that its lineage descends from.
+    #[prost(message, repeated, tag = "15")]
+    pub origins: Vec<LineageOrigin>,
+    /// The name and the address of each of the cluster's servers, as `HOST:PORT`.
+    #[prost(string, repeated, tag = "16")]
+    pub servers: Vec<String>,
 }
 
 /// A security domain, with each holder's share: the backup and enough holders suffice to restore it.

@@ -9,11 +9,14 @@
 //! - the recovery kit of a cluster of servers. It stays with the owner, who passes on one file's key at a time.
 //!
 //! [`format`] is the file, [`recipients`] its key, [`writer`] creates it, [`restore`] and [`comparison`] read it.
+//! A restore begins a [`lineage`], or makes a [`copy`].
 //! Specified in `docs/spec/backup.md`. A restore checks all of a backup before it changes anything.
 
 mod backup_key;
 mod comparison;
+mod copy;
 mod format;
+pub(crate) mod lineage;
 mod recipients;
 mod restore;
 mod shares;
@@ -22,7 +25,7 @@ mod tests;
 mod writer;
 
 use std::fs::File;
-use std::io::{BufReader, Write as _};
+use std::io::{BufReader, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -33,7 +36,7 @@ use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_vault::Role;
 use strongroom_wire::backup::{BackupContents, BackupPart, GiveBackupPart};
 
-pub use format::{BackupDescription, BackupError, DomainDescription};
+pub use format::{BACKUP_HEAD_BYTES_MAX, BackupDescription, BackupError, DomainDescription};
 pub(crate) use restore::discard_interrupted_restore;
 pub(crate) use writer::BackupWriter;
 pub use writer::NO_BACKUP_RECIPIENT;
@@ -83,7 +86,15 @@ impl BackupKeys {
 /// If this version does not know the file's format.
 pub fn describe_backup(path: &Path) -> Result<BackupDescription, BackupError> {
     let file = File::open(path).map_err(BackupError::Io)?;
-    Ok(format::BackupHeader::read(&mut BufReader::new(file))?.description)
+    read_backup_description(BufReader::new(file))
+}
+
+/// The same from a backup's first bytes.
+///
+/// # Errors
+/// If this version does not know the file's format.
+pub fn read_backup_description(mut head: impl Read) -> Result<BackupDescription, BackupError> {
+    Ok(format::BackupHeader::read(&mut head)?.description)
 }
 
 /// Opens one backup file's key with a recovery kit's or a region's backup key. `None` if it is not sealed to that.
@@ -148,7 +159,7 @@ pub(crate) fn receive_part(
             open().and_then(|backup| restore::restore(hsm, keys, &backup, given.successor))
         }
         (MembershipState::Waiting(_), false) => {
-            open().and_then(|backup| backup.check()).map(|(_, contents)| contents)
+            open().and_then(|backup| backup.check()).map(|(.., contents)| contents)
         }
         (MembershipState::Member(member), false) => {
             service(&member).and_then(|_| comparison::compare(&member, &open()?))

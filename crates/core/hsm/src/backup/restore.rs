@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use strongroom_crypto::SecretBytes;
 use strongroom_engine::MaskedObjectChecker;
 use strongroom_pki::Certificate;
 use strongroom_store::{
-    ClusterSecrets, DataDirectory, InitialContent, RootSecrets, Store, read_state,
+    ClusterSecrets, DataDirectory, InitialContent, RootSecrets, Store, read_bodies, read_state,
 };
-use strongroom_vault::{Handle, NodeId, ObjectId, State, SuccessorChanges};
+use strongroom_vault::{Handle, NodeId, Object, ObjectId, State, SuccessorChanges};
 use strongroom_wire::backup::{BackupContents, SuccessorOptions};
 use strongroom_wire::supervision::BACKUP_FILE_KEY_INFO;
 
 use super::format::{BackupError, BackupHeader, BackupPartReader, PartKey};
-use super::{BackupKeys, recipients};
+use super::{BackupKeys, copy, lineage, recipients};
 use crate::Error;
 use crate::config::mode_name;
 use crate::data_dir::membership::Membership;
@@ -70,17 +70,18 @@ impl<'a> OpenedBackup<'a> {
         Ok(Self { path, header, key })
     }
 
-    /// Checks all of it, and returns its secrets and its summary.
+    /// Checks all of it, and returns its secrets, its state and its summary.
     ///
     /// # Errors
     /// If it has been altered.
-    pub(super) fn check(&self) -> Result<(ClusterSecrets, BackupContents), BackupError> {
+    pub(super) fn check(&self) -> Result<(ClusterSecrets, State, BackupContents), BackupError> {
         let (secrets, state) = self.state()?;
         let allows_members = state.personality().check_allows_members();
         allows_members.map_err(|refusal| BackupError::NotNow(refusal.to_string()))?;
         check_owner(&secrets, &state)?;
         self.check_objects(&secrets, &state)?;
-        Ok((secrets, contents(&self.header, &state)))
+        let contents = contents(&self.header, &state);
+        Ok((secrets, state, contents))
     }
 
     /// Reads the cluster's secrets, then passes the snapshot's chunks to `read`.
@@ -90,11 +91,8 @@ impl<'a> OpenedBackup<'a> {
             &mut dyn Iterator<Item = Result<SecretBytes, strongroom_store::Error>>,
         ) -> Result<T, BackupError>,
     ) -> Result<(ClusterSecrets, T), BackupError> {
-        let mut file = BufReader::new(File::open(self.path).map_err(BackupError::Io)?);
-        let header = BackupHeader::read(&mut file)?;
-        let mut parts = BackupPartReader::new(file, PartKey::new(&self.key, header.hash)?);
-        let first = parts.next().ok_or(BackupError::Damaged("it is empty"))??;
-        let secrets = ClusterSecrets::from_bytes(first.as_bytes())?;
+        let file = BufReader::new(File::open(self.path).map_err(BackupError::Io)?);
+        let (secrets, parts) = read_secrets(file, &self.key)?;
         // The store's error can't describe a bad part, so keep the cause here.
         let mut wrong = None;
         let mut chunks = parts.map(|part| {
@@ -116,23 +114,19 @@ impl<'a> OpenedBackup<'a> {
     /// # Errors
     /// If it has been altered.
     pub(super) fn state(&self) -> Result<(ClusterSecrets, State), BackupError> {
-        self.read(|chunks| Ok(read_state(chunks, |_, _| {})?))
+        self.read(|chunks| Ok(read_state(chunks)?))
     }
 
     /// Whether each object opens under the cluster's secrets.
     fn check_objects(&self, secrets: &ClusterSecrets, state: &State) -> Result<(), BackupError> {
-        let objects = state.objects_after(Handle(0));
-        let handles: HashMap<ObjectId, Handle> = objects.map(|o| (o.id, o.handle)).collect();
-        let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
-        let opener =
-            MaskedObjectChecker::new(Arc::new(EngineKeys(Arc::new(keys))), state.masking_domain());
+        let (objects, opener) = (objects_by_id(state), checker(secrets)?);
         let mut opened = 0;
         self.read(|chunks| {
             let opens = |id: ObjectId, body: &[u8]| {
-                let object = handles.get(&id).and_then(|handle| state.object(*handle));
+                let object = objects.get(&id);
                 opened += usize::from(object.is_some_and(|object| opener.opens(object, body)));
             };
-            Ok(read_state(chunks, opens)?)
+            Ok(read_bodies(chunks, opens)?)
         })?;
         if opened == state.object_count() {
             Ok(())
@@ -140,6 +134,26 @@ impl<'a> OpenedBackup<'a> {
             Err(BackupError::Damaged("some of its keys cannot be decrypted"))
         }
     }
+}
+
+/// The secrets of a backup with this key, and its remaining parts.
+pub(super) fn read_secrets<R: Read>(
+    mut file: R,
+    key: &SecretBytes,
+) -> Result<(ClusterSecrets, BackupPartReader<R>), BackupError> {
+    let header = BackupHeader::read(&mut file)?;
+    let mut parts = BackupPartReader::new(file, PartKey::new(key, header.hash)?);
+    let first = parts.next().ok_or(BackupError::Damaged("it is empty"))??;
+    Ok((ClusterSecrets::from_bytes(first.as_bytes())?, parts))
+}
+
+fn objects_by_id(state: &State) -> HashMap<ObjectId, &Object> {
+    state.objects_after(Handle(0)).map(|object| (object.id, object)).collect()
+}
+
+fn checker(secrets: &ClusterSecrets) -> Result<MaskedObjectChecker, BackupError> {
+    let keys = RootSecrets::generate_alone(String::new())?.with_cluster(secrets.clone());
+    Ok(MaskedObjectChecker::new(Arc::new(EngineKeys(Arc::new(keys))), secrets.masking_domain))
 }
 
 /// Begins a cluster from a backup.
@@ -159,28 +173,34 @@ pub(super) fn restore(
         // A control plane could make itself the owner.
         return Err(BackupError::Part("only a server's HSM gives a restored cluster a new key"));
     }
-    let (secrets, contents) = backup.check()?;
-    let cluster_id = contents.cluster_id.clone();
-
-    // The new cluster gets fresh log and ticket keys.
-    let secrets = secrets.apart()?;
-    let (position, membership) = Node::beginning(FIRST, &hsm.peer());
-    hsm.while_waiting(|folder| {
-        let (mut store, _, _) = Store::open(folder, Arc::clone(&hsm.secrets))?;
-        let begin = |mut state: State| {
-            state.restore_to(device.as_member(), secrets.epoch(), clock::now_ms());
-            if let Some(SuccessorOptions { trust_anchor, clear_security_group }) = successor {
-                let trust_anchor = Some(trust_anchor).filter(|anchor| !anchor.is_empty());
-                state.prepare_successor(SuccessorChanges { trust_anchor, clear_security_group });
-            }
-            Ok(InitialContent { state, position, membership })
-        };
-        let restored = backup.read(|chunks| Ok(store.restore(chunks, begin)?));
-        let closed = store.close();
-        restored?;
-        closed.map_err(BackupError::from)
-    })?;
-    let membership = Membership::first(cluster_id);
+    let (original, mut state, contents) = backup.check()?;
+    let (secrets, copy) = match successor.as_ref().and_then(|it| it.copy.clone()) {
+        Some(options) => copy::prepare(hsm, (&original, &state), options)
+            .map(|(secrets, copy)| (secrets, Some(copy)))?,
+        // The new cluster gets fresh log and ticket keys.
+        None => (original.apart()?, None),
+    };
+    let (lineage_id, lineage_history) = lineage::begin(&state, contents.made_ms)?;
+    state.restore_to(device.as_member(), secrets.epoch(), clock::now_ms());
+    if let Some(SuccessorOptions { trust_anchor, clear_security_group, .. }) = successor {
+        let trust_anchor = Some(trust_anchor).filter(|anchor| !anchor.is_empty());
+        state.prepare_successor(SuccessorChanges {
+            trust_anchor,
+            clear_security_group,
+            lineage_id,
+            lineage_history,
+        });
+    }
+    if let Some(copy) = copy {
+        state.prepare_copy(copy);
+        let (objects, from, to) = (objects_by_id(&state), checker(&original)?, checker(&secrets)?);
+        write_store(hsm, backup, &state, |id, body| from.remask_for(&to, objects.get(&id)?, body))?;
+    } else {
+        write_store(hsm, backup, &state, |_, body| Some(body.to_vec()))?;
+    }
+    let membership = Membership::first(state.cluster_id().to_owned());
+    // The member loads its own.
+    drop(state);
     let kept = membership.save(hsm.path());
     // From here on the HSM has a cluster.
     let kept = kept.and_then(|()| Ok(hsm.secrets.adopt(secrets)?));
@@ -192,6 +212,24 @@ pub(super) fn restore(
     keys.shares().forget();
     restored(&member);
     Ok(contents)
+}
+
+/// Writes the first state, and the backup's objects as `convert` returns them.
+fn write_store(
+    hsm: &Hsm,
+    backup: &OpenedBackup<'_>,
+    state: &State,
+    convert: impl Fn(ObjectId, &[u8]) -> Option<Vec<u8>>,
+) -> Result<(), BackupError> {
+    let (position, membership) = Node::beginning(FIRST, &hsm.peer());
+    hsm.while_waiting(|folder| {
+        let (mut store, _, _) = Store::open(folder, Arc::clone(&hsm.secrets))?;
+        let content = InitialContent { state, position, membership };
+        let restored = backup.read(|chunks| Ok(store.restore(chunks, content, convert)?));
+        let closed = store.close();
+        restored?;
+        closed.map_err(BackupError::from)
+    })
 }
 
 fn restored(member: &Member) {
@@ -238,6 +276,7 @@ pub(super) fn contents(header: &BackupHeader, state: &State) -> BackupContents {
         cluster_certificate: pem(state.cluster_certificate()),
         trust_anchor: pem(state.trust_anchor()),
         differences: Vec::new(),
+        difference_count: None,
         scheduled_deletions: state.scheduled_deletions() as u64,
         user_names: state
             .users()

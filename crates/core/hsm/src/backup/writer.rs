@@ -4,15 +4,15 @@ use prost::Message as _;
 use strongroom_cluster::disk::OutgoingChunks;
 use strongroom_crypto::{SecretBytes, random};
 use strongroom_pki::{Certificate, ClusterClaims};
-use strongroom_vault::{Phase, Replicator as _, SecurityDomain, State};
-use strongroom_wire::backup::{BackupPart, MakeBackup};
+use strongroom_vault::{LogIndex, Phase, Replicator as _, SecurityDomain, State};
+use strongroom_wire::backup::{BackupPart, BackupPosition, MakeBackup};
 use strongroom_wire::limits::PAGE_BYTES_MAX;
 
 use super::format::{
     BackupDescription, BackupError, BackupHeader, DomainDescription, LEVEL, PartKey, hash,
 };
 use super::recipients::{self, DOMAIN, KIT, REGION};
-use super::{BackupKeys, record_event, service};
+use super::{BackupKeys, lineage, record_event, service};
 use crate::hsm::{Hsm, Member};
 use crate::os::clock;
 
@@ -55,8 +55,12 @@ impl BackupWriter {
         };
         // Read after the snapshot began, so the secrets include its epoch's keys.
         let secrets = hsm.secrets.cluster()?.apart()?;
-        let mut description =
-            describe(&member.node.state().read(), secrets.fips_mode, fleet.is_some())?;
+        let mut description = describe(
+            &member.node.state().read(),
+            source.index,
+            secrets.fips_mode,
+            fleet.is_some(),
+        )?;
         description.kit = !request.kit_key.is_empty();
         if description.kit {
             check_kit_key(hsm, &description.cluster_certificate, &request.kit_key)?;
@@ -127,7 +131,13 @@ fn check_kit_key(hsm: &Hsm, cluster_certificate: &[u8], key: &[u8]) -> Result<()
 /// How the refusal begins if a cluster is set up without backups. Released HSMs send the same words.
 pub const NO_BACKUP_RECIPIENT: &str = "refusing to create a backup that nobody could decrypt";
 
-fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription, BackupError> {
+/// `index` is the snapshot's: the state may be further on.
+fn describe(
+    state: &State,
+    index: Option<LogIndex>,
+    fips: bool,
+    fleet: bool,
+) -> Result<BackupDescription, BackupError> {
     let (Phase::Active, Some(certificate), Some(anchor)) =
         (state.phase(), state.cluster_certificate(), state.trust_anchor())
     else {
@@ -150,6 +160,9 @@ fn describe(state: &State, fips: bool, fleet: bool) -> Result<BackupDescription,
         fleet,
         salt,
         kit: false,
+        position: index.map(|index| BackupPosition { index: index.0, ..lineage::position(state) }),
+        origins: lineage::history(state).origins,
+        servers: lineage::servers(state),
     })
 }
 

@@ -232,9 +232,9 @@ fn initialise(member: &Member, given: &Initialize) -> Result<(), Error> {
     let ownership = &service(member)?.ownership;
     let cluster_id = {
         let state = member.node.state().read();
-        if state.cluster_key_compromised() {
+        if state.trust_anchor().is_some() && state.certified_generation() < state.generation() {
             drop(state);
-            // The owner is known: the certificate is for the key that follows a removal.
+            // The owner is known: the certificate is for the key that follows a removal or a restore.
             return ownership.install(&given.signed_certificate);
         }
         if state.cluster_certificate().is_some() {

@@ -11,6 +11,7 @@ use strongroom_wire::message::{
     SetJoinPolicy,
 };
 
+use crate::backup::lineage;
 use crate::certificates::client_chain::ClientAnchors;
 use crate::cluster::cut_off_ms;
 use crate::hsm::{Hsm, Member, MembershipState};
@@ -135,6 +136,9 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.generation = state.generation();
     reply.secrets_epoch = state.secrets_epoch();
     reply.level = state.level();
+    reply.backup_position = Some(lineage::position(state));
+    reply.last_change = state.last_change().0;
+    reply.lineage_history = Some(lineage::history(state));
     reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();
     reply.security_group = state.security_group().map(ToString::to_string).collect();
     reply.trust_anchors = ClientAnchors::of(state).to_der();

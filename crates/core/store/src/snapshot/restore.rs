@@ -10,9 +10,9 @@ use crate::sealing::Table;
 use crate::{Error, LogPosition, Store, database};
 
 /// A restored store's initial content.
-pub struct InitialContent {
+pub struct InitialContent<'a> {
     /// The state.
-    pub state: State,
+    pub state: &'a State,
     /// The log begins behind this entry.
     pub position: LogPosition,
     /// The members, in the replication's form.
@@ -20,32 +20,34 @@ pub struct InitialContent {
 }
 
 impl Store {
-    /// In one transaction, stores a snapshot's objects and the state that `begin` derives from its state. Only the
-    /// audit chain of the old store survives.
+    /// In one transaction, stores `content`, which is derived from a snapshot's state, and the bodies of that snapshot's
+    /// objects as `convert` returns them. `None` leaves one out. Only the audit chain of the old store survives.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if the chunks are not a snapshot, or if `chunks` or `begin` gives it: the store is as it
+    /// [`Error::Snapshot`] if the chunks are not a snapshot, or if `chunks` gives it: the store is as it
     /// was. Any other error is final, as with [`Store::commit`].
     pub fn restore(
         &mut self,
         chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
-        begin: impl FnOnce(State) -> Result<InitialContent, Error>,
+        content: InitialContent<'_>,
+        convert: impl Fn(ObjectId, &[u8]) -> Option<Vec<u8>>,
     ) -> Result<(), Error> {
+        let InitialContent { state, position, membership } = content;
         database::widen_cache(&self.connection)?;
         let restored = self.transact(false, |writer| {
             writer.clear()?;
             let mut blobs = 0;
-            let (state, header, digest) = read(chunks, |header, item| {
+            let (header, digest) = read_items(chunks, |header, item| {
                 let SnapshotItem::Blob { id, blob } = item else { return Ok(()) };
+                let Some(blob) = convert(id, blob) else { return Ok(()) };
                 blobs += 1;
-                writer.insert(Table::Blobs, &id.0, blob, header.index)
+                writer.insert(Table::Blobs, &id.0, &blob, header.index)
             })?;
             if blobs != state.object_count() {
                 return Err(Error::Snapshot(
                     "the number of objects does not match the number of object records",
                 ));
             }
-            let InitialContent { state, position, membership } = begin(state)?;
             for (key, value) in state.records() {
                 writer.insert_record(&key, &value, header.index)?;
             }
@@ -63,21 +65,31 @@ impl Store {
     }
 }
 
-/// The state of a snapshot, without its objects' sealed bodies. It runs the checks of [`Store::restore`].
+/// The state of a snapshot, without its objects' sealed bodies.
 ///
 /// # Errors
 /// [`Error::Snapshot`] if the chunks are not a snapshot, or an error from `chunks`.
 pub fn read_state(
     chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
-    mut body: impl FnMut(ObjectId, &[u8]),
 ) -> Result<State, Error> {
-    let (state, ..) = read(chunks, |_, item| {
+    read(chunks, |_, _| Ok(())).map(|(state, ..)| state)
+}
+
+/// Passes each sealed body of a snapshot to `visit`.
+///
+/// # Errors
+/// As [`read_state`].
+pub fn read_bodies(
+    chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
+    mut visit: impl FnMut(ObjectId, &[u8]),
+) -> Result<(), Error> {
+    read_items(chunks, |_, item| {
         if let SnapshotItem::Blob { id, blob } = item {
-            body(id, blob);
+            visit(id, blob);
         }
         Ok(())
-    })?;
-    Ok(state)
+    })
+    .map(drop)
 }
 
 /// Reads and checks all of a snapshot, and passes each item to `visit`. Returns its state, header and digest.
@@ -85,17 +97,35 @@ pub(super) fn read(
     chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
     mut visit: impl FnMut(&SnapshotHeader, SnapshotItem<'_>) -> Result<(), Error>,
 ) -> Result<(State, SnapshotHeader, [u8; 32]), Error> {
-    let (mut decoder, mut state) = (SnapshotDecoder::new(), State::new());
+    let mut state = State::new();
+    let (header, digest) = read_items(chunks, |header, item| {
+        if let SnapshotItem::Record { key, value } = &item {
+            state.load(key, value).map_err(|_| {
+                Error::Snapshot("it contains a record that this version cannot read")
+            })?;
+        }
+        visit(header, item)
+    })?;
+    state.finish_load().map_err(|_| Error::Snapshot("the records contradict one another"))?;
+    if state.applied() != header.index {
+        return Err(Error::Snapshot("the records do not match the recorded log index"));
+    }
+    Ok((state, header, digest))
+}
+
+/// The same without building the state, which takes as much memory as a running HSM.
+fn read_items(
+    chunks: impl IntoIterator<Item = Result<SecretBytes, Error>>,
+    mut visit: impl FnMut(&SnapshotHeader, SnapshotItem<'_>) -> Result<(), Error>,
+) -> Result<(SnapshotHeader, [u8; 32]), Error> {
+    let mut decoder = SnapshotDecoder::new();
     let (mut header, mut digest) = (None, None);
     for chunk in chunks {
         decoder.push(chunk?.as_bytes())?;
         while let Some(item) = decoder.next()? {
             match &item {
                 SnapshotItem::Header(found) => header = Some(found.clone()),
-                SnapshotItem::Record { key, value } => state.load(key, value).map_err(|_| {
-                    Error::Snapshot("it contains a record that this version cannot read")
-                })?,
-                SnapshotItem::Blob { .. } => {}
+                SnapshotItem::Record { .. } | SnapshotItem::Blob { .. } => {}
                 SnapshotItem::End { digest: found } => digest = Some(*found),
             }
             let header =
@@ -103,12 +133,5 @@ pub(super) fn read(
             visit(header, item)?;
         }
     }
-    let (Some(header), Some(digest)) = (header, digest.filter(|_| decoder.has_ended())) else {
-        return Err(Error::Snapshot("it is incomplete"));
-    };
-    state.finish_load().map_err(|_| Error::Snapshot("the records contradict one another"))?;
-    if state.applied() != header.index {
-        return Err(Error::Snapshot("the records do not match the recorded log index"));
-    }
-    Ok((state, header, digest))
+    header.zip(digest.filter(|_| decoder.has_ended())).ok_or(Error::Snapshot("it is incomplete"))
 }

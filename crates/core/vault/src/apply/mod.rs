@@ -92,7 +92,11 @@ impl State {
             command => (None, command),
         };
         let token = self.check_quorum(&who, &command, approval.as_ref())?;
+        let needs_backup = command.needs_backup();
         let outcome = self.execute(who, command)?;
+        if needs_backup {
+            self.last_change = self.progress.applied;
+        }
         if let Some(token) = token {
             self.remove_token(token);
         }

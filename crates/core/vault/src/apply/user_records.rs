@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Deletes a record with its keys and children.
-    pub(super) fn remove_user_record(&mut self, id: Handle) {
+    pub(crate) fn remove_user_record(&mut self, id: Handle) {
         let Some(mut record) = self.user_records.remove(id) else { return };
         self.changes.delete(RecordKey::UserRecord(id));
         self.destroy_held(&mut record, |_| true);

@@ -40,6 +40,10 @@ pub(crate) struct TopologyRecord {
     pub(crate) serial_number: String,
     /// Empty below level 3.
     pub(crate) departures: BTreeMap<NodeId, Departure>,
+    /// 0 until the first restore onto servers, which raises the level to 3.
+    pub(crate) lineage_id: u64,
+    /// The restoring HSM's description of the backups that the lineage comes from. The vault does not read it.
+    pub(crate) lineage_history: Vec<u8>,
 }
 
 pub(super) fn add_member_to(
@@ -221,6 +225,8 @@ pub(crate) fn encode_topology(topology: &TopologyRecord) -> Vec<u8> {
         level: topology.level,
         serial_number: topology.serial_number.clone(),
         departures: topology.departures.iter().map(departure_to).collect(),
+        lineage_id: topology.lineage_id,
+        lineage_history: topology.lineage_history.clone(),
     })
 }
 
@@ -251,6 +257,8 @@ pub(super) fn topology_from(value: &[u8]) -> Result<TopologyRecord, Error> {
         level: message.level,
         serial_number: message.serial_number,
         departures: message.departures.into_iter().map(departure_from).collect(),
+        lineage_id: message.lineage_id,
+        lineage_history: message.lineage_history,
     })
 }
 

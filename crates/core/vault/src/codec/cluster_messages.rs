@@ -210,6 +210,10 @@ pub(super) struct Topology {
     pub(super) serial_number: String,
     #[prost(message, repeated, tag = "14")]
     pub(super) departures: Vec<Departure>,
+    #[prost(uint64, tag = "15")]
+    pub(super) lineage_id: u64,
+    #[prost(bytes = "vec", tag = "16")]
+    pub(super) lineage_history: Vec<u8>,
 }
 
 /// 0: no limit of its own.

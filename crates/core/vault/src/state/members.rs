@@ -77,6 +77,8 @@ impl Default for TopologyRecord {
             level: 0,
             serial_number: String::new(),
             departures: BTreeMap::new(),
+            lineage_id: 0,
+            lineage_history: Vec::new(),
         }
     }
 }

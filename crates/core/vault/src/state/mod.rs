@@ -103,6 +103,8 @@ pub struct State {
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
     pub(crate) security_domain: Option<SecurityDomain>,
+    /// Only in memory, so it may differ between HSMs.
+    pub(crate) last_change: LogIndex,
     /// What the entry that is being applied has changed so far. Empty between entries.
     pub(crate) changes: EntryChanges,
 }

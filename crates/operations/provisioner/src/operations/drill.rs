@@ -79,7 +79,10 @@ fn restore_and_compare(
             progress.step("the cluster has not changed since the backup")
         }
         Ok(live) => {
-            progress.step(format_args!("{} changes since the backup:", live.differences.len()));
+            match live.difference_count {
+                Some(count) => progress.step(format_args!("{count} changes since the backup:")),
+                None => progress.step("changes since the backup:"),
+            }
             live.differences
                 .iter()
                 .for_each(|line| progress.line(format_args!("             {line}")));
