@@ -189,3 +189,53 @@ groups:
           summary: 'The task "{{ $labels.task }}" fails on {{ $labels.instance }}.'
           cure: 'Read the server''s log. For a backup or an archive, check the destination, its credentials and its space.'
           runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#server-task-failing'
+
+      - alert: StrongroomChangesNotBackedUp
+        expr: min by (cluster_id) (strongroom_server_backup_exposure_seconds and on (instance) strongroom_hsm_has_majority == 1) > 3600
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.cluster_id }} has a change from {{ $value | humanizeDuration }} ago that no backup has.'
+          cure: 'Run `strongroom backup create`, and fix the error that it reports. If it works, raise --backup-budget.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#backup-overdue'
+
+      - alert: StrongroomBackupsMissing
+        expr: strongroom_server_backups_missing == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The destination of {{ $labels.instance }} has lost its earlier backups.'
+          cure: 'Mount that storage again, or put the files back. If they are gone for good, run `strongroom backup create`.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#backups-missing'
+
+      - alert: StrongroomBackupsOnOwnDisk
+        expr: strongroom_server_backups_on_own_disk == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The backups of {{ $labels.instance }} are on the file system of its data.'
+          cure: 'Mount the backup storage, or give the server --backup-to.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#backups-on-own-disk'
+
+      - alert: StrongroomClusterDiverged
+        expr: max by (cluster_id) (strongroom_server_diverged_clusters) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Another cluster with the id {{ $labels.cluster_id }} has made backups.'
+          cure: 'Run `strongroom status`, which names its servers and the commands.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#cluster-diverged'
+
+      - alert: StrongroomDrillOverdue
+        expr: max by (cluster_id) (strongroom_server_last_drill_timestamp_seconds) < time() - 100 * 86400
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The last drill of {{ $labels.cluster_id }}: {{ if $value }}{{ $value | humanizeTimestamp }}{{ else }}never{{ end }}.'
+          cure: 'Run `strongroom backup drill` with the recovery kit.'
+          runbook_url: 'file:///usr/share/doc/strongroom/docs/manual/operate/runbook.md#drill-overdue'

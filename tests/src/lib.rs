@@ -23,6 +23,7 @@ mod process;
 mod program;
 mod region;
 mod scratch;
+mod servers;
 mod site;
 mod suites;
 mod tls;
@@ -47,6 +48,7 @@ pub use process::{ByHand, command_line, hsm_process, kill_hard, signal, spawn, s
 pub use program::{Program, program, program_at, release, run_tests_under};
 pub use region::{Region, unused_address, unused_networks};
 pub use scratch::Scratch;
+pub use servers::{servers_python, servers_script};
 pub use site::Site;
 pub use suites::{
     GoSuite, PythonSuite, conda, moto_server, newer_python_with, node_with, python_with, skipped,

@@ -37,6 +37,8 @@ seal:
 backup:
   every: 6h
   keep: 120
+  # What the backups after changes may write in a day, as in 50GB. Empty for the server's default.
+  budget: ""
   # A PersistentVolumeClaim that all servers can mount (ReadWriteMany), and that the pods' user or group can write to.
   existingClaim: ""
   s3:

@@ -94,6 +94,7 @@ targets! {
     "hsm-backup", 10_000: hsm::backup, hsm::backup_seeds;
     "server-authentication", 3_000: server::before_authentication, server::before_authentication_seeds;
     "server-health-answer", 5_000: server::health_answer, server::health_answer_seeds;
+    "server-backup-name", 20_000: server::backup_name, server::backup_name_seeds;
     "client-chain", 5_000: client::chain, client::chain_seeds;
     "client-anchor", 5_000: client::anchor_file, client::anchor_file_seeds;
     "client-config", 5_000: client::config, client::config_seeds;

@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 
+use strongroom_provisioner::backup_files::BackupName;
 use strongroom_provisioner::driver::server_protocol::{
     ClaimToken, ProverSide, ServerGreeting, read_line, write_line,
 };
@@ -64,6 +65,19 @@ pub(super) fn health_answer(data: &[u8]) -> bool {
 pub(super) fn health_answer_seeds() -> Vec<Vec<u8>> {
     let answers = ["200 OK\r\n\r\nhealthy\n", "503 Service Unavailable\r\n\r\nno HSM answers\n"];
     answers.map(|rest| format!("HTTP/1.1 {rest}").into_bytes()).into()
+}
+
+/// A file's name at a destination of backups. One that parses is a path inside its directory.
+pub(super) fn backup_name(data: &[u8]) -> bool {
+    let parsed = str::from_utf8(data).ok().and_then(BackupName::parse);
+    parsed
+        .inspect(|name| assert!(name.text.as_bytes() == data && !name.text.contains('/')))
+        .is_some()
+}
+
+pub(super) fn backup_name_seeds() -> Vec<Vec<u8>> {
+    let ends = ["", "-f0-i70.manual", "-f1-i70.change.00000000000000ab"];
+    ends.map(|end| format!("20261226T000000.009Z-hsm-abcdefghijk{end}.backup").into_bytes()).into()
 }
 
 fn proof() -> [u8; 32] {

@@ -11,8 +11,6 @@ from region import *
 
 SHIPPED = Path(__file__).resolve().parents[3] / "deploy/monitoring"
 RULES, DASHBOARD = SHIPPED / "alerts.yml", SHIPPED / "grafana-dashboard.json"
-OF_SERVERS = {"strongroom_server_claimed", "strongroom_server_hsm_restarts_total", "strongroom_server_task_failing",
-              "strongroom_gateway_up"}
 MINUTES = 35
 # All is well from minute 0 on. Each value is promtool's notation for a series without its length.
 HEALTHY = {
@@ -37,7 +35,13 @@ HEALTHY = {
     "strongroom_server_hsm_restarts_total": "9+0",
     "strongroom_server_task_failing": "0+0",
     "strongroom_gateway_up": "1+0",
+    "strongroom_server_backup_exposure_seconds": "3600+0",
+    "strongroom_server_backups_missing": "0+0",
+    "strongroom_server_backups_on_own_disk": "0+0",
+    "strongroom_server_diverged_clusters": "0+0",
+    "strongroom_server_last_drill_timestamp_seconds": "1+0",
 }
+OF_SERVERS = {name for name in HEALTHY if name.startswith(("strongroom_server_", "strongroom_gateway_"))}
 # What differs, the one alert that must fire then, and after how many minutes that is checked.
 CASES = [
     ({}, None, 25 * 60),
@@ -62,6 +66,11 @@ CASES = [
     ({"strongroom_server_claimed": "0+0"}, "ServerUnclaimed", MINUTES),
     ({"strongroom_server_hsm_restarts_total": "9+1"}, "HsmRestarting", MINUTES),
     ({"strongroom_server_task_failing": "1+0"}, "ServerTaskFailing", MINUTES),
+    ({"strongroom_server_backup_exposure_seconds": "3601+0"}, "ChangesNotBackedUp", MINUTES),
+    ({"strongroom_server_backups_missing": "1+0"}, "BackupsMissing", MINUTES),
+    ({"strongroom_server_backups_on_own_disk": "1+0"}, "BackupsOnOwnDisk", MINUTES),
+    ({"strongroom_server_diverged_clusters": "1+0"}, "ClusterDiverged", MINUTES),
+    ({"strongroom_server_last_drill_timestamp_seconds": f"{-101 * 86400}+0"}, "DrillOverdue", 25 * 60),
 ]
 
 

@@ -66,6 +66,14 @@ def status(directory):
     return json.loads(attempt("status", "--json", "--dir", directory).stdout)
 
 
+def problems(directory, kind):
+    return [it["message"] for it in status(directory)["problems"] if it["kind"] == kind]
+
+
+def wait_for_backup(directory):
+    wait_for("a backup has all changes", lambda: (status(directory)["backups"] or {}).get("has-all-changes"))
+
+
 def assert_healthy(directory, servers):
     """Exactly these servers are members, all serve, and the cluster's key is signed."""
     def is_healthy():

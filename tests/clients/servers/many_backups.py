@@ -4,7 +4,7 @@ from pathlib import Path
 
 from harness import INIT, KIT, Server, strongroom
 
-strongroom("init", Server("--backup-to", "disk"), "--dir", "prod", *INIT)
+strongroom("init", Server("--backup-to", "disk", "--backup-budget", "0"), "--dir", "prod", *INIT)
 made = sorted(Path("disk").glob("*/*.backup"))
 older = [made[0].with_name(f"20200101T000000.{number:05}Z-hsm-aaaaaaaaaaa.backup") for number in range(15_000)]
 for file in older:

@@ -299,11 +299,11 @@ acknowledged = application.keys()
 assert acknowledged <= stored_keys("second-password")
 
 laptop("strongroom backup create --dir prod")
-newest = max(Path("/var/backups/strongroom").glob("cluster-*/*.backup"))
-shell(f"install -o {OWNER} {newest} /mnt/owner/newest.backup; rm -r /mnt/owner/{{prod,rebuilt}} /var/backups/strongroom")
 application.process.kill()
 for machine in site.values():
     machine.lose()
+shell(f"cp -r /var/backups/strongroom /mnt/owner/backups; chown -R {OWNER} /mnt/owner/backups")
+shell("rm -r /mnt/owner/{prod,rebuilt} /var/backups/strongroom")
 site = {name: Machine(f"{name}.example", f"10.0.0.2{number}") for number, name in enumerate(["hsm1", "hsm2", "hsm3"], 1)}
 assert "security group allows only fd00::254" in laptop("! " + printed("strongroom restore"))
 print(laptop(printed("strongroom restore") + " --clear-security-group"))

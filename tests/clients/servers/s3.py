@@ -1,4 +1,4 @@
-"""A server for S3's API, with the bucket `site`. $S3 is the command that starts it."""
+"""A server for S3's API, with the bucket `site`. $S3 is moto's command, and $WEED is SeaweedFS's."""
 
 import atexit
 import os
@@ -14,9 +14,21 @@ AWS = {"AWS_ACCESS_KEY_ID": "AKIABACKUPS000000000", "AWS_SECRET_ACCESS_KEY": "b"
 
 
 def start_s3():
-    server = subprocess.Popen([os.environ["S3"], "-H", S3_HOST, "-p", "9000"], stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+    return start([os.environ["S3"], "-H", S3_HOST, "-p", "9000"])
+
+
+def start_seaweedfs():
+    """It takes its access key from the variables, and checks each signature."""
+    os.mkdir("weed")
+    return start([os.environ["WEED"], "server", "-dir=weed", f"-ip={S3_HOST}", f"-ip.bind={S3_HOST}", "-s3", "-s3.port=9000",
+                  "-master.volumeSizeLimitMB=200", "-volume.max=100", "-master.telemetry=false"])
+
+
+def start(command):
+    server = subprocess.Popen(command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env={**os.environ, **AWS})
     atexit.register(server.kill)
     wait_for("S3 listens", lambda: socket.socket().connect_ex((S3_HOST, 9000)) == 0)
-    client = boto3.client("s3", "us-east-1", endpoint_url=AWS["AWS_ENDPOINT_URL_S3"], aws_access_key_id="a", aws_secret_access_key="b")
+    client = boto3.client("s3", "us-east-1", endpoint_url=AWS["AWS_ENDPOINT_URL_S3"], aws_access_key_id=AWS["AWS_ACCESS_KEY_ID"],
+                          aws_secret_access_key=AWS["AWS_SECRET_ACCESS_KEY"])
     client.create_bucket(Bucket="site")
     return client

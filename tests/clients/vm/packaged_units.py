@@ -264,9 +264,9 @@ def cure_read_only_backup_directory():
 
 
 def restore_onto_sealed_server():
-    laptop("mkdir offline; cp prod/recovery-kit offline")
+    laptop("mkdir offline backups; cp prod/recovery-kit offline")
     newest = guest.run("ls /srv/backups/cluster-*/*.backup").split()[-1]
-    Path("newest.backup").write_bytes(base64.b64decode(guest.run(f"base64 {newest}")))
+    Path("backups/newest.backup").write_bytes(base64.b64decode(guest.run(f"base64 {newest}")))
     guest.run("systemctl stop strongroom-server; rm -r /var/lib/strongroom-server")
     sealing = next(it for it in pages.blocks(REPOSITORY / "docs/manual/start/install.md") if "systemd-creds" in it)
     guest.run(sealing.replace("strongroom-host", "strongroom-server"))

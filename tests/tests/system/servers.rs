@@ -1,18 +1,12 @@
 //! `strongroom server` and its owner's commands, by the scripts in `tests/clients/servers`. `packages` runs the page on
 //! production.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use strongroom_tests::{
-    Program, Scratch, kept, moto_server, program, python_with, release, unused_networks,
-};
+pub(crate) use strongroom_tests::servers_python as python;
+use strongroom_tests::{Program, Scratch, conda, moto_server, program, servers_script};
 
 use crate::released::released_program;
-
-/// Python with PyKCS11, boto3 and PyKMIP.
-pub(crate) fn python() -> PathBuf {
-    python_with(&kept("servers-2"), &["PyKCS11==1.5.20", "boto3==1.43.11", "pykmip==0.11.0"])
-}
 
 fn run(name: &str) {
     run_with(name, |script| script);
@@ -27,17 +21,7 @@ pub(crate) fn run_with(name: &str, more: impl FnOnce(Program) -> Program) {
         .arg(&kill_library)
         .arg(clients.join("kill_at.c"))
         .ok();
-    let [network, ..] = unused_networks();
-    let output = more(program(python().to_str().expect("a path")))
-        .arg(clients.join(format!("{name}.py")))
-        .env("STRONGROOM", release().join("strongroom"))
-        .env("WORK_DIR", scratch.path())
-        .env("NETWORK", network)
-        .env("KILL_LIBRARY", kill_library)
-        .env("RELEASED", tests.join("released"))
-        .env("AWS_EC2_METADATA_DISABLED", "true")
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .text();
+    let output = more(servers_script(name, &scratch)).env("KILL_LIBRARY", kill_library).text();
     assert!(output.contains(&format!("{name}: done")), "{output}");
     println!("{output}");
 }
@@ -131,6 +115,29 @@ fn clone_is_fenced_and_gateways_start_without_dns() {
 #[test]
 fn commands_name_a_childs_panic_and_its_log() {
     run("panics");
+}
+
+#[test]
+fn backups_follow_changes_and_show_the_exposure() {
+    run("backups_on_change");
+}
+
+#[test]
+fn copies_and_successors_do_not_harm_a_live_cluster() {
+    run("rehearsals");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn lost_site_is_restored_from_a_directory() {
+    run("site_losses");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn lost_site_is_restored_from_seaweedfs() {
+    let weed = conda("seaweedfs", &["seaweedfs"]).join("bin/weed");
+    run_with("site_losses", |script| script.env("WEED", weed));
 }
 
 #[test]

@@ -8,11 +8,13 @@
 
 #![forbid(unsafe_code)]
 
+mod backups;
 pub mod hsm_families;
 mod hsm_text;
 mod prometheus;
 mod reports;
 
+pub use backups::cluster_backups;
 pub use hsm_families::{DiskSpace, HsmMetricsInput};
 pub use hsm_text::hsm_metrics;
 pub use prometheus::{MetricType, PrometheusText};

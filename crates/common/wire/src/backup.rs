@@ -152,6 +152,26 @@ pub struct BackupReport {
     /// For each other cluster with this id that has diverged from this one: its newest backup there.
     #[prost(message, repeated, tag = "5")]
     pub diverged: Vec<DivergedBackup>,
+    /// The cluster's last few backups there, newest first.
+    #[prost(message, repeated, tag = "6")]
+    pub recent: Vec<RecentBackup>,
+}
+
+/// One file at a server's destination.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct RecentBackup {
+    /// When it was made, in seconds since 1970.
+    #[prost(uint64, tag = "1")]
+    pub time: u64,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// Its size.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// `scheduled`, `manual` or `change`.
+    #[prost(string, tag = "4")]
+    pub kind: String,
 }
 
 /// A backup that may have changes that this cluster lacks. Its header is not authenticated.

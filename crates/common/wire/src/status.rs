@@ -7,6 +7,7 @@ use crate::health::{Problem, ProblemKind};
 use crate::message::{JoinRequestInfo, MemberRole, SetJoinPolicy};
 use crate::overrides::LockedAdmin;
 use crate::position::DiskPosition;
+use crate::supervision::GatewayStatus;
 
 /// One HSM's state.
 #[derive(Clone, PartialEq, Message)]
@@ -164,7 +165,7 @@ pub struct StatusReply {
     /// The networks of the cluster's security group, as in `10.0.0.0/8`; empty if it lets everybody in.
     #[prost(string, repeated, tag = "60")]
     pub security_group: Vec<String>,
-    /// The position that a backup would have now. Version 0.3.0 leaves out this and the next three.
+    /// The position that a backup would have now. Version 0.3.0 leaves out this and the next four.
     #[prost(message, optional, tag = "200")]
     pub backup_position: Option<BackupPosition>,
     /// A backup has all keys, users and policies if its index is at least this.
@@ -176,6 +177,9 @@ pub struct StatusReply {
     /// Added by a server's supervisor.
     #[prost(message, optional, tag = "203")]
     pub backups: Option<BackupReport>,
+    /// Added by a server's supervisor too.
+    #[prost(message, repeated, tag = "204")]
+    pub gateways: Vec<GatewayStatus>,
 }
 
 impl StatusReply {

@@ -35,3 +35,14 @@ pub struct OpenGatewayPassword {
     #[prost(bytes = "vec", tag = "1")]
     pub sealed_password: Vec<u8>,
 }
+
+/// A gateway that a server should run.
+#[derive(Clone, PartialEq, Message)]
+pub struct GatewayStatus {
+    /// `kms` or `kmip`.
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// It answers, and can use an HSM.
+    #[prost(bool, tag = "2")]
+    pub is_up: bool,
+}

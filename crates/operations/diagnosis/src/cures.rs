@@ -19,7 +19,8 @@ pub(crate) const ADD_HSM: &str = "add another HSM: `strongroom add SERVER`, `aws
 
 const EXPORT_AUDIT: &str = "run `strongroom audit export --archive DIR --prune`";
 /// Commands that lack only `--dir`.
-const COMMANDS: [&str; 8] = [
+const COMMANDS: [&str; 9] = [
+    "backup create",
     "confirm-clock",
     "down",
     "kms check-policies",

@@ -22,7 +22,7 @@ use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::ClusterPhase;
 
-use crate::cures;
+use crate::{backups, cures};
 
 const PROGRAM: &str = concat!("strongroom status ", env!("CARGO_PKG_VERSION"));
 
@@ -42,6 +42,7 @@ pub(crate) fn of_hsm(cluster_dir: &ClusterDir, status: &StatusReply) -> Vec<Prob
         .chain(state)
         .chain(reported)
         .flat_map(fitted)
+        .chain(backups::diverged_backups(cluster_dir, status))
         .collect()
 }
 

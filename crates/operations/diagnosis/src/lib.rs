@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backups;
 mod cures;
 pub mod doctor;
 mod health;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use strongroom_files::hex;
 use strongroom_hsm::mode_name;
+use strongroom_monitoring::cluster_backups;
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::directory::{ClusterDescription, ClusterDir, HsmDescription, OwnerDir};
 use strongroom_provisioner::driver::OperatorCommands;
@@ -13,12 +14,13 @@ use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::{Error, Progress, Result, driver};
 use strongroom_region::control;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::backup::BackupReport;
 use strongroom_wire::health::{Problem, ProblemKind, Severity};
 use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPolicy};
 
 use crate::health::ClientView;
 use crate::member_cures::MemberState;
-use crate::{cures, health};
+use crate::{backups, cures, health};
 
 /// The kinds that cause others, in the order in which to cure them.
 const CAUSES: [ProblemKind; 7] = [
@@ -51,7 +53,7 @@ struct ClusterStatus<'a> {
     found: &'a [HsmStatus],
     /// The leader's status, or any HSM's if there is no leader.
     best: Option<&'a StatusReply>,
-    /// The problems of the APIs beside it.
+    /// The problems of the APIs and clusters beside it.
     services: Vec<Problem>,
 }
 
@@ -73,8 +75,11 @@ pub fn report(
     digest: bool,
 ) -> StatusReport {
     let found = fetch(cluster_dir, description, digest);
-    let cluster =
+    let mut cluster =
         ClusterStatus { services: health::of_services(cluster_dir), ..ClusterStatus::of(&found) };
+    cluster
+        .services
+        .extend(cluster.best.and_then(|best| backups::returned_servers(cluster_dir, best)));
     if let Some(output) = output {
         cluster.print(cluster_dir, description, output);
     }
@@ -151,6 +156,10 @@ impl<'a> ClusterStatus<'a> {
         self.best
             .filter(|best| leads(best) && best.cut_off_ms == 0)
             .map(|best| best.hsm_id.as_str())
+    }
+
+    fn backups(&self) -> Option<BackupReport> {
+        cluster_backups(self.found.iter().filter_map(|found| found.status.as_ref().ok()))
     }
 
     fn member(&self, hsm_id: &str) -> Option<&MemberStatus> {
@@ -318,6 +327,7 @@ impl<'a> ClusterStatus<'a> {
             "generation": best.map(|best| best.generation),
             "secrets-epoch": best.map(|best| best.secrets_epoch),
             "level": best.map(|best| best.level),
+            "backups": self.backups().as_ref().map(backups::to_json),
             "waiting": waiting.map(|request| json!({
                 "hsm-id": request.hsm_id,
                 "address": request.address,
@@ -367,6 +377,7 @@ impl<'a> ClusterStatus<'a> {
                 "objects": status.objects,
                 "users": status.users,
                 "connections": status.connections,
+                "backups": status.backups.as_ref().map(backups::to_json),
                 "seal": status.seal,
                 "seal-meaning": meaning(&status.seal),
                 "process-id": status.process_id,
@@ -408,6 +419,9 @@ impl<'a> ClusterStatus<'a> {
         }
         for found in self.found {
             self.print_hsm(cluster_dir, found, output);
+        }
+        if let Some(report) = self.backups() {
+            output.line(format_args!("  {}", backups::to_text(&report)));
         }
         output.line(format_args!(
             "  cluster mode {}{}",

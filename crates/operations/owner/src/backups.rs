@@ -6,9 +6,11 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use strongroom_pki::calendar;
+use strongroom_provisioner::backup_files::BackupName;
 use strongroom_provisioner::directory::OwnerDir;
-use strongroom_provisioner::driver::ServerClient;
 use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest, StoredBackup};
+use strongroom_provisioner::driver::{ServerClient, ServerConnection};
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::{Error, Result, bail, usage};
 
@@ -55,7 +57,7 @@ pub fn create(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBa
     Ok(made)
 }
 
-/// All backups, oldest first. `warn` hears of the servers that fail.
+/// The cluster's backups, oldest first. `warn` hears of the servers that fail.
 ///
 /// # Errors
 /// If all fail.
@@ -79,10 +81,24 @@ pub fn list(owner_dir: &OwnerDir, warn: impl Fn(Error)) -> Result<Vec<ListedBack
         return Err(Error::Multiple(failures.iter().map(Error::to_string).collect()));
     }
     failures.into_iter().for_each(warn);
-    Ok(found.into_values().collect())
+    let mut listed: Vec<_> = found.into_values().collect();
+    sort_by_age(&mut listed, calendar::now());
+    Ok(listed)
 }
 
-/// All backups at one server's destination, oldest first.
+/// Sorts by position. Version 0.3.0's backups have none and go by their dates, but one from the future goes first.
+fn sort_by_age(listed: &mut [ListedBackup], now: u64) {
+    let name = |it: &ListedBackup| BackupName::parse(&it.backup.name);
+    let newest = listed.iter().filter_map(name).max().filter(|it| it.position.is_some());
+    listed.sort_by_cached_key(|it| {
+        let name = name(it)?;
+        let is_later =
+            name.position.is_none() && newest.as_ref().is_some_and(|it| it.time_ms < name.time_ms);
+        Some((!name.is_misdated(now), is_later, name))
+    });
+}
+
+/// All backups at one server's destination, by name.
 fn list_of(server: &ServerClient<'_>) -> Result<Vec<StoredBackup>> {
     let (mut listed, mut request) = (Vec::<StoredBackup>::new(), ServerRequest::ListBackups);
     loop {
@@ -112,18 +128,19 @@ pub fn fetch(
     let mut listed = list(owner_dir, warn)?.into_iter().rev();
     let found = listed
         .find(|it| name.is_none_or(|name| it.backup.name == name || it.backup.location == name));
-    let option = owner_dir.dir_option();
-    let ListedBackup { backup, servers } = found.ok_or_else(|| match name {
-        Some(name) => usage!("{name} is neither a file nor a backup of the servers: see `strongroom backup list{option}`"),
-        None => usage!("the servers have no backup yet: run `strongroom backup create{option}`"),
-    })?;
-    let description = owner_dir.description()?;
-    let server = ServerClient::all(owner_dir, &description)
-        .find(|server| servers.contains(&server.location().name));
-    let mut connection = server
-        .ok_or_else(|| usage!("the server that has {} has just left", backup.name))?
-        .open()?;
-    connection.call_for_backups(&ServerRequest::FetchBackup(backup.name.clone()))?;
+    let (description, option) = (owner_dir.description()?, owner_dir.dir_option());
+    let mut servers = ServerClient::all(owner_dir, &description);
+    let (backup, connection) = match (found, name) {
+        (Some(ListedBackup { backup, servers: holders }), _) => {
+            let server = servers.find(|server| holders.contains(&server.location().name));
+            request(&server.ok_or_else(|| usage!("the server that has {} has just left", backup.name))?, &backup.name)?
+        }
+        // A diverged cluster's backups are not listed.
+        (None, Some(name)) => servers.find_map(|server| request(&server, name).ok()).ok_or_else(|| {
+            usage!("{name} is neither a file nor a backup of the servers: see `strongroom backup list{option}`")
+        })?,
+        (None, None) => bail!("the servers have no backup yet: run `strongroom backup create{option}`"),
+    };
     let partial = to.with_added_extension("partial");
     let download = || {
         let mut file =
@@ -136,4 +153,11 @@ pub fn fetch(
     };
     download().inspect_err(|_| drop(std::fs::remove_file(&partial))).map_err(Error::file(to))?;
     Ok(backup)
+}
+
+/// The backup's bytes follow on the connection.
+fn request(server: &ServerClient<'_>, name: &str) -> Result<(StoredBackup, ServerConnection)> {
+    let mut connection = server.open()?;
+    let backup = connection.call_for_backups(&ServerRequest::FetchBackup(name.to_owned()))?.pop();
+    Ok((backup.ok_or_else(|| connection.unexpected_reply())?, connection))
 }

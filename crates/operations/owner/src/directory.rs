@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::thread;
 
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::directory::{
@@ -15,7 +14,7 @@ use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::reconcile::servers;
-use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use zeroize::Zeroizing;
@@ -29,10 +28,7 @@ pub fn open_kit(
     prompts: &dyn OwnerPrompts,
 ) -> Result<OwnerSession> {
     if !file.exists() {
-        bail!(
-            "this command needs the recovery kit, and {} does not exist: name your copy with --kit",
-            file.display()
-        );
+        return Err(missing_kit(file));
     }
     protect_memory()?;
     let kit = RecoveryKit::open(file, || prompts.secret(OwnerSecret::Passphrase, false))?;
@@ -45,6 +41,13 @@ pub fn open_kit(
         );
     }
     OwnerSession::new(owner_dir, kit)
+}
+
+pub(crate) fn missing_kit(file: &Path) -> Error {
+    usage!(
+        "this command needs the recovery kit, and {} does not exist: name your copy with --kit",
+        file.display()
+    )
 }
 
 /// Writes the kit's public certificates, and identities for an operator and a viewer. `renew` replaces existing ones.
@@ -172,14 +175,7 @@ fn member_statuses(owner_dir: &OwnerDir, locations: &[ServerLocation]) -> Vec<Re
         }
         Ok(status)
     };
-    thread::scope(|scope| {
-        let threads: Vec<_> =
-            locations.iter().map(|location| scope.spawn(move || ask(location))).collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
-    })
+    driver::in_parallel(locations, ask)
 }
 
 /// The member list that most of the asked servers report. A removed server keeps its certificate and can say anything,

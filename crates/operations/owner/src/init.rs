@@ -171,7 +171,7 @@ fn begin(
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result<(OwnerSession, ClusterDescription)> {
-    let cluster_id = new_hsm_id()?.replacen("hsm-", "cluster-", 1);
+    let cluster_id = new_cluster_id()?;
     let session = OwnerSession::new(
         owner_dir,
         RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?,
@@ -190,6 +190,10 @@ fn begin(
         server.claim(&session, &description, &hsm.hsm_id, progress)?;
     }
     Ok((session, description))
+}
+
+pub(crate) fn new_cluster_id() -> Result<String> {
+    Ok(new_hsm_id()?.replacen("hsm-", "cluster-", 1))
 }
 
 /// Goes on where an interrupted `init` or `restore` has stopped.

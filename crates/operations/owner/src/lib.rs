@@ -10,7 +10,7 @@
 //! 2. `claim`: proves the token both ways, and takes a server.
 //! 3. [`directory`]: the laptop's files, which the kit and the servers can rebuild.
 //! 4. [`backups`], [`gateways`]: what the servers do beside their HSMs.
-//! 5. [`members`]: `add`, `replace`, `recover` and `renew`. [`upgrade`] restarts them.
+//! 5. [`members`]: `add`, `replace`, `recover` and `renew`. [`upgrade`] restarts them, and [`reclaim`] wins back clients.
 //! 6. [`init`], [`restore`]: a new cluster, empty or from a backup. [`options`] checks theirs against an existing one.
 
 #![forbid(unsafe_code)]
@@ -23,6 +23,7 @@ pub mod init;
 pub mod members;
 pub mod options;
 mod prompts;
+pub mod reclaim;
 pub mod restore;
 mod session;
 pub mod upgrade;

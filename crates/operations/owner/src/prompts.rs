@@ -12,6 +12,8 @@ use strongroom_provisioner::driver::server_protocol::ClaimToken;
 pub enum OwnerSecret {
     /// The recovery kit's.
     Passphrase,
+    /// For a copy: that of the original's kit.
+    OriginalPassphrase,
     /// That of `admin`.
     AdminPassword,
     /// That of `crypto_user`.

@@ -7,7 +7,7 @@
 //! The modules in reading order. Each uses only those before it:
 //!
 //! 1. [`seal`], [`kit`]: the setting `--seal`, and the recovery kit of a cluster of servers.
-//! 2. [`directory`]: a region's files.
+//! 2. [`directory`], [`backup_files`]: a region's files, and those at a destination of servers' backups.
 //! 3. [`certificates`]: customerCA, and the identities of processes.
 //! 4. [`message_kinds`], [`admin`]: the kinds of refusals that arrive as text, and the client of port 2224.
 //! 5. [`driver`]: starts, stops, erases and connects to one HSM, here, on a host or on a server.
@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+pub mod backup_files;
 pub mod certificates;
 pub mod directory;
 pub mod driver;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,6 +38,14 @@ impl Destination {
         let opened = Storage::open(&self.location).map_err(Error::io(self.location.to_string()))?;
         // Another thread may have been faster.
         Ok(self.storage.get_or_init(|| opened))
+    }
+
+    /// Whether it is a directory on the same file system as `dir`, or would be created there.
+    pub(crate) fn is_on_file_system_of(&self, dir: &Path) -> bool {
+        let StorageLocation::Directory(own) = &self.location else { return false };
+        let device =
+            |path: &Path| path.ancestors().find_map(|it| it.metadata().ok()).map(|it| it.dev());
+        device(own) == device(dir)
     }
 
     /// Tries to write to a subdirectory, which need not exist. Nothing stays behind.

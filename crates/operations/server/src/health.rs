@@ -102,8 +102,6 @@ pub(crate) struct ServerHealth {
     pub pings: BTreeMap<GatewayKind, Result<(), String>>,
     /// The last crash of each task's child process.
     crashes: BTreeMap<ServerTask, (Instant, String)>,
-    /// The time of the newest backup at the destination, in seconds since 1970.
-    pub last_backup: Option<u64>,
     pub hsm_restarts: u64,
     /// Whether it is known that no server of `--peers` runs an HSM.
     pub are_peers_empty: bool,

@@ -103,5 +103,8 @@ pub(crate) fn take_sample(server: &ServerSupervisor, connection: &mut Option<Adm
         Some(Arc::new(HsmSample { status, load, taken: Instant::now() }))
     };
     let sample = ask();
+    if let Some(sample) = &sample {
+        lock(&server.backups).observe(&sample.status, &server.settings);
+    }
     lock(&server.health).sample = sample;
 }

@@ -11,6 +11,7 @@
 //! DIR/provisioner.crt, .key   what its HSM obeys
 //! DIR/hsms/hsm-…/             the HSM's data
 //! DIR/kms/, DIR/kmip/         the gateways' credentials and events
+//! DIR/backups.json            what it has seen at the destination of its backups
 //! DIR/backups/                backups and audit logs, unless --backup-to names another place
 //! ```
 //!
@@ -23,13 +24,12 @@
 //! | `monitoring` | `/live`, `/ready` and `/metrics`. |
 //! | `backups`, `audit_archive`, `destination_check`, `gateway`, `hsm_process`, `addresses` | One task each. |
 //! | `supervisor` | The state that they share. |
-//! | `claim`, `health`, `gateway_health`, `child`, `backup_store`, `destination`, `settings` | Its parts. |
+//! | `claim`, `health`, `gateway_health`, `child`, `destination`, `settings` | Its parts. |
 
 #![forbid(unsafe_code)]
 
 mod addresses;
 mod audit_archive;
-mod backup_store;
 mod backups;
 mod child;
 mod claim;

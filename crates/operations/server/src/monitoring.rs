@@ -122,7 +122,44 @@ fn metrics(server: &ServerSupervisor) -> String {
     for (kind, outage) in gateways {
         text.sample(&[("gateway", kind.command())], u8::from(outage.is_none()));
     }
+    if let Some(claimed) = &claimed {
+        add_backups(&mut text, server, &claimed.claim().cluster_id);
+    }
     of_hsm + &text.finish()
+}
+
+fn add_backups(text: &mut PrometheusText, server: &ServerSupervisor, cluster_id: &str) {
+    let state = lock(&server.backups);
+    let Some(report) = state.report(&server.settings) else { return };
+    for (name, help, value) in [
+        (
+            "strongroom_server_backup_exposure_seconds",
+            "The age of the oldest change that no backup at this server's destination has.",
+            report.exposure_seconds.unwrap_or(0),
+        ),
+        (
+            "strongroom_server_last_drill_timestamp_seconds",
+            "When a drill last passed; 0 for never.",
+            report.drill_time.unwrap_or(0),
+        ),
+        (
+            "strongroom_server_backups_missing",
+            "Whether the destination has lost earlier backups.",
+            state.has_lost_backups().into(),
+        ),
+        (
+            "strongroom_server_backups_on_own_disk",
+            "Whether the destination is on the file system of the server's data.",
+            state.is_on_data_file_system().into(),
+        ),
+        (
+            "strongroom_server_diverged_clusters",
+            "Other clusters with this id whose backups may have changes that this one lacks.",
+            report.diverged.len() as u64,
+        ),
+    ] {
+        text.family(name, MetricType::Gauge, help).sample(&[("cluster_id", cluster_id)], value);
+    }
 }
 
 fn of_hsm(server: &ServerSupervisor, claimed: &ClaimedServer) -> String {
@@ -131,7 +168,7 @@ fn of_hsm(server: &ServerSupervisor, claimed: &ClaimedServer) -> String {
     let gateway = gateway::certificate_expiry(server).map(|expires| ("kms", expires));
     let certificates: Vec<_> =
         [("customerCA", claimed.customer_ca.expires())].into_iter().chain(gateway).collect();
-    let last_backup_seconds = lock(&server.health).last_backup;
+    let last_backup_seconds = lock(&server.backups).newest_time();
     hsm_metrics(&[HsmMetricsInput {
         cluster_id: &claimed.claim().cluster_id,
         hsm_id: &hsm.hsm_id,

@@ -9,6 +9,7 @@ use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest};
 use strongroom_wire::frame;
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
+use strongroom_wire::supervision::GatewayStatus;
 
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
@@ -36,6 +37,16 @@ pub(crate) fn run(
             required => AdminReply { error: refusal(role, required), ..AdminReply::default() },
         };
         if let Some(status) = &mut reply.status {
+            // So that a change counts as exposed as soon as it is acknowledged.
+            lock(&server.backups).observe(status, &server.settings);
+            status.backups = lock(&server.backups).report(&server.settings);
+            let gateways = gateway::outages(server).into_iter();
+            status.gateways = gateways
+                .map(|(kind, outage)| GatewayStatus {
+                    kind: kind.command().to_owned(),
+                    is_up: outage.is_none(),
+                })
+                .collect();
             status.problems.extend(problems(server, claimed));
         }
         frame::write(caller, &reply, FRAME_BYTES_MAX).map_err(io::Error::other)?;
@@ -105,11 +116,7 @@ fn problems(server: &ServerSupervisor, claimed: &ClaimedServer) -> Vec<Problem> 
             found.push((ProblemKind::GatewayDown, outage));
         }
     }
-    if server.settings.backup_to.is_none() {
-        let message =
-            "its backups are on its own disk, and are lost with it: start it with --backup-to";
-        found.push((ProblemKind::BackupsOnOwnDisk, message.to_owned()));
-    }
+    found.extend(lock(&server.backups).problems(&server.settings));
     let soon = calendar::now() + EXPIRY_WARNING_DAYS * calendar::DAY_SECONDS;
     if let Some(expires) = gateway::certificate_expiry(server).filter(|expires| *expires < soon) {
         let time = calendar::extended_time(expires);

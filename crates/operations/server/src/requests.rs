@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::net::IpAddr;
 use std::sync::{MutexGuard, TryLockError};
 
+use strongroom_pki::calendar;
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_provisioner::driver::server_protocol::{ServerInfo, ServerReply, ServerRequest};
@@ -11,10 +12,11 @@ use strongroom_provisioner::kit::certificates::CallerRole;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::admin::HsmState;
 
+use crate::backups::{BackupState, ClusterBackups};
 use crate::claim::{ClaimState, ClaimedServer, HsmStart};
 use crate::health::{ServerHealth, ServerTask};
 use crate::supervisor::ServerSupervisor;
-use crate::{backups, gateway, hsm_process, lock, relay};
+use crate::{gateway, hsm_process, lock, relay};
 
 /// What follows the reply on a connection.
 pub(crate) enum FollowUp<'a> {
@@ -40,7 +42,7 @@ pub(crate) fn handle<'a>(
     if server.is_shutting_down() {
         bail!("it is stopping or restarting");
     }
-    let hsm = server.hsm(claimed);
+    let (hsm, backups) = (server.hsm(claimed), ClusterBackups::new(server, claimed));
     let mut follow_up = FollowUp::Close;
     match request {
         ServerRequest::Claim(_) => bail!("it has an owner already"),
@@ -75,20 +77,26 @@ pub(crate) fn handle<'a>(
         ServerRequest::Relay => follow_up = FollowUp::Relay(Box::new(server.connect(claimed)?)),
         ServerRequest::ArchiveAudit => lock(&server.audit).run(server, claimed, false)?,
         ServerRequest::CreateBackup => {
-            let stored = server.record(ServerTask::Backup, backups::create(server, claimed))?;
+            let stored = server.record(ServerTask::Backup, backups.create())?;
             return Ok((ServerReply::Backups(vec![stored]), follow_up));
         }
         ServerRequest::ListBackups => {
-            return Ok((ServerReply::backup_list(backups::list(server, claimed)?), follow_up));
+            return Ok((ServerReply::backup_list(backups.list()?), follow_up));
         }
         ServerRequest::ListBackupsBefore(name) => {
-            let mut older = backups::list(server, claimed)?;
+            let mut older = backups.list()?;
             older.retain(|stored| stored.name < name);
             return Ok((ServerReply::backup_list(older), follow_up));
         }
         ServerRequest::FetchBackup(name) => {
-            let (stored, file) = backups::fetch(server, claimed, &name)?;
+            let (stored, file) = backups.fetch(&name)?;
             return Ok((ServerReply::Backups(vec![stored]), FollowUp::SendFile(file)));
+        }
+        ServerRequest::RecordDrill => {
+            backups.edit_notes(|notes| notes.drill_time = Some(calendar::now()))?
+        }
+        ServerRequest::DismissBackups(names) => {
+            backups.edit_notes(|notes| notes.dismissed.extend(names))?
         }
         ServerRequest::SetGateway(credentials) => gateway::configure(server, claimed, credentials)?,
     }
@@ -121,6 +129,8 @@ fn required_role(request: &ServerRequest) -> CallerRole {
         ServerRequest::Claim(_)
         | ServerRequest::Rename(_)
         | ServerRequest::Erase { force: true }
+        | ServerRequest::RecordDrill
+        | ServerRequest::DismissBackups(_)
         | ServerRequest::SetGateway(_) => CallerRole::Owner,
     }
 }
@@ -167,5 +177,6 @@ fn erase(server: &ServerSupervisor, claimed: &ClaimedServer, force: bool) -> Res
     *lock(&server.ownership) = ClaimState::reset(&server.settings)?;
     *lock(&server.advertised) = None;
     *lock(&server.health) = ServerHealth::default();
+    *lock(&server.backups) = BackupState::default();
     Ok(())
 }

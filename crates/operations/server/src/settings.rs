@@ -32,10 +32,12 @@ pub struct ServerSettings {
     pub seal: SealSetting,
     /// A directory or `s3://BUCKET/PREFIX` for backups; `None` for `DIR/backups`.
     pub backup_to: Option<StorageLocation>,
-    /// The age at which the newest backup needs a successor.
+    /// The age at which the newest scheduled backup needs a successor.
     pub backup_interval: Duration,
-    /// The number of backups to keep.
+    /// The number of backups to keep, of the scheduled ones and of the manual ones.
     pub backups_kept: usize,
+    /// The bytes a day for backups after changes; 0 makes none.
+    pub backup_budget_bytes: u64,
     /// A directory or bucket for audit logs; `None` for `audit` below the backups.
     pub audit_to: Option<StorageLocation>,
     /// The time between two additions to the audit archive.

@@ -12,9 +12,10 @@ use strongroom_provisioner::driver::Supervisor;
 use strongroom_provisioner::{Error, Result, usage};
 
 use crate::audit_archive::AuditSchedule;
-use crate::backup_store::BackupStore;
+use crate::backups::BackupState;
 use crate::child::SupervisedChild;
 use crate::claim::{ClaimRecord, ClaimState, ClaimedServer};
+use crate::destination::Destination;
 use crate::health::{HsmSample, ServerHealth, ServerTask};
 use crate::{ServerSettings, lock};
 
@@ -33,11 +34,13 @@ pub(crate) struct ServerSupervisor {
     pub settings: ServerSettings,
     /// Its directory, which holds one HSM as a region's holds several.
     pub host_dir: HostDir,
-    pub backup_store: BackupStore,
+    pub backup_destination: Destination,
     /// Held for the `strongroom upgrade` that may restart servers.
     pub upgrade_turn: Mutex<()>,
     /// Held while a backup is made.
     pub backup_turn: Mutex<()>,
+    /// Held while the backups are listed, so that no listing replaces a later one.
+    pub listing_turn: Mutex<()>,
     pub audit: Mutex<AuditSchedule>,
     pub hsm_process: Mutex<SupervisedChild>,
     /// In the order of [`GatewayKind::ALL`].
@@ -46,6 +49,7 @@ pub(crate) struct ServerSupervisor {
     /// The address that the HSM was last started with.
     pub advertised: Mutex<Option<IpAddr>>,
     pub health: Mutex<ServerHealth>,
+    pub backups: Mutex<BackupState>,
     is_shutting_down: AtomicBool,
     shutdown: Sender<ShutdownReason>,
 }
@@ -54,9 +58,10 @@ impl ServerSupervisor {
     pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
         Ok(Self {
             host_dir: HostDir::at(&settings.dir),
-            backup_store: BackupStore::new(settings.backup_destination()),
+            backup_destination: Destination::new(settings.backup_destination()),
             upgrade_turn: Mutex::default(),
             backup_turn: Mutex::default(),
+            listing_turn: Mutex::default(),
             audit: Mutex::new(AuditSchedule::new()),
             hsm_process: Mutex::new(SupervisedChild::new("the HSM")),
             gateway_processes: GatewayKind::ALL
@@ -64,6 +69,7 @@ impl ServerSupervisor {
             ownership: Mutex::new(ClaimState::load(&settings)?),
             advertised: Mutex::default(),
             health: Mutex::default(),
+            backups: Mutex::new(BackupState::load(&settings.dir)),
             is_shutting_down: AtomicBool::new(false),
             shutdown,
             settings,

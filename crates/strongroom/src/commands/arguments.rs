@@ -98,7 +98,7 @@ impl Target {
 pub(crate) struct KitOptions {
     /// For a cluster of servers: its recovery kit, which also rebuilds a lost --dir [default: DIR/recovery-kit]
     #[arg(long, global = true, value_name = "FILE")]
-    kit: Option<PathBuf>,
+    pub(crate) kit: Option<PathBuf>,
     /// A file whose first line is the kit's passphrase [default: ask, if the kit is needed]
     #[arg(long, global = true, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,

@@ -139,7 +139,7 @@ impl BackupOptions {
             return with(&backups::find(target.dir(), named)?);
         };
         let _lock = region.lock_for_fetched_backup(&progress())?;
-        let copy = region.dir().join("fetched.backup");
+        let copy = region.fetched_backup();
         let fetched = on_servers::fetch(region, named, &copy, warn)?;
         print(format_args!("fetched {}", fetched.location));
         let result = with(&copy);

@@ -39,6 +39,8 @@ pub(crate) struct ClaimOptions {
 #[derive(Default)]
 pub(crate) struct TerminalPrompts {
     pub(crate) passphrase_file: Option<PathBuf>,
+    original_passphrase_file: Option<PathBuf>,
+    is_for_copy: bool,
     pub(crate) user_password_file: Option<PathBuf>,
     pub(crate) claim: ClaimOptions,
     known: RefCell<BTreeMap<OwnerSecret, SecretBytes>>,
@@ -49,8 +51,24 @@ impl TerminalPrompts {
         Self { passphrase_file, claim, ..Self::default() }
     }
 
+    /// For a copy, `--passphrase-file` opens the original's kit. It protects the new one too, unless that has its own.
+    pub(crate) fn for_copy(self, new_passphrase_file: Option<PathBuf>) -> Self {
+        Self {
+            passphrase_file: new_passphrase_file.or_else(|| self.passphrase_file.clone()),
+            original_passphrase_file: self.passphrase_file,
+            is_for_copy: true,
+            ..self
+        }
+    }
+
     fn read(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes> {
         let (name, option) = match secret {
+            OwnerSecret::OriginalPassphrase => {
+                ("passphrase of the original's recovery kit", "--passphrase-file")
+            }
+            OwnerSecret::Passphrase if self.is_for_copy => {
+                ("passphrase of the copy's recovery kit", "--new-passphrase-file")
+            }
             OwnerSecret::Passphrase => ("passphrase of the recovery kit", "--passphrase-file"),
             OwnerSecret::AdminPassword => ("password of admin", "--admin-password-file"),
             OwnerSecret::UserPassword => ("password of crypto_user", "--user-password-file"),
@@ -109,6 +127,7 @@ impl OwnerPrompts for TerminalPrompts {
     fn secret_file(&self, secret: OwnerSecret) -> Option<&Path> {
         match secret {
             OwnerSecret::Passphrase => self.passphrase_file.as_deref(),
+            OwnerSecret::OriginalPassphrase => self.original_passphrase_file.as_deref(),
             OwnerSecret::AdminPassword => self.claim.admin_password_file.as_deref(),
             OwnerSecret::UserPassword => self.user_password_file.as_deref(),
         }

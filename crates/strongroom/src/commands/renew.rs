@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_owner::{gateways, members};
+use strongroom_owner::{gateways, members, reclaim};
 use strongroom_provisioner::operations::renew::{self, RenewalSource};
 use strongroom_provisioner::{Result, bail, certificates};
 
@@ -30,6 +30,13 @@ pub(crate) struct RenewOptions {
     /// [default: ask, if it is needed]
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<PathBuf>,
+    /// For a cluster of servers: win back clients that have followed another cluster with its id, such as one that was
+    /// restored by mistake
+    #[arg(long, conflicts_with_all = ["key", "certificate"])]
+    reclaim: bool,
+    /// The sequence that such a client demands, from its error message. You need it only after a wrong clock
+    #[arg(long, value_name = "SEQUENCE", requires = "reclaim")]
+    above: Option<u64>,
 }
 
 pub(crate) fn run(options: &RenewOptions) -> Result {
@@ -40,12 +47,18 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
     match (target.session(), options.key.is_some() || !options.certificate.is_empty()) {
         (Some(session), false) => {
             let progress = progress();
+            if options.reclaim {
+                reclaim::run(session, options.above, &progress)?;
+            }
             members::renew(session, &prompts, &progress)?;
             return gateways::restart_failed(session, &progress);
         }
         (Some(_), true) => bail!(
             "the recovery kit signs for a cluster of servers: leave --key and --certificate out"
         ),
+        (None, _) if options.reclaim => {
+            bail!("--reclaim is only for a cluster of servers: check --dir")
+        }
         (None, false) => {
             bail!("renewing needs customerCA's key or new certificates: add --key or --certificate")
         }

@@ -31,12 +31,15 @@ pub(crate) struct ServerOptions {
     /// role [default: DIR/backups]
     #[arg(long, value_name = "PLACE")]
     backup_to: Option<StorageLocation>,
-    /// The time between two backups
+    /// The time between two scheduled backups
     #[arg(long, value_name = "TIME", default_value = "6h", value_parser = interval)]
     backup_every: Duration,
-    /// The number of backups to keep
+    /// The number of scheduled backups to keep, and of those from `backup create`
     #[arg(long, value_name = "N", default_value_t = 120, value_parser = clap::value_parser!(u16).range(2..=5000))]
     backup_keep: u16,
+    /// How much the backups that follow changes may write in a day, as in 500MB or 50GB. 0 makes none
+    #[arg(long, value_name = "SIZE", default_value = "10GB", value_parser = size)]
+    backup_budget: u64,
     /// A directory or s3://BUCKET/PREFIX for audit logs [default: audit below --backup-to]
     #[arg(long, value_name = "PLACE")]
     audit_to: Option<StorageLocation>,
@@ -75,6 +78,7 @@ pub(crate) fn run(options: ServerOptions) -> Result {
         backup_to: options.backup_to.map(absolute).transpose()?,
         backup_interval: options.backup_every,
         backups_kept: options.backup_keep.into(),
+        backup_budget_bytes: options.backup_budget,
         audit_to: options.audit_to.map(absolute).transpose()?,
         audit_interval: options.audit_every,
     };
@@ -119,17 +123,22 @@ fn zone(text: &str) -> Result<String, &'static str> {
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
-    let unit_at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let seconds = match &text[unit_at..] {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86_400,
-        _ => 0,
-    };
-    let count = text[..unit_at].parse::<u16>().unwrap_or(0);
-    let interval = Duration::from_secs(seconds * u64::from(count));
-    (!interval.is_zero())
-        .then_some(interval)
+    let seconds = quantity(text, &[("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)]);
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .map(Duration::from_secs)
         .ok_or("expected a number and a unit, as in 30m, 6h or 1d")
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    let units = [("MB", 1_000_000), ("GB", 1_000_000_000), ("TB", 1_000_000_000_000)];
+    let bytes = if text == "0" { Some(0) } else { quantity(&text.to_ascii_uppercase(), &units) };
+    bytes.ok_or("expected 0, or a whole number and a unit, as in 500MB, 50GB or 1TB")
+}
+
+/// A number, times the factor of the unit that follows it.
+fn quantity(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let (_, factor) = units.iter().find(|(name, _)| *name == unit)?;
+    Some(u64::from(count.parse::<u16>().ok()?) * factor)
 }

@@ -8,7 +8,7 @@ use strongroom_kms::AccountOwner;
 use strongroom_owner::gateways::{KmsAccount, KmsAccountSettings, KmsAccountStore};
 use strongroom_owner::init::{self, InitSettings, NewClusterSettings};
 use strongroom_owner::members;
-use strongroom_owner::restore::{self, RestoreSettings};
+use strongroom_owner::restore::{self, CopySettings, RestoreSettings};
 use strongroom_provisioner::directory::{
     GatewayKind, OwnerDir, ServerLocation, shell_quote, volume,
 };
@@ -17,6 +17,7 @@ use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_region::control;
 use strongroom_region::removal::{self, RemovalKind};
+use strongroom_server::StorageLocation;
 use zeroize::Zeroizing;
 
 use super::arguments::{ClusterOptions, KitOptions, ModeArgument, Target};
@@ -78,9 +79,9 @@ pub(crate) struct InitOptions {
 
 #[derive(Args)]
 pub(crate) struct RestoreOptions {
-    /// The backup
+    /// The backup. Or the servers' destination, a directory or s3://BUCKET/PREFIX, to take its newest backup
     #[arg(value_name = "FILE")]
-    file: PathBuf,
+    source: PathBuf,
     #[command(flatten)]
     cluster: NewClusterOptions,
     /// For a backup of `up` or of a control plane: the directory of that region's backup key. The cluster gets a new
@@ -96,6 +97,19 @@ pub(crate) struct RestoreOptions {
     /// Don't restore the security group, which may shut the new network out
     #[arg(long)]
     clear_security_group: bool,
+    /// Restore even though the old cluster responds. Clients that reach the new one refuse the old one from then on
+    #[arg(long, conflicts_with = "copy")]
+    force: bool,
+    /// Make a separate cluster for staging or a rehearsal, with its own id and DIR/recovery-kit. --kit only opens the backup
+    #[arg(long)]
+    copy: bool,
+    /// Let the copy replicate keys to the cluster with this --dir. It gets that cluster's masking key, which also opens
+    /// its later backups
+    #[arg(long, value_name = "DIR", requires = "copy")]
+    replicate_to: Option<PathBuf>,
+    /// A file whose first line is the passphrase of the copy's kit [default: --passphrase-file, or ask]
+    #[arg(long, value_name = "FILE", requires = "copy")]
+    new_passphrase_file: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -216,24 +230,33 @@ pub(crate) fn init(options: InitOptions) -> Result {
 }
 
 pub(crate) fn restore(options: RestoreOptions) -> Result {
-    let RestoreOptions { file, backup_key_dir, new_kit, clear_security_group, .. } = options;
-    let (region, cluster) = options.cluster.settings();
+    let RestoreOptions { source, backup_key_dir, new_kit, clear_security_group, force, .. } =
+        options;
+    let (region, mut cluster) = options.cluster.settings();
+    let mut prompts = options.cluster.kit.prompts(&options.cluster.claim);
+    if options.copy {
+        cluster.kit_file = region.kit_file();
+        prompts = prompts.for_copy(options.new_passphrase_file);
+    }
     let settings = RestoreSettings {
-        file,
+        source: source
+            .to_str()
+            .map(StorageLocation::from)
+            .unwrap_or(StorageLocation::Directory(source)),
         backup_key_dir,
         former_ca: options.ca,
         new_kit,
         clear_security_group,
+        force,
+        copy: options.copy.then_some(CopySettings {
+            original_kit: options.cluster.kit.kit,
+            replicate_to: options.replicate_to,
+            kmip_credential_records: &strongroom_kmip::CREDENTIAL_RECORD_PREFIXES,
+        }),
     };
     let progress = progress();
     volume::prepare(region.dir())?;
-    restore::run(
-        &region,
-        &cluster,
-        &settings,
-        &options.cluster.kit.prompts(&options.cluster.claim),
-        &progress,
-    )?;
+    restore::run(&region, &cluster, &settings, &prompts, &progress)?;
     print_next_steps(&region, &cluster, &progress)
 }
 

@@ -47,6 +47,9 @@ spec:
         - --token-file=/secrets/token/token
         - --backup-every={{ $backup.every }}
         - --backup-keep={{ $backup.keep }}
+        {{- with $backup.budget }}
+        - --backup-budget={{ . }}
+        {{- end }}
         {{- if $backup.s3.url }}
         - {{ printf "--backup-to=%s" $backup.s3.url | quote }}
         {{- else if $backup.existingClaim }}

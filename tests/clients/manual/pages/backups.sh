@@ -15,18 +15,8 @@ rm newest.backup
 strongroom backup fetch --dir prod --out newest.backup
 @ backup drill
 run_with $KIT
-@ strongroom restore
-# A restored cluster beside its original has another key.
-start_server 4
-strongroom restore newest.backup hsm4.example --kit prod/recovery-kit --dir spare --token-file token $KIT --yes
-test $(jq .cluster_key_sequence spare/client.json) -gt $(jq .cluster_key_sequence prod/client.json)
-STRONGROOM_CONFIG=$HOME/spare/client.json key list | grep payroll
-key list | grep payroll
-jq '.clusters[0].cluster.servers = [{hostname: "hsm4.example", port: 2223, enable: true}]' prod/client.json > follower.json
-XDG_STATE_HOME=$HOME/follower STRONGROOM_CONFIG=$HOME/follower.json key list
-XDG_STATE_HOME=$HOME/follower fails 'outdated cluster key' key list
-stop_server 4
-rm -r spare
+@ --dir new --token-file
+fails 'still runs on' strongroom restore newest.backup hsm4.example --kit prod/recovery-kit --dir new --token-file token $KIT --yes
 lose_site
 run_with $KIT --yes
 key list | grep payroll
@@ -45,16 +35,20 @@ openssl pkeyutl -decrypt -inkey c.key -in shares/share-3.sealed $O | openssl pke
 run_with $KIT
 restore_without_kit
 STRONGROOM_CONFIG=$HOME/new/client.json key list | grep payroll
-@ jq -r .cluster_id
+@ --dir staging
 # `prod` is the cluster that the key holders have restored.
-cp new/client.json prod
+rm -r prod backups/*
+mv new prod
 key() { STRONGROOM_CONFIG=$HOME/prod/client.json cloudhsm-cli key "$@"; }
-strongroom backup create --dir new
-strongroom backup fetch --dir new --out with-payroll.backup
+strongroom backup create --dir prod
+start_server 4
+run_with $KIT --yes
+STRONGROOM_CONFIG=$HOME/staging/client.json cloudhsm-cli key list | grep payroll
+@ --replicate-to
+strongroom backup fetch --dir prod --out older.backup
 key delete --filter attr.label=payroll
 start_server 5
-strongroom restore with-payroll.backup hsm5.example --kit new/recovery-kit --dir spare --token-file token $KIT --yes
-run
+run_with $KIT --yes
 @ key replicate
 run
 key list | grep payroll

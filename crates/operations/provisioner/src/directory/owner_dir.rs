@@ -6,6 +6,7 @@
 //! DIR/viewer.crt, .key      the same for somebody who only looks
 //! DIR/kms-ca.crt            the CA of the KMS gateways
 //! DIR/restored.json         the backup that `restore` began the cluster from
+//! DIR/replicate.json        for a copy with --replicate-to: a client.json with both clusters
 //! DIR/init-done             left by `init --once` when it has finished
 //! ```
 
@@ -55,6 +56,11 @@ impl OwnerDir {
     /// The identity with which commands call servers without the kit.
     pub fn caller(&self, role: CallerRole) -> KeyFiles {
         KeyFiles::new(self.dir(), role.name())
+    }
+
+    /// The local copy of a backup that a command works on, under [`ClusterDir::lock_for_fetched_backup`].
+    pub fn fetched_backup(&self) -> PathBuf {
+        self.dir().join("fetched.backup")
     }
 
     /// The CA of the KMS gateways on servers.

@@ -14,6 +14,7 @@ mod deployment;
 mod gateway;
 pub mod host_backup_key;
 mod hosts;
+pub mod other_clusters;
 mod process;
 mod server_client;
 mod server_connection;
@@ -119,9 +120,9 @@ pub fn stop_all(cluster_dir: &ClusterDir, hsms: &[HsmDescription]) -> Vec<Result
 }
 
 /// One result for each HSM, in their order, by a thread each.
-pub fn in_parallel<T: Send>(
-    hsms: &[HsmDescription],
-    each: impl Fn(&HsmDescription) -> Result<T> + Sync,
+pub fn in_parallel<H: Sync, T: Send>(
+    hsms: &[H],
+    each: impl Fn(&H) -> Result<T> + Sync,
 ) -> Vec<Result<T>> {
     let each = &each;
     thread::scope(|scope| {

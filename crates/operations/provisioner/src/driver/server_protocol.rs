@@ -83,6 +83,10 @@ pub enum ServerRequest {
     ListBackupsBefore(String),
     /// After the reply, send this backup's bytes.
     FetchBackup(String),
+    /// Note that a drill of one of the cluster's backups has just passed. Version 0.3.0 knows neither this nor the next.
+    RecordDrill,
+    /// Stop reporting these diverged backups, and older ones of their clusters.
+    DismissBackups(Vec<String>),
     /// Run a gateway with these credentials.
     SetGateway(GatewayCredentials),
 }

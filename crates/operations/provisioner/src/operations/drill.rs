@@ -12,6 +12,8 @@ use strongroom_wire::backup::BackupContents;
 use super::temporary_cluster::TemporaryCluster;
 use crate::admin::BackupTransfer;
 use crate::directory::{ClusterDir, write_json};
+use crate::driver::server_protocol::ServerRequest;
+use crate::driver::{self, ServerClient};
 use crate::kit::RecoveryKit;
 use crate::reconcile::{members, servers};
 use crate::{Error, Progress, Result};
@@ -27,11 +29,38 @@ pub fn run(
     progress: &Progress,
 ) -> Result {
     let outcome = restore_and_compare(cluster_dir, file, kit, progress);
+    if is_of_another_lineage(cluster_dir, file) {
+        progress.line("Another cluster with this id made this backup, so it does not count as this cluster's drill.");
+        return outcome;
+    }
+    if outcome.is_ok() {
+        notify_servers(cluster_dir, progress)?;
+    }
     let drill = DrillResult {
         time: calendar::now(),
         failure: outcome.as_ref().err().map(Error::to_string),
     };
     outcome.and(write_json(&cluster_dir.last_drill(), &drill))
+}
+
+fn is_of_another_lineage(cluster_dir: &ClusterDir, file: &Path) -> bool {
+    let (Ok(backup), Ok(description)) = (describe_backup(file), cluster_dir.description()) else {
+        return false;
+    };
+    let statuses = driver::statuses(cluster_dir, &description.hsms);
+    let newest = statuses.iter().flatten().max_by_key(|status| status.applied);
+    newest.is_some_and(|status| status.lineage_id() != backup.position.unwrap_or_default().lineage)
+}
+
+/// Servers keep the date for `status` and their metrics.
+fn notify_servers(cluster_dir: &ClusterDir, progress: &Progress) -> Result {
+    for server in ServerClient::all(cluster_dir, &cluster_dir.description()?) {
+        let is_capable = server.call(&ServerRequest::Describe).is_ok_and(|it| !it.is_version_0_3());
+        if is_capable && let Err(e) = server.call(&ServerRequest::RecordDrill) {
+            progress.step(format_args!("! cannot record the drill: {e}"));
+        }
+    }
+    Ok(())
 }
 
 fn restore_and_compare(
@@ -108,7 +137,11 @@ fn kit_file_key(kit: &RecoveryKit, file: &Path) -> Result<SecretBytes> {
 /// A backup's age in words: `3 h 20 min`.
 pub fn backup_age(description: &BackupDescription) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let age = now.saturating_sub(Duration::from_millis(description.made_ms)).as_secs();
+    age_text(now.saturating_sub(Duration::from_millis(description.made_ms)).as_secs())
+}
+
+/// The same for a number of seconds.
+pub fn age_text(age: u64) -> String {
     match age {
         0..60 => format!("{age} s"),
         60..3600 => format!("{} min", age / 60),

@@ -10,7 +10,7 @@ use strongroom_client::config::{
 };
 use strongroom_files::pem::{self, strict_certificates};
 use strongroom_pki::chain::{self, ChainProfile};
-use strongroom_pki::{Certificate, ClusterClaims};
+use strongroom_pki::{Certificate, ClusterClaims, calendar};
 use strongroom_wire::PORT_CLIENTS;
 use strongroom_wire::backup::BackupContents;
 use strongroom_wire::message::Personality;
@@ -20,6 +20,7 @@ use crate::admin::AdminClient;
 use crate::certificates::csr::ClusterRequest;
 use crate::directory::{ClusterDescription, ClusterDir, HsmDescription, read_file};
 use crate::kit::RecoveryKit;
+use crate::kit::certificates::CLUSTER_DAYS;
 use crate::{Error, Progress, Result, bail, certificates, driver, usage};
 
 /// The time for the members to make a new key after a removal.
@@ -155,6 +156,35 @@ pub fn certify_newest_key(
         client_config::wait_until_shown(&pin, &cluster);
     }
     Ok(())
+}
+
+/// Signs the cluster's key again, with a sequence above `floor` and above its present one. Returns that sequence.
+pub fn raise_sequence(
+    cluster_dir: &ClusterDir,
+    description: &ClusterDescription,
+    kit: &RecoveryKit,
+    floor: u64,
+) -> Result<u64> {
+    let (mut leader, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    let present = verify_cluster_certificate(
+        cluster_dir,
+        &description.cluster_id,
+        &status.cluster_certificate,
+    )?;
+    let last = ClusterClaims::of(&present).sequence.max(configured_sequence(cluster_dir));
+    let signed =
+        kit.sign_cluster(&leader.cluster_request()?, last.unwrap_or_default().max(floor))?;
+    let signed = pem::certificate(signed.as_bytes()).map_err(Error::other)?;
+    let signed = Certificate::from_der(&signed).map_err(Error::other)?;
+    if signed.public_key != present.public_key {
+        bail!("the cluster has just made a new key: repeat this command");
+    }
+    // For the same key, an HSM takes only a certificate that expires later.
+    let days_left = present.expires().saturating_sub(calendar::now()) / calendar::DAY_SECONDS;
+    let days = u32::try_from(days_left + 1).unwrap_or(u32::MAX).max(CLUSTER_DAYS);
+    let signed = certificates::resign::with_lifetime(&signed, &kit.customer_ca().key, days)?;
+    leader.initialize(pem::encode("CERTIFICATE", signed.der()), kit.customer_ca().pem())?;
+    Ok(ClusterClaims::of(&signed).sequence.unwrap_or_default())
 }
 
 /// The public key and the signing request that most members give for this generation. One member alone could offer a

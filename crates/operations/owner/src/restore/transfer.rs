@@ -1,0 +1,170 @@
+//! Has the first server's HSM check the backup, shows the owner what is in it, and has it restored.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use ipnet::IpNet;
+use strongroom_crypto::SecretBytes;
+use strongroom_files::{hex, pem};
+use strongroom_hsm::BackupDescription;
+use strongroom_pki::{Certificate, ClusterClaims, calendar};
+use strongroom_provisioner::admin::BackupTransfer;
+use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, OwnerDir};
+use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::driver::{Driver as _, ServerClient};
+use strongroom_provisioner::operations::drill::backup_age;
+use strongroom_provisioner::reconcile::servers;
+use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_wire::backup::{BackupContents, SuccessorOptions};
+
+use super::copy::MaskingKeySource;
+use super::record::RestoreRecord;
+use super::source::SourceBackup;
+use super::{RestoreCommand, first_hsm};
+use crate::OwnerSession;
+
+/// A backup that has passed the checks that need no new server.
+pub(super) struct PreparedBackup {
+    pub source: SourceBackup,
+    /// `None` if key holders give their shares.
+    pub file_key: Option<SecretBytes>,
+    /// Its cluster was under the kit that the owner has given.
+    pub is_under_kit: bool,
+    pub masking: Option<MaskingKeySource>,
+}
+
+pub(super) fn run(
+    command: &RestoreCommand<'_>,
+    session: &OwnerSession,
+    description: &mut ClusterDescription,
+    backup: PreparedBackup,
+) -> Result {
+    let RestoreCommand { settings, prompts, progress, .. } = *command;
+    let OwnerSession { dir: owner_dir, kit } = session;
+    let PreparedBackup { source, file_key, is_under_kit, masking } = backup;
+    let first = first_hsm(description)?.clone();
+    let server =
+        ServerClient::of(owner_dir, &first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
+    let (info, location) = (server.call(&ServerRequest::Describe)?, server.location());
+    if info.is_version_0_3() {
+        if settings.copy.is_some() {
+            bail!(
+                "{location} runs version 0.3.0, which cannot make a copy: upgrade it, and repeat this command"
+            );
+        }
+        progress.step(format_args!(
+            "! {location} runs version 0.3.0, so the restored cluster can't tell its backups from the old one's"
+        ));
+    }
+    if file_key.is_none() {
+        check_shares(owner_dir, &server, &source.file)?;
+    }
+    let mut transfer = BackupTransfer { file_key: file_key.as_ref(), ..BackupTransfer::default() };
+    let contents = server.connect()?.transfer_backup(&source.file, &transfer)?;
+
+    // The header's owner is the one that was expected, but only the contents are authentic.
+    let certificate = servers::verify_backup(&contents, &source.owner, &source.header.cluster_id)?;
+    progress.step(format_args!("{} checked: all of its keys decrypt", source.name));
+    show(&contents, &source.header, &certificate, !is_under_kit, progress)?;
+    if !settings.clear_security_group {
+        check_security_group(&contents, info.caller)?;
+    }
+    prompts.confirm(
+        "A server that once was a member can forge a backup. Is this the one that you expect?",
+    )?;
+
+    for kind in GatewayKind::ALL {
+        if is_under_kit
+            && contents.user_names.iter().any(|user| user.split(' ').next() == Some(kind.user()))
+        {
+            description.gateways(kind).get_or_insert_default();
+            owner_dir.save_description(description)?;
+        }
+    }
+    RestoreRecord::new(&source.header, &contents, settings).save(owner_dir)?;
+    let mut hsm = server.connect()?;
+    transfer.restore = true;
+    transfer.successor = Some(SuccessorOptions {
+        trust_anchor: if source.is_under(kit) {
+            Vec::new()
+        } else {
+            kit.customer_ca().certificate.der().to_vec()
+        },
+        clear_security_group: settings.clear_security_group,
+        copy: settings
+            .copy
+            .as_ref()
+            .map(|copy| copy.options(&mut hsm, kit, masking.as_ref()))
+            .transpose()?,
+    });
+    hsm.transfer_backup(&source.file, &transfer)?;
+    progress.step(format_args!("restored on {location}"));
+    source.discard();
+    Ok(())
+}
+
+fn check_shares(owner_dir: &OwnerDir, server: &ServerClient<'_>, file: &Path) -> Result {
+    let shares = server.connect()?.domain_key()?;
+    if shares.needed > 0 && shares.given >= shares.needed {
+        return Ok(());
+    }
+    let (file, option) = (file.display(), owner_dir.dir_option());
+    bail!(
+        "{} waits for the key holders' shares, and has {} so far:\n  \
+         strongroom backup show {file} --shares shares\n  \
+         strongroom backup share{option} > hsm.pem\n  \
+         (each holder seals their share to hsm.pem, as the manual's page on backups says)\n  \
+         strongroom backup share SHARE…{option}\n\
+         Then repeat this command. The region's backup key works too, if you have it: --backup-key-dir",
+        server.location(),
+        shares.given
+    )
+}
+
+fn show(
+    contents: &BackupContents,
+    header: &BackupDescription,
+    certificate: &Certificate,
+    is_move: bool,
+    progress: &Progress,
+) -> Result {
+    let line = |name: &str, value: String| progress.line(format_args!("    {name:<14}{value}"));
+    line("cluster", contents.cluster_id.clone());
+    line(
+        "made",
+        format!("{}, {} ago", calendar::extended_time(contents.made_ms / 1000), backup_age(header)),
+    );
+    let sequence = ClusterClaims::of(certificate).sequence;
+    let signed = |sequence| format!("{sequence} (signed {})", calendar::extended_time(sequence));
+    line("key sequence", sequence.map_or_else(|| "none".to_owned(), signed));
+    line("users", contents.user_names.join(", "));
+    line("objects", contents.objects.to_string());
+    if is_move {
+        let der = pem::certificate(contents.trust_anchor.as_bytes()).map_err(Error::other)?;
+        line(
+            "former owner",
+            format!(
+                "the customerCA.crt with the SHA-256 fingerprint {}",
+                hex(&strongroom_crypto::Hash::Sha256.digest(&der))
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// The group comes back with the backup, and would shut the owner out of a new network.
+fn check_security_group(contents: &BackupContents, caller: Option<IpAddr>) -> Result {
+    let group = &contents.security_group;
+    let Some(caller) = caller.filter(|_| !group.is_empty()) else { return Ok(()) };
+    if group
+        .iter()
+        .any(|network| network.parse::<IpNet>().is_ok_and(|network| network.contains(&caller)))
+    {
+        return Ok(());
+    }
+    bail!(
+        "the backup's security group allows only {}, and this machine is {caller}. Add --clear-security-group, and set \
+         a new one with `cloudhsm-cli cluster security-group set` afterwards",
+        group.join(", ")
+    )
+}

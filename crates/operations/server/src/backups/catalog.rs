@@ -1,0 +1,163 @@
+//! The last listing of the destination, and which of its files are this cluster's. It does no I/O.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use strongroom_provisioner::backup_files::{BackupKind, BackupName, LineageNotes, is_ancestor};
+use strongroom_wire::backup::{BackupPosition, LineageOrigin};
+
+/// So that a command can still fetch the one that it has just listed.
+const CHANGE_BACKUPS_KEPT: usize = 3;
+
+#[derive(Default)]
+pub(super) struct BackupCatalog {
+    /// The backups of all clusters with this id, and their sizes.
+    pub files: BTreeMap<BackupName, u64>,
+    pub notes: LineageNotes,
+    /// How far this server's HSM has come.
+    pub position: BackupPosition,
+    pub origins: Vec<LineageOrigin>,
+}
+
+impl BackupCatalog {
+    /// This cluster's backups, oldest first.
+    pub(super) fn own(&self) -> impl DoubleEndedIterator<Item = (&BackupName, u64)> {
+        self.files.iter().filter(|(name, _)| self.is_own(name)).map(|(name, bytes)| (name, *bytes))
+    }
+
+    /// The position up to which a backup has all of this HSM's changes. One from further on proves nothing yet: this
+    /// HSM's disk may have been set back.
+    pub(super) fn saved_position(&self) -> Option<BackupPosition> {
+        self.own().rev().filter_map(|(name, _)| name.position).find(|it| *it <= self.position)
+    }
+
+    /// Whether a scheduled backup is younger than this. One from the future must not hold up all others.
+    pub(super) fn has_scheduled_within(&self, age: Duration, now: u64) -> bool {
+        self.of_kind(BackupKind::Scheduled).any(|name| {
+            name.position.is_none_or(|it| it.fence == self.position.fence)
+                && (name.time_ms / 1000).abs_diff(now) < age.as_secs()
+        })
+    }
+
+    /// The backups that a new one displaces. It counts rather than dates them, so that no clock can delete all.
+    pub(super) fn expired(&self, new: &BackupName, kept: usize) -> Vec<BackupName> {
+        let is_change = new.kind == BackupKind::Change;
+        let fence = |name: &BackupName| name.position.map(|it| it.fence);
+        // The last ones before a recovery may have keys that it has lost.
+        let older = self
+            .of_kind(new.kind)
+            .filter(|it| *it != new && (!is_change || fence(it) == fence(new)));
+        let mut older: Vec<_> = older.cloned().collect();
+        older.truncate((older.len() + 1).saturating_sub(if is_change {
+            CHANGE_BACKUPS_KEPT
+        } else {
+            kept
+        }));
+        older
+    }
+
+    /// Whether the backups up to one that was seen before are gone, and retention does not explain it. A manual backup
+    /// since then accepts the loss.
+    pub(super) fn has_lost(&self, seen: BackupPosition, kept: usize) -> bool {
+        self.of_kind(BackupKind::Scheduled).all(|name| name.position > Some(seen))
+            && self.of_kind(BackupKind::Scheduled).count() < kept
+            && self.of_kind(BackupKind::Manual).next().is_none()
+    }
+
+    /// The newest backup of each other cluster that may have changes that this one lacks.
+    pub(super) fn diverged(&self, now: u64) -> Vec<BackupName> {
+        let cluster = |name: &BackupName| name.position.map(|it| it.lineage);
+        let dismissed: Vec<_> =
+            self.notes.dismissed.iter().filter_map(|it| BackupName::parse(it)).collect();
+        let others = self.files.keys().filter(|name| {
+            !self.is_own(name)
+                && !name.is_misdated(now)
+                && !is_ancestor(name.position, name.time_ms, &self.origins)
+                && !dismissed.iter().any(|it| cluster(it) == cluster(name) && it >= *name)
+        });
+        let newest: BTreeMap<_, _> = others.map(|name| (cluster(name), name)).collect();
+        newest.into_values().cloned().collect()
+    }
+
+    pub(super) fn of_kind(&self, kind: BackupKind) -> impl DoubleEndedIterator<Item = &BackupName> {
+        self.own().map(|(name, _)| name).filter(move |name| name.kind == kind)
+    }
+
+    fn is_own(&self, name: &BackupName) -> bool {
+        name.lineage() == self.position.lineage
+            && name.position.is_none_or(|it| it.fence <= self.position.fence)
+            && !self.notes.rolled_back.contains(&name.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use BackupKind::{Change, Manual, Scheduled};
+
+    use super::*;
+
+    fn at(lineage: u64, index: u64) -> BackupPosition {
+        BackupPosition { lineage, fence: 0, index }
+    }
+
+    /// Its server's clock runs backwards.
+    fn name(lineage: u64, index: u64, kind: BackupKind) -> BackupName {
+        BackupName::new(1_000_000 - index, "hsm-a", at(lineage, index), kind)
+    }
+
+    fn catalog(
+        position: BackupPosition,
+        names: impl IntoIterator<Item = BackupName>,
+    ) -> BackupCatalog {
+        BackupCatalog {
+            files: names.into_iter().map(|it| (it, 0)).collect(),
+            position,
+            ..BackupCatalog::default()
+        }
+    }
+
+    #[test]
+    fn backup_displaces_only_its_own_kind_and_lineage() {
+        let kinds = [(0, Scheduled), (7, Scheduled), (7, Manual), (7, Change)].into_iter();
+        let catalog = catalog(
+            at(7, 9),
+            kinds.flat_map(|(lineage, kind)| (1..=4).map(move |it| name(lineage, it, kind))),
+        );
+        for kind in [Scheduled, Manual] {
+            assert_eq!(catalog.expired(&name(7, 4, kind), 2), [name(7, 1, kind), name(7, 2, kind)]);
+            assert_eq!(catalog.expired(&name(7, 4, kind), 4), []);
+        }
+        assert_eq!(catalog.expired(&name(7, 4, Change), 120), [name(7, 1, Change)]);
+    }
+
+    #[test]
+    fn other_clusters_backups_save_nothing() {
+        let catalog =
+            catalog(at(0, 9), [name(0, 3, Change), name(0, 12, Change), name(7, 8, Scheduled)]);
+        assert_eq!(catalog.saved_position(), Some(at(0, 3)));
+        assert!(!catalog.has_scheduled_within(Duration::from_secs(60), 1000));
+    }
+
+    #[test]
+    fn predecessor_diverges_beyond_the_restored_backup_until_dismissed() {
+        let mut catalog = catalog(at(7, 9), [name(0, 5, Change), name(7, 8, Scheduled)]);
+        catalog.origins = vec![LineageOrigin { position: Some(at(0, 5)), made_ms: 0 }];
+        assert_eq!(catalog.diverged(0), []);
+        catalog.files.extend([(name(0, 6, Change), 0), (name(0, 7, Change), 0)]);
+        assert_eq!(catalog.diverged(0), [name(0, 7, Change)]);
+        catalog.notes.dismissed.insert(name(0, 7, Change).text);
+        assert_eq!(catalog.diverged(0), []);
+        catalog.files.insert(name(0, 8, Scheduled), 0);
+        assert_eq!(catalog.diverged(0), [name(0, 8, Scheduled)]);
+    }
+
+    #[test]
+    fn emptied_destination_is_noticed_after_it_was_refilled() {
+        let has_lost =
+            |names: &[BackupName]| catalog(at(0, 9), names.to_vec()).has_lost(at(0, 5), 2);
+        assert!(has_lost(&[]) && has_lost(&[name(0, 6, Scheduled), name(0, 7, Change)]));
+        assert!(!has_lost(&[name(0, 5, Scheduled)]));
+        assert!(!has_lost(&[name(0, 6, Scheduled), name(0, 7, Scheduled)]));
+        assert!(!has_lost(&[name(0, 6, Manual)]));
+    }
+}
