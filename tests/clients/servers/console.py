@@ -34,7 +34,7 @@ def page_with(path, *texts):
 
 
 servers = [Server() for _ in range(3)]
-strongroom("init", *servers, "--dir", "prod", *INIT)
+strongroom("init", *servers, "--dir", "prod", *INIT, "--kms")
 Path("prod/recovery-kit").unlink()
 refused("must be a loopback address", "console", "--dir", "prod", "--listen", "0.0.0.0:0")
 refused("leave out --user", "console", "--dir", "prod", "--user", "reader")
@@ -52,12 +52,14 @@ try:
     assert all(f"strongroom {command}" in page for command in ("add", "replace", "backup create")), page
     hsm_path = re.search(rf'href="(/clusters/[^"]+/{hsm_ids[str(servers[0])]})"', page)[1]
     hsm_page = page_with(hsm_path, f"the HSM responds on {servers[0]}", "<dt>Disk</dt>")
-    for shown in (page, hsm_page):
+    page_with("/", "KMS gateway serves")
+    backups_page = page_with("/backups", "All changes are in a backup", "on its own disk", ">scheduled<", ">Never<", *hsm_ids)
+    for shown in (page, hsm_page, backups_page):
         assert re.findall('<form[^>]* action="([^"]*)"', shown) == ["/sign-out"] and shown.count("<form") == 1, shown
         assert "control plane" not in shown and "strongroom up" not in shown, shown
         for link in set(re.findall('href="(/[^"]*)"', shown)):
             assert request(link)[0] == 200, link
-    for path in ("/clusters/new", "/clusters/cluster-other", "/backups", "/events", "/audit", "/approvals"):
+    for path in ("/clusters/new", "/clusters/cluster-other", "/events", "/audit", "/approvals"):
         assert request(path)[0] == 404, path
     token = re.search('name="token" value="([^"]+)"', page)[1]
     code, refusal = request(hsm_path, {"token": token})

@@ -88,7 +88,7 @@ impl ClusterView {
         self.problems().map(|problem| &problem.message).collect()
     }
 
-    fn problems(&self) -> impl Iterator<Item = &Problem> {
+    pub(crate) fn problems(&self) -> impl Iterator<Item = &Problem> {
         self.samples().flat_map(|sample| sample.problems.iter().chain(&sample.service_problems))
     }
 

@@ -56,7 +56,7 @@ pub struct Console {
     api: Arc<dyn Api>,
     inspector: Arc<dyn ClusterInspector>,
     sessions: Arc<SessionStore>,
-    /// Without one there are only the cluster's and the HSMs' pages.
+    /// Without one there are only the pages of the cluster, its HSMs and its backups.
     has_control_plane: bool,
     monitor: HsmMonitor,
     /// By HSM.

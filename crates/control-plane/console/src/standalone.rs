@@ -1,6 +1,6 @@
 //! The console without a control plane: it shows one cluster of servers on the owner's machine.
 //!
-//! It has the cluster's and the HSMs' pages and no form. Its [`Api`] only describes the cluster, so nothing here can
+//! It has pages for the cluster, its HSMs and its backups, and no form. Its [`Api`] only describes the cluster, so nothing here can
 //! start, stop or back up an HSM.
 
 use std::net::{IpAddr, SocketAddr};

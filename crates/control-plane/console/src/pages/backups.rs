@@ -79,7 +79,7 @@ fn summary(context: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
                     Some(backup) => (fact("Newest backup", text::ago(backup.create_timestamp as u64, context.now))),
                     None => (fact("Newest backup", badge(StatusLevel::Bad, "None"))),
                 }
-                (fact("Last drill", drill(folder.drill.as_ref(), context.now)))
+                (fact("Last drill", drill(folder.drill.as_ref(), DRILL_DAYS, context.now)))
             }
             p.hint {
                 "A restore drill checks that the newest backup can be restored. \
@@ -90,14 +90,14 @@ fn summary(context: &RequestContext<'_>, cluster: &Cluster) -> Result<Markup> {
     })
 }
 
-fn drill(drill: Option<&DrillResult>, now: u64) -> Markup {
+pub(super) fn drill(drill: Option<&DrillResult>, days_max: u64, now: u64) -> Markup {
     let Some(DrillResult { time, failure }) = drill else {
         return badge(StatusLevel::Bad, "Never");
     };
     let when = text::ago(*time, now);
     match failure {
         Some(why) => badge(StatusLevel::Bad, format!("Failed {when}: {why}")),
-        None if now.saturating_sub(*time) > DRILL_DAYS * text::DAY_SECONDS => {
+        None if now.saturating_sub(*time) > days_max * text::DAY_SECONDS => {
             badge(StatusLevel::Bad, format!("Overdue: {when}"))
         }
         None => badge(StatusLevel::Good, format!("Passed {when}")),

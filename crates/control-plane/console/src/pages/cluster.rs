@@ -108,6 +108,10 @@ fn tile(cluster: &Cluster, node: &NodeView, now: u64) -> Markup {
                 (fact("Connections", figure(status.map(|it| it.connections))))
                 (fact("Log lag", figure(node.lag())))
             }
+            @for gateway in status.iter().flat_map(|it| &it.gateways) {
+                @let (tone, state) = if gateway.is_up { (StatusLevel::Good, "serves") } else { (StatusLevel::Bad, "is down") };
+                p { (badge(tone, format!("{} gateway {state}", gateway.kind.to_uppercase()))) }
+            }
         }
     }
 }

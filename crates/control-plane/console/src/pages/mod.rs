@@ -9,6 +9,7 @@ mod event_list;
 mod events;
 mod hsm;
 pub(crate) mod login;
+mod server_backups;
 mod setup;
 
 use crate::context::RequestContext;
@@ -31,6 +32,7 @@ pub(crate) fn route(context: &RequestContext<'_>, path: &str) -> Result<RouteTar
         ["clusters", id, "hsms", hsm_id] => {
             Page(hsm::page(context, &context.cluster(id)?, hsm_id)?)
         }
+        ["backups"] if !context.console.has_control_plane => Page(server_backups::page(context)?),
         _ if !context.console.has_control_plane => return Err(PageError::not_found("page")),
         ["clusters"] => Page(clusters::page(context)?),
         ["clusters", "new"] => Page(setup::first_page(context)),

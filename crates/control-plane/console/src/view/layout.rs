@@ -42,8 +42,8 @@ const NAVIGATION: [(NavigationItem, &str, &str); 5] = [
     (NavigationItem::Backups, "/backups", "Backups"),
     (NavigationItem::Approvals, "/approvals", "Approvals"),
 ];
-const STANDALONE_NAVIGATION: [(NavigationItem, &str, &str); 1] =
-    [(NavigationItem::Clusters, "/", "Cluster")];
+const STANDALONE_NAVIGATION: [(NavigationItem, &str, &str); 2] =
+    [(NavigationItem::Clusters, "/", "Cluster"), (NavigationItem::Backups, "/backups", "Backups")];
 
 /// A page for a signed-in viewer, with the result of their last change.
 pub(crate) fn frame(
