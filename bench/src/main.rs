@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod audit;
+mod backups;
 mod cluster;
 mod contention;
 mod jce;

@@ -100,6 +100,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let kms = if wanted("kms") { crate::kms::run()? } else { Value::Null };
     let kmip = if wanted("kmip") { crate::kmip::run()? } else { Value::Null };
     let audit = if wanted("audit") { audit::run()? } else { Value::Null };
+    let backups = if wanted("backups") { crate::backups::run()? } else { Value::Null };
     let jce = if wanted("jce") { jce::run()? } else { Value::Null };
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
     let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
@@ -108,6 +109,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
         if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
     let path = strongroom_tests::release().join("bench.json");
     let all = json!({
+        "backups": backups,
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
         "kms": kms, "kmip": kmip,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,

@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 import common_actions
+import rehearsals
 from command import Command, run
 from common_actions import removal
 from deployment import Fault
@@ -225,4 +226,5 @@ COMMANDS = [
     (11, replace), (5, replace_in_place), (2, replace_by_a_member),
     (7, upgrade), (4, renew), (4, backup), (4, common_actions.drill),
     (7, common_actions.zeroise), (120, common_actions.recover), (2, restore), (2, restore_onto_members),
+    (5, rehearsals.restore_a_copy), (5, rehearsals.restore_a_successor),
 ]
