@@ -3,6 +3,9 @@
 //! The vault's state lists the members. This makes Raft's membership follow, one change at a time: it adds learners,
 //! promotes them when they have caught up, demotes long-absent and leaving voters, spreads the votes over zones, and
 //! drops removed members.
+//!
+//! If one zone must hold the majority and two could, the one whose name sorts first does. Operators plan for the loss of
+//! a site by that, so it must not depend on past outages, on the leader, or on node ids, which change with a rejoin.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -326,27 +329,33 @@ fn with_hsms(members: &[VoterCandidate], target: usize) -> Option<BTreeSet<u64>>
     let next = members
         .iter()
         .filter(|member| !member.voter && !member.witness && member.fit)
-        .min_by_key(|member| (in_zone(&member.zone, 0), member.node));
+        .min_by_key(|member| (in_zone(&member.zone, 0), &member.zone, member.node));
     let lost = voting.iter().find(|voter| voter.lost);
     let mut chosen = now;
     if voting.len() < target {
         chosen.insert(next?.node);
     } else if voting.len() > target {
         let worst = voting.iter().filter(|voter| !voter.this).max_by_key(|voter| {
-            (voter.lost, !voter.fit, in_zone(&voter.zone, voter.node), voter.node)
+            (voter.lost, !voter.fit, in_zone(&voter.zone, voter.node), &voter.zone, voter.node)
         });
         chosen.remove(&worst?.node);
     } else if let (Some(lost), Some(next)) = (lost, next) {
         chosen.remove(&lost.node);
         chosen.insert(next.node);
     } else {
-        // A voter whose zone has another one makes room for a zone that has none.
-        let next = next.filter(|next| in_zone(&next.zone, 0) == 0)?;
-        let double = voting
+        // The zone with the most votes may give one up.
+        let next = next?;
+        let donor = voting
             .iter()
-            .filter(|voter| !voter.this && in_zone(&voter.zone, voter.node) > 0)
-            .max_by_key(|voter| voter.node)?;
-        chosen.remove(&double.node);
+            .filter(|voter| !voter.this)
+            .max_by_key(|voter| (in_zone(&voter.zone, 0), !voter.fit, voter.node))?;
+        let (from, to) = (in_zone(&donor.zone, 0), in_zone(&next.zone, 0));
+        let spreads_votes = from > to + 1;
+        let returns_majority = from == to + 1 && from > target / 2 && next.zone < donor.zone;
+        if !spreads_votes && !returns_majority {
+            return None;
+        }
+        chosen.remove(&donor.node);
         chosen.insert(next.node);
     }
     Some(chosen)
@@ -558,5 +567,73 @@ mod tests {
         let mut members: Vec<_> =
             (1..).zip(zones).map(|(node, zone)| member(node, zone, node <= 3)).take(4).collect();
         assert_eq!(settle(&mut members), [1, 2, 4]);
+    }
+
+    /// One member for each letter, which is its zone. Capitals vote.
+    fn layout(zones: &str) -> Vec<VoterCandidate> {
+        let of_letter = |(node, zone): (u64, char)| {
+            member(node, &zone.to_lowercase().to_string(), zone.is_uppercase())
+        };
+        (1..).zip(zones.chars()).map(of_letter).collect()
+    }
+
+    /// The voters' zones after all changes, sorted.
+    fn settled_zones(members: &mut [VoterCandidate]) -> String {
+        settle(members);
+        let mut zones: Vec<_> = members.iter().filter(|m| m.voter).map(|m| &*m.zone).collect();
+        zones.sort_unstable();
+        zones.concat()
+    }
+
+    #[test]
+    fn majority_returns_to_its_zone_after_a_reboot() {
+        let mut members = layout("AAABBb");
+        (members[1].lost, members[1].fit) = (true, false);
+        assert_eq!(settled_zones(&mut members), "aabbb");
+        members[1].lost = false;
+        assert_eq!(choose(&members), None, "it has to catch up first");
+        assert!(will_vote(&members));
+        members[1].fit = true;
+        assert_eq!(settled_zones(&mut members), "aaabb");
+    }
+
+    #[test]
+    fn votes_per_zone_do_not_depend_on_earlier_voters_or_the_leader() {
+        for (zones, expected) in [
+            ("aaabbb", "aaabb"),
+            ("bbbaaa", "aaabb"),
+            ("bbbbaaa", "aaabb"),
+            ("aabbbb", "aabbb"),
+            ("aaaaabb", "aaabb"),
+            ("baba", "aab"),
+            ("abbb", "abb"),
+            ("aaabbc", "aabbc"),
+        ] {
+            for voters in 1..1_u32 << zones.len() {
+                let votes = |node: u64| voters & (1 << (node - 1)) != 0;
+                for leader in (1..).take(zones.len()).filter(|node| votes(*node)) {
+                    let mut members = layout(zones);
+                    for member in &mut members {
+                        (member.voter, member.this) = (votes(member.node), member.node == leader);
+                    }
+                    let found = settled_zones(&mut members);
+                    assert_eq!(found, expected, "{zones}, voters {voters:b}, leader {leader}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn even_spread_without_a_majority_zone_is_kept() {
+        for zones in ["AaBBCC", "BCDa"] {
+            assert_eq!(choose(&layout(zones)), None, "{zones}");
+        }
+    }
+
+    #[test]
+    fn silent_voter_gives_up_its_vote_first() {
+        let mut members = layout("AAaBBB");
+        members[3].fit = false;
+        assert_eq!(settle(&mut members), [1, 2, 3, 5, 6]);
     }
 }
