@@ -131,6 +131,8 @@ pub enum ProblemKind {
     BackupsMissing = 47,
     /// Another cluster with this one's id runs, or has made backups.
     ClusterDiverged = 48,
+    /// The loss of one zone would end the majority.
+    CriticalZone = 49,
 }
 
 impl Problem {
@@ -174,6 +176,7 @@ impl ProblemKind {
                 | Self::AutomaticJoin
                 | Self::RegionOpensBackups
                 | Self::SingleHsm
+                | Self::CriticalZone
                 | Self::KmsEmulator
         )
     }
@@ -235,6 +238,7 @@ impl ProblemKind {
             Self::BackupOverdue => "backup-overdue",
             Self::BackupsMissing => "backups-missing",
             Self::ClusterDiverged => "cluster-diverged",
+            Self::CriticalZone => "critical-zone",
         }
     }
 }

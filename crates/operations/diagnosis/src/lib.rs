@@ -14,3 +14,4 @@ mod member_cures;
 #[cfg(test)]
 mod runbook_tests;
 pub mod status;
+mod zones;

@@ -20,7 +20,7 @@ use strongroom_wire::message::{ClusterPhase, JoinPolicy, MemberRole, SetJoinPoli
 
 use crate::health::ClientView;
 use crate::member_cures::MemberState;
-use crate::{backups, cures, health};
+use crate::{backups, cures, health, zones};
 
 /// The kinds that cause others, in the order in which to cure them.
 const CAUSES: [ProblemKind; 7] = [
@@ -302,6 +302,11 @@ impl<'a> ClusterStatus<'a> {
                 OperatorCommands::of(cluster_dir).raise_level()
             );
             problems.push(Problem::new(ProblemKind::UpgradePending, message));
+        }
+        // Zones mean nothing if all HSMs run on this machine, as with `up`.
+        let is_remote = |it: &HsmStatus| it.hsm.server.is_some() || it.hsm.host.is_some();
+        if self.leader().is_some() && self.found.iter().any(is_remote) {
+            problems.extend(zones::critical_zones(&best.members));
         }
         if self.leader().is_none() && is_current && !best.members.is_empty() {
             let message = format!(
