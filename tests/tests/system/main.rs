@@ -81,6 +81,7 @@ mod secrets;
 mod self_tests;
 mod servers;
 mod services;
+mod sites;
 mod slow_machines;
 mod softhsm2_differential;
 mod softhsm2_tokens;

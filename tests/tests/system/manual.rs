@@ -72,7 +72,8 @@ fn an_archive_in_a_folder_and_a_bucket_gives_a_report_of_what_happened() {
     pages(&Scratch::new("pages")).arg("report").env("S3", strongroom_tests::moto_server()).ok();
 }
 
-/// `packages` runs the pages on installing, containers and production, `helm_chart` that on Kubernetes, and `fips` its own.
+/// `packages` runs the pages on installing, containers and production, `helm_chart` that on Kubernetes, and `fips` and
+/// `sites` their own.
 #[test]
 #[ignore = "needs root for namespaces: cargo xtask test --system"]
 fn the_commands_of_all_other_pages_work() {
@@ -88,6 +89,7 @@ fn the_commands_of_all_other_pages_work() {
             "fips",
             "terraform",
             "production",
+            "sites",
             "kubernetes",
             "wallets",
             "kmip",

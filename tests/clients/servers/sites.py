@@ -1,0 +1,276 @@
+"""Runs the layouts and commands of docs/manual/operate/sites.md, with 40 ms between the sites. Needs root.
+
+python sites.py [CASE…]
+
+The owner and the application are at a site that survives. The application keeps the client.json that `init` wrote.
+"""
+
+import contextlib
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path += [str(HERE.parent), str(HERE.parent / "manual")]
+
+if os.getpid() != 1:
+    # All that it starts ends with it.
+    os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, *sys.argv])
+
+import pages  # noqa: E402
+import site_network  # noqa: E402
+from cases import case, finish  # noqa: E402
+from harness import INIT, KIT, MODULE, STRONGROOM, USER_PIN, Server, attempt, cli, make_key, status, strongroom, wait_for  # noqa: E402
+
+PRINTED = [it for block in pages.blocks(pages.ROOT / "docs/manual/operate/sites.md") for it in pages.commands(block)]
+ADDRESSES = {f"{site}{number}": f"10.0.0.{index}{number}" for index, site in enumerate(site_network.SITES, 1) for number in [1, 2, 3]}
+CONFIRMED = [*KIT, "--yes"]
+
+
+class Machine(Server):
+    def __init__(self, name):
+        self.name, self.site, self.zone = name, name[0], name[0]
+        super().__init__(address=ADDRESSES[name])
+
+    def __str__(self):
+        return f"{self.name}.example"
+
+    def start(self):
+        command = [STRONGROOM, "server", "--dir", self.dir, "--zone", self.zone, *self.options]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(["nsenter", f"--net=/run/netns/{self.name}", *command], stderr=log)
+        wait_for(f"{self} listens", lambda: self.get("/live")[0] == 200)
+
+    def empty(self):
+        """Runs the page's commands for a server, without systemd."""
+        for command in (it.removeprefix("sudo ") for it in PRINTED if it.startswith("sudo ")):
+            if command.startswith("systemctl"):
+                {"stop": self.stop, "start": self.start}[command.split()[1]]()
+            else:
+                subprocess.run(command.replace("/var/lib/strongroom-server", str(self.dir)).split(), check=True)
+
+
+class Application:
+    """application.py, with the time at which each of its keys was acknowledged."""
+
+    def __enter__(self):
+        env = {**os.environ, "STRONGROOM_CONFIG": os.path.abspath("application/client.json"), "STRONGROOM_PKCS11": str(MODULE)}
+        self.process = subprocess.Popen([sys.executable, HERE / "application.py", "0", USER_PIN], stdout=subprocess.PIPE, text=True, env=env)
+        self.made, self.failures = [], []
+        threading.Thread(target=self.read, daemon=True).start()
+        self.wait_for_keys()
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
+
+    def read(self):
+        for line in self.process.stdout:
+            if line.startswith("made"):
+                self.made.append(time.monotonic())
+            else:
+                self.failures.append(line)
+
+    def wait_for_keys(self):
+        goal = len(self.made) + 10
+        wait_for("the application makes keys", lambda: len(self.made) >= goal)
+
+    def assert_no_failure(self, what):
+        self.wait_for_keys()
+        assert not self.failures, (what, self.failures)
+        print(f"  {what}: at most {max(b - a for a, b in zip(self.made, self.made[1:])):.1f} s between two new keys", flush=True)
+
+
+def run_printed(name, *arguments):
+    """Runs the page's command, with these arguments in place of its servers."""
+    [command] = [it for it in PRINTED if it.startswith(f"strongroom {name} ")]
+    words = [it for it in shlex.split(command, comments=True)[1:] if not it.endswith(".example")]
+    return strongroom(*words, *arguments)
+
+
+@contextlib.contextmanager
+def timed(what):
+    start = time.monotonic()
+    yield
+    print(f"  {what}: {time.monotonic() - start:.1f} s", flush=True)
+
+
+def critical_zones():
+    notices = [it["message"] for it in status("prod")["problems"] if (it["kind"], it["severity"]) == ("critical-zone", "notice")]
+    return [re.match(r"zone (\S+)", it)[1] for it in notices]
+
+
+def wait_until_ready(servers, zones):
+    """Exactly these servers serve, their votes have settled, and `status` names exactly these zones."""
+    def is_ready():
+        hsms = status("prod")["hsms"]
+        is_settled = {it["server"]: it.get("changing") for it in hsms} == {str(it): False for it in servers}
+        return is_settled and critical_zones() == zones and attempt("status", "--ready", "--dir", "prod").returncode == 0
+    wait_for(f"all are ready, and the critical zones are {zones}", is_ready)
+    output = run_printed("status")
+    assert re.findall(r"! zone (\S+) has", output) == zones and "crypto-user-locked" not in output, output
+
+
+def sign():
+    cli("application", USER_PIN, "crypto", "sign", "ecdsa", "--key-filter", "attr.label=first", "--hash-function", "sha256", "--data", "AAAA")
+
+
+def key_count():
+    return cli("application", USER_PIN, "key", "list", "--filter", "attr.key-type=aes")["total_key_count"]
+
+
+def power_off(servers, site):
+    site_network.disconnect(site)
+    lost = [it for it in servers if it.site == site]
+    for server in lost:
+        server.kill()
+    return lost
+
+
+def power_on(lost):
+    site_network.connect(lost[0].site)
+    for server in lost:
+        server.start()
+
+
+def minority_site_fails(servers, site, zones):
+    site_network.move_to("b" if site == "a" else "a")
+    with Application() as application:
+        [leader] = [it["server"] for it in status("prod")["hsms"] if it["role"] == "leader"]
+        lost = power_off(servers, site)
+        application.assert_no_failure(f"loss of {site}, while {leader} leads")
+        power_on(lost)
+        wait_until_ready(servers, zones)
+        application.assert_no_failure(f"loss and return of {site}")
+
+
+def minority_site_is_replaced(servers):
+    with Application() as application:
+        lost = power_off(servers, "b")
+        for server in lost:
+            server.lose()
+        power_on(lost)
+        with timed("replace all of b"):
+            for server in lost:
+                run_printed("replace", server, *CONFIRMED)
+        wait_until_ready(servers, ["a"])
+        application.assert_no_failure("replacement of b")
+
+
+def majority_site_fails(servers):
+    site_network.move_to("b")
+    with Application() as application:
+        lost = power_off(servers, "a")
+        wait_for("changes fail", lambda: application.failures)
+        assert status("prod")["leader"] is None
+        sign()
+        power_on(lost)
+        application.wait_for_keys()
+    wait_until_ready(servers, ["a"])
+
+
+def majority_site_is_given_up(servers):
+    before = key_count()
+    with Application() as application:
+        lost = power_off(servers, "a")
+        wait_for("changes fail", lambda: application.failures)
+        with timed("recover"):
+            run_printed("recover", *CONFIRMED)
+        with timed("then a new program's first key"):
+            make_key("application", "after-recovery")
+        application.wait_for_keys()
+        application.failures.clear()
+        power_on(lost)
+        for server in lost:
+            wait_for(f"{server} is fenced", lambda it=server: "the cluster was recovered without this HSM" in it.log.read_text())
+        application.wait_for_keys()
+        for server in lost:
+            server.empty()
+        with timed("add all of a"):
+            run_printed("add", *lost, *CONFIRMED)
+        wait_until_ready(servers, ["a"])
+        assert not application.failures, application.failures
+    # The last key before the loss may not have reached b, so "after-recovery" is not counted here.
+    assert key_count() >= before + len(application.made)
+    sign()
+
+
+def three_sites(servers):
+    wait_until_ready(servers, [])
+    for site in site_network.SITES:
+        minority_site_fails(servers, site, [])
+
+
+def two_sites(servers):
+    wait_until_ready(servers, ["a"])
+    minority_site_fails(servers, "b", ["a"])
+    minority_site_is_replaced(servers)
+    majority_site_fails(servers)
+    majority_site_is_given_up(servers)
+
+
+def equal_sites(servers):
+    wait_until_ready(servers, ["a"])
+    rebooted = next(it for it in servers if it.site == "a")
+    with Application() as application:
+        rebooted.kill()
+        wait_for("the spare server votes", lambda: critical_zones() == ["b"])
+        with timed("from the server's start until a has the majority again"):
+            rebooted.start()
+            wait_for("the majority returns", lambda: critical_zones() == ["a"])
+        strongroom("upgrade", "--dir", "prod")
+        application.assert_no_failure("reboot and upgrade")
+    two_sites(servers)
+    for server in (it for it in servers if it.site == "b"):
+        server.stop()
+        server.zone = "1-b"
+        server.start()
+        wait_for("all are ready", lambda: attempt("status", "--ready", "--dir", "prod").returncode == 0)
+    wait_until_ready(servers, ["1-b"])
+
+
+def run_case(names, scenario):
+    for site in site_network.SITES:
+        site_network.connect(site)
+    site_network.move_to("a")
+    servers = [Machine(name) for name in names.split()]
+    try:
+        run_printed("init", *servers, *INIT, "--kms")
+        shutil.copy("prod/client.json", "application")
+        cli("application", USER_PIN, "key", "generate-asymmetric-pair", "ec", "--curve", "secp256r1", "--public-label", "first-public",
+            "--private-label", "first", "--private-attributes", "sign=true")
+        scenario(servers)
+    except AssertionError:
+        print(attempt("status", "--dir", "prod").stdout, file=sys.stderr)
+        raise
+    finally:
+        for server in servers:
+            server.kill()
+        shutil.rmtree("prod")
+
+
+CASES = {
+    "one_at_each_of_three": ("a1 b1 c1", three_sites),
+    "two_and_one": ("a1 a2 b1", two_sites),
+    "three_and_two": ("a1 a2 a3 b1 b2", two_sites),
+    # Site b founds the cluster, so it has the leader and the first votes.
+    "three_and_three": ("b1 b2 b3 a1 a2 a3", equal_sites),
+}
+
+Path("application").mkdir()
+Path("hosts").write_text("".join(f"{address} {name}.example\n" for name, address in ADDRESSES.items()))
+subprocess.run(["mount", "--bind", "hosts", "/etc/hosts"], check=True)
+site_network.create()
+for name, address in ADDRESSES.items():
+    site_network.add_machine(name, name[0], address)
+for name in sys.argv[1:] or CASES:
+    with case(name):
+        run_case(*CASES[name])
+finish("sites")
