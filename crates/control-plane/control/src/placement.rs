@@ -17,6 +17,9 @@ pub(crate) struct PlacementRequest<'a> {
 
 /// One of these addresses that is free, on a host with room.
 ///
+/// An address that a clone or the original has had is the last resort: clients up to version 0.3.0 may still list it,
+/// and can't tell the two clusters apart.
+///
 /// # Errors
 /// If the state fails.
 pub(crate) fn find(
@@ -29,14 +32,19 @@ pub(crate) fn find(
     let taken: Vec<IpAddr> = hsms.iter().map(|hsm| hsm.address).collect();
     let siblings = hsms.iter().filter(|hsm| hsm.cluster_id == request.cluster.id);
     let siblings: Vec<IpAddr> = siblings.map(|hsm| hsm.address).collect();
-    Ok(provisioner.find_address(&PlacementConstraints {
+    let all = PlacementConstraints {
         cluster_id: &request.cluster.id,
         parked_hsm: request.kept,
         zone: request.zone,
         addresses,
         taken: &taken,
         siblings: &siblings,
-    }))
+    };
+    let related = Hsm::addresses_of_related(state, request.cluster)?;
+    let unused: Vec<IpAddr> =
+        addresses.iter().copied().filter(|address| !related.contains(address)).collect();
+    let preferred = provisioner.find_address(&PlacementConstraints { addresses: &unused, ..all });
+    Ok(preferred.or_else(|_| provisioner.find_address(&all)))
 }
 
 /// Moves an HSM whose host is lost: within its zone if possible, else to the zone where the cluster has the fewest

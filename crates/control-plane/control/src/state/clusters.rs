@@ -2,6 +2,9 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use strongroom_files::pem;
+use strongroom_pki::Certificate;
+
 use super::database::{Result, Row, Transaction, values};
 use crate::region_file::Subnet;
 
@@ -113,6 +116,15 @@ impl Cluster {
     pub(crate) fn address_v6(&self, subnet: &Subnet, address: IpAddr) -> Option<Ipv6Addr> {
         let IpAddr::V4(address) = address else { return None };
         subnet.addresses_v6.filter(|_| self.dual_stack).map(|prefix| prefix.beside(address))
+    }
+
+    /// The id in its certificate, which a cluster shares with its clones.
+    pub(crate) fn certified_id(&self) -> String {
+        let named = |text: &String| {
+            let der = pem::certificate(text.as_bytes()).ok()?;
+            Certificate::from_der(&der).ok()?.common_name().map(str::to_owned)
+        };
+        self.cluster_certificate.as_ref().and_then(named).unwrap_or_else(|| self.id.clone())
     }
 
     /// One cluster, of any account.

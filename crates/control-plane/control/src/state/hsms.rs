@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use super::Cluster;
 use super::database::{Result, Row, Transaction, values};
 
 /// An HSM.
@@ -95,6 +96,7 @@ impl Hsm {
 
     /// Updates the row's state, message and place.
     pub(crate) fn update(&self, db: &Transaction<'_>) -> Result<()> {
+        self.record_address(db)?;
         db.execute(
             "UPDATE hsms SET state = ?2, message = ?3, address = ?4, zone = ?5, subnet_id = ?6, \
              address_v6 = ?7 WHERE hsm_id = ?1",
@@ -117,6 +119,29 @@ impl Hsm {
 
     /// Deletes the row.
     pub(crate) fn delete(&self, db: &Transaction<'_>) -> Result<()> {
+        self.record_address(db)?;
         db.execute("DELETE FROM hsms WHERE hsm_id = ?1", values![&self.id])
+    }
+
+    /// The addresses that other clusters with this one's certified id have had.
+    pub(crate) fn addresses_of_related(
+        db: &Transaction<'_>,
+        cluster: &Cluster,
+    ) -> Result<Vec<IpAddr>> {
+        let query =
+            "SELECT address FROM former_addresses WHERE certified_id = ?1 AND cluster_id <> ?2";
+        db.rows(query, values![cluster.certified_id(), &cluster.id], |row| {
+            row.known(0, |text| text.parse().ok())
+        })
+    }
+
+    /// Records the stored row's address, before the row changes.
+    fn record_address(&self, db: &Transaction<'_>) -> Result<()> {
+        let Some(cluster) = Cluster::find(db, &self.cluster_id)? else { return Ok(()) };
+        db.execute(
+            "INSERT INTO former_addresses SELECT CAST(?1 AS TEXT), address, cluster_id FROM hsms WHERE hsm_id = ?2 \
+             ON CONFLICT (certified_id, address) DO UPDATE SET cluster_id = excluded.cluster_id",
+            values![cluster.certified_id(), &self.id],
+        )
     }
 }

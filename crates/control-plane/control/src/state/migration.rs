@@ -8,9 +8,18 @@ use super::{REGION, in_file, upgrade_schema};
 use crate::error::Error;
 
 /// Each after those that it refers to.
-const TABLES: [&str; 10] = [
-    "region", "clusters", "subnets", "hsms", "tags", "journal", "replies", "backups", "restores",
+const TABLES: [&str; 11] = [
+    "region",
+    "clusters",
+    "subnets",
+    "hsms",
+    "tags",
+    "journal",
+    "replies",
+    "backups",
+    "restores",
     "copies",
+    "former_addresses",
 ];
 
 /// The file's name after the move. It is an empty file if there were no rows.

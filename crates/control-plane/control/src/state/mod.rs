@@ -33,7 +33,7 @@ pub(crate) use journal::{Task, TaskKind};
 use crate::error::Error;
 use crate::ids;
 use crate::lock;
-use schema::STEPS;
+use schema::{OPTIONAL_TABLES, STEPS};
 
 /// The database, which one thread uses at a time.
 pub(crate) struct StateDatabase {
@@ -148,7 +148,7 @@ fn upgrade_schema(change: &Transaction<'_>) -> Result<(), Error> {
     for (step, version) in steps.iter().zip(version + 1..) {
         change.step(step, version)?;
     }
-    Ok(())
+    Ok(change.step(OPTIONAL_TABLES, change.version()?)?)
 }
 
 #[cfg(test)]

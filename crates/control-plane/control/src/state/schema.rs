@@ -5,6 +5,18 @@ use super::backups;
 /// The steps, in their order. A released step never changes.
 pub(super) const STEPS: [&str; 3] = [SCHEMA, backups::SCHEMA, TYPES_AND_NETWORKS];
 
+/// Tables that an older version can ignore. They are no step, so that you can go back to that version.
+pub(super) const OPTIONAL_TABLES: &str = "
+CREATE TABLE IF NOT EXISTS former_addresses (
+    -- shared by a cluster and its clones
+    certified_id TEXT NOT NULL,
+    address TEXT NOT NULL,
+    -- the last of them that had the address. The row outlives it, as its clients' files do
+    cluster_id TEXT NOT NULL,
+    PRIMARY KEY (certified_id, address)
+) STRICT;
+";
+
 const SCHEMA: &str = "
 CREATE TABLE region (
     name TEXT NOT NULL,
