@@ -43,6 +43,8 @@ try:
     added = tool("configure-cli", "add-cluster", "--cluster-id", new, "--endpoint", f"http://{LISTEN}",
                  "--region", REGION, "--hsm-ca-cert", os.path.join(DIR, "customerCA.crt"))
     assert new in added and old not in added, added
+    wrong = run_tool("configure-cli", "--cluster-id", old, "-a", describe(api, new)["Hsms"][0]["EniIp"])
+    assert wrong.returncode != 0 and f"belongs to {new}" in wrong.stdout + wrong.stderr, wrong
 
     # A user who came after the backup, with her password; then her keys, one of which never leaves.
     run(old, "user", "create", "--username", "zoe", "--role", "crypto-user", "--password", "zoe-password", who=ADMIN)

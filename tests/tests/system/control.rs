@@ -214,6 +214,12 @@ fn keys_and_users_go_to_a_cluster_that_was_restored_from_a_backup() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn clients_of_a_clone_and_its_original_never_use_the_other() {
+    assert!(run("clone_addresses").contains("clone_addresses: done"));
+}
+
+#[test]
 fn two_of_three_people_and_a_copied_backup_bring_a_lost_region_back() {
     assert!(run("disaster").contains("disaster: done"));
 }

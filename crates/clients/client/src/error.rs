@@ -30,7 +30,7 @@ pub enum Error {
     #[error("configuration: {0}")]
     Config(String),
     /// The peer is not an HSM of the configured cluster. Names the check that failed. Nothing was sent but a TLS
-    /// handshake.
+    /// handshake, and at most a greeting.
     #[error("the HSM is not trusted: {0}")]
     Trust(String),
     /// No HSM answered within the client's retry timeout.

@@ -48,4 +48,4 @@ pub use config::{Config, named_keys};
 pub use error::{Error, TrustFailure, UnexpectedReply};
 pub use operations::{Call, FromOutcome, NewKey, Search, WrappedKey, read_audit_records};
 pub use state::watermarks::{IndexWatermarks, RequestIndices};
-pub use transport::{greet::greet, stream::identify};
+pub use transport::greet::{greet, identify, identify_cluster};

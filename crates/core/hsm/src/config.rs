@@ -32,6 +32,8 @@ pub struct Config {
     pub hsm_id: Option<String>,
     /// `cluster-…`, as with `hsm_id`.
     pub cluster_id: Option<String>,
+    /// The cluster's id in its control plane's API, by which clients tell a clone from its original; may be empty.
+    pub api_cluster_id: String,
     /// The availability zone that it reports to clients and members; may be empty.
     pub zone: String,
     /// At its first start, wait for a cluster's welcome instead of making a cluster.

@@ -10,6 +10,7 @@ use strongroom_hsm::{
     TokenDirectoryOptions,
 };
 use strongroom_provisioner::directory::markers;
+use strongroom_provisioner::driver::API_CLUSTER_ID_VARIABLE;
 use strongroom_provisioner::operations::temporary_cluster;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Result, bail, usage};
@@ -65,6 +66,9 @@ pub(crate) struct HsmOptions {
     /// Its cluster's id, at its first start [default: a random one]
     #[arg(long, value_name = "cluster-…")]
     pub(crate) cluster_id: Option<String>,
+    /// Its cluster's id in the control plane's API
+    #[arg(long, value_name = "cluster-…", env = API_CLUSTER_ID_VARIABLE, hide = true)]
+    pub(crate) api_cluster_id: Option<String>,
     /// The availability zone. Clients prefer HSMs in their own zone
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true)]
     pub(crate) zone: String,
@@ -194,6 +198,7 @@ fn config(options: &HsmOptions) -> Result<Config> {
         seal,
         hsm_id: options.hsm_id.clone(),
         cluster_id: options.cluster_id.clone(),
+        api_cluster_id: options.api_cluster_id.clone().unwrap_or_default(),
         zone: options.zone.clone(),
         join: options.join,
         witness: options.witness,

@@ -72,7 +72,7 @@ fn probe(
     server: &ServerAddress,
 ) -> Result<PeerIdentity, strongroom_client::Error> {
     match document.config()?.target {
-        ConnectTarget::Cluster(cluster) => strongroom_client::identify(&cluster, server),
+        ConnectTarget::Cluster(cluster) => strongroom_client::identify_cluster(&cluster, server),
         _ => Err(strongroom_client::Error::Config("the configuration lists no cluster".into())),
     }
 }
@@ -172,8 +172,8 @@ fn configure_cluster(
         document.set_cluster_keys(&[identity.cluster_key]);
     }
     // A restored cluster goes by its own id, whatever its certificate says.
-    let id = expected.unwrap_or(&identity.cluster_id);
-    document.set_cluster_id(Some(id));
+    let id = expected.unwrap_or(identity.known_cluster_id());
+    document.set_cluster_ids(id, &identity.cluster_id);
     *report += &format!("Cluster:     {id}\nCluster key: {}\n", identity.cluster_key_hex());
     if let Some(sequence) = sequence {
         *report += &format!("Sequence:    {sequence}\n");
@@ -258,6 +258,16 @@ fn bootstrap(
                     identity.cluster_id, first.cluster_id
                 )));
             }
+            Some(first)
+                if expected.is_none()
+                    && first.known_cluster_id() != identity.known_cluster_id() =>
+            {
+                return Err(Error::usage(format!(
+                    "The HSMs are in different clusters: {server} belongs to {}, but the previous addresses belong to {}",
+                    identity.known_cluster_id(),
+                    first.known_cluster_id()
+                )));
+            }
             _ => {
                 *report += &format!("HSM:         {} at {server}\n", identity.hsm_id);
                 known = Some(identity);
@@ -281,6 +291,7 @@ mod tests {
     fn identity(key: u8) -> PeerIdentity {
         PeerIdentity {
             cluster_id: format!("cluster-{key}"),
+            api_cluster_id: None,
             hsm_id: "hsm-1".into(),
             cluster_key: [key; 32],
             claims: ClusterClaims { sequence: Some(key.into()), ..ClusterClaims::default() },

@@ -1,11 +1,18 @@
 //! Opens connections: for a request, for a ping, for a probe, or to one HSM behind a TCP load balancer.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use strongroom_wire::message::HelloReply;
 
 use super::ClientState;
 use crate::{
     Error,
-    load_balancer::{AttemptError, HsmGreeting, HsmKey, Liveness},
+    config::ServerAddress,
+    load_balancer::{AttemptError, HsmGreeting, HsmKey, LineageOrder, Liveness, LoadBalancer},
     transport::{
         connection::{Connection, PingResult, RequestFailure, unsent},
         endpoint::ConnectTimeout,
@@ -93,6 +100,7 @@ impl ClientState {
         let (known, load, via_entry_point) = {
             let (hsm_id, zone, peer) = (&hello.hsm_id, &hello.zone, connection.peer);
             let mut balancer = self.balancer();
+            self.follow_lineage(&mut balancer, &connection, &hello)?;
             let known = balancer.greeted(key, &HsmGreeting { hsm_id, zone, address, peer });
             (known, balancer.load(known), balancer.is_entry_point(key))
         };
@@ -112,6 +120,48 @@ impl ClientState {
             self.mark_alive(key);
         }
         Ok(connection)
+    }
+
+    /// Leaves the present lineage if a new connection shows another one with a higher key sequence.
+    fn follow_lineage(
+        &self,
+        balancer: &mut LoadBalancer,
+        connection: &Connection,
+        hello: &HelloReply,
+    ) -> Result<(), RequestFailure> {
+        let Some(sequence) = connection.key_sequence else { return Ok(()) };
+        match balancer.follow_lineage(hello.lineage_id, sequence) {
+            LineageOrder::Same => Ok(()),
+            LineageOrder::Newer => {
+                tracing::warn!(hsm = %hello.hsm_id, "moving to another lineage of the cluster, which has a higher key sequence");
+                self.topology.store(0, Ordering::Relaxed);
+                self.pool.retain(|_| false);
+                self.targets.close_all();
+                Ok(())
+            }
+            LineageOrder::NotNewer => Err(RequestFailure::Outdated(Error::Trust(format!(
+                "key sequence: {} is of another lineage than the HSMs that this program uses, and its sequence \
+                 {sequence} is no higher: check where the servers' names lead, or finish `strongroom restore`",
+                hello.hsm_id
+            )))),
+        }
+    }
+
+    /// Looks for a newer lineage at a configured address. The caller's thread is on the HSM `key`.
+    pub(crate) fn check_address(&self, key: HsmKey, address: &ServerAddress) {
+        let (begun, round_trip) = (self.now(), self.balancer().round_trip(key));
+        let deadlines = ConnectTimeout::Short(1).deadlines(round_trip);
+        let target = Arc::new(HsmTarget::new(key, Arc::default()));
+        if let Ok((connection, hello)) =
+            self.endpoint.connect(target, Some(address), deadlines, &self.program)
+        {
+            if self.check_identity(&hello).is_ok() {
+                // An older lineage there changes nothing.
+                let _ = self.follow_lineage(&mut self.balancer(), &connection, &hello);
+            }
+            connection.close();
+        }
+        self.balancer().address_checked(begun, self.now());
     }
 
     /// Passes an HSM's quickest round trip on to the load balancer, which requests don't lock.

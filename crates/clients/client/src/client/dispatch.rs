@@ -148,7 +148,11 @@ impl ClientState {
             Err(RequestFailure::Final(error)) => {
                 matches!(error, Error::Caller { .. } | Error::Hsm { .. })
             }
-            Err(RequestFailure::Lost { .. } | RequestFailure::Untrusted(_)) => false,
+            Err(
+                RequestFailure::Lost { .. }
+                | RequestFailure::RelatedCluster(_)
+                | RequestFailure::Untrusted(_),
+            ) => false,
         };
         if connection_is_good {
             lease.answered();
@@ -359,9 +363,12 @@ impl ClientState {
         }
         let Some(_one_at_a_time) = try_lock(&self.topology_lock) else { return Ok(()) };
         let reply = self.ask(connection, 0, Operation::Topology(Topology {}))?;
+        let mut balancer = self.balancer();
+        if balancer.is_abandoned(connection.target.key) {
+            return Ok(());
+        }
         self.topology.fetch_max(version, Ordering::Relaxed);
         let Some(Outcome::Topology(topology)) = &reply.outcome else { return Ok(()) };
-        let mut balancer = self.balancer();
         let learned = balancer.learn(topology);
         self.targets.retain(|key| balancer.load(key).is_some());
         drop(balancer);
@@ -429,6 +436,10 @@ impl ClientState {
     /// Housekeeping after a thread has chosen its HSM: probes a dead HSM, and keeps a ping connection to its own.
     pub(crate) fn maintain(&self, key: HsmKey) {
         let now = self.now();
+        let address = self.balancer().due_address_check(now);
+        if let Some(address) = address {
+            return self.check_address(key, &address);
+        }
         let (probe, alone) = {
             let mut balancer = self.balancer();
             (balancer.due_probe(now, random()), balancer.keys().nth(1).is_none())
@@ -479,6 +490,7 @@ struct AttemptErrors {
     refused: Option<(u64, String)>,
     untrusted: Option<Error>,
     outdated: Option<Error>,
+    related_cluster: Option<String>,
     lost: BTreeMap<HsmKey, String>,
 }
 
@@ -508,6 +520,12 @@ impl AttemptErrors {
                 self.untrusted.get_or_insert(error);
                 Ok((AttemptError::Untrusted, false))
             }
+            RequestFailure::RelatedCluster(reason) => {
+                tracing::debug!(%reason, "the HSM is in another cluster");
+                self.lost.remove(&key);
+                self.related_cluster = Some(reason);
+                Ok((AttemptError::NotConnected, false))
+            }
             RequestFailure::Outdated(error) => {
                 self.outdated = Some(error);
                 Ok((AttemptError::Elsewhere, false))
@@ -517,7 +535,11 @@ impl AttemptErrors {
 
     fn error(self, reason: GiveUpReason) -> Error {
         let lost: Vec<String> = self.lost.into_values().collect();
-        let unreachable = Error::Connection(lost.join("; "));
+        let unreachable = match self.related_cluster {
+            Some(reason) if lost.is_empty() => Error::Trust(reason),
+            Some(reason) => Error::Connection(format!("{}; {reason}", lost.join("; "))),
+            None => Error::Connection(lost.join("; ")),
+        };
         let refused = |(status, message)| Error::Hsm { status, message };
         match reason {
             GiveUpReason::Refused => {

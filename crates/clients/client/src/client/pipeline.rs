@@ -357,6 +357,7 @@ impl Pipeline {
         let client = &self.client.0;
         let kind = match failure {
             RequestFailure::Lost { kind, .. } | RequestFailure::Refused { kind, .. } => *kind,
+            RequestFailure::RelatedCluster(_) => AttemptError::NotConnected,
             RequestFailure::Untrusted(_) => AttemptError::Untrusted,
             RequestFailure::Outdated(_) | RequestFailure::Final(_) => return self.call_first(),
         };

@@ -253,6 +253,17 @@ impl ConfigDocument {
         self.set_pin("certified_id", id.map(Into::into));
     }
 
+    /// Sets the id that the cluster is known by, and its certificate's if that differs.
+    pub fn set_cluster_ids(&mut self, id: &str, certified_id: &str) {
+        self.set_cluster_id(Some(id));
+        self.set_certified_id((certified_id != id).then_some(certified_id));
+    }
+
+    /// Binds the client to one lineage: see [`super::ClusterConfig::lineage_id`].
+    pub fn set_lineage_id(&mut self, id: u64) {
+        self.cluster().insert("lineage_id".into(), id.into());
+    }
+
     /// The personality that the HSM must have. `None` takes the HSM's own.
     pub fn set_personality(&mut self, personality: Option<Personality>) {
         let name = personality.map(|personality| personality_name(personality).into());

@@ -35,6 +35,7 @@ const KNOWN: &[(&str, &[&str])] = &[
             "cluster_key_sequence",
             "cluster_id",
             "certified_id",
+            "lineage_id",
             "client_cert_hsm_tls_file",
             "client_key_hsm_tls_file",
         ],

@@ -161,10 +161,13 @@ pub struct ClusterConfig {
     /// Where that highest sequence is saved for later processes. [`Config::read`] sets the user's state directory, if
     /// the file has a sequence.
     pub state_dir: Option<PathBuf>,
-    /// The id that the cluster is known by, which its certificate must carry.
+    /// The id that the cluster is known by, which its certificate must carry. An HSM of a control plane must also report
+    /// it as its id in the API.
     pub cluster_id: Option<String>,
     /// For a restored cluster: the id of the original cluster, which the certificate must carry instead.
     pub certified_id: Option<String>,
+    /// The only lineage to use, for a cluster's own gateways and commands. With `None`, the client follows a successor.
+    pub lineage_id: Option<u64>,
     /// This client's certificate and key, for a cluster that uses mTLS.
     pub client_certificate: Option<ClientCertificate>,
 }
@@ -288,6 +291,7 @@ impl Config {
             state_dir: None,
             cluster_id: None,
             certified_id: None,
+            lineage_id: None,
             client_certificate: None,
         }))
     }

@@ -175,6 +175,7 @@ fn one_cluster(root: &JsonNode, cluster: &JsonNode) -> Result<ClusterConfig, Err
         state_dir: None,
         cluster_id: id("cluster_id")?,
         certified_id: id("certified_id")?,
+        lineage_id: cluster.get("lineage_id").map(|node| node.number()).transpose()?,
         client_certificate: client_certificate(cluster)?,
     })
 }

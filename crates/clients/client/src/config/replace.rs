@@ -25,7 +25,7 @@ impl ConfigDocument {
                 path.display()
             )));
         }
-        // A clone has its source's id and key: only the addresses tell them apart.
+        // A restored cluster may have its source's id and key: then only the addresses tell them apart.
         let (old, new) = (before.servers(), self.servers());
         let moved =
             now.len() < 2 && !old.is_empty() && !old.iter().any(|server| new.contains(server));

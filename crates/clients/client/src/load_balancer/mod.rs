@@ -6,6 +6,7 @@
 //!
 //! - [`LoadBalancer`]: the HSMs. One for each client, behind a lock that no request takes while all is well.
 //! - `routes`: which address leads to which HSM, also through a TCP load balancer.
+//! - `lineage`: the move from a cluster to its successor, and back.
 //! - [`HsmLoad`]: the state of one HSM that threads read without that lock.
 //! - [`StallDetector`]: for one request that waits: when to ping, when to leave.
 //! - [`RetryState`]: for one request that met trouble: where to go next, when to give up.
@@ -15,6 +16,7 @@
 //! answer makes it alive.
 
 mod budget;
+mod lineage;
 mod load;
 mod retry;
 mod routes;
@@ -33,7 +35,8 @@ use std::{
 
 use strongroom_wire::{limits::TOPOLOGY_HSMS_MAX, message::TopologyReply};
 
-use self::budget::RetryBudget;
+pub(crate) use self::lineage::LineageOrder;
+use self::{budget::RetryBudget, lineage::LineageState};
 pub use self::{
     load::{HsmLoad, Liveness},
     retry::{AttemptError, GiveUpReason, RetryDecision, RetryState},
@@ -96,6 +99,7 @@ pub struct LoadBalancer {
     /// The version of the newest known topology, 0 for none.
     topology: u64,
     budget: RetryBudget,
+    lineage: LineageState,
 }
 
 #[derive(Debug, Default)]
@@ -157,6 +161,7 @@ impl LoadBalancer {
             zone: zone.to_owned(),
             topology: 0,
             budget: RetryBudget::new(),
+            lineage: LineageState::default(),
         };
         for server in servers {
             if !balancer.configured.contains(server) {

@@ -41,6 +41,12 @@ impl LoadBalancer {
     /// address is an entry point, or belongs to another HSM than was thought.
     pub fn greeted(&mut self, key: HsmKey, greeting: &HsmGreeting<'_>) -> HsmKey {
         let named = self.named(greeting.hsm_id);
+        // The client has moved to this HSM's lineage since it dialled.
+        let key = match named {
+            _ if !self.is_abandoned(key) => key,
+            Some(known) => known,
+            None => self.insert(HsmEntry::default()),
+        };
         let Some(dialled) = self.hsms.get(&key) else { return named.unwrap_or(key) };
         let is_unidentified = dialled.hsm_id.is_none() && !dialled.entry_point;
         // A new HSM in a member's place counts as a member until the next topology.

@@ -64,6 +64,9 @@ pub(crate) enum RequestFailure {
     /// key is installed, so it counts as [`AttemptError::Elsewhere`]: the request is tried again, and open connections
     /// stay.
     Outdated(Error),
+    /// The HSM is in a clone or another lineage of the cluster. That counts as [`AttemptError::NotConnected`]: the
+    /// request waits for its own HSMs as if nothing listened at this address.
+    RelatedCluster(String),
     /// A retry would not help.
     Final(Error),
 }
@@ -134,6 +137,8 @@ pub(crate) struct Connection {
     pub(crate) target: Arc<HsmTarget>,
     /// The other end, if it is over TCP.
     pub(crate) peer: Option<SocketAddr>,
+    /// The sequence of the cluster's certificate, if the client follows sequences.
+    pub(crate) key_sequence: Option<u64>,
     /// How long its first request took.
     pub(crate) hello_round_trip: Duration,
     /// Whether a request is under way on it, as the target counts them.
@@ -159,7 +164,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to an HSM of a cluster and checks who it is before anything is sent.
+    /// Connects to an HSM of a cluster and checks who it is before anything but the greeting is sent.
     pub(crate) fn tls(
         target: Arc<HsmTarget>,
         server: &ServerAddress,
@@ -178,6 +183,11 @@ impl Connection {
                 hello.hsm_id, hello.cluster_id, identity.hsm_id, identity.cluster_id
             ))));
         }
+        if let Err(why) = tls.anchor.check_greeting(&hello) {
+            connection.close();
+            return Err(RequestFailure::RelatedCluster(format!("{server}: {why}")));
+        }
+        connection.key_sequence = tls.anchor.adopt_sequence(&identity);
         Ok((connection, hello))
     }
 
@@ -211,6 +221,7 @@ impl Connection {
             short: ShortUses::default(),
             target,
             peer: None,
+            key_sequence: None,
             hello_round_trip: Duration::ZERO,
             under_way: false,
             answers: 0,

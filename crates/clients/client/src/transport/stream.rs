@@ -4,7 +4,7 @@ use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
     net::SocketAddr,
     sync::Arc,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use rustls::{
@@ -17,9 +17,7 @@ use rustls::{
     pki_types::ServerName,
     version::TLS13,
 };
-use strongroom_wire::{
-    CHANNEL_BINDING_LABEL, limits::HANDSHAKE_MS_MAX, read_buffer::ReadBuffer, wipe::wipe,
-};
+use strongroom_wire::{CHANNEL_BINDING_LABEL, read_buffer::ReadBuffer, wipe::wipe};
 
 use super::{
     connection::{RequestFailure, SLICE, broken, unsent},
@@ -50,7 +48,7 @@ pub(crate) struct TlsStream {
 /// TLS settings of a cluster: made once, shared by its connections.
 pub(crate) struct TlsSettings {
     config: Arc<ClientConfig>,
-    anchor: Arc<TrustAnchor>,
+    pub(super) anchor: Arc<TrustAnchor>,
 }
 
 impl TlsSettings {
@@ -83,27 +81,6 @@ impl TlsSettings {
     }
 }
 
-/// Returns the verified identity of the HSM at an address, from a TLS handshake alone. `configure-…` tools record
-/// [`PeerIdentity::cluster_key`] as the pin.
-///
-/// # Errors
-/// [`Error::Config`], [`Error::Trust`], or [`Error::Connection`] after one attempt.
-pub fn identify(cluster: &ClusterConfig, server: &ServerAddress) -> Result<PeerIdentity, Error> {
-    let tls = TlsSettings::new(TrustAnchor::open(cluster)?, cluster)?;
-    let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
-    match handshake(server, &tls, (deadline, deadline)) {
-        Ok((_, identity, _)) => Ok(identity),
-        Err(
-            RequestFailure::Final(error)
-            | RequestFailure::Untrusted(error)
-            | RequestFailure::Outdated(error),
-        ) => Err(error),
-        Err(
-            RequestFailure::Lost { reason, .. } | RequestFailure::Refused { message: reason, .. },
-        ) => Err(Error::Connection(reason)),
-    }
-}
-
 /// Connects and verifies the peer, each before its deadline. Also returns the peer's socket address. Errors name the
 /// configured one.
 pub(crate) fn handshake(
@@ -124,7 +101,7 @@ pub(crate) fn handshake(
             other => other,
         })?;
     let outdated = |why| RequestFailure::Outdated(Error::Trust(at(format!("key sequence: {why}"))));
-    tls.anchor.admit_sequence(&identity).map_err(outdated)?;
+    tls.anchor.check_sequence(&identity).map_err(outdated)?;
     Ok((stream, identity, peer))
 }
 

@@ -1,7 +1,8 @@
 //! Follows a cluster from key to key: the owner signs each with a higher sequence, and the client never goes back.
 //!
 //! The highest sequence is saved for later processes as an empty file, `CLUSTER_ID.SEQUENCE`, in a directory of the
-//! CA's. So there is no content to damage, and processes that race can't lower it.
+//! CA's. So there is no content to damage, and processes that race can't lower it. A client that is bound to a lineage
+//! uses `CLUSTER_ID-LINEAGE.SEQUENCE`, so no other lineage's sequence shuts it out.
 //!
 //! It must never fail a connection because of these files, and never open one after the process has changed its user
 //! or root folder.
@@ -32,6 +33,7 @@ static SAVED: FileCache<PathBuf, Sequences> = FileCache::new();
 pub(crate) struct MinimumSequence {
     /// `None` if the user has no state directory.
     dir: Option<PathBuf>,
+    lineage_id: Option<u64>,
     state: Mutex<SequenceState>,
 }
 
@@ -49,7 +51,7 @@ impl MinimumSequence {
         let dir = cluster.state_dir.as_ref().map(of_ca);
         let saved = dir.as_ref().map(|dir| SAVED.known(dir).unwrap_or_else(|| read(dir)));
         let state = SequenceState { configured, proved: saved.unwrap_or_default() };
-        Some(Self { dir, state: Mutex::new(state) })
+        Some(Self { dir, lineage_id: cluster.lineage_id, state: Mutex::new(state) })
     }
 
     /// The configuration's file has changed. A running program never lowers its minimum.
@@ -58,12 +60,12 @@ impl MinimumSequence {
         state.configured = state.configured.max(configured);
     }
 
-    /// Checks the sequence of an HSM that has completed its handshake, and refuses lower ones from now on.
+    /// Checks the sequence of an HSM that has completed its handshake.
     ///
     /// # Errors
     /// The reason for refusing it, and the cure.
-    pub(crate) fn admit(&self, cluster_id: &str, shown: Option<u64>) -> Result<(), String> {
-        let mut state = lock(&self.state);
+    pub(crate) fn check(&self, cluster_id: &str, shown: Option<u64>) -> Result<(), String> {
+        let state = lock(&self.state);
         let configured = state.configured;
         let Some(shown) = shown else {
             return Err(format!(
@@ -71,7 +73,7 @@ impl MinimumSequence {
                  check the server addresses, and use the client.json that was made for this cluster"
             ));
         };
-        let lowest = state.proved.get(cluster_id).map_or(configured, |&seen| seen.max(configured));
+        let lowest = state.lowest(&self.name(cluster_id));
         if shown < lowest {
             let source = match &self.dir {
                 _ if lowest == configured => "cluster_key_sequence requires".to_owned(),
@@ -81,17 +83,38 @@ impl MinimumSequence {
             return Err(format!(
                 "the HSM presents an outdated cluster key: its sequence is {shown}, below the {lowest} that {source}. \
                  This HSM was removed from the cluster or is cut off from it: check where the server's name leads, \
-                 and run `strongroom status` in the owner's directory"
+                 and run `strongroom status` in the owner's directory. If this HSM's cluster is the right one, and the \
+                 client has followed a restored one by mistake, its owner runs \
+                 `strongroom renew --reclaim --above {lowest}`"
             ));
         }
-        if shown > lowest {
-            state.proved.insert(cluster_id.to_owned(), shown);
+        Ok(())
+    }
+
+    /// Refuses sequences below `shown` from now on.
+    pub(crate) fn adopt(&self, cluster_id: &str, shown: u64) {
+        let (name, mut state) = (self.name(cluster_id), lock(&self.state));
+        if shown > state.lowest(&name) {
+            state.proved.insert(name.clone(), shown);
             drop(state);
-            if let Some(Err(error)) = self.dir.as_ref().map(|dir| save(dir, cluster_id, shown)) {
+            if let Some(Err(error)) = self.dir.as_ref().map(|dir| save(dir, &name, shown)) {
                 tracing::info!(%error, "cannot save the cluster key's sequence for later processes");
             }
         }
-        Ok(())
+    }
+
+    /// The name under which this client keeps a cluster's sequence.
+    fn name(&self, cluster_id: &str) -> String {
+        match self.lineage_id {
+            Some(lineage_id) => format!("{cluster_id}-{lineage_id:016x}"),
+            None => cluster_id.to_owned(),
+        }
+    }
+}
+
+impl SequenceState {
+    fn lowest(&self, name: &str) -> u64 {
+        self.proved.get(name).map_or(self.configured, |&seen| seen.max(self.configured))
     }
 }
 

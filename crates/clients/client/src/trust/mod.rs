@@ -9,10 +9,12 @@
 //!
 //! The TLS handshake then proves that the peer has the leaf's key.
 //!
+//! - `binding`: the check of the greeting, for clusters that share their certified id.
 //! - `key_pins`: the accepted cluster keys, which follow the configuration file.
 //! - `key_sequence`: the lowest accepted sequence of the cluster's certificate.
 //! - `client_certificate`: the client's own certificate, for mTLS.
 
+mod binding;
 pub(crate) mod client_certificate;
 mod key_pins;
 mod key_sequence;
@@ -25,8 +27,9 @@ use strongroom_pki::chain::{self, ChainError, ChainFault, ChainProfile};
 use strongroom_pki::{
     Certificate, ClusterClaims, HsmName, ValidityError, calendar, tls::TlsVerifier,
 };
+use strongroom_wire::message::HelloReply;
 
-use self::{key_pins::KeyPins, key_sequence::MinimumSequence};
+use self::{binding::ClusterBinding, key_pins::KeyPins, key_sequence::MinimumSequence};
 use crate::{
     Error,
     config::{ClusterConfig, Config, ConnectTarget, HsmCa, read_secret},
@@ -42,6 +45,8 @@ pub struct CertificateError(pub String);
 pub struct PeerIdentity {
     /// `cluster-…`.
     pub cluster_id: String,
+    /// The cluster's id in its control plane's API. Only [`crate::identify_cluster`] asks for it.
+    pub api_cluster_id: Option<String>,
     /// `hsm-…`.
     pub hsm_id: String,
     /// SHA-256 of the cluster key's SubjectPublicKeyInfo, which `cluster_key` pins.
@@ -53,6 +58,12 @@ pub struct PeerIdentity {
 }
 
 impl PeerIdentity {
+    /// The id that users know the cluster by. A clone's is not the one in its certificate.
+    #[must_use]
+    pub fn known_cluster_id(&self) -> &str {
+        self.api_cluster_id.as_deref().unwrap_or(&self.cluster_id)
+    }
+
     /// The pin as `client.json` has it.
     #[must_use]
     pub fn cluster_key_hex(&self) -> String {
@@ -67,6 +78,7 @@ pub struct TrustAnchor {
     pins: KeyPins,
     sequence: Option<MinimumSequence>,
     cluster_id: Option<String>,
+    binding: ClusterBinding,
 }
 
 impl Config {
@@ -109,6 +121,7 @@ impl TrustAnchor {
             pins: KeyPins::new(cluster),
             sequence: MinimumSequence::new(cluster, &certificate),
             cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
+            binding: ClusterBinding::new(cluster),
             certificate,
         };
         chain::verify_root(&anchor.certificate)
@@ -166,10 +179,22 @@ impl TrustAnchor {
         self.check_identity(name?, &cluster)
     }
 
-    /// Checks the sequence of an HSM that has completed its handshake, and refuses lower ones from now on.
-    pub(crate) fn admit_sequence(&self, hsm: &PeerIdentity) -> Result<(), String> {
+    /// Checks the sequence of an HSM that has completed its handshake.
+    pub(crate) fn check_sequence(&self, hsm: &PeerIdentity) -> Result<(), String> {
         let Some(minimum) = &self.sequence else { return Ok(()) };
-        minimum.admit(&hsm.cluster_id, hsm.claims.sequence)
+        minimum.check(&hsm.cluster_id, hsm.claims.sequence)
+    }
+
+    /// Checks that an HSM with the right certificate is in the right cluster too.
+    pub(crate) fn check_greeting(&self, hello: &HelloReply) -> Result<(), String> {
+        self.binding.check(hello)
+    }
+
+    /// Refuses sequences below that of this accepted HSM from now on. Returns it, if the client follows sequences.
+    pub(crate) fn adopt_sequence(&self, hsm: &PeerIdentity) -> Option<u64> {
+        let shown = hsm.claims.sequence?;
+        self.sequence.as_ref()?.adopt(&hsm.cluster_id, shown);
+        Some(shown)
     }
 
     /// Names the check that failed, and the cure.
@@ -250,7 +275,14 @@ impl TrustAnchor {
             .check(&cluster_key)
             .map_err(|why| CertificateError(format!("pinned key: {why}")))?;
         let (claims, cluster_certificate) = (ClusterClaims::of(cluster), cluster.der().to_vec());
-        Ok(PeerIdentity { cluster_id, hsm_id, cluster_key, claims, cluster_certificate })
+        Ok(PeerIdentity {
+            cluster_id,
+            api_cluster_id: None,
+            hsm_id,
+            cluster_key,
+            claims,
+            cluster_certificate,
+        })
     }
 }
 

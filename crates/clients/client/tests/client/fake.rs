@@ -106,6 +106,8 @@ struct State {
     /// Connections are taken, and nothing is answered.
     frozen: bool,
     cluster_id: Option<String>,
+    api_cluster_id: String,
+    lineage_id: u64,
     personality: i32,
     connections: Vec<OwnedFd>,
 }
@@ -277,6 +279,14 @@ impl FakeHsm {
         self.shared.state.lock().unwrap().cluster_id = Some(id.into());
     }
 
+    pub(crate) fn set_api_cluster_id(&self, id: &str) {
+        self.shared.state.lock().unwrap().api_cluster_id = id.into();
+    }
+
+    pub(crate) fn set_lineage_id(&self, id: u64) {
+        self.shared.state.lock().unwrap().lineage_id = id;
+    }
+
     pub(crate) fn set_personality(&self, personality: Personality) {
         self.shared.state.lock().unwrap().personality = personality.into();
     }
@@ -430,6 +440,8 @@ impl Shared {
             api_level: 1,
             hsm_id: self.hsm_id.clone(),
             cluster_id: state.cluster_id.clone().unwrap_or(CLUSTER_ID.into()),
+            api_cluster_id: state.api_cluster_id.clone(),
+            lineage_id: state.lineage_id,
             phase: ClusterPhase::Active.into(),
             personality: state.personality,
             server_nonce: nonce.to_vec(),

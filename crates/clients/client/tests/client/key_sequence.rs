@@ -132,6 +132,7 @@ fn a_key_sequence_below_the_configured_one_or_none_is_refused() {
     successors.write(Some(20));
     let why = successors.identify("10").unwrap_err();
     assert!(why.contains("is 10, below the 20 that cluster_key_sequence requires"), "{why}");
+    assert!(why.contains("renew --reclaim --above 20"), "{why}");
     assert!(successors.identify("cluster").unwrap_err().contains("has no sequence"));
     assert_eq!(successors.identify("20"), Ok(Some(20)));
 
@@ -206,4 +207,36 @@ fn a_running_program_takes_a_higher_key_sequence_from_its_file_and_never_a_lower
         assert!(matches!(refusal, Err(Error::Trust(why)) if why.contains("below the 20")));
     }
     successors.call(&client, &["20"]).unwrap();
+}
+
+#[test]
+fn bound_client_ignores_the_key_sequence_of_another_lineage() {
+    let successors = SuccessorFixture::new();
+    let mut bound = successors.config();
+    cluster(&mut bound).lineage_id = Some(0);
+    successors.hsm.set_lineage_id(7);
+    assert!(successors.identify_with("20", bound.clone()).unwrap_err().contains("lineage"));
+    assert!(!successors.state_dir().exists());
+
+    // An application of the same user follows the successor, and saves its sequence.
+    assert_eq!(successors.identify("20"), Ok(Some(20)));
+    successors.hsm.set_lineage_id(0);
+    assert_eq!(successors.identify_with("10", bound.clone()), Ok(Some(10)));
+
+    // Within its own lineage it never goes back.
+    assert_eq!(successors.identify_with("20", bound.clone()), Ok(Some(20)));
+    assert!(successors.identify_with("10", bound).unwrap_err().contains("outdated"));
+}
+
+#[test]
+fn higher_key_sequence_of_another_lineage_closes_the_open_connections() {
+    let successors = SuccessorFixture::new();
+    successors.hsm.set_lineage_id(7);
+    let client = Client::open(successors.config(), "test").unwrap();
+    let opened = successors.chains.handshakes.load(Ordering::Relaxed);
+    successors.hsm.set_lineage_id(0);
+    successors.show(&["20"]);
+    client.refresh().unwrap();
+    client.call(0, random()).unwrap();
+    assert!(successors.hsm.requests().last().unwrap().connection >= opened);
 }

@@ -474,3 +474,22 @@ fn an_audit_request_goes_straight_to_its_hsm() {
     }
     assert!(!cluster.counts("ReadAudit").contains(&0));
 }
+
+#[test]
+fn client_without_an_id_waits_for_its_own_hsm_and_only_greets_a_clone() {
+    let cluster = Cluster::new(|_, _, operation| willing(operation));
+    let [own, clone, ..] = &cluster.hsms[..] else { panic!("too few HSMs") };
+    cluster.say(1, &[0, 1]);
+    clone.set_api_cluster_id("cluster-22222222222");
+    let client = cluster.open();
+    own.die();
+    let greetings = clone.seen().len();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            clone.wait_for("Hello", greetings + 2);
+            own.revive();
+        });
+        client.call(0, random()).unwrap();
+    });
+    assert!(clone.seen().iter().all(|request| request.name == "Hello"));
+}

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use strongroom_client::config::{ConfigDocument, ConnectTarget, Environment, ServerAddress};
-use strongroom_client::{Error, identify};
+use strongroom_client::{Error, identify_cluster};
 
 const USAGE: &str = "\
 configure-ksp -a ADDRESS[:PORT]... --hsm-ca-cert FILE
@@ -100,13 +100,14 @@ fn pinned(
     document.set_cluster_keys(&[]);
     document.set_cluster_key_sequence(None);
     document.set_cluster_id(None);
+    document.set_certified_id(None);
     for server in servers {
         let ConnectTarget::Cluster(cluster) = document.config()?.target else { continue };
         // All further HSMs must be in the first one's cluster.
-        let identity = identify(&cluster, server)?;
+        let identity = identify_cluster(&cluster, server)?;
         println!("HSM:         {} at {server}", identity.hsm_id);
         document.set_cluster_keys(&[identity.cluster_key]);
-        document.set_cluster_id(Some(&identity.cluster_id));
+        document.set_cluster_ids(identity.known_cluster_id(), &identity.cluster_id);
     }
     Ok(document)
 }

@@ -67,6 +67,13 @@ pub struct HelloReply {
     /// Whether the HSM knows [`super::RestoreObjects::destroyed`]; from version 0.3.0 on.
     #[prost(bool, tag = "11")]
     pub takes_destroyed: bool,
+    /// The cluster's id in its control plane's API. For a clone it differs from `cluster_id`. Empty if the HSM knows
+    /// none, and up to version 0.3.0.
+    #[prost(string, tag = "12")]
+    pub api_cluster_id: String,
+    /// The restore onto servers that the cluster comes from. 0 if there was none, and up to version 0.3.0.
+    #[prost(uint64, tag = "13")]
+    pub lineage_id: u64,
 }
 
 /// Prove a password, get a ticket.

@@ -72,7 +72,7 @@ impl BackupOperations for ProcessProvisioner {
             stop_point("restore-hsm:restored");
             status = admin.status()?;
         }
-        // The owner certified the original cluster, so HSMs and clients use its id.
+        // The owner certified the original cluster, so HSMs use its id.
         if description.cluster_id != status.cluster_id && !status.cluster_id.is_empty() {
             description.cluster_id.clone_from(&status.cluster_id);
             cluster_dir.save_description(&description)?;

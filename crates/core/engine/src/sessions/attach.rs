@@ -62,8 +62,10 @@ impl Connection {
             zone,
             time_ms: (self.engine.clock)(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            // The process around the engine knows them.
+            lineage_id: self.read_state(State::lineage_id),
+            // The process around the engine knows these.
             cores: 0,
+            api_cluster_id: String::new(),
         }))
     }
 

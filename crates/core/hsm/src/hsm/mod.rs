@@ -68,6 +68,8 @@ pub(crate) struct Hsm {
     pub(crate) versions: Arc<PeerVersions>,
     /// The mode of a cluster that it may begin; `None`: any.
     pub(crate) fips_mode: Option<bool>,
+    /// As [`Config::api_cluster_id`].
+    pub(crate) api_cluster_id: String,
     new_observer: ObserverFactory,
     /// The audit log counts as full from this many bytes on.
     audit_bytes_max: u64,
@@ -159,6 +161,7 @@ impl Hsm {
             versions,
             fips_mode: config.fips_mode,
             new_observer: components.new_observer,
+            api_cluster_id: config.api_cluster_id.clone(),
             audit_bytes_max: config.audit_bytes_max,
             rollback_marker: Mutex::new(config.rollback_marker.clone()),
             transport,

@@ -23,12 +23,23 @@ pub(crate) struct ClientService {
     connection: strongroom_engine::Connection,
     metered: CounterGuard,
     is_local: bool,
+    api_cluster_id: String,
 }
 
 impl ClientService {
     pub(crate) fn new(engine: &Arc<Engine>, channel: Channel) -> Self {
         let is_local = channel.local;
-        Self { connection: engine.connect(channel), metered: CounterGuard::new(), is_local }
+        Self {
+            connection: engine.connect(channel),
+            metered: CounterGuard::new(),
+            is_local,
+            api_cluster_id: String::new(),
+        }
+    }
+
+    /// Names this id in its greeting: see [`crate::Config::api_cluster_id`].
+    pub(crate) fn with_api_cluster_id(self, id: &str) -> Self {
+        Self { api_cluster_id: id.to_owned(), ..self }
     }
 }
 
@@ -52,6 +63,7 @@ impl RequestHandler for ClientService {
         let mut reply = self.connection.handle(request);
         if let Some(Outcome::Hello(hello)) = &mut reply.outcome {
             hello.cores = *CORES;
+            hello.api_cluster_id.clone_from(&self.api_cluster_id);
         }
         if is_work && reply.retry() != Retry::Alone {
             self.metered.count(begun.elapsed(), reply.status != 0);

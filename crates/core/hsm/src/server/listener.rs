@@ -290,7 +290,8 @@ impl ConnectionContext {
                 let binding = link.channel_binding().map_err(io::Error::other)?;
                 let anchor = link.anchor(&anchors)?;
                 let channel = Channel { binding, local: false, peer: peer.to_owned(), anchor };
-                let mut service = ClientService::new(&engine, channel);
+                let mut service =
+                    ClientService::new(&engine, channel).with_api_cluster_id(&hsm.api_cluster_id);
                 Ok(serve(&mut link, &mut service, received, deadline))
             }
             Self::Local(hsm) => {

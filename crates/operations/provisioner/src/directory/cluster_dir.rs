@@ -63,7 +63,15 @@ impl ClusterDir {
 
     /// `region.json`, `None` if there is no region yet.
     pub fn find(&self) -> Result<Option<ClusterDescription>> {
-        read_json(&self.description_file())
+        let mut found: Option<ClusterDescription> = read_json(&self.description_file())?;
+        // The directory has the API's id as its name. A clone gets the id here too, before it is restored.
+        if let Some(description) = &mut found
+            && self.dir().ends_with(&description.cluster_id)
+            && self.parent_region().is_some()
+        {
+            description.api_cluster_id = Some(description.cluster_id.clone());
+        }
+        Ok(found)
     }
 
     /// `region.json`.

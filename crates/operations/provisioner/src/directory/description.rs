@@ -21,6 +21,14 @@ const DEPARTED_MAX: usize = 28;
 pub struct ClusterDescription {
     /// `cluster-…`
     pub cluster_id: String,
+    /// For a cluster of the control plane: its id in the API. A clone's `cluster_id` is its original's.
+    ///
+    /// A clone that version 0.3.0 or older restored has none, because its clients may name the original's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub api_cluster_id: Option<String>,
+    /// For a cluster of servers: its lineage, once a member has reported it. Version 0.3.0 drops it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage_id: Option<u64>,
     /// In order of creation.
     pub hsms: Vec<HsmDescription>,
     /// The address of the control plane that `up` starts.

@@ -43,6 +43,9 @@ use crate::admin::AdminClient;
 use crate::directory::{ClusterDescription, ClusterDir, HostDir, HsmDescription};
 use crate::{Error, Result};
 
+/// Tells an HSM its cluster's id in the API. An option would stop an older program that was installed meanwhile.
+pub const API_CLUSTER_ID_VARIABLE: &str = "STRONGROOM_API_CLUSTER_ID";
+
 /// Controls one HSM. Each method is safe to repeat.
 pub trait Driver {
     /// Connects to its port 2224.

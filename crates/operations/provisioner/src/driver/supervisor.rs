@@ -193,8 +193,10 @@ impl<'a> Supervisor<'a> {
         self.remove_pid_file();
         let arguments = [arguments(host_dir, cluster, hsm, provisioner), more_arguments].concat();
         let seal = &cluster.seal;
+        let mut environment = seal.environment();
+        environment.push((super::API_CLUSTER_ID_VARIABLE.into(), api_cluster_id(cluster).into()));
         let child = try_seal_once(host_dir, seal, || {
-            Ok(start_detached(arguments, passphrase_fd, log, seal.environment())?)
+            Ok(start_detached(arguments, passphrase_fd, log, environment)?)
         })?;
         // For people and scripts. On a full disk the HSM runs without it.
         let _ = write_atomically(&host_dir.pid_file(hsm), child.id().to_string().as_bytes());
@@ -325,6 +327,12 @@ pub fn disk_problem(host_dir: &HostDir, hsm: &HsmDescription) -> Option<&'static
         return Some("its disk is read-only");
     }
     DiskReserve::of(&folder).disk_is_full().then_some("disk full")
+}
+
+/// Empty if there is none. The cluster of `up` is never a clone.
+fn api_cluster_id(cluster: &ClusterDescription) -> &str {
+    let of_up = cluster.control.map(|_| cluster.cluster_id.as_str());
+    cluster.api_cluster_id.as_deref().or(of_up).unwrap_or_default()
 }
 
 fn arguments(
