@@ -162,6 +162,12 @@ fn a_client_follows_the_successor_key_and_refuses_the_old_one() {
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
+fn gateways_and_commands_stay_with_their_lineage_and_applications_move() {
+    run("lineage_clients");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
 fn released_clients_accept_the_claims_in_a_cluster_certificate() {
     let versions =
         ["0.1.0", "0.2.0", "0.3.0"].map(|version| (version, Scratch::new("released-programs")));

@@ -82,14 +82,14 @@ pub fn refresh(owner_dir: &OwnerDir) -> Result<RefreshOutcome> {
     let joined =
         found.hsms.iter().filter_map(|hsm| hsm.server.as_ref()).filter(|server| server.has_joined);
     let locations: Vec<_> = joined.map(|server| server.location.clone()).collect();
-    let statuses = member_statuses(owner_dir, &locations);
+    let mut description = found.clone();
+    let statuses = own_statuses(owner_dir, &mut description, &locations);
     let Some(members) = majority_members(&statuses) else {
         let mut responses = statuses.iter().flatten();
         let problem =
             responses.find_map(|it| mismatches::unknown_servers(owner_dir, &found.hsms, it));
         return Ok(problem.map_or(RefreshOutcome::Unconfirmed, RefreshOutcome::Outdated));
     };
-    let mut description = found.clone();
     adopt_members(&mut description, &members, &locations);
     if description != found {
         owner_dir.save_description(&description)?;
@@ -101,7 +101,9 @@ pub fn refresh(owner_dir: &OwnerDir) -> Result<RefreshOutcome> {
 fn refresh_from(owner_dir: &OwnerDir, named: &[ServerLocation]) -> Result<ClusterDescription> {
     let is_confirmed = matches!(refresh(owner_dir)?, RefreshOutcome::Confirmed);
     let mut description = owner_dir.description()?;
-    if !is_confirmed && let Some(members) = majority_members(&member_statuses(owner_dir, named)) {
+    if !is_confirmed
+        && let Some(members) = majority_members(&own_statuses(owner_dir, &mut description, named))
+    {
         adopt_members(&mut description, &members, named);
         owner_dir.save_description(&description)?;
     }
@@ -159,6 +161,26 @@ pub fn rebuild(session: &OwnerSession, named: &[ServerLocation], progress: &Prog
         names.join(", ")
     ));
     Ok(())
+}
+
+/// As [`member_statuses`], but only of the description's lineage: a name may lead to a successor or a predecessor.
+/// Records that lineage if it is unknown and one of the description's HSMs responds.
+fn own_statuses(
+    owner_dir: &OwnerDir,
+    description: &mut ClusterDescription,
+    locations: &[ServerLocation],
+) -> Vec<Result<StatusReply>> {
+    let statuses = member_statuses(owner_dir, locations);
+    let own = statuses.iter().flatten().filter(|status| description.hsm(&status.hsm_id).is_ok());
+    // One that is still joining reports 0.
+    description.lineage_id = description.lineage_id.or(own.map(StatusReply::lineage_id).max());
+    let check = |status: StatusReply| {
+        if status.lineage_id() != description.lineage_id.unwrap_or_default() {
+            bail!("{} is of another lineage", status.hsm_id);
+        }
+        Ok(status)
+    };
+    statuses.into_iter().map(|status| status.and_then(check)).collect()
 }
 
 /// The status of each server's HSM, if that is a member.

@@ -204,6 +204,8 @@ fn write_client_config(
     document.set_hsm_ca(&claimed.claim().customer_ca);
     document.set_servers(&hosts.map(|host| ServerAddress::new(host, port)).collect::<Vec<_>>());
     document.set_cluster_id(Some(&claimed.claim().cluster_id));
+    // The other members' addresses may be a successor's by now, where this password would lock the user.
+    document.set_lineage_id(status.lineage_id());
     document.set_cluster_key_sequence(ClusterClaims::of(&certificate).sequence);
     write_atomically(document.path(), document.to_json().as_bytes())?;
     Ok(document.path().to_owned())

@@ -25,7 +25,8 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
 const COMMAND_PING_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The region's own cluster, even if `add-cluster` has put others into the file.
+/// The region's own cluster, even if `add-cluster` has put others into the file. For servers it is bound to the
+/// directory's lineage, which the file itself never is.
 pub fn read(cluster_dir: &ClusterDir) -> Result<Config, strongroom_client::Error> {
     let own = cluster_dir.find().ok().flatten();
     let cluster_id = own.as_ref().map(|description| description.cluster_id.as_str());
@@ -36,8 +37,17 @@ pub fn read(cluster_dir: &ClusterDir) -> Result<Config, strongroom_client::Error
     {
         // The file has their names, which this machine may be unable to resolve.
         cluster.servers = own.serving().iter().map(server).collect();
+        cluster.lineage_id = Some(lineage_id(cluster_dir, &own));
     }
     Ok(config)
+}
+
+/// The recorded lineage, or else that of the directory's own HSMs. If none of them responds, it is the first lineage.
+fn lineage_id(cluster_dir: &ClusterDir, own: &ClusterDescription) -> u64 {
+    own.lineage_id.unwrap_or_else(|| {
+        let mut statuses = own.hsms.iter().filter_map(|hsm| driver::status(cluster_dir, hsm).ok());
+        statuses.find(members::is_member).map_or(0, |status| status.lineage_id())
+    })
 }
 
 /// Creates, completes or repairs the file. The HSMs must be running and initialised.

@@ -50,6 +50,7 @@ pub(super) fn complete(
     progress: &Progress,
 ) -> Result {
     let (_, status) = members::connect_to_leader(cluster_dir, &description.hsms)?;
+    description.lineage_id = Some(status.lineage_id());
     for hsm in &mut description.hsms {
         let member = status.members.iter().find(|member| member.hsm_id == hsm.hsm_id);
         if let (Some(server), Some(member)) = (&mut hsm.server, member) {
