@@ -82,7 +82,7 @@ with case("old_site_is_not_shut_out_by_the_saved_sequence"):
 for server in old:
     server.kill()
 
-with case("running_program_leaves_a_healthy_lineage_for_a_higher_sequence"):
+with case("running_program_leaves_a_stopped_lineage_for_a_higher_sequence"):
     newest = Server(address=old[0].address)
     restore("newest", newest)
     make_key("newest", "newest")
@@ -103,6 +103,9 @@ with case("running_program_leaves_a_healthy_lineage_for_a_higher_sequence"):
 
     assert finds("successor")
     newest.start()
+    wait_for_gateways(newest)
+    for server in new:
+        server.kill()
     wait_for("the program leaves", lambda: not finds("successor"))
     session.login(USER_PIN)
     assert finds("newest") and not finds("successor")

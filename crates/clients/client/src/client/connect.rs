@@ -1,17 +1,12 @@
 //! Opens connections: for a request, for a ping, for a probe, or to one HSM behind a TCP load balancer.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::atomic::Ordering, time::Duration};
 
 use strongroom_wire::message::HelloReply;
 
 use super::ClientState;
 use crate::{
     Error,
-    config::ServerAddress,
     load_balancer::{AttemptError, HsmGreeting, HsmKey, LineageOrder, Liveness, LoadBalancer},
     transport::{
         connection::{Connection, PingResult, RequestFailure, unsent},
@@ -145,23 +140,6 @@ impl ClientState {
                 hello.hsm_id
             )))),
         }
-    }
-
-    /// Looks for a newer lineage at a configured address. The caller's thread is on the HSM `key`.
-    pub(crate) fn check_address(&self, key: HsmKey, address: &ServerAddress) {
-        let (begun, round_trip) = (self.now(), self.balancer().round_trip(key));
-        let deadlines = ConnectTimeout::Short(1).deadlines(round_trip);
-        let target = Arc::new(HsmTarget::new(key, Arc::default()));
-        if let Ok((connection, hello)) =
-            self.endpoint.connect(target, Some(address), deadlines, &self.program)
-        {
-            if self.check_identity(&hello).is_ok() {
-                // An older lineage there changes nothing.
-                let _ = self.follow_lineage(&mut self.balancer(), &connection, &hello);
-            }
-            connection.close();
-        }
-        self.balancer().address_checked(begun, self.now());
     }
 
     /// Passes an HSM's quickest round trip on to the load balancer, which requests don't lock.

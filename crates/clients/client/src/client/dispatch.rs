@@ -436,10 +436,6 @@ impl ClientState {
     /// Housekeeping after a thread has chosen its HSM: probes a dead HSM, and keeps a ping connection to its own.
     pub(crate) fn maintain(&self, key: HsmKey) {
         let now = self.now();
-        let address = self.balancer().due_address_check(now);
-        if let Some(address) = address {
-            return self.check_address(key, &address);
-        }
         let (probe, alone) = {
             let mut balancer = self.balancer();
             (balancer.due_probe(now, random()), balancer.keys().nth(1).is_none())

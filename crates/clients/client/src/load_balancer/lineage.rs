@@ -2,19 +2,8 @@
 //!
 //! Lineages have different members, and their topologies' versions can't be compared. So a client that moves forgets
 //! all HSMs, and begins again at its configured addresses.
-//!
-//! While its HSMs are well, a client opens no new connection, and would never learn that the owner has reclaimed it
-//! from a restored cluster. So on such a cluster it checks the configured addresses in turn.
 
-use std::{net::SocketAddr, time::Duration};
-
-use super::{HsmKey, Liveness, LoadBalancer, Timestamp};
-use crate::config::ServerAddress;
-
-/// The shortest pause between two checks of configured addresses.
-const CHECK_PAUSE_MIN: Duration = Duration::from_secs(10);
-/// A request waits during a check, so the pause is at least this many times the check's duration.
-const CHECK_PAUSE_FACTOR: u32 = 200;
+use super::{HsmKey, Liveness, LoadBalancer};
 
 /// How an HSM's lineage compares with the one in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +23,6 @@ pub(super) struct LineageState {
     key_sequence: u64,
     /// Lower keys are of lineages that the client has left.
     first_key: u32,
-    checks: usize,
-    next_check: Timestamp,
 }
 
 impl LoadBalancer {
@@ -49,8 +36,7 @@ impl LoadBalancer {
         if key_sequence <= lineage.key_sequence {
             return LineageOrder::NotNewer;
         }
-        *lineage =
-            LineageState { id: Some(id), key_sequence, first_key: self.next_key, ..*lineage };
+        *lineage = LineageState { id: Some(id), key_sequence, first_key: self.next_key };
         for hsm in std::mem::take(&mut self.hsms).values() {
             hsm.load.set_standing(Liveness::Gone);
         }
@@ -63,51 +49,19 @@ impl LoadBalancer {
     pub(crate) fn is_abandoned(&self, key: HsmKey) -> bool {
         key.0 < self.lineage.first_key
     }
-
-    /// Hands one caller a configured address to check. It then calls [`LoadBalancer::address_checked`].
-    pub(crate) fn due_address_check(&mut self, now: Timestamp) -> Option<ServerAddress> {
-        let is_restored = self.lineage.id.is_some_and(|id| id != 0);
-        if !is_restored || now < self.lineage.next_check.max(CHECK_PAUSE_MIN) {
-            return None;
-        }
-        self.lineage.next_check = now + CHECK_PAUSE_MIN;
-        self.lineage.checks += 1;
-        let mut unlisted = self.configured.iter().filter(|address| !self.is_listed_socket(address));
-        let turn = self.lineage.checks.checked_rem(unlisted.clone().count())?;
-        unlisted.nth(turn).cloned()
-    }
-
-    /// Postpones the next check after a slow one, as with a silent resolver.
-    pub(crate) fn address_checked(&mut self, begun: Timestamp, now: Timestamp) {
-        let pause = now.saturating_sub(begun) * CHECK_PAUSE_FACTOR;
-        self.lineage.next_check = now + pause.max(CHECK_PAUSE_MIN);
-    }
-
-    /// Whether this is a member's own IP address and port, which can't lead elsewhere while that member works.
-    fn is_listed_socket(&self, address: &ServerAddress) -> bool {
-        let Ok(ip) = address.hostname.parse() else { return false };
-        let socket = SocketAddr::new(ip, address.port);
-        self.hsms.values().any(|hsm| hsm.listed && hsm.listed_at.contains(&socket))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::ServerAddress;
 
     #[test]
-    fn only_a_restored_lineage_checks_its_names_and_slow_checks_get_rarer() {
-        let names = ["a.example", "b.example"].map(|name| ServerAddress::new(name, 2223));
-        let (mut balancer, at) = (LoadBalancer::new(&names, ""), Duration::from_secs);
+    fn another_lineage_needs_a_higher_sequence() {
+        let mut balancer = LoadBalancer::new(&[ServerAddress::new("a.example", 2223)], "");
         assert_eq!(balancer.follow_lineage(0, 10), LineageOrder::Same);
         assert_eq!(balancer.follow_lineage(7, 10), LineageOrder::NotNewer);
-        assert_eq!(balancer.due_address_check(at(20)), None);
-
         assert_eq!(balancer.follow_lineage(7, 20), LineageOrder::Newer);
-        assert_eq!(balancer.due_address_check(at(20)).as_ref(), Some(&names[1]));
-        assert_eq!(balancer.due_address_check(at(21)), None);
-        balancer.address_checked(at(20), at(25));
-        assert_eq!(balancer.due_address_check(at(1024)), None);
-        assert_eq!(balancer.due_address_check(at(1025)).as_ref(), Some(&names[0]));
+        assert_eq!(balancer.follow_lineage(0, 30), LineageOrder::Newer);
     }
 }
