@@ -225,6 +225,6 @@ COMMANDS = [
     (20, leave), (7, leave_by_force), (2, common_actions.leave_again),
     (11, replace), (5, replace_in_place), (2, replace_by_a_member),
     (7, upgrade), (4, renew), (4, backup), (4, common_actions.drill),
-    (7, common_actions.zeroise), (120, common_actions.recover), (2, restore), (2, restore_onto_members),
-    (5, rehearsals.restore_a_copy), (5, rehearsals.restore_a_successor),
+    (7, common_actions.zeroise), (110, common_actions.recover),
+    (5, rehearsals.restore_a_copy), (5, rehearsals.restore_a_successor), (2, restore), (2, restore_onto_members),
 ]

@@ -141,6 +141,14 @@ fn lost_site_is_restored_from_seaweedfs() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn backups_of_another_branch_neither_count_nor_expire() {
+    let scratch = Scratch::new("diverged-released");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    run_with("diverged_backups", |script| script.env("RELEASED_PROGRAM", &old));
+}
+
+#[test]
 fn backups_beyond_one_line_are_listed() {
     run("many_backups");
 }

@@ -112,7 +112,7 @@ pub struct BackupPosition {
 /// Where a lineage comes from.
 #[derive(Clone, PartialEq, Message)]
 pub struct LineageHistory {
-    /// The backup that began it, after those that began its ancestors.
+    /// Each restore and recovery that has led to it, oldest first.
     #[prost(message, repeated, tag = "1")]
     pub origins: Vec<LineageOrigin>,
     /// When it began, in milliseconds since 1970.
@@ -123,13 +123,14 @@ pub struct LineageHistory {
     pub former_servers: Vec<String>,
 }
 
-/// A backup that was restored.
+/// A backup that was restored, or the point from which a recovery went on.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct LineageOrigin {
     /// Its position.
     #[prost(message, optional, tag = "1")]
     pub position: Option<BackupPosition>,
     /// When it was made, in milliseconds since 1970. Backups of version 0.3.0 can be compared only by that.
+    /// 0 for a recovery.
     #[prost(uint64, tag = "2")]
     pub made_ms: u64,
 }

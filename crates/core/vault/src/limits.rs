@@ -73,6 +73,8 @@ pub const ROTATION_MS_MIN: u64 = 3_600_000;
 
 /// HSMs of a cluster (CloudHSM: 28), witnesses not counted.
 pub const HSMS_MAX: usize = 28;
+/// Recoveries of which the state remembers where they branched off.
+pub const FENCE_ENDS_MAX: usize = 64;
 /// Witnesses of a cluster: one makes two HSMs' votes odd.
 pub const WITNESSES_MAX: usize = 1;
 /// An HSM's identifier, in characters.

@@ -95,6 +95,7 @@ impl State {
             topology.version = self.progress.applied;
             topology.secrets_epoch = secrets_epoch;
             topology.fence = 0;
+            topology.fence_ends.clear();
             topology.departures.clear();
             topology.serial_number = serial_number.unwrap_or_default();
             // No older HSM has ever been in this cluster.
@@ -174,6 +175,15 @@ impl State {
     #[must_use]
     pub fn lineage_history(&self) -> &[u8] {
         self.topology.as_ref().map_or(&[], |topology| &topology.lineage_history)
+    }
+
+    /// Each earlier fence of this lineage, with the last entry that its recovery has kept. The lost majority may have
+    /// backups from further on.
+    pub fn fence_ends(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.topology
+            .iter()
+            .flat_map(|topology| &topology.fence_ends)
+            .map(|(fence, index)| (*fence, *index))
     }
 
     /// Skips the handles that lost entries may have assigned.

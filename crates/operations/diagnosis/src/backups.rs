@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 use strongroom_pki::calendar;
-use strongroom_provisioner::directory::{ClusterDir, shell_quote};
-use strongroom_provisioner::driver::other_clusters;
+use strongroom_provisioner::directory::{ClusterDir, HsmDescription, shell_quote};
+use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::driver::{ServerClient, other_clusters};
 use strongroom_provisioner::operations::drill::age_text;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::backup::{BackupReport, DivergedBackup};
@@ -11,6 +12,18 @@ use strongroom_wire::health::{Problem, ProblemKind};
 
 /// For this long after a restore, `status` asks the old servers. Later their addresses are likely somebody else's.
 const FORMER_SERVERS_DAYS: u64 = 90;
+
+/// Has a server look at its destination, which it otherwise does once a minute. Returns whether it did.
+pub(crate) fn refresh(
+    cluster_dir: &ClusterDir,
+    hsm: &HsmDescription,
+    status: &StatusReply,
+) -> bool {
+    let server = ServerClient::of(cluster_dir, hsm).filter(|_| status.backups.is_some());
+    server.is_some_and(|it| {
+        it.open().and_then(|mut it| it.call(&ServerRequest::RefreshBackups)).is_ok()
+    })
+}
 
 pub(crate) fn to_json(report: &BackupReport) -> Value {
     json!({

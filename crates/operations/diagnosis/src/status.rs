@@ -103,7 +103,11 @@ fn fetch(
 ) -> Vec<HsmStatus> {
     let hsms = &description.hsms;
     let statuses = in_parallel(hsms, |hsm| {
-        let status = driver::connect(cluster_dir, hsm)?.status_with_digest(digest)?;
+        let mut admin = driver::connect(cluster_dir, hsm)?;
+        let mut status = admin.status_with_digest(digest)?;
+        if backups::refresh(cluster_dir, hsm, &status) {
+            status = admin.status_with_digest(digest)?;
+        }
         let set_up = health::of_gateway_set_up(cluster_dir, description, hsm, &status);
         let client = ClientView::of(cluster_dir, hsm, &status);
         let mut found = HsmStatus::new(cluster_dir, hsm.clone(), Ok(status), client);

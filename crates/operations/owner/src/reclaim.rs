@@ -2,6 +2,8 @@
 //!
 //! Clients follow the highest sequence that they have seen, so the cluster's key is signed again with a higher one.
 
+use std::collections::BTreeSet;
+
 use strongroom_pki::{ClusterClaims, calendar};
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
@@ -21,8 +23,9 @@ pub fn run(session: &OwnerSession, above: Option<u64>, progress: &Progress) -> R
         bail!("--above is too large: give the number from the client's message");
     }
     let description = owner_dir.description()?;
-    let found: Vec<_> =
-        ServerClient::all(owner_dir, &description).map(|it| (diverged_backups(&it), it)).collect();
+    let found: Vec<_> = ServerClient::all(owner_dir, &description)
+        .map(|it| (DivergedBackups::of(&it), it))
+        .collect();
     let sequence = |backup: &DivergedBackup| {
         let certificate = servers::verify_cluster_certificate(
             owner_dir,
@@ -31,7 +34,8 @@ pub fn run(session: &OwnerSession, above: Option<u64>, progress: &Progress) -> R
         );
         ClusterClaims::of(&certificate.ok()?).sequence
     };
-    let known = found.iter().flat_map(|(backups, _)| backups).filter_map(sequence).chain(above);
+    let known =
+        found.iter().flat_map(|(backups, _)| &backups.present).filter_map(sequence).chain(above);
     // An unknown cluster may have been signed within this second.
     let floor = known.fold(calendar::now(), u64::max);
     servers::certify_newest_key(owner_dir, &description, kit, progress)?;
@@ -39,18 +43,42 @@ pub fn run(session: &OwnerSession, above: Option<u64>, progress: &Progress) -> R
     progress.step(format_args!(
         "the cluster's key signed with the sequence {sequence}: a client that reaches this cluster refuses the others from then on"
     ));
-    for (backups, server) in found.into_iter().filter(|(backups, _)| !backups.is_empty()) {
-        server.call(&ServerRequest::DismissBackups(
-            backups.into_iter().map(|it| it.name).collect(),
-        ))?;
+    let reported: BTreeSet<_> =
+        found.iter().flat_map(|(it, _)| &it.reported).map(|it| it.name.clone()).collect();
+    for (_, server) in found.iter().filter(|(it, _)| !it.present.is_empty()) {
+        server.call(&ServerRequest::DismissBackups(reported.iter().cloned().collect()))?;
+    }
+    let present: BTreeSet<_> =
+        found.iter().flat_map(|(it, _)| &it.present).map(|it| &it.name).collect();
+    for name in present {
+        match reported.contains(name) {
+            true => progress.step(format_args!("`status` stops warning of {name}; the file stays")),
+            false => progress.step(format_args!(
+                "! another cluster has a new backup, {name}: see `strongroom status{}`",
+                owner_dir.dir_option()
+            )),
+        }
     }
     Ok(())
 }
 
-/// A server that is down is reported elsewhere.
-fn diverged_backups(server: &ServerClient<'_>) -> Vec<DivergedBackup> {
-    // It makes the server look at its destination now.
-    let _ = server.open().and_then(|mut it| it.call(&ServerRequest::ListBackups));
-    let status = server.connect().and_then(|mut it| it.status());
-    status.ok().and_then(|it| it.backups).unwrap_or_default().diverged
+/// Those at one server's destination.
+struct DivergedBackups {
+    /// What `status` can have shown the owner. Only these are dismissed.
+    reported: Vec<DivergedBackup>,
+    present: Vec<DivergedBackup>,
+}
+
+impl DivergedBackups {
+    /// A server that is down is reported elsewhere.
+    fn of(server: &ServerClient<'_>) -> Self {
+        let ask = || {
+            let status = server.connect().and_then(|mut it| it.status());
+            status.ok().and_then(|it| it.backups).unwrap_or_default().diverged
+        };
+        let reported = ask();
+        // It makes the server look at its destination, however long that takes.
+        let _ = server.open().and_then(|mut it| it.call(&ServerRequest::ListBackups));
+        Self { reported, present: ask() }
+    }
 }

@@ -15,7 +15,7 @@ use strongroom_provisioner::kit::protect_memory;
 use strongroom_provisioner::{Error, Result, bail, certificates};
 use strongroom_wire::PORT_SUPERVISOR;
 
-use crate::backups::{self, BackupSchedule};
+use crate::backups::{self, BackupSchedule, ClusterBackups};
 use crate::destination_check::DestinationCheck;
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
 use crate::{ServerSettings, gateway, hsm_process, listener, monitoring};
@@ -24,6 +24,8 @@ use crate::{ServerSettings, gateway, hsm_process, listener, monitoring};
 const PROCESS_INTERVAL: Duration = Duration::from_millis(100);
 /// How old `/ready` and `/metrics` are at most, and how often a schedule is looked at.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// Docker kills a container 10 s after it has asked it to stop.
+const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often names are resolved: well within the 10 s for which clients retry.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -60,6 +62,9 @@ pub fn run(settings: ServerSettings, wait_for_signal: impl FnOnce() + Send + 'st
     start_tasks(&server)?;
 
     let reason = reason.recv().unwrap_or(ShutdownReason::Signal);
+    if reason == ShutdownReason::Signal {
+        make_last_backup(&server);
+    }
     gateway::stop_all(&server);
     hsm_process::stop(&server);
     if reason == ShutdownReason::Restart {
@@ -71,6 +76,20 @@ pub fn run(settings: ServerSettings, wait_for_signal: impl FnOnce() + Send + 'st
     }
     tracing::info!("stopped");
     Ok(())
+}
+
+/// The whole site may be shutting down for good.
+fn make_last_backup(server: &Arc<ServerSupervisor>) {
+    let Some(claimed) = server.claimed() else { return };
+    let (sender, outcome) = mpsc::channel();
+    let spawned = spawn(server, "last-backup", move |server| {
+        drop(sender.send(ClusterBackups::new(&server, &claimed).save_before_stop()));
+    });
+    if let Err(e) =
+        spawned.and_then(|()| outcome.recv_timeout(LAST_BACKUP_TIMEOUT).map_err(Error::other)?)
+    {
+        tracing::warn!("stopping without a backup of the last changes: {e}");
+    }
 }
 
 /// Each task has a thread, so that a slow resolver or bucket holds up no other.

@@ -98,6 +98,10 @@ pub(crate) fn handle<'a>(
         ServerRequest::DismissBackups(names) => {
             backups.edit_notes(|notes| notes.dismissed.extend(names))?
         }
+        ServerRequest::RefreshBackups => backups.refresh_unless_busy(),
+        ServerRequest::ListBackupServers => {
+            return Ok((ServerReply::Servers(backups.servers_of_all_lineages()?), follow_up));
+        }
         ServerRequest::SetGateway(credentials) => gateway::configure(server, claimed, credentials)?,
     }
     let info = ServerInfo {
@@ -117,6 +121,8 @@ fn required_role(request: &ServerRequest) -> CallerRole {
         ServerRequest::Describe
         | ServerRequest::Report
         | ServerRequest::Relay
+        | ServerRequest::RefreshBackups
+        | ServerRequest::ListBackupServers
         | ServerRequest::ListBackups
         | ServerRequest::ListBackupsBefore(_) => CallerRole::Viewer,
         ServerRequest::Start { .. }

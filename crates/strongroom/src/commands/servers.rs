@@ -311,6 +311,10 @@ fn print_next_steps(
     progress: &Progress,
 ) -> Result {
     let option = owner_dir.dir_option();
+    let kit = match cluster.kit_file == owner_dir.kit_file() {
+        true => String::new(),
+        false => format!(" --kit {}", shell_quote(&cluster.kit_file.to_string_lossy())),
+    };
     let config = shell_quote(&owner_dir.client_config().display().to_string());
     progress.line(format_args!(
         "Ready after {} ms. This is software, not FIPS-validated.\n\n\
@@ -318,7 +322,7 @@ fn print_next_steps(
          Next:\n  \
          export STRONGROOM_CONFIG={config}     # on each client\n  \
          strongroom status{option}\n  \
-         strongroom backup drill{option}",
+         strongroom backup drill{option}{kit}",
         progress.total_ms(),
         cluster.kit_file.display(),
     ));

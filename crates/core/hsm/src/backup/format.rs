@@ -137,7 +137,7 @@ pub struct BackupDescription {
     /// Its place in the cluster's history. Version 0.3.0 leaves out this and the next two.
     #[prost(message, optional, tag = "14")]
     pub position: Option<BackupPosition>,
-    /// The backups that its lineage descends from.
+    /// The restores and recoveries that have led to it.
     #[prost(message, repeated, tag = "15")]
     pub origins: Vec<LineageOrigin>,
     /// The name and the address of each of the cluster's servers, as `HOST:PORT`.

@@ -16,9 +16,14 @@ pub(crate) fn position(state: &State) -> BackupPosition {
     BackupPosition { lineage: state.lineage_id(), fence: state.fence(), index: state.applied().0 }
 }
 
-/// Where the state's lineage comes from.
+/// Where the state comes from: its restores and its recoveries.
 pub(crate) fn history(state: &State) -> LineageHistory {
-    LineageHistory::decode(state.lineage_history()).unwrap_or_default()
+    let mut history = LineageHistory::decode(state.lineage_history()).unwrap_or_default();
+    history.origins.extend(state.fence_ends().map(|(fence, index)| LineageOrigin {
+        position: Some(BackupPosition { lineage: state.lineage_id(), fence, index }),
+        made_ms: 0,
+    }));
+    history
 }
 
 /// The name and the address of each server, as `HOST:PORT`. A successor may take over the names.

@@ -160,6 +160,14 @@ impl State {
             self.expel(node, false);
         }
         if let Some(topology) = &mut self.topology {
+            if topology.level >= crate::level::RECORDS_FENCE_ENDS {
+                topology
+                    .fence_ends
+                    .insert(topology.fence, self.progress.applied.0.saturating_sub(1));
+                if topology.fence_ends.len() > crate::limits::FENCE_ENDS_MAX {
+                    topology.fence_ends.pop_first();
+                }
+            }
             topology.fence = fence;
             // A released member may be the only survivor.
             topology.departures.clear();

@@ -44,6 +44,8 @@ pub(crate) struct TopologyRecord {
     pub(crate) lineage_id: u64,
     /// The restoring HSM's description of the backups that the lineage comes from. The vault does not read it.
     pub(crate) lineage_history: Vec<u8>,
+    /// The last entry that the state has from each earlier fence. Empty below level 3.
+    pub(crate) fence_ends: BTreeMap<u64, u64>,
 }
 
 pub(super) fn add_member_to(
@@ -227,6 +229,7 @@ pub(crate) fn encode_topology(topology: &TopologyRecord) -> Vec<u8> {
         departures: topology.departures.iter().map(departure_to).collect(),
         lineage_id: topology.lineage_id,
         lineage_history: topology.lineage_history.clone(),
+        fence_ends: topology.fence_ends.clone(),
     })
 }
 
@@ -259,6 +262,7 @@ pub(super) fn topology_from(value: &[u8]) -> Result<TopologyRecord, Error> {
         departures: message.departures.into_iter().map(departure_from).collect(),
         lineage_id: message.lineage_id,
         lineage_history: message.lineage_history,
+        fence_ends: message.fence_ends,
     })
 }
 

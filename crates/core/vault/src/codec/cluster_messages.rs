@@ -214,6 +214,8 @@ pub(super) struct Topology {
     pub(super) lineage_id: u64,
     #[prost(bytes = "vec", tag = "16")]
     pub(super) lineage_history: Vec<u8>,
+    #[prost(btree_map = "uint64, uint64", tag = "17")]
+    pub(super) fence_ends: std::collections::BTreeMap<u64, u64>,
 }
 
 /// 0: no limit of its own.

@@ -79,6 +79,7 @@ impl Default for TopologyRecord {
             departures: BTreeMap::new(),
             lineage_id: 0,
             lineage_history: Vec::new(),
+            fence_ends: BTreeMap::new(),
         }
     }
 }

@@ -69,6 +69,9 @@ pub(crate) fn check_hsms(
     let Some((cluster_dir, description)) = clusters.find(is_configured) else { return };
     let statuses = driver::statuses(&cluster_dir, &description.staying());
     if let Some(status) = statuses.iter().flatten().max_by_key(|status| status.log_index) {
+        if let Some(problem) = crate::backups::returned_servers(&cluster_dir, status) {
+            report.add(finding(KEYS, problem, SEE_STATUS));
+        }
         for (what, remedy) in expiry::admission_warnings(&cluster_dir, status) {
             report.add(Finding::warning("certificate chain", what, remedy));
         }

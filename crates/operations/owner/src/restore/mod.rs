@@ -18,7 +18,8 @@ use strongroom_aws::storage::StorageLocation;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayKind, HsmDescription, OwnerDir,
 };
-use strongroom_provisioner::driver::{self, other_clusters};
+use strongroom_provisioner::driver::server_protocol::{ServerReply, ServerRequest};
+use strongroom_provisioner::driver::{self, ServerClient, other_clusters};
 use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
 use strongroom_provisioner::reconcile::servers;
 use strongroom_provisioner::reconcile::{Reconciler, members::connect_to_leader};
@@ -190,6 +191,19 @@ impl RestoreCommand<'_> {
         if let Some(session) = successor {
             self.check_old_cluster(session, &source)?;
         }
+        if let Some(original) = &original {
+            let members = other_clusters::responding(
+                &*owner_dir.as_owner(original)?,
+                &self.cluster.server_names(),
+                None,
+            );
+            if let Some(member) = members.first() {
+                bail!(
+                    "{member} is a server of {} itself: name empty servers for the copy",
+                    original.cluster_id()
+                );
+            }
+        }
         let masking = settings
             .replicate_to()
             .map(|dir| MaskingKeySource::fetch(dir, kit, progress))
@@ -205,7 +219,35 @@ impl RestoreCommand<'_> {
             self.cluster.kit_file.parent().and_then(|dir| OwnerDir::at(dir).find().ok()?);
         let known = beside_kit.iter().flat_map(|it| &it.hsms).filter_map(HsmDescription::location);
         servers.extend(known.map(ToString::to_string).chain(source.header.servers.iter().cloned()));
-        let responding = other_clusters::responding(&session.dir, &servers, None).join(", ");
+        self.check_stopped(session, &servers)
+    }
+
+    /// An earlier successor may run under names that only the new servers' destination has.
+    fn check_other_successors(
+        &self,
+        session: &OwnerSession,
+        description: &ClusterDescription,
+        asked: &[String],
+    ) -> Result {
+        let clients = || ServerClient::all(&session.dir, description);
+        let mut servers = Vec::new();
+        for client in clients() {
+            // A destination that fails is reported later, and must not stop a restore.
+            if let Ok(ServerReply::Servers(named)) =
+                client.open()?.call(&ServerRequest::ListBackupServers)
+            {
+                servers.extend(named.into_iter().filter(|it| !asked.contains(it)));
+            }
+        }
+        let Err(refusal) = self.check_stopped(session, &servers) else { return Ok(()) };
+        for client in clients() {
+            client.open()?.call(&ServerRequest::Erase { force: false })?;
+        }
+        bail!("{refusal}\nThe new servers are empty again. A copy needs a new --dir.")
+    }
+
+    fn check_stopped(&self, session: &OwnerSession, servers: &[String]) -> Result {
+        let responding = other_clusters::responding(&session.dir, servers, None).join(", ");
         let id = session.kit.cluster_id();
         match (responding.is_empty(), self.settings.force) {
             (true, _) => {}
@@ -215,8 +257,8 @@ impl RestoreCommand<'_> {
             (false, false) => bail!(
                 "nothing was restored, because {id} still runs on {responding}, and a restored cluster would take its \
                  clients.\n  For staging, a rehearsal or one deleted key, add --copy.\n  If it has only lost its majority, \
-                 `strongroom recover` continues with the survivors.\n  To replace it, stop those servers first, or add \
-                 --force."
+                 `strongroom recover` continues with the survivors.\n  To replace it, make a last backup with \
+                 `strongroom backup create` and stop those servers, or add --force."
             ),
         }
         Ok(())
@@ -241,6 +283,9 @@ impl RestoreCommand<'_> {
         mut description: ClusterDescription,
         backup: PreparedBackup,
     ) -> Result {
+        if self.settings.copy.is_none() {
+            self.check_other_successors(session, &description, &backup.source.header.servers)?;
+        }
         let had_kit = backup.source.header.kit;
         transfer::run(self, session, &mut description, backup)?;
         self.finish(session, description, had_kit)

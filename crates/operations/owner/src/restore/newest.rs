@@ -7,7 +7,7 @@ use strongroom_hsm::BackupDescription;
 use strongroom_pki::{Certificate, ClusterClaims, calendar};
 use strongroom_provisioner::backup_files::{
     self, BackupKind, BackupName, CHANGES_DIR, CLOCK_SKEW_SECONDS, EXTENSION, LineageNotes,
-    is_ancestor,
+    is_abandoned, is_ancestor,
 };
 use strongroom_provisioner::driver::other_clusters::server_list;
 use strongroom_provisioner::{Error, Result, bail};
@@ -19,6 +19,8 @@ struct CandidateBackup {
     header: BackupDescription,
     /// Its lineage has lost changes that it has.
     is_rolled_back: bool,
+    /// Its HSM is in one of several clusters with the same lineage.
+    shares_lineage: bool,
 }
 
 /// `place` is a destination, a cluster's directory in one, or any directory of backups. `cluster_id` is the kit's.
@@ -102,21 +104,23 @@ fn read_candidates(
     mut files: Vec<(Option<BackupName>, String)>,
 ) -> Result<Vec<CandidateBackup>> {
     files.sort();
-    let mut rolled_back = BTreeSet::new();
+    let (mut rolled_back, mut foreign_hsms) = (BTreeSet::new(), BTreeSet::new());
     let lineages: BTreeSet<_> = files
         .iter()
         .filter_map(|(name, _)| cluster_id.zip(name.as_ref().map(BackupName::lineage)))
         .collect();
     for (id, lineage) in lineages {
         // A restore must not need more than the backups.
-        rolled_back
-            .extend(LineageNotes::read(storage, id, lineage).unwrap_or_default().rolled_back);
+        let notes = LineageNotes::read(storage, id, lineage).unwrap_or_default();
+        rolled_back.extend(notes.rolled_back);
+        foreign_hsms.extend(notes.foreign_hsms);
     }
     let (mut candidates, mut confirmed) = (Vec::<CandidateBackup>::new(), BTreeSet::new());
     for (name, path) in files.into_iter().rev() {
         let position = name.as_ref().and_then(|it| it.position);
         let is_rolled_back = name.as_ref().is_some_and(|it| rolled_back.contains(&it.text));
-        let cluster = position.map(|it| (it.lineage, is_rolled_back));
+        let foreign_hsm = name.as_ref().and_then(|it| foreign_hsms.get(&it.hsm_id));
+        let cluster = position.map(|it| (it.lineage, it.fence, is_rolled_back, foreign_hsm));
         if cluster.is_some_and(|it| confirmed.contains(&it)) {
             continue;
         }
@@ -127,7 +131,12 @@ fn read_candidates(
             Ok(header) if cluster_id.is_some_and(|id| id != header.cluster_id) => {}
             Ok(header) => {
                 confirmed.extend(cluster.filter(|_| header.position == position));
-                candidates.push(CandidateBackup { path, header, is_rolled_back });
+                candidates.push(CandidateBackup {
+                    path,
+                    header,
+                    is_rolled_back,
+                    shares_lineage: foreign_hsm.is_some(),
+                });
             }
             // Old files may be in cold storage.
             Err(_) if name.is_some_and(is_older) => {}
@@ -166,8 +175,13 @@ impl CandidateBackup {
             (None, None) => is_later(),
             (None, Some(_)) => false,
         };
+        let has_same_members = self.sequence() == other.sequence()
+            || this.servers.iter().any(|it| that.servers.contains(it));
+        let has_branched = self.is_rolled_back != other.is_rolled_back
+            || is_abandoned(that.position, &this.origins)
+            || ((self.shares_lineage || other.shares_lineage) && !has_same_members);
         this.cluster_id == that.cluster_id
-            && ((is_same_history && self.is_rolled_back == other.is_rolled_back)
+            && ((is_same_history && !has_branched)
                 || is_ancestor(that.position, that.made_ms, &this.origins))
     }
 
@@ -202,7 +216,12 @@ mod tests {
             origins,
             ..BackupDescription::default()
         };
-        CandidateBackup { path: path.to_owned(), header, is_rolled_back: false }
+        CandidateBackup {
+            path: path.to_owned(),
+            header,
+            is_rolled_back: false,
+            shares_lineage: false,
+        }
     }
 
     fn newest(candidates: &[CandidateBackup]) -> String {

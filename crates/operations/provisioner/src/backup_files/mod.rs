@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_aws::storage::Storage;
 use strongroom_hsm::{BACKUP_HEAD_BYTES_MAX, BackupDescription, read_backup_description};
 
-pub use self::name::{BackupKind, BackupName, EXTENSION, is_ancestor};
+pub use self::name::{BackupKind, BackupName, EXTENSION, is_abandoned, is_ancestor};
 
 /// The directory with each cluster's backups after changes.
 pub const CHANGES_DIR: &str = "changes";
@@ -33,6 +33,9 @@ pub struct LineageNotes {
     pub drill_time: Option<u64>,
     /// Backups with changes that this lineage lacks, because its disks were set back.
     pub rolled_back: BTreeSet<String>,
+    /// HSMs that a cluster of this lineage has seen making backups without being its members. A restore by version
+    /// 0.3.0 began no lineage, so two clusters can share one.
+    pub foreign_hsms: BTreeSet<String>,
     /// Diverged backups that the owner has dealt with.
     pub dismissed: BTreeSet<String>,
 }

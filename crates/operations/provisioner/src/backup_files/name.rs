@@ -107,13 +107,21 @@ pub fn is_ancestor(
     made_ms: u64,
     origins: &[LineageOrigin],
 ) -> bool {
-    origins.iter().any(|origin| {
-        let restored = origin.position.unwrap_or_default();
-        match position {
-            Some(position) => position.lineage == restored.lineage && position <= restored,
-            None => restored.lineage == 0 && made_ms <= origin.made_ms,
-        }
-    })
+    !is_abandoned(position, origins)
+        && origins.iter().any(|origin| {
+            let restored = origin.position.unwrap_or_default();
+            match position {
+                Some(position) => position.lineage == restored.lineage && position <= restored,
+                None => restored.lineage == 0 && made_ms <= origin.made_ms,
+            }
+        })
+}
+
+/// Whether a backup is from beyond a point at which one of these restores or recoveries branched off.
+pub fn is_abandoned(position: Option<BackupPosition>, origins: &[LineageOrigin]) -> bool {
+    let mut pairs = origins.iter().filter_map(|origin| origin.position.zip(position));
+    pairs
+        .any(|(end, it)| (it.lineage, it.fence) == (end.lineage, end.fence) && it.index > end.index)
 }
 
 fn split_position(maker: &str) -> Option<(&str, u64, u64)> {

@@ -25,6 +25,8 @@ use crate::{Error, Result, usage};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// For the handshake and a simple answer.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// `status` must not wait for a destination that hangs.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// For starting or stopping a process, or asking a bucket.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// A backup of a million keys has half a gigabyte.
@@ -77,7 +79,7 @@ impl ServerConnection {
             (ServerGreeting::Refused(problem), Some(_)) => return Err(refused(problem)),
             (_, None) => {
                 return Err(refused(
-                    "it belongs to another owner. Check the name; to use it anyway, stop it and empty its --dir, \
+                    "it belongs to another owner or cluster. Check the name. Only if nobody needs that cluster, stop it and empty its --dir, \
                      which destroys its keys"
                         .to_owned(),
                 ));
@@ -112,6 +114,7 @@ impl ServerConnection {
             ServerRequest::ArchiveAudit
             | ServerRequest::CreateBackup
             | ServerRequest::FetchBackup(_) => BACKUP_TIMEOUT,
+            ServerRequest::RefreshBackups => REFRESH_TIMEOUT,
             _ => PROCESS_TIMEOUT,
         };
         let mut exchange = || {

@@ -83,10 +83,15 @@ pub enum ServerRequest {
     ListBackupsBefore(String),
     /// After the reply, send this backup's bytes.
     FetchBackup(String),
-    /// Note that a drill of one of the cluster's backups has just passed. Version 0.3.0 knows neither this nor the next.
+    /// Note that a drill of one of the cluster's backups has just passed. Version 0.3.0 knows neither this nor the
+    /// next three.
     RecordDrill,
     /// Stop reporting these diverged backups, and older ones of their clusters.
     DismissBackups(Vec<String>),
+    /// Look at the destination now, so that the next status is current.
+    RefreshBackups,
+    /// Name the servers in the newest backup of each lineage at the destination. The HSM needs no cluster for that.
+    ListBackupServers,
     /// Run a gateway with these credentials.
     SetGateway(GatewayCredentials),
 }
@@ -102,6 +107,8 @@ pub enum ServerReply {
     Backups(Vec<StoredBackup>),
     /// In place of `Backups`, if the list is too long for a line: its end, oldest first.
     NewestBackups(Vec<StoredBackup>),
+    /// To [`ServerRequest::ListBackupServers`].
+    Servers(Vec<String>),
     /// It was not done, and why.
     Refused(String),
 }

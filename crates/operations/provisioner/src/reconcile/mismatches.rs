@@ -56,7 +56,8 @@ pub fn too_old(
 /// The cure for a directory that knows none of the cluster's servers.
 pub fn replaced_servers_cure(cluster_dir: &ClusterDir) -> String {
     format!(
-        "If another copy of this directory has replaced its servers, run `strongroom init SERVER…{}` with today's names",
+        "If another copy of this directory has replaced its servers, run `strongroom init SERVER…{}` with today's names. \
+         After a restore, use the restored cluster's directory",
         cluster_dir.dir_option()
     )
 }

@@ -1,9 +1,12 @@
 //! The last listing of the destination, and which of its files are this cluster's. It does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use strongroom_provisioner::backup_files::{BackupKind, BackupName, LineageNotes, is_ancestor};
+use strongroom_provisioner::backup_files::{
+    BackupKind, BackupName, LineageNotes, is_abandoned, is_ancestor,
+};
 use strongroom_wire::backup::{BackupPosition, LineageOrigin};
 
 /// So that a command can still fetch the one that it has just listed.
@@ -17,6 +20,11 @@ pub(super) struct BackupCatalog {
     /// How far this server's HSM has come.
     pub position: BackupPosition,
     pub origins: Vec<LineageOrigin>,
+    /// Every HSM that this server has known as a member.
+    pub members: BTreeSet<String>,
+    /// The backups that were there at this server's start. Its disk may have been set back since they were made, and
+    /// then has other changes under the same indexes.
+    pub from_before_start: BTreeSet<BackupName>,
 }
 
 impl BackupCatalog {
@@ -25,10 +33,24 @@ impl BackupCatalog {
         self.files.iter().filter(|(name, _)| self.is_own(name)).map(|(name, bytes)| (name, *bytes))
     }
 
-    /// The position up to which a backup has all of this HSM's changes. One from further on proves nothing yet: this
-    /// HSM's disk may have been set back.
+    /// The position up to which a backup is known to have all of this HSM's changes.
     pub(super) fn saved_position(&self) -> Option<BackupPosition> {
-        self.own().rev().filter_map(|(name, _)| name.position).find(|it| *it <= self.position)
+        let proven = self.own().rev().filter(|(name, bytes)| {
+            *bytes > 0
+                && self.members.contains(&name.hsm_id)
+                && !self.from_before_start.contains(name)
+        });
+        proven.filter_map(|(name, _)| name.position).find(|it| *it <= self.position)
+    }
+
+    /// The non-members that have made a backup in this lineage while this server was watching, in seconds since 1970.
+    pub(super) fn new_foreign_hsms(&self, watched: RangeInclusive<u64>) -> BTreeSet<String> {
+        let recent = self.own().filter(|(name, _)| watched.contains(&(name.time_ms / 1000)));
+        recent
+            .map(|(name, _)| &name.hsm_id)
+            .filter(|id| !self.members.contains(*id))
+            .cloned()
+            .collect()
     }
 
     /// Whether a scheduled backup is younger than this. One from the future must not hold up all others.
@@ -42,11 +64,13 @@ impl BackupCatalog {
     /// The backups that a new one displaces. It counts rather than dates them, so that no clock can delete all.
     pub(super) fn expired(&self, new: &BackupName, kept: usize) -> Vec<BackupName> {
         let is_change = new.kind == BackupKind::Change;
-        let fence = |name: &BackupName| name.position.map(|it| it.fence);
-        // The last ones before a recovery may have keys that it has lost.
-        let older = self
-            .of_kind(new.kind)
-            .filter(|it| *it != new && (!is_change || fence(it) == fence(new)));
+        // The last ones before a recovery, or of an unknown HSM, may have keys that this cluster lacks.
+        let is_superseded = |name: &BackupName| {
+            name.position.map(|it| it.fence) == new.position.map(|it| it.fence)
+                && self.members.contains(&name.hsm_id)
+        };
+        let older =
+            self.of_kind(new.kind).filter(|it| *it != new && (!is_change || is_superseded(it)));
         let mut older: Vec<_> = older.cloned().collect();
         older.truncate((older.len() + 1).saturating_sub(if is_change {
             CHANGE_BACKUPS_KEPT
@@ -61,12 +85,12 @@ impl BackupCatalog {
     pub(super) fn has_lost(&self, seen: BackupPosition, kept: usize) -> bool {
         self.of_kind(BackupKind::Scheduled).all(|name| name.position > Some(seen))
             && self.of_kind(BackupKind::Scheduled).count() < kept
-            && self.of_kind(BackupKind::Manual).next().is_none()
+            && self.of_kind(BackupKind::Manual).all(|name| name.position < Some(seen))
     }
 
     /// The newest backup of each other cluster that may have changes that this one lacks.
     pub(super) fn diverged(&self, now: u64) -> Vec<BackupName> {
-        let cluster = |name: &BackupName| name.position.map(|it| it.lineage);
+        let cluster = |name: &BackupName| name.position.map(|it| (it.lineage, it.fence));
         let dismissed: Vec<_> =
             self.notes.dismissed.iter().filter_map(|it| BackupName::parse(it)).collect();
         let others = self.files.keys().filter(|name| {
@@ -79,6 +103,15 @@ impl BackupCatalog {
         newest.into_values().cloned().collect()
     }
 
+    /// This cluster's backups whose HSMs it knows.
+    pub(super) fn of_members(&self) -> Vec<BackupName> {
+        self.own()
+            .map(|(name, _)| name)
+            .filter(|name| self.members.contains(&name.hsm_id))
+            .cloned()
+            .collect()
+    }
+
     pub(super) fn of_kind(&self, kind: BackupKind) -> impl DoubleEndedIterator<Item = &BackupName> {
         self.own().map(|(name, _)| name).filter(move |name| name.kind == kind)
     }
@@ -86,7 +119,10 @@ impl BackupCatalog {
     fn is_own(&self, name: &BackupName) -> bool {
         name.lineage() == self.position.lineage
             && name.position.is_none_or(|it| it.fence <= self.position.fence)
+            && !is_abandoned(name.position, &self.origins)
             && !self.notes.rolled_back.contains(&name.text)
+            && (self.members.contains(&name.hsm_id)
+                || !self.notes.foreign_hsms.contains(&name.hsm_id))
     }
 }
 
@@ -110,7 +146,8 @@ mod tests {
         names: impl IntoIterator<Item = BackupName>,
     ) -> BackupCatalog {
         BackupCatalog {
-            files: names.into_iter().map(|it| (it, 0)).collect(),
+            files: names.into_iter().map(|it| (it, 1)).collect(),
+            members: ["hsm-a".to_owned()].into(),
             position,
             ..BackupCatalog::default()
         }
@@ -149,6 +186,36 @@ mod tests {
         assert_eq!(catalog.diverged(0), []);
         catalog.files.insert(name(0, 8, Scheduled), 0);
         assert_eq!(catalog.diverged(0), [name(0, 8, Scheduled)]);
+    }
+
+    #[test]
+    fn backups_from_before_the_start_save_nothing() {
+        let mut catalog = catalog(at(0, 9), [name(0, 8, Change)]);
+        catalog.from_before_start.insert(name(0, 8, Change));
+        assert_eq!(catalog.saved_position(), None);
+    }
+
+    #[test]
+    fn lost_majoritys_backups_diverge_and_stay() {
+        let recovered = BackupPosition { fence: 1, ..at(0, 9) };
+        let mut catalog = catalog(recovered, [name(0, 5, Manual), name(0, 6, Manual)]);
+        catalog.origins = vec![LineageOrigin { position: Some(at(0, 5)), made_ms: 0 }];
+        assert_eq!(catalog.diverged(0), [name(0, 6, Manual)]);
+        assert_eq!(
+            catalog.expired(&BackupName::new(0, "hsm-a", recovered, Manual), 1),
+            [name(0, 5, Manual)]
+        );
+    }
+
+    #[test]
+    fn new_backup_of_a_non_member_is_another_clusters() {
+        let other = BackupName::new(5000, "hsm-b", at(0, 3), Change);
+        let mut catalog = catalog(at(0, 9), [name(0, 8, Change), other.clone()]);
+        assert!(catalog.new_foreign_hsms(6..=2000).is_empty());
+        catalog.notes.foreign_hsms = catalog.new_foreign_hsms(4..=2000);
+        // The other cluster writes to the same notes.
+        catalog.notes.foreign_hsms.insert("hsm-a".to_owned());
+        assert_eq!(catalog.diverged(0), [other]);
     }
 
     #[test]

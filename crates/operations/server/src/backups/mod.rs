@@ -13,6 +13,7 @@ mod scratch;
 mod state;
 mod store;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 
 use strongroom_hsm::describe_backup;
@@ -82,6 +83,52 @@ impl<'a> ClusterBackups<'a> {
         Ok((self.store.describe(&name, file.metadata().map_err(Error::file(&copy.0))?.len()), file))
     }
 
+    /// Lists the destination for a `status`, unless a listing hangs. The schedule reports failures.
+    pub(crate) fn refresh_unless_busy(&self) {
+        if self.server.listing_turn.try_lock().is_ok() {
+            let _ = self.refresh();
+        }
+    }
+
+    /// The servers in the newest backup of each lineage.
+    pub(crate) fn servers_of_all_lineages(&self) -> Result<Vec<String>> {
+        let mut files =
+            [self.store.list(BackupKind::Scheduled)?, self.store.list(BackupKind::Change)?]
+                .concat();
+        files.sort();
+        let newest: BTreeMap<_, _> = files.iter().map(|(name, _)| (name.lineage(), name)).collect();
+        let mut servers = BTreeSet::new();
+        for name in newest.into_values() {
+            servers.extend(self.store.describe_diverged(name)?.servers);
+        }
+        Ok(servers.into_iter().collect())
+    }
+
+    /// Saves the changes that no backup has, whatever the budget, because the server is about to stop.
+    pub(crate) fn save_before_stop(&self) -> Result {
+        let ServerSupervisor { settings, backups, backup_turn, .. } = self.server;
+        if settings.backup_budget_bytes == 0
+            || !self.server.sample().is_some_and(|it| schedule::can_back_up(&it))
+        {
+            return Ok(());
+        }
+        let _turn = lock(backup_turn);
+        let status = self.server.connect(self.claimed)?.status()?;
+        lock(backups).observe(&status, settings);
+        self.save_changes_if(|| lock(backups).unsaved.oldest().is_some())
+    }
+
+    /// Another server may have been faster, so it looks first. The caller holds `backup_turn`.
+    fn save_changes_if(&self, is_due: impl Fn() -> bool) -> Result {
+        if is_due() {
+            self.refresh_changes()?;
+        }
+        if is_due() {
+            self.store_new(BackupKind::Change)?;
+        }
+        Ok(())
+    }
+
     /// Changes what this cluster's servers remember at the destination.
     pub(crate) fn edit_notes(&self, edit: impl FnOnce(&mut LineageNotes)) -> Result {
         self.store.edit_notes(self.lineage(), edit)?;
@@ -107,7 +154,7 @@ impl<'a> ClusterBackups<'a> {
         let scheduled = self.store.list(BackupKind::Scheduled)?;
         // Scheduled backups must go on if only that directory fails. A backup after a change reports it.
         let (changes, notes) = (self.store.list(BackupKind::Change), self.store.notes(lineage));
-        let diverged = {
+        let foreign = {
             let mut state = lock(backups);
             state.is_on_data_file_system = is_on_data_file_system;
             if let Ok(notes) = notes {
@@ -115,8 +162,14 @@ impl<'a> ClusterBackups<'a> {
             }
             state.set_scheduled(scheduled, settings);
             state.set_changes(changes.unwrap_or_default(), settings);
-            state.catalog.diverged(calendar::now())
+            let foreign = state.new_foreign_hsms();
+            state.catalog.notes.foreign_hsms.extend(foreign.clone());
+            foreign
         };
+        if !foreign.is_empty() {
+            self.store.edit_notes(lineage, |notes| notes.foreign_hsms.extend(foreign))?;
+        }
+        let diverged = lock(backups).catalog.diverged(calendar::now());
         let diverged =
             diverged.iter().take(DIVERGED_MAX).map(|name| self.store.describe_diverged(name));
         let diverged = diverged.collect::<Result<_>>()?;
@@ -136,8 +189,7 @@ impl<'a> ClusterBackups<'a> {
     fn store_new(&self, kind: BackupKind) -> Result<StoredBackup> {
         let (server, claim) = (self.server, self.claimed.claim());
         let (made, read_back) = (ScratchFile::new(server)?, ScratchFile::new(server)?);
-        let mut earlier: Vec<_> =
-            lock(&server.backups).catalog.own().map(|(name, _)| name.clone()).collect();
+        let mut earlier = lock(&server.backups).catalog.of_members();
         let request = MakeBackup { fleet: false, kit_key: claim.backup_key.clone() };
         server.connect(self.claimed)?.back_up_for(&made.0, request)?;
         let header = describe_backup(&made.0).map_err(Error::file(&made.0))?;

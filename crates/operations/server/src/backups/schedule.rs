@@ -82,13 +82,7 @@ impl BackupSchedule {
 
 fn back_up_changes(backups: &ClusterBackups<'_>, sample: &HsmSample) -> Result {
     let _turn = lock(&backups.server.backup_turn);
-    if is_change_due(backups.server, sample) {
-        backups.refresh_changes()?;
-    }
-    if is_change_due(backups.server, sample) {
-        backups.store_new(BackupKind::Change)?;
-    }
-    Ok(())
+    backups.save_changes_if(|| is_change_due(backups.server, sample))
 }
 
 fn is_change_due(server: &ServerSupervisor, sample: &HsmSample) -> bool {
@@ -119,7 +113,7 @@ fn rank(status: &StatusReply, first: Option<&str>) -> u32 {
 }
 
 /// A copy, or a cluster that has moved onto servers, is active before its new kit has signed its key.
-fn can_back_up(sample: &HsmSample) -> bool {
+pub(super) fn can_back_up(sample: &HsmSample) -> bool {
     let certificate = Certificate::from_der(&sample.status.cluster_certificate);
     sample.is_ready()
         && certificate.is_ok_and(|it| ClusterClaims::of(&it).backup_key_sha256.is_some())

@@ -1,6 +1,7 @@
 //! What a server knows of its backups. Its lock is never held during a request to the destination, so `status` and
 //! `/metrics` answer while that hangs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use strongroom_pki::calendar;
 use strongroom_provisioner::backup_files::{BackupKind, BackupName, CLOCK_SKEW_SECONDS};
 use strongroom_provisioner::directory::{read_json, write_json};
 use strongroom_provisioner::operations::drill::age_text;
-use strongroom_wire::admin::StatusReply;
+use strongroom_wire::admin::{HsmState, StatusReply};
 use strongroom_wire::backup::{BackupPosition, BackupReport, DivergedBackup, RecentBackup};
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::ClusterPhase;
@@ -21,6 +22,8 @@ use crate::ServerSettings;
 
 /// With the default budget, a million keys under constant change stay below this.
 const OVERDUE: Duration = Duration::from_secs(3600);
+/// A new member shows in a sample within this time.
+const SAMPLE_GAP_SECONDS: u64 = 2;
 /// A report lists this many.
 const RECENT_BACKUPS: usize = 12;
 /// A shorter exposure is not worth a write to the disk.
@@ -37,6 +40,8 @@ pub(crate) struct BackupState {
     pub(super) is_deletion_failing: bool,
     /// `None` until the HSM has reported an active cluster.
     last_change: Option<BackupPosition>,
+    /// The time in which the HSM has been serving without a gap, and so has seen every member. In seconds since 1970.
+    watched: Option<(u64, u64)>,
     has_listed: bool,
     has_lost_backups: bool,
     record: BackupRecord,
@@ -50,6 +55,7 @@ struct BackupRecord {
     /// With these the server lists its backups while its HSM is down.
     lineage: u64,
     fence: u64,
+    members: BTreeSet<String>,
     /// A destination, with the fence and index of the newest scheduled backup that was seen there.
     seen: Option<(String, u64, u64)>,
     /// When the oldest unsaved change was seen, in seconds since 1970.
@@ -61,7 +67,8 @@ impl BackupState {
     pub(crate) fn load(dir: &Path) -> Self {
         let record: BackupRecord = read_json(&record_file(dir)).ok().flatten().unwrap_or_default();
         let position = BackupPosition { lineage: record.lineage, fence: record.fence, index: 0 };
-        let catalog = BackupCatalog { position, ..BackupCatalog::default() };
+        let catalog =
+            BackupCatalog { position, members: record.members.clone(), ..BackupCatalog::default() };
         Self { catalog, saved_record: record.clone(), record, ..Self::default() }
     }
 
@@ -85,8 +92,8 @@ impl BackupState {
             let seen = Instant::now().checked_sub(Duration::from_secs(age));
             self.unsaved.update(last_change, None, seen.unwrap_or_else(Instant::now));
             self.catalog.position = position;
-            self.catalog.origins = status.lineage_history.clone().unwrap_or_default().origins;
         }
+        self.observe_cluster(status);
         self.advance_to(position);
         (self.record.lineage, self.record.fence) = (position.lineage, position.fence);
         let exposure = self.exposure().filter(|age| *age >= REMEMBERED_EXPOSURE);
@@ -100,6 +107,22 @@ impl BackupState {
         {
             self.saved_record = self.record.clone();
         }
+    }
+
+    fn observe_cluster(&mut self, status: &StatusReply) {
+        self.catalog.origins = status.lineage_history.clone().unwrap_or_default().origins;
+        self.catalog.members.extend(status.members.iter().map(|it| it.hsm_id.clone()));
+        self.record.members.clone_from(&self.catalog.members);
+        let now = calendar::now();
+        let unbroken = self.watched.filter(|(_, last)| now.abs_diff(*last) <= SAMPLE_GAP_SECONDS);
+        let first = unbroken.map_or(now + SAMPLE_GAP_SECONDS, |(first, _)| first);
+        self.watched = (status.state() == HsmState::Serving).then_some((first, now));
+    }
+
+    /// The HSMs of other clusters in this lineage that the notes lack.
+    pub(super) fn new_foreign_hsms(&self) -> BTreeSet<String> {
+        let Some((first, last)) = self.watched else { return BTreeSet::new() };
+        self.catalog.new_foreign_hsms(first..=last.saturating_sub(SAMPLE_GAP_SECONDS))
     }
 
     /// The HSM is known to have come this far.
@@ -125,8 +148,10 @@ impl BackupState {
                 self.budget.charge(file.1, settings.backup_budget_bytes, Instant::now());
             }
         }
-        self.has_listed = true;
         self.catalog.files.extend(listed);
+        if !std::mem::replace(&mut self.has_listed, true) {
+            self.catalog.from_before_start = self.catalog.files.keys().cloned().collect();
+        }
         self.advance_to(self.catalog.position);
     }
 

@@ -1,0 +1,85 @@
+"""A cluster's history can branch without a new lineage. No backup of the other branch may then count or be deleted."""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+from harness import INIT, KIT, OWNER, Server, labels, make_key, problems, refused, strongroom, wait_for, wait_for_backup
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from cases import case, finish
+
+
+def new_server(name, *options, **settings):
+    return Server("--backup-to", f"{name}-disk", "--backup-keep", "2", *options, **settings)
+
+
+def restore(name, server, *options):
+    return ["restore", f"{name}-disk", server, "--dir", f"{name}-new", "--kit", f"{name}/recovery-kit", *OWNER, "--yes", *options]
+
+
+with case("recovery_keeps_and_names_the_lost_majoritys_backups"):
+    *majority, survivor = servers = [new_server("a") for _ in range(3)]
+    strongroom("init", *servers, "--dir", "a", *INIT)
+    survivor.kill()
+    make_key("a", "late")
+    late = Path(strongroom("backup", "create", "--dir", "a").strip())
+    for server in majority:
+        server.kill()
+    survivor.start()
+    wait_for("its HSM runs", lambda: survivor.metric("strongroom_hsm_up"))
+    strongroom("recover", "--dir", "a", *KIT, "--yes")
+    for _ in range(4):
+        strongroom("backup", "create", "--dir", "a")
+    assert late.exists() and problems("a", "cluster-diverged")
+    refused("have diverged", *restore("a", survivor))
+
+with case("key_after_a_rollback_gets_a_backup_of_its_own"):
+    server = new_server("b")
+    strongroom("init", server, "--dir", "b", *INIT)
+    server.stop()
+    shutil.copytree(server.dir, "snapshot")
+    for label in ["before", "after"]:
+        shutil.rmtree(server.dir)
+        shutil.copytree("snapshot", server.dir)
+        known = set(Path("b-disk").glob("changes/*/*.backup"))
+        server.start()
+        make_key("b", label)
+        wait_for_backup("b")
+        server.kill()
+        assert set(Path("b-disk").glob("changes/*/*.backup")) - known
+
+with case("stop_saves_pending_changes"):
+    server = new_server("c", "--backup-budget", "1MB")
+    strongroom("init", server, "--dir", "c", *INIT)
+    first = strongroom("backup", "create", "--dir", "c").strip()
+    make_key("c", "spends-the-budget")
+    wait_for("a backup", lambda: list(Path("c-disk").glob("changes/*/*.backup")))
+    make_key("c", "pending")
+    server.stop()
+    successor = new_server("c")
+    strongroom(*restore("c", successor))
+    assert "pending" in labels("c-new")
+
+with case("restore_refuses_beside_an_earlier_successor"):
+    spare, options = new_server("c"), ["--kit", "c/recovery-kit", *OWNER, "--yes"]
+    refused(f"still runs on {successor}", "restore", first, spare, "--dir", "again", *options)
+    assert spare.metric("strongroom_server_claimed") == 0
+    refused("name empty servers", "restore", first, successor, "--dir", "copy", "--copy", *options)
+    strongroom("restore", first, spare, "--dir", "again", "--force", *options)
+
+with case("cluster_that_a_released_version_restored_is_noticed"):
+    released = os.environ["RELEASED_PROGRAM"]
+    production, staging = (new_server("d", program=released) for _ in range(2))
+    strongroom("init", production, "--dir", "d", *INIT, program=released)
+    strongroom("restore", max(Path("d-disk").glob("*/*.backup")), *restore("d", staging)[2:], program=released)
+    for server in [production, staging]:
+        server.stop()
+        server.program = os.environ["STRONGROOM"]
+        server.start()
+    wait_for("the warning", lambda: make_key("d-new", "staged") or problems("d", "cluster-diverged"))
+    assert next(staging.dir.glob("hsms/*")).name not in strongroom("backup", "list", "--dir", "d")
+    refused("have diverged", "restore", "d-disk", Server(), "--dir", "d-copy", "--copy", "--kit", "d/recovery-kit", *OWNER)
+
+finish("diverged_backups")
