@@ -76,7 +76,7 @@ pub(super) fn backup_name(data: &[u8]) -> bool {
 }
 
 pub(super) fn backup_name_seeds() -> Vec<Vec<u8>> {
-    let ends = ["", "-f0-i70.manual", "-f1-i70.change.00000000000000ab"];
+    let ends = ["", "-f0-i70-c64.manual", "-f1-i70-c70.change.00000000000000ab"];
     ends.map(|end| format!("20261226T000000.009Z-hsm-abcdefghijk{end}.backup").into_bytes()).into()
 }
 

@@ -1,5 +1,6 @@
 """What the scripts on the image share. Environment: STRONGROOM, WORK_DIR, and IMAGE for the archive."""
 
+import contextlib
 import os
 import signal
 import stat
@@ -61,7 +62,11 @@ def assert_stops(container):
 
 def assert_closed_to_group(volume):
     files = [path for path in volume.rglob("*") if not path.is_symlink() and path.name != "lost+found"]
-    assert files and not [path for path in files if path.stat().st_mode & stat.S_IWGRP]
+    assert files
+    for path in files:
+        # A running server renames and deletes its temporary files.
+        with contextlib.suppress(FileNotFoundError):
+            assert not path.stat().st_mode & stat.S_IWGRP, path
 
 
 def wait_for_handler(container):

@@ -22,6 +22,10 @@ def listed():
     return [line.split()[0] for line in strongroom("backup", "list", *DIR).splitlines()]
 
 
+def last_change():
+    return strongroom("backup", "create", *DIR).rpartition("-c")[2]
+
+
 def save_key(label):
     make_key("prod", label)
     wait_for_backup("prod")
@@ -36,12 +40,13 @@ with case("each_kind_displaces_only_its_own"):
         save_key(f"key-{number}")
         strongroom("backup", "create", *DIR)
     assert set(files("cluster-*/*")) - set(files("*/*.manual.backup")) == {scheduled}
-    assert (len(files("*/*.manual.backup")), len(files("changes/*/*.backup"))) == (2, 3)
+    assert len(files("*/*.manual.backup")) == 2
+    wait_for("three stay", lambda: len(files("changes/*/*.backup")) == 3)
 
 with case("logins_are_no_change"):
-    before = listed()
+    before = last_change()
     labels("prod")
-    assert all(hsm["backups"]["has-all-changes"] for hsm in status("prod")["hsms"]) and listed() == before
+    assert all(hsm["backups"]["has-all-changes"] for hsm in status("prod")["hsms"]) and last_change() == before
 
 with case("another_server_takes_over"):
     newest = listed()[-1]

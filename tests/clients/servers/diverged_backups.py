@@ -29,7 +29,7 @@ with case("recovery_keeps_and_names_the_lost_majoritys_backups"):
         server.kill()
     survivor.start()
     wait_for("its HSM runs", lambda: survivor.metric("strongroom_hsm_up"))
-    strongroom("recover", "--dir", "a", *KIT, "--yes")
+    assert "SURVIVORS HAVE NOT APPLIED" in strongroom("recover", "--dir", "a", *KIT, "--yes")
     for _ in range(4):
         strongroom("backup", "create", "--dir", "a")
     assert late.exists() and problems("a", "cluster-diverged")
@@ -81,5 +81,25 @@ with case("cluster_that_a_released_version_restored_is_noticed"):
     wait_for("the warning", lambda: make_key("d-new", "staged") or problems("d", "cluster-diverged"))
     assert next(staging.dir.glob("hsms/*")).name not in strongroom("backup", "list", "--dir", "d")
     refused("have diverged", "restore", "d-disk", Server(), "--dir", "d-copy", "--copy", "--kit", "d/recovery-kit", *OWNER)
+
+with case("later_backup_without_a_change_is_no_divergence"):
+    lost, survivor = servers = [new_server("e") for _ in range(2)]
+    strongroom("init", *servers, "--dir", "e", *INIT)
+    restored = strongroom("backup", "create", "--dir", "e").strip()
+    labels("e")
+    lost.stop()
+    lost.start()
+    labels("e")
+    strongroom("backup", "create", "--dir", "e")
+    for server in servers:
+        server.kill()
+    successor = new_server("e", address=lost.address)
+    strongroom("restore", restored, *restore("e", successor)[2:])
+    assert not problems("e-new", "cluster-diverged")
+
+with case("recover_refuses_beside_a_successor"):
+    survivor.start()
+    wait_for("its HSM runs", lambda: survivor.metric("strongroom_hsm_up"))
+    refused(f"another cluster with this id runs on {successor}", "recover", "--dir", "e", *KIT, "--yes")
 
 finish("diverged_backups")

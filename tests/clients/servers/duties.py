@@ -79,8 +79,8 @@ assert_decrypts([first, second])
 
 # Backups come on schedule, and only the newest stay. A destination that fails is reported until it works again.
 seen = set()
-wait_for("scheduled backups", lambda: seen.update(Path("disk", cluster).glob("*.backup")) or len(seen) >= 4)
-wait_for("retention", lambda: len(list(Path("disk", cluster).glob("*.backup"))) == 2)
+wait_for("scheduled backups", lambda: seen.update(Path("disk", cluster).glob("*[0-9].backup")) or len(seen) >= 4)
+wait_for("retention", lambda: len(list(Path("disk", cluster).glob("*[0-9].backup"))) == 2)
 Path("disk", cluster).rename("aside")
 Path("disk", cluster).write_text("not a directory")
 wait_for("a warning", lambda: any("cannot make backups" in it for it in status("prod")["warnings"]))

@@ -1,14 +1,28 @@
 //! The last entry that a restore would miss. A server makes a backup when that entry is newer than its newest backup.
 
+use crate::level::STORES_LAST_CHANGE;
 use crate::user_records::USAGE_PREFIX;
 use crate::{Command, LogIndex, State};
 
 impl State {
-    /// The last entry that changed what a restore brings back. It is not stored, so it needs no level: a state that was
+    /// The last entry that changed what a restore brings back. Below level 3 it is not stored, and a state that was
     /// just loaded returns its last entry.
     #[must_use]
     pub fn last_change(&self) -> LogIndex {
         self.last_change
+    }
+
+    /// The entry that is being applied is such a change.
+    pub(crate) fn note_change(&mut self) {
+        self.last_change = self.progress.applied;
+        if self.level() >= STORES_LAST_CHANGE {
+            self.progress.last_change = self.last_change;
+        }
+    }
+
+    pub(crate) fn load_last_change(&mut self) {
+        let stored = Some(self.progress.last_change).filter(|index| index.0 > 0);
+        self.last_change = stored.unwrap_or(self.progress.applied);
     }
 }
 
@@ -112,6 +126,11 @@ mod tests {
             Command::ChargeLogin { name: "alice".to_owned(), role: crate::Role::CryptoUser },
         );
         assert_eq!(vault.state.last_change(), created);
+        assert_eq!(
+            vault.state.progress.last_change,
+            LogIndex(0),
+            "a released level stores nothing new"
+        );
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use strongroom_pki::calendar;
 use strongroom_provisioner::directory::{ClusterDir, HsmDescription, shell_quote};
-use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{ServerClient, other_clusters};
 use strongroom_provisioner::operations::drill::age_text;
 use strongroom_wire::admin::StatusReply;
@@ -20,9 +19,7 @@ pub(crate) fn refresh(
     status: &StatusReply,
 ) -> bool {
     let server = ServerClient::of(cluster_dir, hsm).filter(|_| status.backups.is_some());
-    server.is_some_and(|it| {
-        it.open().and_then(|mut it| it.call(&ServerRequest::RefreshBackups)).is_ok()
-    })
+    server.is_some_and(|it| it.refresh_backups())
 }
 
 pub(crate) fn to_json(report: &BackupReport) -> Value {
@@ -54,8 +51,9 @@ pub(crate) fn diverged_backups(cluster_dir: &ClusterDir, status: &StatusReply) -
         (cluster_dir.dir_option(), shell_quote(&cluster_dir.dir().to_string_lossy()));
     let describe = |backup: &DivergedBackup| {
         let message = format!(
-            "another cluster with this id, on {}, has made a backup that may have keys that this one lacks. If this \
-             cluster is the right one, stop the other. To rescue its keys, run `strongroom backup fetch {} --out \
+            "another cluster with this id, then on {}, has made a backup that may have keys that this one lacks. If this \
+             cluster is the right one, make sure that the other is stopped; this one may have its names by now. \
+             To rescue its keys, run `strongroom backup fetch {} --out \
              other.backup{option}` and `strongroom restore other.backup SERVER --copy --replicate-to {dir} --kit KIT \
              --dir rescue`. Then `strongroom renew --reclaim{option}` wins back its clients and ends this warning",
             other_clusters::server_list(&backup.servers),

@@ -11,6 +11,7 @@
 //! 3. [`directory`]: the laptop's files, which the kit and the servers can rebuild.
 //! 4. [`backups`], [`gateways`]: what the servers do beside their HSMs.
 //! 5. [`members`]: `add`, `replace`, `recover` and `renew`. [`upgrade`] restarts them, and [`reclaim`] wins back clients.
+//!    [`recovery_checks`] come before `recover`.
 //! 6. [`init`], [`restore`]: a new cluster, empty or from a backup. [`options`] checks theirs against an existing one.
 
 #![forbid(unsafe_code)]
@@ -24,6 +25,7 @@ pub mod members;
 pub mod options;
 mod prompts;
 pub mod reclaim;
+pub mod recovery_checks;
 pub mod restore;
 mod session;
 pub mod upgrade;

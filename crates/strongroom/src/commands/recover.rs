@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_owner::{OwnerPrompts as _, members};
+use strongroom_owner::{OwnerPrompts as _, members, recovery_checks};
 use strongroom_provisioner::Result;
 use strongroom_provisioner::operations::recover::{self, RecoveryRequest};
 
@@ -47,6 +47,9 @@ pub(crate) fn run(options: &RecoverOptions) -> Result {
         kit: target.kit(),
         confirm: &|question| prompts.confirm(question),
     };
+    if let Some(owner_dir) = target.servers() {
+        recovery_checks::run(owner_dir, &progress)?;
+    }
     let survivors = recover::run(target.dir(), &request, &progress)?;
     if let Some(session) = target.session() {
         members::keep_survivors(session, &survivors, &prompts, &progress)?;

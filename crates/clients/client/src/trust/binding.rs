@@ -37,8 +37,8 @@ impl ClusterBinding {
         let own = self.cluster_id.get_or_init(|| reported.unwrap_or(&hello.cluster_id).clone());
         match reported {
             Some(other) if other != own => Err(format!(
-                "cluster id: the HSM belongs to {other}, but this client uses {own}. To get that cluster's present \
-                 addresses, run `configure-cli --cluster-id {own}`; to change clusters, give the other id"
+                "cluster id: the HSM belongs to {other}, but this client uses {own}. Run `configure-cli --cluster-id ID` \
+                 with the one that you mean, which also gets its present addresses"
             )),
             _ => Ok(()),
         }

@@ -134,7 +134,7 @@ pub struct BackupDescription {
     /// Whether the cluster's recovery kit can open it.
     #[prost(bool, tag = "13")]
     pub kit: bool,
-    /// Its place in the cluster's history. Version 0.3.0 leaves out this and the next two.
+    /// Its place in the cluster's history. Version 0.3.0 leaves out this and the next three.
     #[prost(message, optional, tag = "14")]
     pub position: Option<BackupPosition>,
     /// The restores and recoveries that have led to it.
@@ -143,6 +143,17 @@ pub struct BackupDescription {
     /// The name and the address of each of the cluster's servers, as `HOST:PORT`.
     #[prost(string, repeated, tag = "16")]
     pub servers: Vec<String>,
+    /// No key, user or policy in it has changed after this index.
+    #[prost(uint64, tag = "17")]
+    pub last_change: u64,
+}
+
+impl BackupDescription {
+    /// The position from which on its cluster had all that is in it.
+    #[must_use]
+    pub fn change_position(&self) -> Option<BackupPosition> {
+        self.position.map(|position| BackupPosition { index: self.last_change, ..position })
+    }
 }
 
 /// A security domain, with each holder's share: the backup and enough holders suffice to restore it.

@@ -161,6 +161,7 @@ fn describe(
         salt,
         kit: false,
         position: index.map(|index| BackupPosition { index: index.0, ..lineage::position(state) }),
+        last_change: index.map_or(0, |index| index.min(state.last_change()).0),
         origins: lineage::history(state).origins,
         servers: lineage::servers(state),
     })

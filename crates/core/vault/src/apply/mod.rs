@@ -95,7 +95,7 @@ impl State {
         let needs_backup = command.needs_backup();
         let outcome = self.execute(who, command)?;
         if needs_backup {
-            self.last_change = self.progress.applied;
+            self.note_change();
         }
         if let Some(token) = token {
             self.remove_token(token);

@@ -442,6 +442,8 @@ pub(super) struct ProgressMessage {
     pub(super) next_node: u64,
     #[prost(uint64, tag = "6")]
     pub(super) running_ms: u64,
+    #[prost(uint64, tag = "7")]
+    pub(super) last_change: u64,
 }
 
 #[derive(PartialEq, Message)]

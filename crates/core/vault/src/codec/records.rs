@@ -170,6 +170,8 @@ pub(crate) struct ProgressRecord {
     pub(crate) next_handle: Handle,
     pub(crate) next_user: UserId,
     pub(crate) next_node: NodeId,
+    /// [`State::last_change`]; 0 below level 3.
+    pub(crate) last_change: LogIndex,
 }
 
 /// The cluster itself.
@@ -205,6 +207,7 @@ pub(crate) fn encode_progress(progress: &ProgressRecord) -> Vec<u8> {
         next_handle: progress.next_handle.0,
         next_user: progress.next_user.0,
         next_node: progress.next_node.0,
+        last_change: progress.last_change.0,
     })
 }
 
@@ -264,6 +267,7 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
                 next_handle: Handle(message.next_handle),
                 next_user: UserId(message.next_user),
                 next_node: NodeId(message.next_node),
+                last_change: LogIndex(message.last_change),
             };
         }
         RecordKey::Cluster => state.cluster = Some(cluster_from(value)?),

@@ -103,7 +103,7 @@ pub struct State {
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
     pub(crate) security_domain: Option<SecurityDomain>,
-    /// Only in memory, so it may differ between HSMs.
+    /// Below level 3 it is only in memory, and may differ between HSMs.
     pub(crate) last_change: LogIndex,
     /// What the entry that is being applied has changed so far. Empty between entries.
     pub(crate) changes: EntryChanges,
@@ -327,6 +327,7 @@ impl Default for ProgressRecord {
             next_handle: Handle::FIRST,
             next_user: State::FIRST_USER,
             next_node: State::FIRST_NODE,
+            last_change: LogIndex(0),
         }
     }
 }

@@ -22,7 +22,7 @@ impl State {
     /// If some are missing or contradict others: the store has lost or mixed up records.
     pub fn finish_load(&mut self) -> Result<(), codec::Error> {
         self.objects.loaded();
-        self.last_change = self.progress.applied;
+        self.load_last_change();
         self.check_consistency()
     }
 

@@ -178,11 +178,11 @@ impl CandidateBackup {
         let has_same_members = self.sequence() == other.sequence()
             || this.servers.iter().any(|it| that.servers.contains(it));
         let has_branched = self.is_rolled_back != other.is_rolled_back
-            || is_abandoned(that.position, &this.origins)
+            || is_abandoned(that.change_position(), &this.origins)
             || ((self.shares_lineage || other.shares_lineage) && !has_same_members);
         this.cluster_id == that.cluster_id
             && ((is_same_history && !has_branched)
-                || is_ancestor(that.position, that.made_ms, &this.origins))
+                || is_ancestor(that.change_position(), that.made_ms, &this.origins))
     }
 
     fn sequence(&self) -> Option<u64> {
@@ -213,6 +213,7 @@ mod tests {
         let header = BackupDescription {
             made_ms: made * 1000,
             position: position.map(at),
+            last_change: position.map_or(0, |(_, index)| index),
             origins,
             ..BackupDescription::default()
         };

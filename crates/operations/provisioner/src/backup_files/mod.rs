@@ -3,7 +3,7 @@
 //! ```text
 //! CLUSTER/NAME.backup            scheduled and manual backups, of every lineage
 //! changes/CLUSTER/NAME.backup    the last few backups after changes
-//! changes/CLUSTER/LINEAGE.json   that lineage's notes
+//! notes/CLUSTER/LINEAGE.json     that lineage's notes
 //! ```
 //! The short-lived files are outside `CLUSTER/`, because scripts copy that directory or take its last name.
 
@@ -20,6 +20,8 @@ pub use self::name::{BackupKind, BackupName, EXTENSION, is_abandoned, is_ancesto
 
 /// The directory with each cluster's backups after changes.
 pub const CHANGES_DIR: &str = "changes";
+/// The directory of the notes. A bucket's lifecycle rule may empty the other one.
+pub const NOTES_DIR: &str = "notes";
 /// A backup that is dated further ahead does not count as the newest.
 pub const CLOCK_SKEW_SECONDS: u64 = 600;
 const NOTES_BYTES_MAX: u64 = 1024 * 1024;
@@ -56,7 +58,7 @@ impl LineageNotes {
     }
 
     fn path(cluster_id: &str, lineage: u64) -> String {
-        format!("{}/{lineage:016x}.json", directory(cluster_id, BackupKind::Change))
+        format!("{NOTES_DIR}/{cluster_id}/{lineage:016x}.json")
     }
 }
 

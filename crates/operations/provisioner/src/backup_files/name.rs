@@ -1,7 +1,7 @@
 //! The name of a server's backup, from which a listing knows all that schedule and retention need.
 //!
 //! ```text
-//! 20261226T070000.123Z-HSM[-fFENCE-iINDEX[.manual|.change][.LINEAGE]].backup
+//! 20261226T070000.123Z-HSM[-fFENCE-iINDEX-cCHANGE[.manual|.change][.LINEAGE]].backup
 //! ```
 //! Version 0.3.0 writes no position. It ignores names with a further dot, so it neither counts nor deletes those.
 
@@ -45,21 +45,36 @@ pub struct BackupName {
     pub time_ms: u64,
     /// The HSM that made it.
     pub hsm_id: String,
+    /// The index of the last change in it.
+    last_change: u64,
     /// Why.
     pub kind: BackupKind,
 }
 
 impl BackupName {
     /// The name of a new backup.
-    pub fn new(time_ms: u64, hsm_id: &str, position: BackupPosition, kind: BackupKind) -> Self {
+    pub fn new(
+        time_ms: u64,
+        hsm_id: &str,
+        (position, last_change): (BackupPosition, u64),
+        kind: BackupKind,
+    ) -> Self {
         let BackupPosition { lineage, fence, index } = position;
         let seconds = calendar::basic_time(time_ms / 1000);
         let time = format!("{}.{:03}Z", seconds.trim_end_matches('Z'), time_ms % 1000);
         let tag =
             if kind == BackupKind::Scheduled { String::new() } else { format!(".{}", kind.name()) };
         let lineage = if lineage == 0 { String::new() } else { format!(".{lineage:016x}") };
-        let text = format!("{time}-{hsm_id}-f{fence}-i{index}{tag}{lineage}{EXTENSION}");
-        Self { position: Some(position), text, time_ms, hsm_id: hsm_id.to_owned(), kind }
+        let text =
+            format!("{time}-{hsm_id}-f{fence}-i{index}-c{last_change}{tag}{lineage}{EXTENSION}");
+        Self {
+            position: Some(position),
+            text,
+            time_ms,
+            hsm_id: hsm_id.to_owned(),
+            last_change,
+            kind,
+        }
     }
 
     /// `None` for any other file.
@@ -71,10 +86,11 @@ impl BackupName {
         let seconds = timestamp::parse_basic(&format!("{}Z", parts.next()?))?;
         let (fraction, maker) = parts.next()?.split_once("Z-")?;
         let time_ms = seconds * 1000 + fraction.get(..3)?.parse::<u64>().ok()?;
-        let Some((hsm_id, fence, index)) = split_position(maker) else {
+        let Some((hsm_id, [fence, index, last_change])) = split_position(maker) else {
             let (text, hsm_id, kind) = (text.to_owned(), maker.to_owned(), BackupKind::Scheduled);
             return parts.next().is_none().then_some(Self {
                 position: None,
+                last_change: 0,
                 text,
                 time_ms,
                 hsm_id,
@@ -86,8 +102,18 @@ impl BackupName {
             .find(|kind| parts.next_if_eq(&kind.name()).is_some());
         let kind = tagged.unwrap_or(BackupKind::Scheduled);
         let lineage = parts.next().map_or(Ok(0), |digits| u64::from_str_radix(digits, 16)).ok()?;
-        Some(Self::new(time_ms, hsm_id, BackupPosition { lineage, fence, index }, kind))
-            .filter(|name| name.text == text)
+        Some(Self::new(
+            time_ms,
+            hsm_id,
+            (BackupPosition { lineage, fence, index }, last_change),
+            kind,
+        ))
+        .filter(|name| name.text == text)
+    }
+
+    /// The position from which on its cluster had all that is in it. Logins and the clock raise only `position`.
+    pub fn change_position(&self) -> Option<BackupPosition> {
+        self.position.map(|position| BackupPosition { index: self.last_change, ..position })
     }
 
     /// Whether it has only a date to be ordered by, and that is after `now`, in seconds since 1970.
@@ -124,10 +150,11 @@ pub fn is_abandoned(position: Option<BackupPosition>, origins: &[LineageOrigin])
         .any(|(end, it)| (it.lineage, it.fence) == (end.lineage, end.fence) && it.index > end.index)
 }
 
-fn split_position(maker: &str) -> Option<(&str, u64, u64)> {
-    let (rest, index) = maker.rsplit_once("-i")?;
+fn split_position(maker: &str) -> Option<(&str, [u64; 3])> {
+    let (rest, last_change) = maker.rsplit_once("-c")?;
+    let (rest, index) = rest.rsplit_once("-i")?;
     let (hsm_id, fence) = rest.rsplit_once("-f")?;
-    Some((hsm_id, fence.parse().ok()?, index.parse().ok()?))
+    Some((hsm_id, [fence.parse().ok()?, index.parse().ok()?, last_change.parse().ok()?]))
 }
 
 #[cfg(test)]
@@ -147,10 +174,10 @@ mod tests {
             let name = BackupName::new(
                 TIME_MS,
                 "hsm-i2",
-                BackupPosition { lineage, fence: 1, index: 70 },
+                (BackupPosition { lineage, fence: 1, index: 70 }, 64),
                 kind,
             );
-            assert_eq!(name.text, format!("20261226T000000.009Z-hsm-i2-f1-i70{end}.backup"));
+            assert_eq!(name.text, format!("20261226T000000.009Z-hsm-i2-f1-i70-c64{end}.backup"));
             assert_eq!(BackupName::parse(&name.text), Some(name));
         }
     }
@@ -165,7 +192,7 @@ mod tests {
         for end in [
             "/../../x.backup",
             "-hsm-a.keep.backup",
-            "-hsm-a-f0-i1.bad.backup",
+            "-hsm-a-f0-i1-c1.bad.backup",
             "-hsm-a-f0-i1.backup.partial",
         ] {
             assert_eq!(BackupName::parse(&format!("20261226T000000.009Z{end}")), None, "{end}");
@@ -178,7 +205,7 @@ mod tests {
             BackupName::new(
                 time_ms,
                 "hsm-a",
-                BackupPosition { lineage: 0, fence, index },
+                (BackupPosition { lineage: 0, fence, index }, 1),
                 BackupKind::Scheduled,
             )
         };

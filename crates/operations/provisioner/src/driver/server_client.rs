@@ -71,6 +71,11 @@ impl<'a> ServerClient<'a> {
         Ok(info)
     }
 
+    /// Has the server list its backups, so that its next status is current. Returns whether it did so in time.
+    pub fn refresh_backups(&self) -> bool {
+        self.open().and_then(|mut it| it.call(&ServerRequest::RefreshBackups)).is_ok()
+    }
+
     fn mirror_files(&self, info: &ServerInfo) -> Result {
         let Self { cluster_dir, hsm, .. } = self;
         create_private_dir(&cluster_dir.hsm_dir(hsm))?;

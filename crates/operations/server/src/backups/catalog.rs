@@ -20,6 +20,8 @@ pub(super) struct BackupCatalog {
     /// How far this server's HSM has come.
     pub position: BackupPosition,
     pub origins: Vec<LineageOrigin>,
+    /// When this lineage began, in milliseconds since 1970.
+    pub restored_ms: u64,
     /// Every HSM that this server has known as a member.
     pub members: BTreeSet<String>,
     /// The backups that were there at this server's start. Its disk may have been set back since they were made, and
@@ -93,10 +95,17 @@ impl BackupCatalog {
         let cluster = |name: &BackupName| name.position.map(|it| (it.lineage, it.fence));
         let dismissed: Vec<_> =
             self.notes.dismissed.iter().filter_map(|it| BackupName::parse(it)).collect();
+        let is_inherited =
+            |name: &BackupName, position| is_ancestor(position, name.time_ms, &self.origins);
+        // The old cluster runs again, even if it has no new key yet.
+        let is_from_after_restore = |name: &BackupName| {
+            !is_inherited(name, name.position)
+                && (self.restored_ms..(now + 1) * 1000).contains(&name.time_ms)
+        };
         let others = self.files.keys().filter(|name| {
             !self.is_own(name)
                 && !name.is_misdated(now)
-                && !is_ancestor(name.position, name.time_ms, &self.origins)
+                && (!is_inherited(name, name.change_position()) || is_from_after_restore(name))
                 && !dismissed.iter().any(|it| cluster(it) == cluster(name) && it >= *name)
         });
         let newest: BTreeMap<_, _> = others.map(|name| (cluster(name), name)).collect();
@@ -119,7 +128,7 @@ impl BackupCatalog {
     fn is_own(&self, name: &BackupName) -> bool {
         name.lineage() == self.position.lineage
             && name.position.is_none_or(|it| it.fence <= self.position.fence)
-            && !is_abandoned(name.position, &self.origins)
+            && !is_abandoned(name.change_position(), &self.origins)
             && !self.notes.rolled_back.contains(&name.text)
             && (self.members.contains(&name.hsm_id)
                 || !self.notes.foreign_hsms.contains(&name.hsm_id))
@@ -138,7 +147,7 @@ mod tests {
 
     /// Its server's clock runs backwards.
     fn name(lineage: u64, index: u64, kind: BackupKind) -> BackupName {
-        BackupName::new(1_000_000 - index, "hsm-a", at(lineage, index), kind)
+        BackupName::new(1_000_000 - index, "hsm-a", (at(lineage, index), index), kind)
     }
 
     fn catalog(
@@ -202,20 +211,31 @@ mod tests {
         catalog.origins = vec![LineageOrigin { position: Some(at(0, 5)), made_ms: 0 }];
         assert_eq!(catalog.diverged(0), [name(0, 6, Manual)]);
         assert_eq!(
-            catalog.expired(&BackupName::new(0, "hsm-a", recovered, Manual), 1),
+            catalog.expired(&BackupName::new(0, "hsm-a", (recovered, 9), Manual), 1),
             [name(0, 5, Manual)]
         );
     }
 
     #[test]
     fn new_backup_of_a_non_member_is_another_clusters() {
-        let other = BackupName::new(5000, "hsm-b", at(0, 3), Change);
+        let other = BackupName::new(5000, "hsm-b", (at(0, 3), 3), Change);
         let mut catalog = catalog(at(0, 9), [name(0, 8, Change), other.clone()]);
         assert!(catalog.new_foreign_hsms(6..=2000).is_empty());
         catalog.notes.foreign_hsms = catalog.new_foreign_hsms(4..=2000);
         // The other cluster writes to the same notes.
         catalog.notes.foreign_hsms.insert("hsm-a".to_owned());
         assert_eq!(catalog.diverged(0), [other]);
+    }
+
+    #[test]
+    fn predecessor_without_a_change_diverges_only_if_it_runs_after_the_restore() {
+        let unchanged = |time_ms| BackupName::new(time_ms, "hsm-b", (at(0, 8), 4), Scheduled);
+        for (time_ms, is_diverged) in [(4000, false), (6000, true)] {
+            let mut catalog = catalog(at(7, 9), [unchanged(time_ms)]);
+            catalog.origins = vec![LineageOrigin { position: Some(at(0, 5)), made_ms: 0 }];
+            catalog.restored_ms = 5000;
+            assert_eq!(!catalog.diverged(10).is_empty(), is_diverged);
+        }
     }
 
     #[test]

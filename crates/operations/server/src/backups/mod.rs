@@ -196,7 +196,8 @@ impl<'a> ClusterBackups<'a> {
         let position = header
             .position
             .ok_or_else(|| usage!("its HSM runs an older version: restart the server"))?;
-        let name = BackupName::new(header.made_ms, &claim.hsm_id, position, kind);
+        let name =
+            BackupName::new(header.made_ms, &claim.hsm_id, (position, header.last_change), kind);
         self.store.put(&name, &made.0)?;
         self.store.get(&name, &read_back.0)?;
         let stored =

@@ -110,7 +110,8 @@ impl BackupState {
     }
 
     fn observe_cluster(&mut self, status: &StatusReply) {
-        self.catalog.origins = status.lineage_history.clone().unwrap_or_default().origins;
+        let history = status.lineage_history.clone().unwrap_or_default();
+        (self.catalog.origins, self.catalog.restored_ms) = (history.origins, history.restored_ms);
         self.catalog.members.extend(status.members.iter().map(|it| it.hsm_id.clone()));
         self.record.members.clone_from(&self.catalog.members);
         let now = calendar::now();

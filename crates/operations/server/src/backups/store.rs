@@ -69,9 +69,8 @@ impl BackupStore<'_> {
         let mut notes = self.notes(lineage)?;
         edit(&mut notes);
         let written = notes.write(self.destination.storage()?, self.cluster_id, lineage);
-        written.map_err(|error| {
-            self.destination.write_error(self.directory(BackupKind::Change).as_ref(), &error)
-        })
+        written
+            .map_err(|error| self.destination.write_error(backup_files::NOTES_DIR.as_ref(), &error))
     }
 
     fn directory(&self, kind: BackupKind) -> String {

@@ -1,0 +1,52 @@
+//! Before `strongroom recover`: whether a successor or a backup is further on than the survivors.
+
+use strongroom_provisioner::backup_files::BackupName;
+use strongroom_provisioner::directory::{HsmDescription, OwnerDir};
+use strongroom_provisioner::driver::{self, ServerClient, other_clusters};
+use strongroom_provisioner::{Progress, Result, bail};
+
+/// Warns of a backup with changes that the survivors lack.
+///
+/// # Errors
+/// If another lineage runs: the recovered cluster's new key would take its clients.
+pub fn run(owner_dir: &OwnerDir, progress: &Progress) -> Result {
+    let description = owner_dir.description()?;
+    let statuses = driver::in_parallel(&description.hsms, |hsm| {
+        let mut admin = driver::connect(owner_dir, hsm)?;
+        if let Some(server) = ServerClient::of(owner_dir, hsm) {
+            server.refresh_backups();
+        }
+        admin.status()
+    });
+    let Some(furthest) = statuses.iter().flatten().max_by_key(|it| it.backup_position) else {
+        return Ok(());
+    };
+    let reports = || statuses.iter().flatten().filter_map(|it| it.backups.as_ref());
+
+    let named =
+        description.hsms.iter().filter_map(HsmDescription::location).map(ToString::to_string);
+    let diverged = reports().flat_map(|it| &it.diverged).flat_map(|it| it.servers.clone());
+    let others = other_clusters::responding(
+        owner_dir,
+        &Vec::from_iter(named.chain(diverged)),
+        Some(furthest.lineage_id()),
+    );
+    if !others.is_empty() {
+        bail!(
+            "nothing was recovered: since a restore, another cluster with this id runs on {}, and this one would take \
+             its clients. If that is the right one, use its directory, and leave these servers stopped. Otherwise stop it \
+             first",
+            others.join(", ")
+        );
+    }
+    let newest =
+        reports().flat_map(|it| &it.recent).filter_map(|it| BackupName::parse(&it.name)).max();
+    if let Some(newest) = newest.filter(|it| it.change_position() > furthest.backup_position) {
+        progress.step(format_args!(
+            "! THE BACKUP {} HAS CHANGES THAT THE SURVIVORS HAVE NOT APPLIED. To keep them, don't recover: stop the \
+             survivors, and `strongroom restore` that backup onto empty servers",
+            newest.text
+        ));
+    }
+    Ok(())
+}
