@@ -7,8 +7,8 @@ use strongroom_pki::calendar::DAY_SECONDS;
 /// The daily budget saves up for this long, so that a burst of changes is backed up without delay.
 const DAILY_BURST: Duration = Duration::from_secs(3600);
 /// Even a burst takes only a few percent of a core.
-const PEAK_BYTES_PER_SECOND: f64 = 1e6;
-const PEAK_BURST: Duration = Duration::from_secs(15);
+const PEAK_BYTES_PER_SECOND: f64 = 500_000.0;
+const PEAK_BURST: Duration = Duration::from_secs(30);
 /// A small backup still costs its requests and syncs.
 const CHARGE_BYTES_MIN: u64 = 500_000;
 
