@@ -28,9 +28,14 @@ token:
   # Argo CD, would get a new token each time, and need this.
   existingSecret: ""
 
+# Set kmsKey or existingSecret. With neither, a copy of a server's volume has the keys.
 seal:
-  # A Secret with the key `passphrase`. Without it, a copy of a server's volume has the keys. You can add it later, but
-  # neither change nor remove it.
+  # What follows `kms:` in --seal: the ARN of a symmetric KMS key, and any parameters. For the pod's role, use
+  # serviceAccount.annotations; beside backup.s3.existingSecret, add `,credentials=role`.
+  kmsKey: ""
+  # The former kmsKey, for the roll-out in which you leave its region or service.
+  previousKmsKey: ""
+  # A Secret with the key `passphrase`, which you can't change. When you move to kmsKey, keep it for that roll-out.
   existingSecret: ""
 
 # Set s3.url or existingClaim. With neither, each server keeps its backups on its own volume.

@@ -74,6 +74,8 @@ targets! {
     "store-snapshot", 4_000: store::snapshot, store::snapshot_seeds;
     "cluster-entry", 20_000: store::sealed_entry, store::sealed_entry_seeds;
     "seal-file", 20_000: seal::file, seal::file_seeds;
+    "seal-providers", 20_000: seal::provider_input, seal::provider_input_seeds;
+    "seal-settings", 20_000: seal::settings, seal::settings_seeds;
     "seal-passphrase", 5_000: seal::passphrase, seal::passphrase_seeds;
     "crypto-key", 5_000: crypto::key, crypto::key_seeds;
     "crypto-rsa-numbers", 500: crypto::rsa_numbers, crypto::rsa_numbers_seeds;

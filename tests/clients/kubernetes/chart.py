@@ -12,7 +12,8 @@ from control_plane import CHART, REPOSITORY, api, create, pods, refused, run, wa
 IMAGE = ["--set", "image.repository=registry.example:5000/strongroom"]
 EVERYTHING = {
     "image": {"digest": "sha256:" + "0" * 64, "pullSecrets": ["registry"]}, "replicas": 5, "clusterDomain": "example.internal",
-    "storage": {"size": "1Ti", "className": "fast"}, "token": {"existingSecret": "ours"}, "seal": {"existingSecret": "seal"},
+    "storage": {"size": "1Ti", "className": "fast"}, "token": {"existingSecret": "ours"},
+    "seal": {"existingSecret": "seal", "kmsKey": "alias/hsm,credentials=role", "previousKmsKey": "alias/old,region=eu-west-2"},
     "backup": {"s3": {"url": "s3://bucket/a", "region": "eu-west-1", "endpoint": "https://s3.example", "existingSecret": "aws"}},
     "kms": {"enabled": True, "serviceType": "LoadBalancer", "serviceAnnotations": {"a": "1"}},
     "kmip": {"enabled": True},
@@ -27,7 +28,7 @@ MISTAKES = {
     "replica=5": "replica", "replicas=2": "replicas", "replicas=29": "replicas", "backup.every=6": "every", "backup.keep=1": "keep",
     "backup.s3.url=bucket/prefix": "url", "backup.s3.bucket=b": "bucket", "seal.passphrase=secret": "passphrase",
     "storage.size=30": "size", "image.repository=registry.example/strongroom:1": "repository", "kms.enabled=yes": "enabled",
-    "kmip.serviceType=Headless": "serviceType",
+    "kmip.serviceType=Headless": "serviceType", "seal.kmsKey=kms:alias/hsm": "kmsKey",
     "podSecurityContext.runAsUser=0": "runAsUser", "networkPolicy.clients[0].podSelector.app=a": "app",
     "image.repository=": "push Strongroom's image", "backup.s3.region=eu-west-1": "set backup.s3.url",
     "backup.s3.url=s3://bucket,backup.existingClaim=backups": "choose one",

@@ -108,11 +108,13 @@ class Machine:
         MACHINES.append(self)
         self.move(address)
         shell("""for private in /var/lib /etc/default /etc/strongroom-server; do mount -t tmpfs -o mode=755 tmpfs $private; done""", *self.inside)
-        for words in ["apt install", "install -D", "install -d", "SERVER_OPTIONS"]:
-            self.type(printed(words))
-        if advertise:
-            shell(f"sed -i 's/--token-file/--advertise {address} &/' /etc/default/strongroom-server", *self.inside)
-        self.type(printed("systemctl enable"))
+        printed("apt install")
+        # `server setup` needs systemd, so tests/clients/vm runs it. Here the server gets its options.
+        options = printed("server setup").partition("setup ")[2].replace("-file token", "-file /etc/strongroom-server/token")
+        options += f" --advertise {address}" if advertise else ""
+        shell(f"""install -o strongroom -m 600 /mnt/owner/token /etc/strongroom-server; install -d -o strongroom /var/backups/strongroom
+                  echo 'SERVER_OPTIONS="{options}"' > /etc/default/strongroom-server""", *self.inside)
+        self.boot()
 
     @staticmethod
     def namespaces():
@@ -121,12 +123,6 @@ class Machine:
         holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", script], stdout=subprocess.PIPE)
         holder.stdout.readline()
         return holder
-
-    def type(self, command):
-        if command.startswith("sudo systemctl enable --now strongroom-server"):
-            self.boot()
-        elif not command.startswith("sudo apt install ./strongroom_"):
-            shell("cd /mnt/owner; " + command.replace("sudo ", ""), *self.inside)
 
     def boot(self):
         unit = Path("/usr/lib/systemd/system/strongroom-server.service").read_text()

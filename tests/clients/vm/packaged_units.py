@@ -23,13 +23,10 @@ from debian import output_of
 from guest import ADDRESS, TIMEOUT_SECONDS, Guest, step, systemd_root
 from kmip.core.enums import CryptographicAlgorithm
 from kmip.pie.client import ProxyKmipClient
+from owner import PROGRAMS, laptop, printed, printed_block
 from runner import REPOSITORY, isolate, set_names, sh, wait_for
 
-sys.path.append(str(REPOSITORY / "tests/clients/manual"))
-
-import pages  # noqa: E402
-
-PROGRAMS, PACKAGE = Path(os.environ["STRONGROOM"]).parent, Path(os.environ["PACKAGE"])
+PACKAGE = Path(os.environ["PACKAGE"])
 RELEASED_PROGRAM = os.environ.get("RELEASED_PROGRAM")
 MODULE = PROGRAMS / "libstrongroom_pkcs11.so"
 # Not the first: the sole voter of a new cluster of 0.3.0 never wins its election on a machine this slow.
@@ -44,17 +41,6 @@ KEYS_BEFORE_A_CUT = 50
 GATEWAY_UNITS = "strongroom-kms strongroom-kmip"
 HOSTED_HSM = "10.88.254.10"
 ACCESS_KEY = {"id": "AKIATEST000000000000", "secret": secrets.token_hex(20), "user": "admin", "policy": "full"}
-
-
-def printed(page, words):
-    """The page's first command with these words."""
-    blocks = pages.blocks(next(REPOSITORY.glob(f"docs/manual/**/{page}.md")))
-    return next(it for block in blocks for it in pages.commands(block) if words in it)
-
-
-def laptop(command, programs=PROGRAMS):
-    environment = {"PATH": f"{programs}:/usr/bin:/bin", "HOME": os.getcwd(), "STRONGROOM_CONFIG": os.path.abspath("prod/client.json")}
-    return output_of("bash", "-eo", "pipefail", "-c", command, env=environment, start_new_session=True)
 
 
 def guest_status():
@@ -160,8 +146,14 @@ def set_up_cluster():
     guest.write("/root/token", Path("token").read_text())
     guest.run("apt install ./released.deb" if RELEASED_PROGRAM else printed("production", "apt install"))
     step(f"installed under {guest.run('systemctl --version').splitlines()[0]}")
-    for words in ["install -D", "install -d", "SERVER_OPTIONS", "systemctl enable"]:
-        guest.run(printed("production", words))
+    if RELEASED_PROGRAM:
+        guest.write("/etc/strongroom-server/token", Path("token").read_text(), 0o600, "strongroom")
+        guest.write("/etc/default/strongroom-server",
+                    'SERVER_OPTIONS="--token-file /etc/strongroom-server/token --backup-to /var/backups/strongroom"\n')
+        guest.run("install -d -o strongroom /var/backups/strongroom; systemctl enable --now strongroom-server")
+    else:
+        assert "no TPM" in guest.attempt(printed("production", "server setup"))[1]
+        guest.run(printed("production", "server setup") + " --yes")
     wait_until_server_listens()
     output = laptop(f"{printed('production', 'strongroom init')} {KIT} --admin-password-file admin-password --user-password-file user-password",
                     Path(RELEASED_PROGRAM).parent if RELEASED_PROGRAM else PROGRAMS)
@@ -253,10 +245,7 @@ def cure_read_only_backup_directory():
     guest_status()
     assert "cannot write to /srv/backups" in laptop("strongroom status --dir prod || true")
     assert_never_failed("strongroom-server")
-    create, edit, line, section = re.findall("`(.*?)`", message)
-    # `systemctl edit` needs a terminal, and takes the drop-in from an editor.
-    guest.write("/root/editor", f"#!/bin/sh\nshift $(($# - 1))\nprintf '%s\\n' '{section}' '{line}' > \"$1\"\n", 0o755)
-    guest.run(f"{create}; EDITOR=/root/editor script -qec '{edit}' /dev/null; systemctl restart strongroom-server")
+    guest.run(re.search("`(.*?)`", message)[1] + " --yes")
     guest_status()
     assert "/srv/backups/" in laptop("strongroom backup create --dir prod")
     assert "cannot write" not in laptop("strongroom status --dir prod")
@@ -268,13 +257,13 @@ def restore_onto_sealed_server():
     newest = guest.run("ls /srv/backups/cluster-*/*.backup").split()[-1]
     Path("backups/newest.backup").write_bytes(base64.b64decode(guest.run(f"base64 {newest}")))
     guest.run("systemctl stop strongroom-server; rm -r /var/lib/strongroom-server")
-    sealing = next(it for it in pages.blocks(REPOSITORY / "docs/manual/start/install.md") if "systemd-creds" in it)
+    sealing = printed_block("region-seal", "systemd-creds").replace("host+tpm2", "host")
     guest.run(sealing.replace("strongroom-host", "strongroom-server"))
-    guest.run("sed -i 's/--token-file/--seal passphrase &/' /etc/default/strongroom-server; systemctl start strongroom-server")
+    guest.run("strongroom server setup --seal passphrase")
     wait_until_server_listens()
     restore = printed("production", "strongroom restore").replace(" ".join(OTHER_SERVERS), "")
     laptop(f"{restore} {KIT} --yes; rm -r prod; mv new prod")
-    assert guest_status()["seal"] == "passphrase"
+    assert (guest_status()["seal"], guest_status()["disk-protection"]) == ("passphrase", "file")
     assert_are_stored(application.acknowledged())
     step("restored onto an empty server that a credential of systemd seals")
 

@@ -32,6 +32,17 @@ fn wrong_tokens_false_servers_and_removed_servers_are_refused() {
 }
 
 #[test]
+#[ignore = "needs swtpm and tpm2-tools: cargo xtask test --system"]
+fn seals_are_changed_rotated_and_lost() {
+    run("seal_tpm");
+}
+
+#[test]
+fn kms_seal_survives_outages_and_refuses_its_own_cluster() {
+    run_with("seal_kms", |script| script.env("MOTO", moto_server()));
+}
+
+#[test]
 fn commands_at_once_and_at_wrong_targets_do_no_harm() {
     run("wrong_targets");
 }

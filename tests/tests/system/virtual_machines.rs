@@ -60,9 +60,25 @@ fn chart_and_example_application_run_on_a_kubelet() {
     });
 }
 
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn disk_sealed_to_a_tpm_has_no_keys_under_bios() {
+    run_with_package("stolen_disk", |script| script.arg("bios"));
+}
+
+#[test]
+#[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
+fn disk_sealed_to_a_tpm_has_no_keys_under_uefi() {
+    run_with_package("stolen_disk", |script| script.arg("uefi"));
+}
+
 fn run_units(more: impl FnOnce(Program) -> Program) {
+    run_with_package("packaged_units", more);
+}
+
+fn run_with_package(name: &str, more: impl FnOnce(Program) -> Program) {
     let python = program_at(&python());
-    run(python, "packaged_units", |script| {
+    run(python, name, |script| {
         more(script).env("PACKAGE", made(".deb")).env("AWS_EC2_METADATA_DISABLED", "true")
     });
 }

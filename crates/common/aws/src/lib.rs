@@ -8,7 +8,7 @@
 //!   [`document`], which [`input`] validates. [`page`] has the page tokens, and [`error`] the common errors.
 //! - Client: [`http_client`] sends requests, `proxy` chooses their proxy, [`credentials`] finds their access key,
 //!   [`profile`] reads the files in `~/.aws`, `partition` has AWS's endpoints, and [`s3`] is the client of a bucket.
-//!   [`storage`] keeps files in a bucket or in a directory.
+//!   [`storage`] keeps files in a bucket or in a directory. [`kms`] encrypts and decrypts a seal's key.
 
 #![forbid(unsafe_code)]
 
@@ -21,6 +21,7 @@ pub mod http;
 pub mod http_client;
 pub mod input;
 pub mod json;
+pub mod kms;
 #[cfg(test)]
 mod mock_server;
 pub mod page;

@@ -109,7 +109,7 @@ pub enum ProblemKind {
     DestructionHeld = 36,
     /// A process with secrets could not lock its memory.
     MemoryUnlocked = 37,
-    /// An HSM's seal is a file beside its data.
+    /// An HSM's seal is a file beside its data, or no better than one.
     FileSeal = 38,
     /// The operator can add an HSM without the owner.
     AutomaticJoin = 39,
@@ -133,6 +133,10 @@ pub enum ProblemKind {
     ClusterDiverged = 48,
     /// The loss of one zone would end the majority.
     CriticalZone = 49,
+    /// An HSM has a better seal now, but an older copy of its disk is still a member.
+    FormerFileSeal = 50,
+    /// The access key for an HSM's KMS seal is on its machine's disk.
+    SealAccessKey = 51,
 }
 
 impl Problem {
@@ -173,6 +177,8 @@ impl ProblemKind {
         matches!(
             self,
             Self::FileSeal
+                | Self::FormerFileSeal
+                | Self::SealAccessKey
                 | Self::AutomaticJoin
                 | Self::RegionOpensBackups
                 | Self::SingleHsm
@@ -228,6 +234,8 @@ impl ProblemKind {
             Self::DestructionHeld => "destruction-held",
             Self::MemoryUnlocked => "memory-unlocked",
             Self::FileSeal => "file-seal",
+            Self::FormerFileSeal => "former-file-seal",
+            Self::SealAccessKey => "seal-access-key",
             Self::AutomaticJoin => "automatic-join",
             Self::RegionOpensBackups => "region-opens-backups",
             Self::SingleHsm => "single-hsm",

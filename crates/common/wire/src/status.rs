@@ -180,6 +180,10 @@ pub struct StatusReply {
     /// Added by a server's supervisor too.
     #[prost(message, repeated, tag = "204")]
     pub gateways: Vec<GatewayStatus>,
+    /// What protects a copy of its disk: the name of its seal; `file` if the disk has all that opens the seal; or
+    /// `kms-stored-key`. Empty from versions up to 0.3.0.
+    #[prost(string, tag = "205")]
+    pub disk_protection: String,
 }
 
 impl StatusReply {

@@ -293,7 +293,7 @@ fn next_steps(region: &Region, seal: &SealSetting, progress: &Progress) {
     let (dir, ms) = (region.dir().display(), progress.total_ms());
     let reads = match seal {
         SealSetting::File => format!("its seal is a file: anyone who can read {dir} has the keys"),
-        SealSetting::Passphrase | SealSetting::Token(_) => {
+        _ => {
             format!("anyone who can read {dir} has its users' passwords")
         }
     };

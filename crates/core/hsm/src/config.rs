@@ -7,7 +7,7 @@ use std::time::Duration;
 use strongroom_vault::Personality;
 use strongroom_wire::{PORT_ADMINISTRATION, PORT_CLIENTS, PORT_PEERS};
 
-use crate::SealKind;
+use crate::SealConfig;
 
 /// Everything that an HSM needs to know to start.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct Config {
     /// for a new cluster.
     pub fips_mode: Option<bool>,
     /// How the root secret is kept.
-    pub seal: SealKind,
+    pub seal: SealConfig,
     /// `hsm-…`, given by the provisioner; random if `None`. Counts at the first start; later it must be the same or
     /// `None`.
     pub hsm_id: Option<String>,

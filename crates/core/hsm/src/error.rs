@@ -31,8 +31,7 @@ pub enum Error {
     PinRefused(String),
     /// The key file of sealed secrets is missing. A new one would not open them.
     #[error(
-        "the seal's key file {} is missing, so the HSM's secrets cannot be decrypted: restore it. If they \
-         were sealed with seal passphrase, use --seal passphrase",
+        "the seal's key file {} is missing, so the HSM's secrets cannot be decrypted: restore it",
         .0.display()
     )]
     SealKeyMissing(PathBuf),

@@ -55,12 +55,15 @@ pub use backup::{
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};
 pub use data_dir::rollback_marker::{RollbackMarker, hold_process_lock};
+pub use data_dir::seal::config::{SealConfig, SealSpec};
+pub use data_dir::seal::credential::{credential_source, secret_on_disk};
 pub use data_dir::seal::passphrase::{ask_secret, passphrase_credential};
-pub use data_dir::seal::token::SealToken;
-pub use data_dir::seal::{PassphraseSource, SealKind};
+pub use data_dir::seal::protection::DiskProtection;
+pub use data_dir::seal::{PassphraseSource, check_seal, present_seal};
 pub use data_dir::zeroise::{EXIT_ZEROISED, ZEROISED_FILE, is_zeroised_record};
 pub use data_dir::{
-    DEVICE_CERTIFICATE_FILE, LOG_FILE, SOCKET_FILE, SOCKET_POINTER_FILE, new_hsm_id,
+    DEVICE_CERTIFICATE_FILE, LOG_FILE, RESEAL_REQUEST_FILE, SOCKET_FILE, SOCKET_POINTER_FILE,
+    new_hsm_id,
 };
 pub use error::Error;
 pub use os::detach::{

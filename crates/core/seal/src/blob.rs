@@ -18,26 +18,49 @@ const FORMAT: u8 = 1;
 pub(crate) const SALT_BYTES: usize = 32;
 const CHECK_BYTES: usize = 32;
 const NONCE: [u8; 12] = [0; 12];
+pub(crate) const SHORT: Error = Error::Damaged("the sealed file is too short");
 
 /// The kind of seal that made a blob.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BlobKind {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SealKind {
+    /// A key file beside the data.
     File = 1,
+    /// A passphrase.
     Passphrase = 2,
+    /// An RSA key in another PKCS#11 token.
     Token = 3,
+    /// The machine's TPM.
+    Tpm = 4,
+    /// A key in a service with AWS's KMS API.
+    Kms = 5,
+    /// The operator's own program.
+    Command = 6,
 }
 
-impl BlobKind {
-    pub(crate) fn name(self) -> &'static str {
+impl SealKind {
+    /// Its name on the command line and in `status`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Self::File => "file",
             Self::Passphrase => "passphrase",
             Self::Token => "pkcs11",
+            Self::Tpm => "tpm",
+            Self::Kms => "kms",
+            Self::Command => "command",
         }
     }
 
+    /// Whether its provider needs variables that only the operator knows.
+    #[must_use]
+    pub fn inherits_environment(self) -> bool {
+        matches!(self, Self::Token | Self::Kms | Self::Command)
+    }
+
     fn from_byte(byte: u8) -> Option<Self> {
-        [Self::File, Self::Passphrase, Self::Token].into_iter().find(|kind| *kind as u8 == byte)
+        [Self::File, Self::Passphrase, Self::Token, Self::Tpm, Self::Kms, Self::Command]
+            .into_iter()
+            .find(|kind| *kind as u8 == byte)
     }
 }
 
@@ -59,7 +82,7 @@ pub(crate) fn salt() -> Result<[u8; SALT_BYTES], Error> {
 
 /// Seals under a key that must be of this salt and these parameters alone.
 pub(crate) fn seal(
-    kind: BlobKind,
+    kind: SealKind,
     parameters: &[u8],
     salt: &[u8; SALT_BYTES],
     key: &SecretBytes,
@@ -73,28 +96,29 @@ pub(crate) fn seal(
     Ok(sealed)
 }
 
-/// Takes a blob apart that must be of `kind`, with parameters of a known length.
-pub(crate) fn parse(
-    kind: BlobKind,
-    parameters_bytes: usize,
-    sealed: &[u8],
-) -> Result<ParsedBlob<'_>, Error> {
-    const SHORT: Error = Error::Damaged("the sealed file is too short");
+/// A blob's kind, and all that follows it.
+pub(crate) fn split_kind(sealed: &[u8]) -> Result<(SealKind, &[u8]), Error> {
     let rest = sealed
         .strip_prefix(MAGIC)
         .ok_or(Error::Damaged("the file is not a sealed Strongroom file"))?;
-    let (&[format, found], rest) = rest.split_first_chunk::<2>().ok_or(SHORT)?;
+    let (&[format, kind], rest) = rest.split_first_chunk::<2>().ok_or(SHORT)?;
     if format != FORMAT {
         return Err(Error::Damaged(
             "the sealed file has a format that this version does not support",
         ));
     }
-    if found != kind as u8 {
-        let found = BlobKind::from_byte(found).map_or_else(
-            || format!("number {found}, which this version does not know"),
-            |kind| kind.name().to_owned(),
-        );
-        return Err(Error::OtherSeal { expected: kind.name(), found });
+    Ok((SealKind::from_byte(kind).ok_or(Error::UnknownSeal(kind))?, rest))
+}
+
+/// Takes a blob apart that must be of `kind`, with parameters of a known length.
+pub(crate) fn parse(
+    kind: SealKind,
+    parameters_bytes: usize,
+    sealed: &[u8],
+) -> Result<ParsedBlob<'_>, Error> {
+    let (found, rest) = split_kind(sealed)?;
+    if found != kind {
+        return Err(Error::OtherSeal { expected: kind.name(), found: found.name().to_owned() });
     }
     let (parameters, rest) = rest.split_at_checked(parameters_bytes).ok_or(SHORT)?;
     let (salt, rest) = rest.split_at_checked(SALT_BYTES).ok_or(SHORT)?;

@@ -15,9 +15,12 @@ pub enum Error {
     /// The operator's fault: the key file is not the one that it was sealed with.
     #[error("wrong key file: the secrets were sealed with a different one")]
     WrongKey,
-    /// The token has decrypted something else than the seal's key.
-    #[error("wrong token key: the secrets were sealed with a different one")]
-    WrongToken,
+    /// A token, service or command has returned something other than the seal's key.
+    #[error("its provider returned the wrong key: the secrets were sealed with a different one")]
+    WrongProvider,
+    /// A newer version has sealed it.
+    #[error("the secrets were sealed with seal number {0}, which this version does not know")]
+    UnknownSeal(u8),
     /// The operator's fault: sealed in another way.
     #[error("the secrets were sealed with seal {found}, not {expected}; check --seal")]
     OtherSeal {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use strongroom_crypto::symmetric;
 use strongroom_crypto::{SecretBytes, random};
 
-use crate::blob::{self, BlobKind, SALT_BYTES};
+use crate::blob::{self, SALT_BYTES, SealKind};
 use crate::write::{destroy, read_bounded, write_atomically};
 use crate::{Error, Seal};
 
@@ -29,7 +29,7 @@ impl FileSeal {
         tracing::warn!(
             key_file = %path.display(),
             "SEAL `file` IS FOR DEVELOPMENT: anyone who can read this directory has all keys of this HSM. \
-             Use `--seal passphrase` for keys that matter."
+             Choose another --seal for keys that matter."
         );
         let key = match std::fs::metadata(path) {
             Ok(metadata) => Self::read(path, &metadata)?,
@@ -67,16 +67,16 @@ impl FileSeal {
 
 impl Seal for FileSeal {
     fn name(&self) -> &'static str {
-        BlobKind::File.name()
+        SealKind::File.name()
     }
 
     fn seal(&self, secret: &[u8]) -> Result<Vec<u8>, Error> {
         let salt: [u8; SALT_BYTES] = blob::salt()?;
-        blob::seal(BlobKind::File, &[], &salt, &self.key_of(&salt), secret)
+        blob::seal(SealKind::File, &[], &salt, &self.key_of(&salt), secret)
     }
 
     fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Error> {
-        let parsed = blob::parse(BlobKind::File, 0, sealed)?;
+        let parsed = blob::parse(SealKind::File, 0, sealed)?;
         blob::open(&parsed, &self.key_of(parsed.salt), Error::WrongKey)
     }
 

@@ -7,18 +7,18 @@
 //! - [`Seal`]: the interface of all seals.
 //! - [`FileSeal`]: a key in a file. For development: anyone who can read the folder can read the keys.
 //! - [`PassphraseSeal`]: an operator's passphrase, by Argon2id.
-//! - [`TokenSeal`]: a key that another PKCS#11 token decrypts.
+//! - [`ExternalSeal`]: a key that a TPM, a KMS, a command or another PKCS#11 token decrypts.
 //! - [`keep`], [`fetch`], [`destroy`]: a secret in a sealed file.
 
 #![forbid(unsafe_code)]
 
 mod blob;
 mod error;
+mod external;
 mod file;
 #[doc(hidden)]
 pub mod fuzzing;
 mod passphrase;
-mod token;
 #[cfg(test)]
 mod vectors;
 mod write;
@@ -27,15 +27,16 @@ use std::path::Path;
 
 use strongroom_crypto::SecretBytes;
 
+pub use blob::SealKind;
 pub use error::Error;
+pub use external::{ExternalSeal, SealHeader, TokenWrappedKey};
 pub use file::FileSeal;
 pub use passphrase::PassphraseSeal;
-pub use token::{TokenSeal, WrappedKey};
 pub use write::{destroy, write_atomically};
 
 /// A way of sealing a secret to something that an HSM, or only its operator, has.
 pub trait Seal: Send + Sync {
-    /// Its name on the command line and in `status`: `file`, `passphrase`, `pkcs11`.
+    /// Its name on the command line and in `status`.
     fn name(&self) -> &'static str;
 
     /// Seals a secret.

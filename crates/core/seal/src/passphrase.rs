@@ -6,7 +6,7 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use strongroom_crypto::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::blob::{self, BlobKind, ParsedBlob};
+use crate::blob::{self, ParsedBlob, SealKind};
 use crate::{Error, Seal};
 
 /// Memory of one hash, in KiB. With [`PASSES`] and [`LANES`]: RFC 9106 section 4, the second
@@ -78,13 +78,13 @@ impl PassphraseSeal {
 
 impl Seal for PassphraseSeal {
     fn name(&self) -> &'static str {
-        BlobKind::Passphrase.name()
+        SealKind::Passphrase.name()
     }
 
     fn seal(&self, secret: &[u8]) -> Result<Vec<u8>, Error> {
         let salt = blob::salt()?;
         let key = self.stretch(self.cost, &salt)?;
-        blob::seal(BlobKind::Passphrase, &self.cost.to_bytes(), &salt, &key, secret)
+        blob::seal(SealKind::Passphrase, &self.cost.to_bytes(), &salt, &key, secret)
     }
 
     fn open(&self, sealed: &[u8]) -> Result<SecretBytes, Error> {
@@ -96,7 +96,7 @@ impl Seal for PassphraseSeal {
 
 /// Takes a blob apart, and its parameters, which are within their bounds.
 pub(crate) fn parse(sealed: &[u8]) -> Result<(ParsedBlob<'_>, Argon2Cost), Error> {
-    let parsed = blob::parse(BlobKind::Passphrase, PARAMETERS_BYTES, sealed)?;
+    let parsed = blob::parse(SealKind::Passphrase, PARAMETERS_BYTES, sealed)?;
     let cost = Argon2Cost::from_bytes(parsed.parameters)?;
     Ok((parsed, cost))
 }

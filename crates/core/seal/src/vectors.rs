@@ -3,7 +3,7 @@
 use serde_json::Value;
 use strongroom_crypto::SecretBytes;
 
-use crate::blob::{self, BlobKind};
+use crate::blob::{self, SealKind};
 use crate::passphrase::Argon2Cost;
 use crate::{FileSeal, PassphraseSeal, Seal, write_atomically};
 
@@ -29,7 +29,7 @@ fn a_blob_of_a_key_file_is_that_of_the_specification() {
     let (secret, sealed) = (bytes(&vector["secret"]), bytes(&vector["sealed"]));
     assert_eq!(seal.open(&sealed).unwrap().as_bytes(), secret);
     let salt: [u8; 32] = bytes(&vector["salt"]).try_into().unwrap();
-    let again = blob::seal(BlobKind::File, &[], &salt, &seal.key_of(&salt), &secret);
+    let again = blob::seal(SealKind::File, &[], &salt, &seal.key_of(&salt), &secret);
     assert_eq!(again.unwrap(), sealed);
 }
 
@@ -48,6 +48,6 @@ fn a_blob_of_a_passphrase_is_that_of_the_specification() {
     };
     let salt: [u8; 32] = bytes(&vector["salt"]).try_into().unwrap();
     let key = seal.stretch(cost, &salt).unwrap();
-    let again = blob::seal(BlobKind::Passphrase, &cost.to_bytes(), &salt, &key, &secret);
+    let again = blob::seal(SealKind::Passphrase, &cost.to_bytes(), &salt, &key, &secret);
     assert_eq!(again.unwrap(), sealed);
 }

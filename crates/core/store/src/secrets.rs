@@ -93,8 +93,8 @@ impl RootSecrets {
 
     /// The sealed file in a data folder.
     #[must_use]
-    pub fn file(folder: &DataDirectory) -> std::path::PathBuf {
-        folder.path().join(FILE)
+    pub fn file(dir: &std::path::Path) -> PathBuf {
+        dir.join(FILE)
     }
 
     /// Whether a folder has secrets, before a seal is there to open them.

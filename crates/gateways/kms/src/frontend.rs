@@ -31,6 +31,16 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     let operation = operations::find(name)?;
     (event.name, event.read_only) = (operation.name, operation.needs != UserRights::Full);
     event.input = decode(request.body)?;
+    if request
+        .text(strongroom_aws::kms::SEALED_CLUSTER_HEADER)
+        .is_some_and(|id| id == gateway.cluster.client.info().cluster_id)
+    {
+        bail!(
+            ErrorCode::AccessDenied,
+            "This gateway belongs to the cluster that you are sealing, which could then never start again. Use a key of \
+             another cluster or service."
+        );
+    }
     event.material_tag = operations::take_material_tag(&mut event.input);
     let region = sigv4::claimed_region(request).filter(|_| gateway.account.is_emulator);
     let regional = region.map(|region| gateway.account.in_region(region)).transpose()?;

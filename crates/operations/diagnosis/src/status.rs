@@ -38,6 +38,9 @@ const FILE_SEAL: &str =
     "the seal is a file: anyone who can read the region's directory can read the keys";
 const SERVER_FILE_SEAL: &str =
     "a server's seal is a file: anyone who can read its directory can read the keys";
+const EXPOSED_SEAL: &str = "the machine's disk has the secret that opens the seal";
+const COMMAND_SEAL: &str =
+    "the operator's command opens the seal; Strongroom can't see where that keeps its key";
 const OTHER_SEAL: &str = "the HSM's own directory alone does not reveal the keys; root on a running HSM's host can read them";
 
 /// One HSM's status.
@@ -388,7 +391,8 @@ impl<'a> ClusterStatus<'a> {
                 "connections": status.connections,
                 "backups": status.backups.as_ref().map(backups::to_json),
                 "seal": status.seal,
-                "seal-meaning": meaning(&status.seal),
+                "seal-meaning": meaning(status),
+                "disk-protection": disk_protection(status),
                 "process-id": status.process_id,
                 "uptime-seconds": status.uptime_seconds,
                 "memory-bytes": status.memory_bytes,
@@ -479,13 +483,14 @@ impl<'a> ClusterStatus<'a> {
                     &format!(", {}", state_text(state))
                 };
                 output.line(format_args!(
-                    "  {}: {}{state}, {lag}, applied {}, {} connections, {} MiB, up {} s, version {}",
+                    "  {}: {}{state}, {lag}, applied {}, {} connections, {} MiB, up {} s, seal {}, version {}",
                     place.trim_end(),
                     self.role(&hsm.hsm_id),
                     status.applied,
                     status.connections,
                     status.memory_bytes / (1024 * 1024),
                     status.uptime_seconds,
+                    disk_protection(status),
                     status.release(),
                 ));
             }
@@ -533,8 +538,18 @@ fn policy(policy: SetJoinPolicy) -> String {
     }
 }
 
-fn meaning(seal: &str) -> &'static str {
-    if seal == "file" { FILE_SEAL } else { OTHER_SEAL }
+/// Versions up to 0.3.0 report only their seal.
+fn disk_protection(status: &StatusReply) -> &str {
+    if status.disk_protection.is_empty() { &status.seal } else { &status.disk_protection }
+}
+
+fn meaning(status: &StatusReply) -> &'static str {
+    match disk_protection(status) {
+        _ if status.seal == "file" => FILE_SEAL,
+        "command" => COMMAND_SEAL,
+        name if strongroom_hsm::DiskProtection::is_effective(name) => OTHER_SEAL,
+        _ => EXPOSED_SEAL,
+    }
 }
 
 #[cfg(test)]

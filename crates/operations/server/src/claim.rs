@@ -22,7 +22,7 @@ use strongroom_seal::write_atomically;
 use crate::ServerSettings;
 
 const CLAIM_FILE: &str = "claim.json";
-const TOKEN_FILE: &str = "token";
+pub(crate) const TOKEN_FILE: &str = "token";
 
 /// `claim.json`.
 #[derive(Clone, Serialize, Deserialize)]
@@ -33,6 +33,13 @@ pub(crate) struct ClaimRecord {
     /// The address that it came from.
     pub claimed_from: IpAddr,
     pub start: HsmStart,
+}
+
+impl ClaimRecord {
+    /// `None` if the server in this directory has no owner.
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>> {
+        read_json(&dir.join(CLAIM_FILE))
+    }
 }
 
 /// How the HSM is started.
@@ -64,7 +71,7 @@ impl ClaimState {
     /// Reads the directory. An unclaimed server logs what its owner needs.
     pub(crate) fn load(settings: &ServerSettings) -> Result<Self> {
         let dir = &settings.dir;
-        if let Some(record) = read_json(&dir.join(CLAIM_FILE))? {
+        if let Some(record) = ClaimRecord::read(dir)? {
             return Ok(Self::Claimed(Arc::new(ClaimedServer::check(dir, record)?)));
         }
         if dir.join("hsms").read_dir().is_ok_and(|mut hsms| hsms.next().is_some()) {
@@ -86,13 +93,7 @@ impl ClaimState {
             let token = ClaimToken::generate(&certificate)?;
             write_atomically(&file, format!("{}\n", token.text()).as_bytes())?;
         }
-        let tokens = ClaimToken::parse_lines(&read_file(&file, text::decode)?)
-            .map_err(Error::file(&file))?;
-        let Ok([token]) = <[_; 1]>::try_from(tokens) else {
-            return Err(Error::file(&file)(
-                "a server has one token, but this file has several lines",
-            ));
-        };
+        let token = read_token(&file)?;
         tracing::info!(
             "waiting for `strongroom init`, `add`, `replace` or `restore`. The token is in {}; this server's \
              fingerprint is {}",
@@ -151,6 +152,15 @@ impl ClaimedServer {
     }
 }
 
+pub(crate) fn read_token(file: &Path) -> Result<ClaimToken> {
+    let tokens =
+        ClaimToken::parse_lines(&read_file(file, text::decode)?).map_err(Error::file(file))?;
+    let [token] = <[_; 1]>::try_from(tokens).map_err(|_| {
+        Error::file(file)("a server has one token, but this file has several lines")
+    })?;
+    Ok(token)
+}
+
 fn is_id(id: &str, prefix: &str) -> bool {
     let rest = id.strip_prefix(prefix).unwrap_or_default();
     !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_alphanumeric())
@@ -160,11 +170,11 @@ fn is_name(name: &str) -> bool {
     name.parse::<ServerLocation>().is_ok_and(|location| location.name == name)
 }
 
-fn identity(dir: &Path) -> KeyFiles {
+pub(crate) fn identity(dir: &Path) -> KeyFiles {
     KeyFiles::new(dir, "server")
 }
 
-fn remove_if_present(file: PathBuf) -> Result {
+pub(crate) fn remove_if_present(file: PathBuf) -> Result {
     match std::fs::remove_file(&file) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Error::file(&file)(e)),
         _ => Ok(()),

@@ -81,8 +81,8 @@ impl Destination {
         let install = format!("`install -d -o {user} {}`", shell_quote(&dir.to_string_lossy()));
         match kind {
             ErrorKind::ReadOnlyFilesystem => format!(
-                "Under systemd, run {install} and `systemctl edit strongroom-server`, add `ReadWritePaths={}` below \
-                 `[Service]`, and restart the service. Elsewhere, mount the directory writable",
+                "Under systemd, run `strongroom server setup`, which gives the unit `ReadWritePaths={}`. Elsewhere, \
+                 mount the directory writable",
                 root.display()
             ),
             // The unit's ProtectHome hides these.

@@ -42,6 +42,11 @@ impl DestinationCheck {
         [new(ServerTask::Backup, &backups, ""), new(ServerTask::AuditArchive, audit, prefix)]
     }
 
+    /// `cluster_id` is empty while the server has no owner.
+    pub(crate) fn run(&self, cluster_id: &str) -> strongroom_provisioner::Result {
+        self.destination.check(&Path::new(self.prefix).join(cluster_id))
+    }
+
     pub(crate) fn run_if_due(&mut self, server: &ServerSupervisor) {
         let is_due = self.last.is_none_or(|(time, has_passed)| match has_passed {
             true => !self.destination.location().is_bucket() && time.elapsed() >= INTERVAL,
@@ -50,7 +55,7 @@ impl DestinationCheck {
         if is_due {
             let claimed = server.claimed();
             let cluster_id = claimed.as_ref().map_or("", |it| &it.claim().cluster_id);
-            let result = self.destination.check(&Path::new(self.prefix).join(cluster_id));
+            let result = self.run(cluster_id);
             lock(&server.health).record_check(self.task, &result);
             self.last = Some((Instant::now(), result.is_ok()));
         }

@@ -47,14 +47,21 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, address: IpAddr) ->
     };
     let joins = claimed.record.start == HsmStart::Joining;
     let hsm = HsmDescription { address: settings.listen, joins, ..server.hsm(claimed) };
-    let driver = server.driver(&hsm);
+    let driver = server.driver(&hsm).with_previous_seal(settings.previous_seal.as_ref());
     // A supervisor that was killed has left its HSM, perhaps with other options.
     if let Some(orphan) = driver.process() {
         orphan.stop("the HSM").or_else(|_| orphan.kill())?;
     }
     let address = addresses::address_for_hsm(server, &hsm, address);
-    let arguments =
-        ["--advertise", &address.to_string(), "--server-name", &claim.name].map(OsString::from);
+    let arguments = [
+        "--advertise",
+        &address.to_string(),
+        "--server-name",
+        &claim.name,
+        "--server-cluster-id",
+        &claim.cluster_id,
+    ]
+    .map(OsString::from);
     driver.spawn_with(
         &cluster,
         &server.host_dir.provisioner().certificate,

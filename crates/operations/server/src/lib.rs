@@ -19,6 +19,7 @@
 //!
 //! | module | what it is about |
 //! |---|---|
+//! | `setup`, `check` | The commands that an administrator runs on the machine. |
 //! | `process` | Start, periodic tasks, stop and restart. Start here. |
 //! | `listener`, `requests`, `relay` | Port 2226: who calls, what each role may ask, and port 2224 behind it. |
 //! | `monitoring` | `/live`, `/ready` and `/metrics`. |
@@ -31,6 +32,7 @@
 mod addresses;
 mod audit_archive;
 mod backups;
+mod check;
 mod child;
 mod claim;
 mod destination;
@@ -45,8 +47,10 @@ mod process;
 mod relay;
 mod requests;
 mod settings;
+pub mod setup;
 mod supervisor;
 
+pub use check::check;
 #[doc(hidden)]
 pub use listener::authenticate_for_fuzzing;
 pub use process::run;

@@ -9,8 +9,6 @@ use std::thread;
 use std::time::Duration;
 
 use strongroom_provisioner::directory::{GatewayKind, create_private_dir, volume};
-use strongroom_provisioner::driver::server_protocol::PORT_MONITORING;
-use strongroom_provisioner::driver::supervisor::check_seal;
 use strongroom_provisioner::kit::protect_memory;
 use strongroom_provisioner::{Error, Result, bail, certificates};
 use strongroom_wire::PORT_SUPERVISOR;
@@ -35,10 +33,10 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(2);
 /// If it can't start. Once it has, it keeps trying whatever fails.
 pub fn run(settings: ServerSettings, wait_for_signal: impl FnOnce() + Send + 'static) -> Result {
     protect_memory()?;
-    check_seal(&settings.seal)?;
+    crate::check::check_passphrase(&settings)?;
     let _directory_lock = take_directory(&settings)?;
     let callers = bind(settings.socket(PORT_SUPERVISOR))?;
-    let monitors = bind(settings.metrics.unwrap_or(settings.socket(PORT_MONITORING)))?;
+    let monitors = bind(settings.monitoring_socket())?;
     let (shutdown, reason) = mpsc::channel();
     let server = Arc::new(ServerSupervisor::new(settings, shutdown)?);
     certificates::create_provisioner_identity(&server.host_dir.provisioner())?;

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use strongroom_aws::storage::StorageLocation;
+use strongroom_provisioner::directory::{HostDir, HsmDescription};
+use strongroom_provisioner::driver::server_protocol::{PORT_MONITORING, ServerClaim};
 use strongroom_provisioner::seal::SealSetting;
 
 /// The audit archive's directory in the backups' destination, unless `--audit-to` names another.
@@ -30,6 +32,8 @@ pub struct ServerSettings {
     pub zone: String,
     /// How its HSM keeps its root secret.
     pub seal: SealSetting,
+    /// The seal that its HSM may still have.
+    pub previous_seal: Option<SealSetting>,
     /// A directory or `s3://BUCKET/PREFIX` for backups; `None` for `DIR/backups`.
     pub backup_to: Option<StorageLocation>,
     /// The age at which the newest scheduled backup needs a successor.
@@ -53,6 +57,25 @@ impl ServerSettings {
     /// The address at which this machine reaches those ports.
     pub(crate) fn local_address(&self) -> IpAddr {
         if self.listen.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { self.listen }
+    }
+
+    /// Its HSM, as this machine reaches it.
+    pub(crate) fn hsm(&self, claim: &ServerClaim) -> HsmDescription {
+        HsmDescription::new(
+            claim.hsm_id.clone(),
+            self.local_address(),
+            self.port_offset,
+            &self.zone,
+        )
+    }
+
+    /// Its HSM's data directory.
+    pub(crate) fn hsm_dir(&self, claim: &ServerClaim) -> PathBuf {
+        HostDir::at(&self.dir).hsm_dir(&self.hsm(claim))
+    }
+
+    pub(crate) fn monitoring_socket(&self) -> SocketAddr {
+        self.metrics.unwrap_or(self.socket(PORT_MONITORING))
     }
 
     pub(crate) fn backup_destination(&self) -> StorageLocation {

@@ -98,13 +98,7 @@ impl ServerSupervisor {
 
     /// Its HSM, as this machine reaches it.
     pub(crate) fn hsm(&self, claimed: &ClaimedServer) -> HsmDescription {
-        let ServerSettings { port_offset, zone, .. } = &self.settings;
-        HsmDescription::new(
-            claimed.claim().hsm_id.clone(),
-            self.settings.local_address(),
-            *port_offset,
-            zone,
-        )
+        self.settings.hsm(claimed.claim())
     }
 
     /// The driver of its HSM's process and directory.

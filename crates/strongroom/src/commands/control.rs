@@ -29,7 +29,7 @@ pub(crate) struct ControlOptions {
     pub(crate) region_file: Option<PathBuf>,
     /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
-    #[arg(long, value_name = "SEAL", default_value = "file")]
+    #[arg(long, value_name = "SEAL", value_parser = SealSetting::for_region, default_value = "file")]
     pub(crate) seal: SealSetting,
     /// The address on which the API listens
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8550")]

@@ -67,7 +67,7 @@ pub(crate) struct HostOptions {
     pub(crate) hsms_max: Option<usize>,
     /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
     /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
-    #[arg(long, value_name = "SEAL", default_value = "file")]
+    #[arg(long, value_name = "SEAL", value_parser = SealSetting::for_region, default_value = "file")]
     pub(crate) seal: SealSetting,
     /// The directory of the region's backup key. If it is empty, the enrolment puts the key there
     #[arg(long = "fleet", visible_alias = "backup-key-dir", value_name = "DIR")]

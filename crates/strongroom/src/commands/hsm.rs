@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use strongroom_hsm::{
-    Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealKind,
+    Config, Endpoint, FirstJoinPolicy, PassphraseSource, RollbackMarker, SealConfig,
     TokenDirectoryOptions,
 };
 use strongroom_provisioner::directory::markers;
@@ -38,6 +38,9 @@ pub(crate) struct HsmOptions {
     /// Started by the `strongroom server` of this name
     #[arg(long, value_name = "NAME", requires = "listen", hide = true)]
     pub(crate) server_name: Option<String>,
+    /// That server's cluster
+    #[arg(long, value_name = "cluster-…", requires = "server_name", hide = true)]
+    pub(crate) server_cluster_id: Option<String>,
     /// An IPv6 address to listen on, in addition to an IPv4 --listen
     #[arg(long, value_name = "IP", requires = "listen")]
     pub(crate) listen_v6: Option<Ipv6Addr>,
@@ -53,10 +56,13 @@ pub(crate) struct HsmOptions {
     /// The mode of the cluster that this HSM creates. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]
     pub(crate) mode: Option<ModeArgument>,
-    /// The seal of an HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
-    /// token. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    /// The seal of an HSM's secrets on this machine's disk: tpm, kms:KEY, command:/PROGRAM, pkcs11:URI, passphrase or
+    /// file. A service gets its passphrase from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     pub(crate) seal: SealSetting,
+    /// While you change --seal: the kms, command or pkcs11 seal that the HSM has now
+    #[arg(long, value_name = "SEAL")]
+    pub(crate) previous_seal: Option<SealSetting>,
     /// With --seal passphrase: read it from this open descriptor instead of asking
     #[arg(long, value_name = "N")]
     pub(crate) passphrase_fd: Option<u32>,
@@ -180,13 +186,14 @@ fn config(options: &HsmOptions) -> Result<Config> {
     let passphrase = options
         .passphrase_fd
         .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
-    let seal = match &options.seal {
-        SealSetting::File if options.passphrase_fd.is_some() => {
-            bail!("--passphrase-fd requires --seal passphrase");
-        }
-        SealSetting::File => SealKind::File,
-        SealSetting::Passphrase => SealKind::Passphrase(passphrase),
-        SealSetting::Token(uri) => SealKind::Token(uri.token(), passphrase),
+    if options.seal == SealSetting::File && options.passphrase_fd.is_some() {
+        bail!("--passphrase-fd requires --seal passphrase");
+    }
+    let seal = SealConfig {
+        wanted: options.seal.spec(),
+        previous: options.previous_seal.as_ref().map(SealSetting::spec),
+        passphrase,
+        server_cluster_id: options.server_cluster_id.clone(),
     };
     Ok(Config {
         folder: options.dir.clone(),

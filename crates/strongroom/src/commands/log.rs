@@ -26,7 +26,9 @@ static IS_JSON_SERVICE: AtomicBool = AtomicBool::new(false);
 pub(crate) fn start(command: &Command) -> Result {
     let default = match command {
         // openraft logs every lost message as an error. The cluster crate reports the ones that matter.
-        Command::Hsm(_) | Command::Control(_) | Command::Server(_) => "info,openraft=off",
+        Command::Hsm(_) | Command::Control(_) => "info,openraft=off",
+        Command::Server(arguments) if arguments.is_service() => "info,openraft=off",
+        Command::Server(_) => "error",
         Command::Kms(options) if options.command.is_none() => "info",
         Command::Kmip(options) if options.command.is_none() => "info",
         Command::Host(HostCommand::Run(_)) => "info",

@@ -24,6 +24,7 @@ mod renew;
 mod report;
 mod salvage;
 mod server;
+mod server_setup;
 mod servers;
 pub(crate) mod softhsm2_util;
 mod status;
@@ -39,7 +40,7 @@ use std::process::ExitCode;
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use strongroom_provisioner::directory::{Region, clusters, copies};
 use strongroom_provisioner::operations::{accept_loss, confirm_clock, remove, temporary_cluster};
-use strongroom_provisioner::seal::KeyUri;
+use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Progress, Result};
 use strongroom_region::{down, first_use, upgrade};
 
@@ -62,7 +63,7 @@ pub(crate) enum Command {
     ///
     /// A new server waits until `init`, `add`, `replace` or `restore` claims it. From then on it needs no other machine
     /// to start.
-    Server(server::ServerOptions),
+    Server(Box<server::ServerArguments>),
     /// Make a cluster of running servers
     ///
     /// Writes DIR/recovery-kit, to be kept offline, and DIR/client.json for clients. Creates `admin`, `crypto_user` and a
@@ -198,9 +199,9 @@ pub(crate) enum Command {
     /// It takes the options of `up`, but a new region has one HSM. Any command of strongroom can stand in their place.
     #[command(hide = true)]
     Container(container::ContainerOptions),
-    /// Asks a token for an HSM's seal key
+    /// Asks a seal's provider for an HSM's seal key
     #[command(hide = true)]
-    SealHelper { uri: KeyUri, cluster_id: String },
+    SealHelper { seal: SealSetting, cluster_id: String },
     /// Deletes a drill's temporary cluster when the drill ends
     #[command(hide = true)]
     DrillCleaner { dir: PathBuf },
@@ -219,7 +220,7 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
     log::start(&command)?;
     let progress = &progress();
     match command {
-        Command::Server(options) => server::run(options),
+        Command::Server(options) => server::run(*options),
         Command::Init(options) => servers::init(options),
         Command::Add(options) => servers::add(&options),
         Command::Restore(options) => servers::restore(options),
@@ -278,8 +279,8 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
         Command::Kms(options) => kms::run(&options),
         Command::Kmip(options) => kmip::run(&options),
         Command::Host(command) => host::run(command),
-        Command::SealHelper { uri, cluster_id } => {
-            strongroom_provisioner::seal::helper::run(&uri, &cluster_id)
+        Command::SealHelper { seal, cluster_id } => {
+            strongroom_provisioner::seal::helper::run(&seal, &cluster_id)
         }
         Command::DrillCleaner { dir } => temporary_cluster::clean_up_after_parent(&dir),
         Command::FirstUse { dir } => first_use::run(&Region::at(&dir), up::LIBRARIES, progress),

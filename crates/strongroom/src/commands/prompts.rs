@@ -177,7 +177,7 @@ impl OwnerPrompts for TerminalPrompts {
 }
 
 impl TerminalPrompts {
-    fn ask_yes_or_no(&self, question: &str, options: &str) -> Result {
+    pub(crate) fn ask_yes_or_no(&self, question: &str, options: &str) -> Result {
         if self.claim.yes {
             return Ok(());
         }

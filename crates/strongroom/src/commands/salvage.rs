@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_hsm::PassphraseSource;
+use strongroom_hsm::{PassphraseSource, SealConfig};
 use strongroom_provisioner::directory::Region;
-use strongroom_provisioner::seal::KeyUri;
+use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Result, usage};
 
 use super::print;
@@ -21,9 +21,9 @@ pub(crate) struct SalvageOptions {
     /// Read the seal's passphrase from this open descriptor instead of asking
     #[arg(long, value_name = "N")]
     passphrase_fd: Option<u32>,
-    /// The URI of the key, if another token seals the directory
-    #[arg(long, value_name = "pkcs11:…")]
-    seal: Option<KeyUri>,
+    /// The HSM's --seal, if that is a token, a KMS key or a command
+    #[arg(long, value_name = "SEAL")]
+    seal: Option<SealSetting>,
 }
 
 /// Lists the losses, then replaces the store.
@@ -35,12 +35,9 @@ pub(crate) fn run(options: &SalvageOptions) -> Result {
     let passphrase = options
         .passphrase_fd
         .map_or(PassphraseSource::CredentialOrPrompt, PassphraseSource::Descriptor);
-    let Some(salvage) = strongroom_hsm::examine_store(
-        &folder,
-        &passphrase,
-        options.seal.as_ref().map(KeyUri::token),
-    )?
-    else {
+    let wanted = options.seal.clone().unwrap_or_default().spec();
+    let seal = SealConfig { wanted, previous: None, passphrase, server_cluster_id: None };
+    let Some(salvage) = strongroom_hsm::examine_store(&folder, &seal)? else {
         print("The store is intact. Nothing was changed.");
         return Ok(());
     };

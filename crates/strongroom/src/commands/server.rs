@@ -1,7 +1,7 @@
 //! `strongroom server`: the supervisor of this machine's HSM.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -9,14 +9,36 @@ use strongroom_provisioner::directory::ServerLocation;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::signals::catch_stop_signals;
+use strongroom_server::setup::SERVICE_DIR;
 use strongroom_server::{ServerSettings, StorageLocation};
 use strongroom_wire::PORT_SUPERVISOR;
 
+use super::progress;
+use super::server_setup::{self, ServerCommand};
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct ServerArguments {
+    #[command(subcommand)]
+    command: Option<ServerCommand>,
+    /// The server's directory, made at the first start
+    #[arg(long, value_name = "DIR", default_value = SERVICE_DIR)]
+    dir: PathBuf,
+    #[command(flatten)]
+    options: ServerOptions,
+    /// Only check that the seals work and that backups can be written. The server may be running
+    #[arg(long)]
+    check: bool,
+}
+
+impl ServerArguments {
+    pub(crate) fn is_service(&self) -> bool {
+        self.command.is_none() && !self.check
+    }
+}
+
 #[derive(Args)]
 pub(crate) struct ServerOptions {
-    /// The server's directory, made at the first start
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/strongroom-server")]
-    dir: PathBuf,
     /// The address to listen on. With another port than 2226, all its ports move by as much [default: all addresses]
     #[arg(long, value_name = "IP[:PORT]", value_parser = listen_address)]
     listen: Option<SocketAddr>,
@@ -56,17 +78,28 @@ pub(crate) struct ServerOptions {
     /// The availability zone. Clients prefer HSMs in their own zone
     #[arg(long, value_name = "ZONE", default_value = "", hide_default_value = true, value_parser = zone)]
     zone: String,
-    /// The seal of the HSM's secrets on this machine's disk: file, passphrase, or the pkcs11: URI of a key in another
-    /// token. The passphrase comes from $CREDENTIALS_DIRECTORY/strongroom-passphrase
+    /// The seal of the HSM's secrets on this machine's disk: tpm, tpm:pcrs=7, kms:KEY, command:/PROGRAM, pkcs11:URI,
+    /// passphrase or file. The passphrase comes from $CREDENTIALS_DIRECTORY/strongroom-passphrase
     #[arg(long, value_name = "SEAL", default_value = "file")]
     seal: SealSetting,
+    /// While you change --seal: the kms, command or pkcs11 seal that the HSM has now
+    #[arg(long, value_name = "SEAL")]
+    previous_seal: Option<SealSetting>,
 }
 
-pub(crate) fn run(options: ServerOptions) -> Result {
+pub(crate) fn run(ServerArguments { command, dir, options, check }: ServerArguments) -> Result {
+    match command {
+        Some(command) => server_setup::run(command),
+        None if check => strongroom_server::check(&settings(&dir, options)?, &progress()),
+        None => strongroom_server::run(settings(&dir, options)?, catch_stop_signals()?),
+    }
+}
+
+pub(super) fn settings(dir: &Path, options: ServerOptions) -> Result<ServerSettings> {
     let listen =
         options.listen.unwrap_or_else(|| SocketAddr::new(all_addresses(), PORT_SUPERVISOR));
-    let settings = ServerSettings {
-        dir: std::path::absolute(&options.dir).map_err(Error::file(&options.dir))?,
+    Ok(ServerSettings {
+        dir: std::path::absolute(dir).map_err(Error::file(dir))?,
         listen: listen.ip(),
         port_offset: ServerLocation::offset_of(listen.port()).map_err(Error::Usage)?,
         advertise: options.advertise,
@@ -75,14 +108,14 @@ pub(crate) fn run(options: ServerOptions) -> Result {
         token_file: options.token_file,
         zone: options.zone,
         seal: options.seal,
+        previous_seal: options.previous_seal,
         backup_to: options.backup_to.map(absolute).transpose()?,
         backup_interval: options.backup_every,
         backups_kept: options.backup_keep.into(),
         backup_budget_bytes: options.backup_budget,
         audit_to: options.audit_to.map(absolute).transpose()?,
         audit_interval: options.audit_every,
-    };
-    strongroom_server::run(settings, catch_stop_signals()?)
+    })
 }
 
 /// `::` takes IPv4 too, but a kernel may be without IPv6.
@@ -94,7 +127,7 @@ fn all_addresses() -> IpAddr {
 }
 
 /// The owner sees these paths on another machine.
-fn absolute(location: StorageLocation) -> Result<StorageLocation> {
+pub(super) fn absolute(location: StorageLocation) -> Result<StorageLocation> {
     location.absolute().map_err(Error::io(location.to_string()))
 }
 

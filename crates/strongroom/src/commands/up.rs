@@ -56,7 +56,7 @@ pub(crate) struct UpOptions {
     pub(crate) address: Option<IpAddr>,
     /// The HSMs' seal from their next start on: file, passphrase, or the pkcs11: URI of a key in another token. The
     /// passphrase comes from $CREDENTIALS_DIRECTORY/strongroom-passphrase [default: unchanged; file for a new region]
-    #[arg(long, value_name = "SEAL")]
+    #[arg(long, value_name = "SEAL", value_parser = SealSetting::for_region)]
     pub(crate) seal: Option<SealSetting>,
     /// The mode of a new region's cluster. You can't change it later [default: NON_FIPS]
     #[arg(long, value_enum, value_name = "MODE", ignore_case = true)]

@@ -55,8 +55,13 @@ spec:
         {{- else if $backup.existingClaim }}
         - --backup-to=/backups
         {{- end }}
-        {{- if .Values.seal.existingSecret }}
+        {{- if .Values.seal.kmsKey }}
+        - {{ printf "--seal=kms:%s" .Values.seal.kmsKey | quote }}
+        {{- else if .Values.seal.existingSecret }}
         - --seal=passphrase
+        {{- end }}
+        {{- with .Values.seal.previousKmsKey }}
+        - {{ printf "--previous-seal=kms:%s" . | quote }}
         {{- end }}
       env:
         - name: POD_IP

@@ -17,24 +17,6 @@ echo 'UP_OPTIONS="--hsms 1 --address 127.0.9.10"' > /etc/default/strongroom
 run
 start_unit strongroom > service.log
 await 'grep "Ready after" service.log'
-@@ systemd-creds
-# swtpm stands in for the machine's TPM, and this script for systemd.
-for port in 2321 2331; do
-    mkdir tpm$port
-    swtpm socket --tpm2 --tpmstate dir=$HOME/tpm$port --server type=tcp,port=$port --ctrl type=tcp,port=$((port + 1)) \
-        --flags not-need-init,startup-clear --daemon
-done
-systemd-creds() { command systemd-creds --with-key=tpm2 --tpm2-device=swtpm:host=127.0.0.1,port=${TPM:-2321} "$@"; }
-means ' /etc/' ' etc/'
-run
-mkdir credentials
-load() { systemd-creds decrypt {etc/credstore.encrypted,credentials}/strongroom-passphrase; }
-TPM=2331 fails TPM load
-for start in first second; do
-    load
-    CREDENTIALS_DIRECTORY=$HOME/credentials strongroom hsm --local --foreground --idle-seconds 1 --dir sealed --seal passphrase
-    rm credentials/*
-done
 @ cargo install
 if is_long_form; then
     overlay $ROOT/target $CARGO_HOME

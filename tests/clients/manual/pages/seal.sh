@@ -8,7 +8,11 @@ means /etc/strongroom $HOME
 means --login '--login --pin 1234'
 means rsa:3072 rsa:2048
 aes_key payroll
-@ --seal
+@@ sudo strongroom server
+skip 'it needs systemd: tests/clients/vm runs these commands'
+@ strongroom replace
+run_with $KIT --yes
+@ echo "--seal
 run
 for number in 1 2 3; do
     stop_server $number

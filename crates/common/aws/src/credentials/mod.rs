@@ -144,8 +144,8 @@ impl CredentialProvider {
         let (credentials, expiry) = role.fetch(http).map_err(|e| {
             let unreadable = unreadable.map(|problem| format!("{problem}; ")).unwrap_or_default();
             io::Error::other(format!(
-                "no credentials for the bucket: {unreadable}{e}; set an access key in the region file, the environment or \
-                 ~/.aws/credentials, or give the machine an IAM role"
+                "{unreadable}{e}; set an access key in the configuration, the environment or ~/.aws/credentials, or give \
+                 the machine an IAM role"
             ))
         })?;
         Ok(Arc::clone(&cached.insert((Arc::new(credentials), expiry)).0))

@@ -139,7 +139,9 @@ impl S3Client {
         let started = Instant::now();
         let mut retries = 0;
         loop {
-            let credentials = self.provider.credentials()?;
+            let credentials = self.provider.credentials().map_err(|e| {
+                io::Error::new(e.kind(), format!("no credentials for the bucket: {e}"))
+            })?;
             let is_last = retries == RETRIES_MAX || started.elapsed() > RETRY_TIMEOUT;
             let location =
                 Arc::clone(&self.location.lock().unwrap_or_else(PoisonError::into_inner));

@@ -45,7 +45,7 @@ pub(crate) struct Components {
     pub(crate) secrets: Arc<RootSecrets>,
     /// `None` for a local HSM: it has no network.
     pub(crate) device: Option<Device>,
-    pub(crate) seal: &'static str,
+    pub(crate) seal: crate::DiskProtection,
     pub(crate) stop: StopHandle,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
@@ -61,7 +61,7 @@ pub(crate) struct Hsm {
     pub(crate) unlocked_memory: OnceLock<Problem>,
     pub(crate) secrets: Arc<RootSecrets>,
     pub(crate) device: Option<Device>,
-    pub(crate) seal: &'static str,
+    pub(crate) seal: crate::DiskProtection,
     pub(crate) stop: StopHandle,
     pub(crate) started: Instant,
     pub(crate) runtime: Handle,
@@ -223,6 +223,14 @@ impl Hsm {
             || self.lets_in(from)
             // If all members move at once, none can commit its new address before another lets it in.
             || self.transport.as_ref().is_some_and(|peers| peers.is_alternative_address(from))
+    }
+
+    /// Whether port 2224 takes this connection. A server's disk has the key for that port, so a copy of the disk must
+    /// not be able to use it from another machine.
+    pub(crate) fn allows_provisioner_from(&self, from: IpAddr) -> bool {
+        // A connection to a secondary address comes from the primary one. Only an own address can be bound.
+        let is_own = || from.is_loopback() || std::net::UdpSocket::bind((from, 0)).is_ok();
+        if self.is_supervised() { is_own() } else { self.allows_management_from(from) }
     }
 
     /// Whether it is a server's HSM, whose provisioner is the supervisor on its machine.
@@ -400,7 +408,7 @@ impl Hsm {
             node: Arc::clone(node),
             ownership: ownership.clone(),
             audit: Arc::clone(&audit),
-            seal: self.seal,
+            seal: self.seal.name(),
         };
         let options = Options {
             host: Arc::new(host),

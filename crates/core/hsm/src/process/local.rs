@@ -14,7 +14,7 @@ use strongroom_store::DataDirectory;
 use crate::data_dir::{self, LOG_FILE};
 use crate::net::local_socket::listens;
 use crate::os::detach::{LogDestination, start_detached};
-use crate::{Config, Error, PassphraseSource, SealKind};
+use crate::{Config, Error, PassphraseSource};
 
 /// How long another process that holds the folder may take to listen or to end, on a slow disk too.
 const RACE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -38,12 +38,12 @@ pub fn start_local(
     }
     // Checked just now; from here on nobody else can put anything into it.
     std::fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(failed)?;
-    let inherited = match config.seal {
-        SealKind::Passphrase(PassphraseSource::Descriptor(descriptor))
-        | SealKind::Token(_, PassphraseSource::Descriptor(descriptor)) => Some(descriptor),
+    let inherited = match config.seal.passphrase {
+        PassphraseSource::Descriptor(descriptor) => Some(descriptor),
         _ => None,
     };
-    let environment = crate::child_environment(matches!(config.seal, SealKind::Token(..)));
+    let mut seals = [&config.seal.wanted].into_iter().chain(&config.seal.previous);
+    let environment = crate::child_environment(seals.any(|it| it.kind.inherits_environment()));
     start_detached(arguments, inherited, LogDestination::File(&path.join(LOG_FILE)), environment)?;
     Ok(())
 }

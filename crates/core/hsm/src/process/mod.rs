@@ -30,7 +30,7 @@ use crate::cluster::events::new_observer;
 use crate::cluster::{hand_over, rejoin};
 use crate::config::mode_name;
 use crate::data_dir::membership::Membership;
-use crate::data_dir::seal::{load_secrets, open_seal};
+use crate::data_dir::seal::{OpenedSeal, load_secrets};
 use crate::data_dir::zeroise::{refuse_zeroised, watch_tamper_input};
 use crate::hsm::device::{Device, DeviceLocation};
 use crate::hsm::{Components, Hsm, Member};
@@ -130,9 +130,8 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         reserve.spend();
         reserve.spend();
     }
-    let seal = open_seal(&config.seal, &folder)?;
-    let seal_name = seal.name();
-    let secrets = Arc::new(open_secrets(config, &folder, seal)?);
+    let (OpenedSeal { seal, protection }, loaded) = load_secrets(&config.seal, &folder)?;
+    let secrets = Arc::new(check_or_generate_secrets(config, &folder, seal, loaded)?);
     let membership = membership(config, &path, &secrets)?;
     let (stop, stop_request) = stop::install()?;
     let resources = StartupResources::prepare(config, &path)?;
@@ -157,7 +156,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
         .enable_all()
         .build()
         .map_err(Error::io("cannot start the cluster's threads"))?;
-    let (seal, handle) = (seal_name, runtime.handle().clone());
+    let (seal, handle) = (protection, runtime.handle().clone());
     let components =
         Components { folder, secrets, device, seal, stop, started, runtime: handle, new_observer };
     let hsm = Hsm::new(config, components);
@@ -184,7 +183,7 @@ fn start(config: &Config) -> Result<Option<RunningHsm>, Error> {
     let tamper_input = tamper_input.transpose()?;
     tracing::info!(
         hsm = hsm.secrets.hsm_id,
-        seal = hsm.seal,
+        seal = hsm.seal.kind.name(),
         "serving after {} ms; software, not FIPS-validated",
         started.elapsed().as_millis()
     );
@@ -261,12 +260,13 @@ fn device(
     Ok(Some(Device::load(folder, secrets, location, witness)?))
 }
 
-fn open_secrets(
+fn check_or_generate_secrets(
     config: &Config,
     folder: &DataDirectory,
     seal: Arc<dyn Seal>,
+    loaded: Option<RootSecrets>,
 ) -> Result<RootSecrets, Error> {
-    let Some(secrets) = load_secrets(&config.seal, folder, &seal)? else {
+    let Some(secrets) = loaded else {
         let hsm_id = data_dir::id_or_new(config.hsm_id.as_deref(), "hsm-")?;
         let mut secrets = RootSecrets::generate_alone(hsm_id)?;
         if !config.join {

@@ -3,26 +3,19 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
 use strongroom_store::{RootSecrets, SalvagedStore};
 
 use crate::data_dir::membership::Membership;
-use crate::data_dir::seal::passphrase;
-use crate::data_dir::seal::token::NEEDS_TOKEN;
+use crate::data_dir::seal::{open_present, present_seal};
 use crate::data_dir::zeroise::refuse_zeroised;
-use crate::data_dir::{self, SEAL_KEY_FILE};
 use crate::os::sandbox;
-use crate::{Error, PassphraseSource, SealToken};
+use crate::{Error, SealConfig, data_dir};
 
 /// Finds what can be saved of a lone HSM's store. Returns `None` if the store is intact.
 ///
 /// # Errors
 /// If the HSM runs or has peers, its seal does not open, or nothing is safe to keep.
-pub fn examine_store(
-    path: &Path,
-    source: &PassphraseSource,
-    token: Option<SealToken>,
-) -> Result<Option<SalvagedStore>, Error> {
+pub fn examine_store(path: &Path, config: &SealConfig) -> Result<Option<SalvagedStore>, Error> {
     sandbox::harden()?;
     refuse_zeroised(path)?;
     let refusal = |problem: &str| Error::folder(path, problem);
@@ -46,15 +39,9 @@ pub fn examine_store(
         ),
         other => other,
     })?;
-    let key_file = folder.path().join(SEAL_KEY_FILE);
-    let seal: Arc<dyn Seal> =
-        if let Some(wrapped) = TokenSeal::wrapped_key(&RootSecrets::file(&folder))? {
-            Arc::new(token.ok_or_else(|| refusal(NEEDS_TOKEN))?.open(Some(wrapped), "")?)
-        } else if key_file.exists() {
-            Arc::new(FileSeal::open_or_create(&key_file)?)
-        } else {
-            Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
-        };
+    let header = present_seal(folder.path())?
+        .ok_or_else(|| refusal("its secrets.sealed is missing: restore that file from a copy"))?;
+    let seal = open_present(config, folder.path(), &header)?.0.seal;
     let secrets = RootSecrets::load(&folder, seal)?.ok_or_else(no_store)?;
     let salvage = SalvagedStore::examine(folder, Arc::new(secrets))?;
     // The membership file is not sealed. A member with a smaller state would diverge from its peers.

@@ -184,7 +184,7 @@ impl Listener {
         let accepted = match self {
             Self::Clients { listener, hsm } => accept_from(listener, |from| hsm.lets_in(from)),
             Self::Administration { listener, port } => {
-                accept_from(listener, |from| port.hsm.allows_management_from(from))
+                accept_from(listener, |from| port.hsm.allows_provisioner_from(from))
             }
             Self::Local { socket, .. } => accept_own_user(socket.listener()),
             Self::TokenDirectory { listener, .. } => accept_own_user(listener),

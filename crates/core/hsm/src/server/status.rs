@@ -32,7 +32,8 @@ const ONE_HSM: &str = "one HSM only: its keys are lost with it";
 pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
     let mut reply = StatusReply {
         hsm_id: hsm.secrets.hsm_id.clone(),
-        seal: hsm.seal.to_owned(),
+        seal: hsm.seal.kind.name().to_owned(),
+        disk_protection: hsm.seal.name().to_owned(),
         process_id: u64::from(std::process::id()),
         uptime_seconds: hsm.started.elapsed().as_secs(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -46,6 +47,14 @@ pub(crate) fn status(hsm: &Hsm, digest: bool) -> StatusReply {
     if let Some(device) = &hsm.device {
         reply.zone.clone_from(&device.location.zone);
         reply.witness = device.witness;
+    }
+    let server = hsm.device.as_ref().map(|it| &it.location.name).filter(|name| !name.is_empty());
+    let seal_problems = [
+        hsm.seal.weakness(server.unwrap_or(&hsm.secrets.hsm_id)),
+        server.and_then(|name| hsm.seal.former_exposure(name)),
+    ];
+    for problem in seal_problems.into_iter().flatten() {
+        reply.warn(problem.kind(), problem.message);
     }
     match hsm.membership_state() {
         MembershipState::Waiting(invitation) => {

@@ -82,7 +82,7 @@ fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> Re
     {
         let mut seal = row(
             &format!("A copy of the directory of {hsm} does not reveal keys"),
-            own.seal != "file",
+            strongroom_hsm::DiskProtection::is_effective(&own.seal),
             format!("seal: {}", own.seal),
         );
         seal["record"] = json!(at);

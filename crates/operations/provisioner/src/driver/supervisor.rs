@@ -7,7 +7,8 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use strongroom_hsm::{
-    DiskReserve, LogDestination, log_tail, mode_name, passphrase_credential, start_detached,
+    DiskReserve, LogDestination, child_environment, log_tail, mode_name, passphrase_credential,
+    start_detached,
 };
 use strongroom_monitoring::HostReport;
 use strongroom_seal::write_atomically;
@@ -31,6 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Supervisor<'a> {
     host_dir: &'a HostDir,
     hsm: &'a HsmDescription,
+    previous_seal: Option<&'a SealSetting>,
 }
 
 impl Driver for Supervisor<'_> {
@@ -45,7 +47,7 @@ impl Driver for Supervisor<'_> {
     }
 
     fn start(&self, cluster: &ClusterDescription, foreground: bool) -> Result<StartOutcome> {
-        let Self { host_dir, hsm } = self;
+        let Self { host_dir, hsm, .. } = self;
         if self.is_running()? {
             if foreground {
                 bail!(
@@ -144,7 +146,12 @@ impl Driver for Supervisor<'_> {
 impl<'a> Supervisor<'a> {
     /// The supervisor of an HSM whose data is in this directory.
     pub fn new(host_dir: &'a HostDir, hsm: &'a HsmDescription) -> Self {
-        Self { host_dir, hsm }
+        Self { host_dir, hsm, previous_seal: None }
+    }
+
+    /// Names the seal that the HSM may still have when it starts.
+    pub fn with_previous_seal(self, previous_seal: Option<&'a SealSetting>) -> Self {
+        Self { previous_seal, ..self }
     }
 
     /// Starts the process. It obeys the holder of the key of the certificate in `provisioner`.
@@ -177,9 +184,12 @@ impl<'a> Supervisor<'a> {
         mut more_arguments: Vec<OsString>,
         passphrase_fd: Option<u32>,
     ) -> Result<Child> {
-        let Self { host_dir, hsm } = self;
+        let Self { host_dir, hsm, .. } = self;
         if let Some(number) = passphrase_fd {
             more_arguments.extend(["--passphrase-fd".into(), number.to_string().into()]);
+        }
+        if let Some(previous) = self.previous_seal {
+            more_arguments.extend(["--previous-seal".into(), previous.name().into()]);
         }
         let check_backup_key = || {
             cluster
@@ -192,8 +202,9 @@ impl<'a> Supervisor<'a> {
         create_private_dir(host_dir.rollback_marker(hsm).folder())?;
         self.remove_pid_file();
         let arguments = [arguments(host_dir, cluster, hsm, provisioner), more_arguments].concat();
-        let seal = &cluster.seal;
-        let mut environment = seal.environment();
+        let seals = || [&cluster.seal].into_iter().chain(self.previous_seal);
+        let seal = seals().find(|it| matches!(it, SealSetting::Token(_))).unwrap_or(&cluster.seal);
+        let mut environment = child_environment(seals().any(|it| it.kind().inherits_environment()));
         environment.push((super::API_CLUSTER_ID_VARIABLE.into(), api_cluster_id(cluster).into()));
         let child = try_seal_once(host_dir, seal, || {
             Ok(start_detached(arguments, passphrase_fd, log, environment)?)
@@ -207,7 +218,7 @@ impl<'a> Supervisor<'a> {
 
     /// Its process, if it has one.
     pub fn process(&self) -> Option<Process> {
-        let Self { host_dir, hsm } = self;
+        let Self { host_dir, hsm, .. } = self;
         Process::holding(&host_dir.rollback_marker(hsm).process_lock()).or_else(|| {
             Process::from_pid_file(&host_dir.pid_file(hsm), &host_dir.hsm_dir(hsm).join("lock"))
         })
@@ -285,8 +296,8 @@ pub fn check_seal_change(
             "cannot change to --seal {}: the HSMs already have a stronger seal",
             new.name()
         )),
-        (old, Token(uri)) if old != new => try_seal_once(host_dir, new, || {
-            Ok(uri.token().open(None, &cluster.cluster_id).map(drop)?)
+        (old, Token(_)) if old != new => try_seal_once(host_dir, new, || {
+            Ok(new.spec().ask_helper(None, &cluster.cluster_id).map(drop)?)
         }),
         _ => check_seal(new),
     }
@@ -300,7 +311,7 @@ fn try_seal_once<T>(
 ) -> Result<T> {
     match seal {
         SealSetting::Token(uri) => StoredSecret::seal_pin(host_dir, &uri.pin_file).try_once(open),
-        SealSetting::File | SealSetting::Passphrase => open(),
+        _ => open(),
     }
 }
 

@@ -1,48 +1,58 @@
-//! `strongroom seal-helper`: loads a token's module, has it decrypt the seal's key, and ends. The HSM's `token_seal`
-//! describes the exchange.
+//! `strongroom seal-helper`: has a seal's provider encrypt or decrypt the seal's key, and exits. The HSM's
+//! `data_dir::seal::helper` describes the exchange.
 
-use std::fmt::Display;
-use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 
-use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
-use cryptoki::error::{Error as Pkcs11Error, RvError};
-use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
-use cryptoki::mechanism::{Mechanism, MechanismType};
-use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
-use cryptoki::session::{Session, UserType};
-use cryptoki::slot::TokenInfo;
-use cryptoki::types::AuthPin;
-use strongroom_client::{Client, Config};
-use strongroom_crypto::{Hash, Key, Params, SecretBytes, mechanism, memory};
-use strongroom_hsm::{SealToken, catch_panic, record_panics};
-use strongroom_seal::{TokenSeal, WrappedKey};
+use strongroom_crypto::{SecretBytes, memory};
+use strongroom_files::escape;
+use strongroom_hsm::{catch_panic, record_panics};
+use strongroom_seal::ExternalSeal;
 
-use super::KeyUri;
+use super::{SealSetting, failed, token};
+use crate::kit::protect_memory;
 use crate::{Error, Result};
 
-/// OAEP's hashes, best first: SoftHSM2 has only SHA-1. A wrapped key's first byte is the index.
-const HASHES: [(Hash, MechanismType, PkcsMgfType); 2] = [
-    (Hash::Sha256, MechanismType::SHA256, PkcsMgfType::MGF1_SHA256),
-    (Hash::Sha1, MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
-];
+/// Something that encrypts a seal's key. Errors are messages for the operator.
+pub(super) trait KeyWrapper {
+    fn wrap(&self, key: &SecretBytes) -> Result<Vec<u8>, String>;
 
-type UnsealResult = Result<(SecretBytes, WrappedKey), String>;
+    fn unwrap(&self, wrapped: &[u8]) -> Result<SecretBytes, String>;
+
+    /// What this machine's disk has that lets a thief call [`KeyWrapper::unwrap`].
+    fn weakness(&self) -> Option<String> {
+        None
+    }
+}
+
+/// The helper's result.
+pub(super) struct SealKey {
+    pub key: SecretBytes,
+    pub wrapped: Vec<u8>,
+    pub weakness: Option<String>,
+}
 
 /// Serves the one request on standard input.
-pub fn run(uri: &KeyUri, cluster_id: &str) -> Result {
+pub fn run(seal: &SealSetting, cluster_id: &str) -> Result {
     let serve = || -> io::Result<()> {
-        memory::harden_process()?;
+        match seal {
+            // A vendor's module may map more memory than can be locked.
+            SealSetting::Token(_) => memory::harden_process()?,
+            _ => protect_memory().map_err(io::Error::other)?,
+        }
         record_panics();
         let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let mut request = Vec::new();
-        (&socket).take(size_of::<WrappedKey>() as u64).read_to_end(&mut request)?;
-        match catch_panic(|| unseal(uri, cluster_id, request.try_into().ok())).flatten() {
-            Ok((key, wrapped)) => [&[0], key.as_bytes(), &wrapped]
-                .iter()
-                .try_for_each(|part| socket.write_all(part))?,
+        (&socket).take(ExternalSeal::WRAPPED_BYTES_MAX as u64).read_to_end(&mut request)?;
+        match catch_panic(|| unseal(seal, cluster_id, request)).flatten() {
+            Ok(SealKey { key, wrapped, weakness }) => {
+                let weakness = format!("{}\n", escape::line(&weakness.unwrap_or_default()));
+                let length = (wrapped.len() as u32).to_be_bytes();
+                [&[0], key.as_bytes(), weakness.as_bytes(), &length, &wrapped]
+                    .iter()
+                    .try_for_each(|part| socket.write_all(part))?;
+            }
             Err(problem) => socket.write_all(problem.as_bytes())?,
         }
         socket.shutdown(std::net::Shutdown::Write)
@@ -50,177 +60,41 @@ pub fn run(uri: &KeyUri, cluster_id: &str) -> Result {
     serve().map_err(Error::io("cannot reply to the HSM"))
 }
 
-fn unseal(uri: &KeyUri, cluster_id: &str, wrapped: Option<WrappedKey>) -> UnsealResult {
-    // HSMs that start together take turns, so that each sees how many tries the PIN has left.
-    let lock = File::open(&uri.pin_file).map_err(failed(uri.pin_file.display()))?;
-    lock.lock().map_err(failed(uri.pin_file.display()))?;
-    let module = Pkcs11::new(&uri.module).map_err(failed(uri.module.display()))?;
-    module
-        .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
-        .map_err(failed("C_Initialize"))?;
-    let unseal = log_in(&module, uri, cluster_id).and_then(|session| {
-        let key = TokenKey::find(session, uri)?;
-        let Some(wrapped) = wrapped else { return key.wrap_new() };
-        Ok((
-            key.decrypt(&wrapped).map_err(failed(
-                "the token's key cannot unseal this HSM; it may have been sealed with a different key",
-            ))?,
-            wrapped,
-        ))
-    });
-    let _ = module.finalize();
-    unseal
-}
-
-fn log_in(module: &Pkcs11, uri: &KeyUri, cluster_id: &str) -> Result<Session, String> {
-    let slots = module.get_slots_with_token().map_err(failed("cannot list the tokens"))?;
-    // Another reader may hold a card that the module does not know.
-    let infos: Vec<_> = slots.into_iter().map(|slot| (slot, module.get_token_info(slot))).collect();
-    let tokens: Vec<_> = infos
-        .iter()
-        .filter_map(|(slot, info)| Some((*slot, info.as_ref().ok()?)))
-        .filter(|(_, token)| token.token_initialized())
-        .collect();
-    let is_named = |token: &TokenInfo| {
-        [
-            ("token", token.label()),
-            ("serial", token.serial_number()),
-            ("manufacturer", token.manufacturer_id()),
-            ("model", token.model()),
-        ]
-        .iter()
-        .all(|(name, value)| uri.path.get(*name).is_none_or(|wanted| wanted == value.as_bytes()))
-    };
-    let [(slot, token)] =
-        tokens.iter().filter(|(_, token)| is_named(token)).collect::<Vec<_>>()[..]
-    else {
-        let labels: Vec<_> = tokens.iter().map(|(_, token)| token.label()).collect();
-        let failures = infos.iter().filter_map(|(slot, info)| {
-            Some(format!("; cannot read the token in slot {slot}: {}", info.as_ref().err()?))
-        });
-        return Err(format!(
-            "the URI must match exactly one token, and the module has {labels:?}{}",
-            String::from_iter(failures)
-        ));
-    };
-    if token.manufacturer_id() == "Strongroom" && is_configured(cluster_id) {
-        return Err("the module is configured for the cluster that you are sealing, which could then never start again. Name another with x-env=STRONGROOM_CONFIG=FILE".into());
-    }
-    if token.user_pin_final_try() {
-        return Err(pin_refused(
-            "the token's PIN has one try left, which Strongroom won't use. Correct the PIN file, and log in once by hand",
-        ));
-    }
-    let pin = strongroom_files::read(&uri.pin_file, strongroom_files::text::decode)
-        .map_err(failed(uri.pin_file.display()))?;
-    let pin = pin.lines().find(|line| !line.is_empty()).ok_or("the PIN file is empty")?;
-    let session = module.open_ro_session(*slot).map_err(failed("C_OpenSession"))?;
-    session.login(UserType::User, Some(&AuthPin::from(pin))).map_err(|error| match error {
-        Pkcs11Error::Pkcs11(RvError::DeviceRemoved | RvError::TokenNotPresent, _) => {
-            format!("C_Login: {error}")
+fn unseal(seal: &SealSetting, cluster_id: &str, wrapped: Vec<u8>) -> Result<SealKey, String> {
+    let result = match seal {
+        SealSetting::Token(uri) => return token::unseal(uri, cluster_id, wrapped.try_into().ok()),
+        SealSetting::Tpm(tpm) => unwrap_or_generate(&**tpm, wrapped),
+        SealSetting::Kms(kms) => {
+            kms.connect(cluster_id).and_then(|it| unwrap_or_generate(&it, wrapped))
         }
-        // Modules differ in their code for a wrong PIN, so any other failure may have cost a try.
-        _ => pin_refused(format_args!(
-            "the token refuses the PIN in {}: {error}",
-            uri.pin_file.display()
-        )),
-    })?;
-    Ok(session)
+        SealSetting::Command(command) => unwrap_or_generate(&**command, wrapped),
+        SealSetting::File | SealSetting::Passphrase => Err("this seal needs no helper".to_owned()),
+    };
+    result.map_err(|problem| escape::line(&problem).into_owned())
 }
 
-/// Marks a problem after which nobody may try the PIN again unasked.
-fn pin_refused(problem: impl Display) -> String {
-    format!("{}{problem}", char::from(SealToken::PIN_REFUSED))
-}
-
-/// Whether one of our own module's slots is this cluster.
-fn is_configured(cluster_id: &str) -> bool {
-    let mut clients = Config::load_slots()
-        .into_iter()
-        .flatten()
-        .flat_map(|slot| Client::open(slot, "seal-helper"));
-    clients.any(|client| client.info().cluster_id == cluster_id)
-}
-
-struct TokenKey {
-    session: Session,
-    handle: ObjectHandle,
-    public: Key,
-}
-
-impl TokenKey {
-    fn find(session: Session, uri: &KeyUri) -> Result<Self, String> {
-        let mut template =
-            vec![Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::KeyType(KeyType::RSA)];
-        template.extend(uri.path.get("object").cloned().map(Attribute::Label));
-        template.extend(uri.path.get("id").cloned().map(Attribute::Id));
-        let found = session.find_objects(&template).map_err(failed("C_FindObjects"))?;
-        let [handle] = found[..] else {
+/// A new key is used only after the provider has shown that it can decrypt it.
+fn unwrap_or_generate(provider: &dyn KeyWrapper, mut wrapped: Vec<u8>) -> Result<SealKey, String> {
+    let generated = wrapped.is_empty().then(generate_key).transpose()?;
+    if let Some(key) = &generated {
+        wrapped = provider.wrap(key)?;
+        if !(1..=ExternalSeal::WRAPPED_BYTES_MAX).contains(&wrapped.len()) {
             return Err(format!(
-                "the URI must match exactly one RSA private key, and matches {}",
-                found.len()
+                "an encrypted key must have 1 to {} bytes",
+                ExternalSeal::WRAPPED_BYTES_MAX
             ));
-        };
-        let numbers = session
-            .get_attributes(handle, &[AttributeType::Modulus, AttributeType::PublicExponent]);
-        let public = match &numbers.map_err(failed("C_GetAttributeValue"))?[..] {
-            [Attribute::Modulus(modulus), Attribute::PublicExponent(exponent)] => {
-                Key::from_rsa_public(modulus, exponent).ok()
-            }
-            _ => None,
-        };
-        let public = public.filter(|key| key.size_bits() >= mechanism::RSA_BITS_MIN);
-        Ok(Self {
-            session,
-            handle,
-            public: public.ok_or(
-                "the token's key must have 2048 to 4096 bits, and a readable modulus and public exponent",
-            )?,
-        })
-    }
-
-    /// A new key, once the token has shown that it can decrypt it.
-    fn wrap_new(&self) -> UnsealResult {
-        let mut key = SecretBytes::zeroed(TokenSeal::KEY_BYTES);
-        strongroom_crypto::random(key.as_mut_bytes()).map_err(failed("cannot generate a key"))?;
-        let oaep =
-            mechanism::find(*MechanismType::RSA_PKCS_OAEP).ok_or("this build lacks RSA-OAEP")?;
-        let mut problem = "the token decrypted the seal's key incorrectly".to_owned();
-        for (index, (hash, ..)) in (0..).zip(HASHES) {
-            let params = Params::Oaep { hash, mgf: hash, label: &[] };
-            let encrypted = strongroom_crypto::encrypt(&self.public, oaep, &params, key.as_bytes())
-                .map_err(failed("RSA-OAEP"))?;
-            let mut wrapped = [0; size_of::<WrappedKey>()];
-            wrapped[0] = index;
-            wrapped[self.ciphertext_start()..].copy_from_slice(&encrypted);
-            match self.decrypt(&wrapped) {
-                Ok(decrypted) if decrypted.ct_eq(key.as_bytes()) => return Ok((key, wrapped)),
-                Ok(_) => {}
-                Err(refusal) => problem = refusal,
-            }
         }
-        Err(format!("the token's key must be allowed to decrypt with CKM_RSA_PKCS_OAEP: {problem}"))
     }
-
-    fn decrypt(&self, wrapped: &WrappedKey) -> Result<SecretBytes, String> {
-        let &(_, hash, mgf) =
-            HASHES.get(usize::from(wrapped[0])).ok_or("the sealed file names an unknown hash")?;
-        let oaep = Mechanism::RsaPkcsOaep(PkcsOaepParams::new(hash, mgf, PkcsOaepSource::empty()));
-        let key = self
-            .session
-            .decrypt(&oaep, self.handle, &wrapped[self.ciphertext_start()..])
-            .map_err(|error| error.to_string())?;
-        Some(SecretBytes::new(key))
-            .filter(|key| key.len() == TokenSeal::KEY_BYTES)
-            .ok_or_else(|| "the token decrypted the seal's key incorrectly".into())
+    let key = provider.unwrap(&wrapped)?;
+    if key.len() != ExternalSeal::KEY_BYTES || generated.is_some_and(|it| !it.ct_eq(key.as_bytes()))
+    {
+        return Err("it did not return the key that it had encrypted".to_owned());
     }
-
-    /// `Key` takes no modulus above 4,096 bits, so this is at least 1.
-    fn ciphertext_start(&self) -> usize {
-        size_of::<WrappedKey>() - self.public.size_bits().div_ceil(8) as usize
-    }
+    Ok(SealKey { key, wrapped, weakness: provider.weakness() })
 }
 
-fn failed<E: Display>(what: impl Display) -> impl FnOnce(E) -> String {
-    move |error| format!("{what}: {error}")
+pub(super) fn generate_key() -> Result<SecretBytes, String> {
+    let mut key = SecretBytes::zeroed(ExternalSeal::KEY_BYTES);
+    strongroom_crypto::random(key.as_mut_bytes()).map_err(failed("cannot generate a key"))?;
+    Ok(key)
 }

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use strongroom_hsm::SealToken;
-
 const FORM: &str =
     "write 'pkcs11:token=LABEL;object=LABEL?module-path=/FILE&pin-source=/FILE', in quotes";
 
@@ -17,14 +15,7 @@ pub struct KeyUri {
     pub path: BTreeMap<String, Vec<u8>>,
     pub(crate) module: PathBuf,
     pub(crate) pin_file: PathBuf,
-    environment: Vec<(String, String)>,
-}
-
-impl KeyUri {
-    /// The form that an HSM takes.
-    pub fn token(&self) -> SealToken {
-        SealToken { uri: self.text.clone(), environment: self.environment.clone() }
-    }
+    pub(super) environment: Vec<(String, String)>,
 }
 
 impl FromStr for KeyUri {

@@ -1,28 +1,26 @@
-//! Opens the seal that protects an HSM's secrets: a key file, a [`passphrase`], or another PKCS#11 [`token`].
+//! Opens the seal that protects an HSM's secrets, and changes it to the configured one.
+//!
+//! [`config`] says which changes are allowed. A key comes from a file, a [`passphrase`], or the [`helper`] process.
+//! [`protection`] reports what a copy of the disk would reveal, and [`credential`] finds that out for a passphrase.
+//! A seal that does not open changes nothing.
 
+pub(crate) mod config;
+pub(crate) mod credential;
+pub(crate) mod helper;
 pub(crate) mod passphrase;
-pub(crate) mod token;
+pub(crate) mod protection;
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use strongroom_seal::{FileSeal, PassphraseSeal, Seal, TokenSeal};
+use strongroom_seal::{FileSeal, PassphraseSeal, Seal, SealHeader, SealKind, destroy, fetch};
 use strongroom_store::{DataDirectory, RootSecrets};
 
-use self::token::NEEDS_TOKEN;
+use self::config::{SealConfig, SealSpec, is_reseal_requested};
+use self::protection::DiskProtection;
 use crate::Error;
-use crate::data_dir::SEAL_KEY_FILE;
 use crate::data_dir::membership::Membership;
-
-/// How the root secret is kept.
-#[derive(Clone, Debug)]
-pub enum SealKind {
-    /// A file beside the data, mode 0600: anyone who reads the folder can open it. For development.
-    File,
-    /// Under a passphrase that is given at each start.
-    Passphrase(PassphraseSource),
-    /// Under a key in another PKCS#11 token. The passphrase is read only to convert a folder that has one.
-    Token(crate::SealToken, PassphraseSource),
-}
+use crate::data_dir::{RESEAL_REQUEST_FILE, SEAL_KEY_FILE};
 
 /// A passphrase's source: never an argument or the environment, which others can read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,70 +29,140 @@ pub enum PassphraseSource {
     Descriptor(u32),
     /// `$CREDENTIALS_DIRECTORY/strongroom-passphrase` if systemd gives it, else a prompt on the terminal.
     CredentialOrPrompt,
+    /// The first line of this credential.
+    Credential(PathBuf),
 }
 
-/// Opens the configured seal. It may ask for a passphrase, or start the helper of a token.
-pub(crate) fn open_seal(kind: &SealKind, folder: &DataDirectory) -> Result<Arc<dyn Seal>, Error> {
-    Ok(match kind {
+/// A seal whose key is in memory.
+pub(crate) struct OpenedSeal {
+    pub(crate) seal: Arc<dyn Seal>,
+    pub(crate) protection: DiskProtection,
+}
+
+/// The seal that a data directory has now; `None` if it has no secrets yet.
+///
+/// # Errors
+/// If its sealed file can't be read, or is damaged.
+pub fn present_seal(dir: &Path) -> Result<Option<SealHeader>, Error> {
+    Ok(SealHeader::read(&RootSecrets::file(dir))?)
+}
+
+/// Loads the secrets, if there are any, and reseals them if that is due. One rename changes the seal, and what the
+/// old one needs is deleted afterwards. So the next start finishes an interrupted change.
+pub(crate) fn load_secrets(
+    config: &SealConfig,
+    folder: &DataDirectory,
+) -> Result<(OpenedSeal, Option<RootSecrets>), Error> {
+    let dir = folder.path();
+    let (mut opened, is_due) = match open_for_start(config, dir)? {
+        Some(found) => found,
+        None => (open(config, &config.wanted, dir, None)?, false),
+    };
+    let secrets = RootSecrets::load(folder, Arc::clone(&opened.seal))?;
+    if let Some(secrets) = secrets.as_ref().filter(|_| is_due) {
+        opened.protection.record_exposure(dir)?;
+        opened = open(config, &config.wanted, dir, None)?;
+        secrets.save(folder, Arc::clone(&opened.seal))?;
+        tracing::warn!(
+            "changed the seal to `{}`; older copies of the data directory still use the old seal",
+            opened.seal.name()
+        );
+    }
+    if config.wanted.kind != SealKind::File {
+        destroy(&dir.join(SEAL_KEY_FILE))?;
+        // A passphrase can get better protection without a change of the seal. A full disk must not prevent a start.
+        let _ = opened.protection.record_exposure(dir);
+    }
+    destroy(&dir.join(RESEAL_REQUEST_FILE))?;
+    opened.protection.read_former_exposure(dir);
+    Ok((opened, secrets))
+}
+
+/// Tries all that a start in `dir` would ask of its seals, and writes nothing. The HSM may be running.
+///
+/// # Errors
+/// The error with which that start would fail.
+pub fn check_seal(config: &SealConfig, dir: &Path) -> Result<DiskProtection, Error> {
+    match open_for_start(config, dir)? {
+        Some((opened, false)) => Ok(opened.protection),
+        _ if config.wanted.kind == SealKind::File => Ok(DiskProtection::new(SealKind::File, None)),
+        _ => Ok(open(config, &config.wanted, dir, None)?.protection),
+    }
+}
+
+/// The present seal, and whether a new one is due.
+fn open_for_start(config: &SealConfig, dir: &Path) -> Result<Option<(OpenedSeal, bool)>, Error> {
+    let Some(header) = present_seal(dir)? else { return Ok(None) };
+    let is_requested = is_reseal_requested(dir, &config.wanted);
+    if config.wanted.is_weaker_than(&header) && !is_requested {
+        return Err(Error::folder(dir, config.weakening_refusal(&header)));
+    }
+    let (opened, is_wanted) = open_present(config, dir, &header)?;
+    Ok(Some((opened, !is_wanted || (is_requested && !header.wrapped.is_empty()))))
+}
+
+/// Opens the seal of `header`. Also returns whether that is the wanted one.
+pub(crate) fn open_present(
+    config: &SealConfig,
+    dir: &Path,
+    header: &SealHeader,
+) -> Result<(OpenedSeal, bool), Error> {
+    let verified = |config: &SealConfig, spec: &SealSpec| {
+        let opened = open(config, spec, dir, Some(header))?;
+        fetch(&*opened.seal, &RootSecrets::file(dir)).map_err(strongroom_store::Error::from)?;
+        Ok::<_, Error>(opened)
+    };
+    let mut first_error = None;
+    for spec in config.candidates(header) {
+        match verified(config, &spec) {
+            Ok(opened) => return Ok((opened, spec == config.wanted && spec.matches(header))),
+            Err(refused @ Error::PinRefused(_)) => return Err(refused),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    if header.kind == SealKind::Passphrase
+        && let Some(file) = passphrase::previous_credential()
+    {
+        let config =
+            SealConfig { passphrase: PassphraseSource::Credential(file), ..config.clone() };
+        return Ok((verified(&config, &SealSpec::of_kind(header.kind))?, false));
+    }
+    Err(first_error.unwrap_or_else(|| Error::folder(dir, config.unnamed_seal_refusal(header))))
+}
+
+/// Gets the key of `header`, or without one a new key. It may ask for a passphrase, or start the helper.
+fn open(
+    config: &SealConfig,
+    spec: &SealSpec,
+    dir: &Path,
+    header: Option<&SealHeader>,
+) -> Result<OpenedSeal, Error> {
+    let (seal, weakness): (Arc<dyn Seal>, _) = match spec.kind {
         SealKind::File => {
-            let key = folder.path().join(SEAL_KEY_FILE);
-            if matches!(TokenSeal::wrapped_key(&RootSecrets::file(folder)), Ok(Some(_))) {
-                return Err(Error::folder(folder.path(), NEEDS_TOKEN));
-            }
-            if RootSecrets::exist(folder) && !key.exists() {
+            let key = dir.join(SEAL_KEY_FILE);
+            if header.is_some() && !key.exists() {
                 return Err(Error::SealKeyMissing(key));
             }
-            Arc::new(FileSeal::open_or_create(&key)?)
+            (Arc::new(FileSeal::open_or_create(&key)?), None)
         }
-        SealKind::Passphrase(source) => {
-            let new = !RootSecrets::exist(folder) || folder.path().join(SEAL_KEY_FILE).exists();
-            Arc::new(PassphraseSeal::new(passphrase::read(source, new)?)?)
+        SealKind::Passphrase => {
+            let seal =
+                PassphraseSeal::new(passphrase::read(&config.passphrase, header.is_none())?)?;
+            let file = passphrase::credential_of(&config.passphrase);
+            (Arc::new(seal), file.and_then(|file| credential::weakness(&file, dir)))
         }
-        SealKind::Token(token, _) => {
-            let cluster_id =
-                Membership::load(folder.path())?.map(|membership| membership.cluster_id);
-            Arc::new(token.open(
-                TokenSeal::wrapped_key(&RootSecrets::file(folder))?,
-                &cluster_id.unwrap_or_default(),
-            )?)
+        SealKind::Token | SealKind::Tpm | SealKind::Kms | SealKind::Command => {
+            let own = Membership::load(dir)?.map(|membership| membership.cluster_id);
+            let cluster_id = own.or_else(|| config.server_cluster_id.clone()).unwrap_or_default();
+            let (seal, weakness) =
+                spec.ask_helper(header, &cluster_id).map_err(|error| match (error, header) {
+                    (Error::Configuration(problem), Some(header)) => {
+                        Error::Configuration(config.with_cure(problem, spec, header))
+                    }
+                    (error, _) => error,
+                })?;
+            (Arc::new(seal), weakness)
         }
-    })
-}
-
-/// Loads the secrets, and reseals them if a weaker seal has them. The key file goes last, so after a crash the next
-/// start finishes the change.
-pub(crate) fn load_secrets(
-    kind: &SealKind,
-    folder: &DataDirectory,
-    seal: &Arc<dyn Seal>,
-) -> Result<Option<RootSecrets>, Error> {
-    use strongroom_store::Error::Seal as Sealed;
-    let loaded = RootSecrets::load(folder, Arc::clone(seal));
-    if matches!(kind, SealKind::File) {
-        return Ok(loaded?);
-    }
-    let key_file = folder.path().join(SEAL_KEY_FILE);
-    let loaded = match loaded {
-        Err(Sealed(strongroom_seal::Error::OtherSeal { ref found, .. })) => {
-            let weaker: Arc<dyn Seal> = match (found.as_str(), kind) {
-                ("file", _) if key_file.exists() => Arc::new(FileSeal::open_or_create(&key_file)?),
-                ("passphrase", SealKind::Token(_, source)) => {
-                    Arc::new(PassphraseSeal::new(passphrase::read(source, false)?)?)
-                }
-                _ => return Ok(loaded?),
-            };
-            let secrets = RootSecrets::load(folder, weaker)?;
-            if let Some(secrets) = &secrets {
-                secrets.save(folder, Arc::clone(seal))?;
-                tracing::warn!(
-                    "changed the seal to `{}`; older copies of the data directory still use the old seal",
-                    seal.name()
-                );
-            }
-            secrets
-        }
-        loaded => loaded?,
     };
-    strongroom_seal::destroy(&key_file)?;
-    Ok(loaded)
+    Ok(OpenedSeal { seal, protection: DiskProtection::new(spec.kind, weakness) })
 }

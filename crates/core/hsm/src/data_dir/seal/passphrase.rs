@@ -27,11 +27,23 @@ pub(crate) fn read(source: &PassphraseSource, new: bool) -> Result<SecretBytes, 
         PassphraseSource::Descriptor(number) => {
             from_file(Path::new(&format!("/proc/self/fd/{number}")))
         }
-        PassphraseSource::CredentialOrPrompt => match passphrase_credential() {
-            Some(credential) => from_file(&credential),
-            None => prompt(new),
-        },
+        _ => credential_of(source).map_or_else(|| prompt(new), |file| from_file(&file)),
     }
+}
+
+/// The credential's file, if that is the source.
+pub(super) fn credential_of(source: &PassphraseSource) -> Option<PathBuf> {
+    match source {
+        PassphraseSource::Descriptor(_) => None,
+        PassphraseSource::CredentialOrPrompt => passphrase_credential(),
+        PassphraseSource::Credential(file) => Some(file.clone()),
+    }
+}
+
+/// The credential with the old passphrase, while the operator changes it.
+pub(super) fn previous_credential() -> Option<PathBuf> {
+    Some(passphrase_credential()?.with_file_name("strongroom-previous-passphrase"))
+        .filter(|it| it.exists())
 }
 
 /// The file in which the service manager puts the passphrase for this process and those that it starts; `None` if it

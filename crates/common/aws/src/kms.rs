@@ -1,0 +1,147 @@
+//! The client for a seal's two calls to a service with AWS's KMS API: Encrypt and Decrypt.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use strongroom_pki::calendar;
+use ureq::Agent;
+use ureq::http::{Request, Uri};
+use zeroize::Zeroizing;
+
+use crate::credentials::{CredentialProvider, Credentials, FallbackSource};
+use crate::http_client::{HttpSettings, parse_endpoint};
+use crate::{Environment, partition, profile};
+
+/// Names the cluster whose HSM is being sealed. That cluster's own gateway refuses the request.
+pub const SEALED_CLUSTER_HEADER: &str = "x-strongroom-sealed-cluster";
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
+const MESSAGE_CHARS_MAX: usize = 500;
+
+/// A client with the credentials of this moment.
+pub struct KmsClient {
+    agent: Agent,
+    endpoint: Uri,
+    region: String,
+    credentials: Arc<Credentials>,
+}
+
+impl KmsClient {
+    /// Finds region, endpoint and credentials as AWS's tools do.
+    ///
+    /// # Errors
+    /// If one is missing or invalid, or a key would cross the network in plaintext.
+    pub fn new(env: Environment<'_>) -> io::Result<Self> {
+        let region = profile::region(env);
+        if !partition::is_region_name(&region) {
+            return Err(io::Error::other(format!("`{region}` is not a region's name")));
+        }
+        let url = env("AWS_ENDPOINT_URL_KMS").or_else(|| env("AWS_ENDPOINT_URL"));
+        let url = url.unwrap_or_else(|| partition::endpoint("kms", &region));
+        let endpoint = parse_endpoint(&url).map_err(io::Error::other)?;
+        let http = HttpSettings::for_aws(env)?;
+        let agent = match endpoint.scheme_str() {
+            Some("https") => http.agent(&endpoint, TIMEOUT),
+            _ if is_loopback(&endpoint) => http.without_proxy(TIMEOUT).build().into(),
+            _ => {
+                return Err(io::Error::other(format!(
+                    "{url} would carry the seal's key in plaintext: add endpoint=https://… to the seal"
+                )));
+            }
+        };
+        let role = FallbackSource::Role { region: &region, http: &http };
+        let credentials = CredentialProvider::new(None, role, env)
+            .credentials()
+            .map_err(|e| io::Error::other(format!("no credentials: {e}")))?;
+        Ok(Self { agent, endpoint, region, credentials })
+    }
+
+    /// The id of its access key, unless that is a temporary one.
+    pub fn long_term_key_id(&self) -> Option<&str> {
+        self.credentials.token.is_none().then_some(&self.credentials.id)
+    }
+
+    /// Encrypts the seal's key of an HSM of `cluster_id`.
+    ///
+    /// # Errors
+    /// The service's refusal, or why it was not reached.
+    pub fn encrypt(&self, key_id: &str, plaintext: &[u8], cluster_id: &str) -> io::Result<Vec<u8>> {
+        let input = json!({ "KeyId": key_id, "Plaintext": STANDARD.encode(plaintext) });
+        Ok(self.call("Encrypt", input, cluster_id, "CiphertextBlob")?.to_vec())
+    }
+
+    /// Decrypts it. The ciphertext names its KMS key, so an alias may have moved since.
+    ///
+    /// # Errors
+    /// As [`KmsClient::encrypt`].
+    pub fn decrypt(&self, ciphertext: &[u8]) -> io::Result<Zeroizing<Vec<u8>>> {
+        self.call(
+            "Decrypt",
+            json!({ "CiphertextBlob": STANDARD.encode(ciphertext) }),
+            "",
+            "Plaintext",
+        )
+    }
+
+    fn call(
+        &self,
+        operation: &str,
+        mut input: Value,
+        cluster_id: &str,
+        member: &str,
+    ) -> io::Result<Zeroizing<Vec<u8>>> {
+        input["EncryptionContext"] = json!({ "strongroom": "seal" });
+        let body = Zeroizing::new(serde_json::to_vec(&input)?);
+        let mut request = Request::post(&self.endpoint)
+            .header("content-type", "application/x-amz-json-1.1")
+            .header("x-amz-target", format!("TrentService.{operation}"));
+        if !cluster_id.is_empty() {
+            request = request.header(SEALED_CLUSTER_HEADER, cluster_id);
+        }
+        let (mut head, ()) = request.body(()).map_err(io::Error::other)?.into_parts();
+        self.credentials.sign(calendar::now(), &mut head, &body, &self.region, "kms")?;
+        let unreachable = |e| io::Error::other(format!("cannot reach {}: {e}", self.endpoint));
+        let (head, body) =
+            self.agent.run(Request::from_parts(head, &body[..])).map_err(unreachable)?.into_parts();
+        let body =
+            body.into_with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(unreachable)?;
+        parse_response(head.status.as_u16(), &Zeroizing::new(body), member).map_err(|problem| {
+            io::Error::other(format!("{operation} at {} failed: {problem}", self.endpoint))
+        })
+    }
+}
+
+/// One binary member of a response.
+///
+/// # Errors
+/// The service's error.
+pub fn parse_response(
+    status: u16,
+    body: &[u8],
+    member: &str,
+) -> Result<Zeroizing<Vec<u8>>, String> {
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let text = |name: &str| body.get(name).and_then(Value::as_str);
+    if let (200, Some(Ok(bytes))) = (status, text(member).map(|it| STANDARD.decode(it))) {
+        return Ok(bytes.into());
+    }
+    let code =
+        text("__type").ok_or_else(|| format!("HTTP status {status} without a KMS response"))?;
+    let message = text("message").or(text("Message")).unwrap_or_default().trim_end_matches('.');
+    Err(format!("{code}: {message}")
+        .trim_end_matches(": ")
+        .chars()
+        .take(MESSAGE_CHARS_MAX)
+        .collect())
+}
+
+fn is_loopback(endpoint: &Uri) -> bool {
+    let host = endpoint.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+}

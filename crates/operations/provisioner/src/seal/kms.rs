@@ -1,0 +1,121 @@
+//! Seal `kms`: a symmetric key in a service with AWS's KMS API encrypts the seal's key.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use strongroom_aws::env_var;
+use strongroom_aws::http_client::parse_endpoint;
+use strongroom_aws::kms::KmsClient;
+use strongroom_crypto::SecretBytes;
+use strongroom_hsm::secret_on_disk;
+
+use super::helper::KeyWrapper;
+use super::{absolute_path, failed, parameters};
+use crate::directory::volume::is_in_container;
+
+/// The value of `credentials` that ignores all access keys.
+const ROLE: &str = "role";
+
+/// `kms:KEY,region=…,endpoint=…,ca=…,credentials=…`. Each parameter overrides AWS's variables, which may be meant for S3.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KmsSetting {
+    pub(super) text: String,
+    key_id: String,
+    region: Option<String>,
+    endpoint: Option<String>,
+    ca: Option<String>,
+    credentials: Option<String>,
+}
+
+impl FromStr for KmsSetting {
+    type Err = String;
+
+    /// Parses what follows `kms:`.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (key_id, rest) = text.split_once(',').unwrap_or((text, ""));
+        if key_id.is_empty()
+            || !key_id.bytes().all(|it| it.is_ascii_alphanumeric() || b":/_-".contains(&it))
+        {
+            return Err("write kms:KEY with the key's ARN, id or alias/NAME, and a comma before each parameter".into());
+        }
+        let [region, endpoint, ca, credentials] =
+            parameters(rest, ["region", "endpoint", "ca", "credentials"])?;
+        endpoint.map(parse_endpoint).transpose()?;
+        for file in ca.into_iter().chain(credentials.filter(|it| *it != ROLE)) {
+            absolute_path(file)?;
+        }
+        let region = region.or_else(|| key_id.strip_prefix("arn:")?.split(':').nth(2));
+        let [region, endpoint, ca, credentials] =
+            [region, endpoint, ca, credentials].map(|it| it.map(str::to_owned));
+        Ok(Self {
+            text: format!("kms:{text}"),
+            key_id: key_id.to_owned(),
+            region,
+            endpoint,
+            ca,
+            credentials,
+        })
+    }
+}
+
+impl KmsSetting {
+    pub(super) fn connect<'a>(&'a self, cluster_id: &'a str) -> Result<impl KeyWrapper, String> {
+        if let Some(file) = self.credentials_file() {
+            std::fs::File::open(file).map_err(failed(file))?;
+        }
+        let client = KmsClient::new(&|name| self.variable(name)).map_err(|e| e.to_string())?;
+        Ok(KmsWrapper { setting: self, client, cluster_id })
+    }
+
+    fn credentials_file(&self) -> Option<&String> {
+        self.credentials.as_ref().filter(|it| *it != ROLE)
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        let (has_credentials, file) = (self.credentials.is_some(), self.credentials_file());
+        let own = match name {
+            "AWS_REGION" => &self.region,
+            "AWS_ENDPOINT_URL_KMS" => &self.endpoint,
+            "AWS_CA_BUNDLE" => &self.ca,
+            "AWS_SHARED_CREDENTIALS_FILE" if has_credentials => return file.cloned(),
+            // A profile that is named must have a key, so no role is tried in its place.
+            "AWS_PROFILE" if has_credentials => return file.map(|_| "default".to_owned()),
+            "AWS_ACCESS_KEY_ID" | "AWS_CONFIG_FILE" | "HOME" if has_credentials => return None,
+            "AWS_WEB_IDENTITY_TOKEN_FILE" if file.is_some() => return None,
+            _ => &None,
+        };
+        own.clone().or_else(|| env_var(name))
+    }
+}
+
+struct KmsWrapper<'a> {
+    setting: &'a KmsSetting,
+    client: KmsClient,
+    cluster_id: &'a str,
+}
+
+impl KeyWrapper for KmsWrapper<'_> {
+    fn wrap(&self, key: &SecretBytes) -> Result<Vec<u8>, String> {
+        self.client
+            .encrypt(&self.setting.key_id, key.as_bytes(), self.cluster_id)
+            .map_err(|e| e.to_string())
+    }
+
+    fn unwrap(&self, wrapped: &[u8]) -> Result<SecretBytes, String> {
+        self.client.decrypt(wrapped).map(|key| SecretBytes::copied(&key)).map_err(|e| e.to_string())
+    }
+
+    fn weakness(&self) -> Option<String> {
+        let (id, variable) = (self.client.long_term_key_id()?, |name| self.setting.variable(name));
+        let place = if variable("AWS_ACCESS_KEY_ID").is_some() {
+            // A container's variables are not on its volume.
+            (!is_in_container()).then(|| "is in its service's variables".to_owned())
+        } else {
+            let default = || Some(PathBuf::from(variable("HOME")?).join(".aws/credentials"));
+            secret_on_disk(
+                &variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(default)?,
+            )
+        };
+        place.map(|place| format!("uses the access key {id}, which {place}"))
+    }
+}

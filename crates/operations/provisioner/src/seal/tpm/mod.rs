@@ -1,0 +1,177 @@
+//! Seal `tpm`: the seal's key is a sealed data object under the TPM's storage key.
+//!
+//! The TPM stores nothing for us: it derives the storage key from its owner seed each time. Both objects have `noDA`,
+//! so the dictionary lock-out, which counts power cuts, does not apply. `device` sends commands, `objects` has the
+//! templates, and `session` encrypts the key on the bus. Sections are those of the TPM 2.0 Library, part 1.
+
+mod device;
+mod objects;
+mod session;
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use strongroom_crypto::SecretBytes;
+use tpm2_protocol::data::{TpmRcBase, TpmSe, TpmaSession, TpmsSensitiveCreate};
+use tpm2_protocol::frame::{
+    TpmCreateCommand, TpmLoadCommand, TpmPcrReadCommand, TpmPolicyGetDigestCommand,
+    TpmPolicyPcrCommand, TpmUnsealCommand,
+};
+
+use self::device::{TpmDevice, TpmFailure, TpmReader};
+use self::objects::{SealedObject, StorageKey, pcr_selection};
+use self::session::SaltedSession;
+use super::helper::KeyWrapper;
+use super::{absolute_path, parameters};
+
+/// The first TPM 2.0, through the kernel's resource manager.
+pub const DEFAULT_DEVICE: &str = "/dev/tpmrm0";
+const PCR_COUNT: u32 = 24;
+
+/// `tpm`, or `tpm:pcrs=7+11,device=/dev/tpmrm1`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TpmSetting {
+    pub(super) text: String,
+    /// The TPM's character device.
+    pub device: PathBuf,
+    /// A bit for each PCR that a new seal is bound to.
+    pub pcrs: u32,
+}
+
+impl FromStr for TpmSetting {
+    type Err = String;
+
+    /// Parses what follows `tpm:`.
+    fn from_str(text: &str) -> Result<Self, String> {
+        const FORM: &str = "write PCRs from 0 to 23 as in tpm:pcrs=7+11";
+        let [list, device] =
+            parameters(text, ["pcrs", "device"]).map_err(|e| format!("{e}; {FORM}"))?;
+        let mut pcrs = 0;
+        for number in list.iter().flat_map(|it| it.split('+')) {
+            pcrs |= 1 << number.parse::<u32>().ok().filter(|it| *it < PCR_COUNT).ok_or(FORM)?;
+        }
+        let parts = [
+            list.map(|_| format!("pcrs={}", pcr_list(pcrs))),
+            device.filter(|it| *it != DEFAULT_DEVICE).map(|it| format!("device={it}")),
+        ];
+        let parts: Vec<_> = parts.into_iter().flatten().collect();
+        let text =
+            if parts.is_empty() { "tpm".to_owned() } else { format!("tpm:{}", parts.join(",")) };
+        Ok(Self { text, device: absolute_path(device.unwrap_or(DEFAULT_DEVICE))?, pcrs })
+    }
+}
+
+impl KeyWrapper for TpmSetting {
+    fn wrap(&self, key: &SecretBytes) -> Result<Vec<u8>, String> {
+        TpmDevice::open(&self.device)
+            .and_then(|mut tpm| seal(&mut tpm, self.pcrs, key))
+            .map_err(|e| e.to_string())
+    }
+
+    fn unwrap(&self, wrapped: &[u8]) -> Result<SecretBytes, String> {
+        let object = SealedObject::decode(wrapped).map_err(|_| "the sealed file is damaged")?;
+        TpmDevice::open(&self.device).and_then(|mut tpm| unseal(&mut tpm, &object)).map_err(|error| {
+            match error.code() {
+                Some(TpmRcBase::PolicyFail) => format!(
+                    "a PCR has changed since the HSM was sealed (pcrs={}): boot the earlier firmware, kernel and Secure \
+                     Boot settings",
+                    pcr_list(object.pcrs)
+                ),
+                _ => error.to_string(),
+            }
+        })
+    }
+}
+
+fn seal(tpm: &mut TpmDevice, pcrs: u32, key: &SecretBytes) -> Result<Vec<u8>, TpmFailure> {
+    let parent = StorageKey::create(tpm)?;
+    let mut object = SealedObject { pcrs, parent_name: parent.name, ..SealedObject::default() };
+    if pcrs != 0 {
+        pcr_numbers(pcrs).try_for_each(|number| check_is_measured(tpm, number))?;
+        let handles = [start_session(tpm, &parent, pcrs)?.handle];
+        object.policy =
+            TpmReader(&tpm.run(&TpmPolicyGetDigestCommand { handles }, None)?).buffer()?;
+    }
+    let create = TpmCreateCommand {
+        handles: [parent.handle],
+        in_sensitive: TpmsSensitiveCreate {
+            data: key.as_bytes().try_into()?,
+            ..Default::default()
+        }
+        .into(),
+        in_public: object.public().into(),
+        outside_info: Default::default(),
+        creation_pcr: Default::default(),
+    };
+    let created =
+        start_session(tpm, &parent, 0)?.run(tpm, &create, &parent.name, TpmaSession::DECRYPT)?;
+    object.complete(&created)?;
+    object.encode()
+}
+
+fn unseal(tpm: &mut TpmDevice, object: &SealedObject) -> Result<SecretBytes, TpmFailure> {
+    let parent = StorageKey::create(tpm)?;
+    // This also keeps a device on the bus from offering its own key for the session's salt.
+    if parent.name != object.parent_name {
+        return Err(TpmFailure::Other(
+            "it is not the TPM that sealed this disk, or it was cleared".into(),
+        ));
+    }
+    let load = TpmLoadCommand {
+        handles: [parent.handle],
+        in_private: object.private,
+        in_public: object.public().into(),
+    };
+    let (handle, _) = tpm.run_for_handle(&load, Some(device::empty_password()))?;
+    let (session, name) =
+        (start_session(tpm, &parent, object.pcrs)?, objects::name(&object.public())?);
+    let unsealed =
+        session.run(tpm, &TpmUnsealCommand { handles: [handle] }, &name, TpmaSession::ENCRYPT)?;
+    Ok(SecretBytes::copied(TpmReader(&unsealed).sized()?))
+}
+
+/// A policy session for the present values of `pcrs`; without any, an HMAC session.
+fn start_session(
+    tpm: &mut TpmDevice,
+    parent: &StorageKey,
+    pcrs: u32,
+) -> Result<SaltedSession, TpmFailure> {
+    if pcrs == 0 {
+        return SaltedSession::start(tpm, parent, TpmSe::Hmac);
+    }
+    let session = SaltedSession::start(tpm, parent, TpmSe::Policy)?;
+    let (handles, pcrs) = ([session.handle], pcr_selection(pcrs)?);
+    tpm.run(&TpmPolicyPcrCommand { handles, pcr_digest: Default::default(), pcrs }, None)?;
+    Ok(session)
+}
+
+/// A TPM silently ignores the PCRs of an inactive bank, and a PCR that nothing extends is the same for any software.
+fn check_is_measured(tpm: &mut TpmDevice, number: u32) -> Result<(), TpmFailure> {
+    let read = TpmPcrReadCommand { handles: [], pcr_selection_in: pcr_selection(1 << number)? };
+    let response = tpm.run(&read, None)?;
+    let value = objects::first_pcr_value(&response)?;
+    if [0, 0xff].iter().any(|initial| value.iter().all(|byte| byte == initial)) {
+        return Err(TpmFailure::Other(format!(
+            "this machine measures nothing into PCR {number} of the SHA-256 bank, so it would protect nothing: leave it out"
+        )));
+    }
+    Ok(())
+}
+
+fn pcr_numbers(pcrs: u32) -> impl Iterator<Item = u32> {
+    (0..PCR_COUNT).filter(move |number| pcrs & (1 << number) != 0)
+}
+
+fn pcr_list(pcrs: u32) -> String {
+    pcr_numbers(pcrs).map(|it| it.to_string()).collect::<Vec<_>>().join("+")
+}
+
+/// Runs every parser of stored objects and of a TPM's responses. Returns whether one accepts `data`.
+#[doc(hidden)]
+pub fn parse_for_fuzzing(data: &[u8]) -> bool {
+    SealedObject::decode(data).and_then(|it| it.encode()).is_ok()
+        | SealedObject::default().complete(data).is_ok()
+        | objects::storage_key_point(data).is_ok()
+        | objects::first_pcr_value(data).is_ok()
+        | device::split_response(data).is_ok()
+}

@@ -1,0 +1,61 @@
+//! `strongroom server --check`: tries the options without starting or changing the server, which may be running.
+
+use std::net::UdpSocket;
+
+use strongroom_hsm::{PassphraseSource, SealConfig};
+use strongroom_provisioner::driver::supervisor::check_seal;
+use strongroom_provisioner::kit::protect_memory;
+use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Error, Progress, Result, usage};
+
+use crate::ServerSettings;
+use crate::claim::ClaimRecord;
+use crate::destination::Destination;
+use crate::destination_check::DestinationCheck;
+
+/// Checks the addresses, that the present seal opens, that the configured one works, and that backups can be written.
+pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
+    protect_memory()?;
+    check_passphrase(settings)?;
+    for address in [settings.listen, settings.monitoring_socket().ip()] {
+        UdpSocket::bind((address, 0)).map_err(Error::io(format!("cannot listen on {address}")))?;
+    }
+    let claim = ClaimRecord::read(&settings.dir)?.map(|record| record.claim);
+    let cluster_id = claim.as_ref().map_or("", |it| &it.cluster_id);
+    let config = SealConfig {
+        wanted: settings.seal.spec(),
+        previous: settings.previous_seal.as_ref().map(SealSetting::spec),
+        passphrase: PassphraseSource::CredentialOrPrompt,
+        server_cluster_id: Some(cluster_id.to_owned()),
+    };
+    let dir = claim.as_ref().map_or_else(|| settings.dir.clone(), |it| settings.hsm_dir(it));
+    let protection = strongroom_hsm::check_seal(&config, &dir)?;
+    progress.line(format_args!("Seal {} works.", settings.seal.name()));
+    match &settings.seal {
+        SealSetting::File => progress.line("! A copy of this machine's disk reveals the keys."),
+        SealSetting::Tpm(tpm) if tpm.pcrs != 0 => progress.line(
+            "! An update that changes one of these PCRs locks this server. Reseal without them before such an update.",
+        ),
+        _ => {}
+    }
+    if let Some(problem) = protection.weakness("this server") {
+        progress.line(format_args!("! {}", problem.message));
+    }
+    DestinationCheck::both(settings).iter().try_for_each(|it| it.run(cluster_id))?;
+    let backups = Destination::new(settings.backup_destination());
+    progress.line(format_args!("Backups can be written to {}.", backups.location()));
+    if backups.is_on_file_system_of(&settings.dir) {
+        progress.line("! That is this server's own disk. Use storage that outlives the machine.");
+    }
+    Ok(())
+}
+
+/// A service has no terminal to ask on.
+pub(crate) fn check_passphrase(settings: &ServerSettings) -> Result {
+    check_seal(&settings.seal).map_err(|_| {
+        usage!(
+            "--seal passphrase needs the file $CREDENTIALS_DIRECTORY/strongroom-passphrase, which a unit's LoadCredential \
+             provides. To seal to this machine's TPM, run `strongroom server setup --seal tpm` instead"
+        )
+    })
+}

@@ -1,0 +1,197 @@
+//! The server on this machine, as its administrator sees it: through its directory and its HSM's port 2224.
+
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use strongroom_hsm::{RESEAL_REQUEST_FILE, present_seal};
+use strongroom_provisioner::admin::AdminClient;
+use strongroom_provisioner::certificates::parse_certificate;
+use strongroom_provisioner::directory::{HostDir, shell_quote};
+use strongroom_provisioner::driver::server_protocol::{ServerClaim, server_fingerprint};
+use strongroom_provisioner::{Error, Progress, Result, bail};
+use strongroom_seal::{SealHeader, SealKind, write_atomically};
+use strongroom_wire::PORT_CLIENTS;
+use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
+use strongroom_wire::health::ProblemKind;
+use strongroom_wire::message::MemberRole;
+
+use super::SetupRequest;
+use super::systemd::ServiceUnit;
+use crate::ServerSettings;
+use crate::claim::{ClaimRecord, TOKEN_FILE, identity, remove_if_present};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A server with these options, and its directory as it was before any change.
+pub(super) struct LocalServer {
+    pub settings: ServerSettings,
+    claim: Option<ServerClaim>,
+    /// `None` while it has no HSM.
+    pub seal: Option<SealHeader>,
+}
+
+impl LocalServer {
+    pub(super) fn new(settings: ServerSettings) -> Result<Self> {
+        let claim = ClaimRecord::read(&settings.dir)?.map(|record| record.claim);
+        let seal =
+            claim.as_ref().map(|it| present_seal(&settings.hsm_dir(it))).transpose()?.flatten();
+        Ok(Self { settings, claim, seal })
+    }
+
+    pub(super) fn seal_kind(&self) -> Option<SealKind> {
+        self.seal.as_ref().map(|it| it.kind)
+    }
+
+    /// Refuses a change that is not allowed or would do nothing. Returns whether the HSM is to reseal.
+    pub(super) fn check_seal_change(&self, request: &SetupRequest) -> Result<bool> {
+        let wanted = self.settings.seal.spec();
+        let Some(present) = &self.seal else {
+            if request.rotate {
+                bail!(
+                    "{} has no server with an HSM, so there is nothing to reseal. For a new server, choose --seal with \
+                     `strongroom server setup`",
+                    self.settings.dir.display()
+                );
+            }
+            return Ok(false);
+        };
+        if wanted.is_weaker_than(present) && !request.weaken {
+            bail!(
+                "this server has seal {}, and {} is weaker. If you mean that, run `strongroom server reseal --seal {} --weaken`",
+                present.setting,
+                wanted.setting,
+                shell_quote(&wanted.setting)
+            );
+        }
+        // With --weaken, it is a repeated command.
+        match (request.rotate && !request.weaken && wanted.matches(present), wanted.kind) {
+            (true, SealKind::File) => {
+                bail!("a new key file would protect nothing: choose another seal with --seal")
+            }
+            (true, SealKind::Passphrase) => bail!(
+                "to change the passphrase, restart the server with the new one as its credential strongroom-passphrase, \
+                 and the old one as strongroom-previous-passphrase"
+            ),
+            _ => Ok(request.rotate || !wanted.matches(present)),
+        }
+    }
+
+    pub(super) fn request_reseal(&self) -> Result {
+        let Some(file) = self.request_file() else { return Ok(()) };
+        let owner = self.settings.dir.metadata().map_err(Error::file(&self.settings.dir))?.uid();
+        write_atomically(&file, self.settings.seal.name().as_bytes())?;
+        if rustix::process::geteuid().is_root() {
+            lchown(&file, Some(owner), None).map_err(Error::file(&file))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn cancel_reseal(&self) -> Result {
+        self.request_file().map_or(Ok(()), remove_if_present)
+    }
+
+    fn request_file(&self) -> Option<PathBuf> {
+        Some(self.settings.hsm_dir(self.claim.as_ref()?).join(RESEAL_REQUEST_FILE))
+    }
+
+    fn status(&self) -> Option<StatusReply> {
+        let (dir, hsm) = (HostDir::at(&self.settings.dir), self.settings.hsm(self.claim.as_ref()?));
+        AdminClient::connect(&dir, &hsm, CONNECT_TIMEOUT).ok()?.status().ok()
+    }
+
+    /// Whether its HSM is part of a working majority.
+    pub(super) fn is_serving(&self) -> bool {
+        self.status().is_some_and(|it| it.state() == HsmState::Serving && !it.leader.is_empty())
+    }
+
+    /// Refuses a restart while other members are down, unless a majority remains. An HSM listens once its seal is open.
+    pub(super) fn check_majority_without_it(&self) -> Result {
+        let status = self.status().unwrap_or_default();
+        let port = self.settings.socket(PORT_CLIENTS).port();
+        let listens = |member: &MemberStatus| {
+            let connect = |it: IpAddr| {
+                TcpStream::connect_timeout(&(it, port).into(), CONNECT_TIMEOUT).is_ok()
+            };
+            member.hsm_id == status.hsm_id || member.address.parse().is_ok_and(connect)
+        };
+        let voters = status.members.iter().filter(|it| it.role() != MemberRole::Learner);
+        let (up, down): (Vec<_>, Vec<_>) = voters.partition(|it| listens(it));
+        match down.first() {
+            Some(member) if up.len() <= down.len() + 2 => bail!(
+                "{} does not respond, so restarting this server would cost the cluster its majority. Change one server at a time",
+                member.name
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits for the supervisor. With `needs_hsm` it also waits for the HSM, which must be in a majority if it `was_serving`.
+    pub(super) fn wait_until_started(
+        &self,
+        unit: &ServiceUnit,
+        needs_hsm: bool,
+        was_serving: bool,
+    ) -> Result {
+        let deadline = Instant::now() + START_TIMEOUT;
+        let is_started = || match (needs_hsm && self.seal.is_some(), was_serving) {
+            (true, true) => self.is_serving(),
+            (true, false) => self.status().is_some(),
+            (false, _) => is_live(self.settings.monitoring_socket()),
+        };
+        loop {
+            // Also before the first look: if another program has the ports, the service needs a moment to fail.
+            std::thread::sleep(POLL_INTERVAL);
+            let is_started = is_started();
+            if !unit.is_running()? || Instant::now() > deadline {
+                bail!(
+                    "the options are stored, but the server has not started. Its log ends with:\n{}",
+                    unit.log_tail()
+                );
+            }
+            if is_started {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(super) fn print_summary(&self, progress: &Progress) -> Result {
+        let dir = &self.settings.dir;
+        match (&self.claim, self.status()) {
+            (Some(claim), Some(status)) => {
+                progress.line(format_args!("{} runs {} of {}, with seal {}.", claim.name, claim.hsm_id, claim.cluster_id, status.seal));
+                for problem in status.problems_of(ProblemKind::FormerFileSeal) {
+                    progress.line(format_args!("! {}", problem.message));
+                }
+            }
+            (Some(claim), None) => progress.line(format_args!(
+                "The server runs, but its HSM {} does not yet: see `strongroom status` on the owner's machine.",
+                claim.hsm_id
+            )),
+            (None, _) => progress.line(format_args!(
+                "The server waits for `strongroom init`, `add`, `replace` or `restore`. Its token is in {}.",
+                self.settings.token_file.clone().unwrap_or_else(|| dir.join(TOKEN_FILE)).display()
+            )),
+        }
+        let certificate = parse_certificate(&identity(dir).certificate)?;
+        progress.line(format_args!("Fingerprint: {}", server_fingerprint(&certificate)));
+        Ok(())
+    }
+}
+
+/// The port is bound early, and responds only once the server has its identity.
+fn is_live(address: SocketAddr) -> bool {
+    let responds = |mut stream: TcpStream| {
+        stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        stream.write_all(b"GET /live HTTP/1.0\r\n\r\n")?;
+        stream.read_exact(&mut [0])
+    };
+    let ip = if address.ip().is_unspecified() { [127, 0, 0, 1].into() } else { address.ip() };
+    TcpStream::connect_timeout(&(ip, address.port()).into(), CONNECT_TIMEOUT)
+        .and_then(responds)
+        .is_ok()
+}

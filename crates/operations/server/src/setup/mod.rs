@@ -1,0 +1,173 @@
+//! `strongroom server setup` and `reseal`: configure the packaged service on this machine.
+//!
+//! The new options are first tried in a copy of the service's unit, with its user, sandbox and variables. Only then are
+//! they stored, and the service restarted. The HSM changes its own seal when it starts, so a killed command loses nothing.
+//!
+//! `options_file` edits the options, `access` prepares directories and the TPM, `systemd` runs units, and `local_server`
+//! looks at the server itself.
+
+mod access;
+mod local_server;
+mod options_file;
+mod systemd;
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::seal::{SealSetting, tpm};
+use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_seal::SealKind;
+
+use self::access::ServiceUser;
+use self::local_server::LocalServer;
+pub use self::options_file::OptionsFile;
+use self::systemd::ServiceUnit;
+use crate::ServerSettings;
+use crate::claim::read_token;
+
+/// The packaged service's `--dir`.
+pub const SERVICE_DIR: &str = "/var/lib/strongroom-server";
+const OPTIONS_FILE: &str = "/etc/default/strongroom-server";
+const TOKEN_FILE: &str = "/etc/strongroom-server/token";
+const RUNTIME_DIR: &str = "/run/strongroom-server-setup";
+
+/// What the administrator has asked for.
+#[derive(Default)]
+pub struct SetupRequest {
+    /// Server options, by their names without dashes. The others keep their stored values.
+    pub options: Vec<(String, String)>,
+    /// A token to install.
+    pub token_file: Option<PathBuf>,
+    /// Makes a new seal key, even if the seal stays the same.
+    pub rotate: bool,
+    /// Allows a weaker seal.
+    pub weaken: bool,
+    /// Goes on after a failed check, or without a majority.
+    pub force: bool,
+}
+
+/// What set-up needs of the command line.
+pub trait SetupFrontend {
+    /// Parses the options of `strongroom server`.
+    fn parse(&self, arguments: &[String]) -> Result<ServerSettings>;
+
+    /// Fails unless the administrator accepts the file seal.
+    fn confirm_file_seal(&self) -> Result;
+}
+
+/// Makes the service run with the requested options.
+pub fn run(request: &SetupRequest, frontend: &dyn SetupFrontend, progress: &Progress) -> Result {
+    let unit = ServiceUnit::find()?;
+    let _lock = lock()?;
+    let token = request.token_file.as_deref().map(read_token).transpose()?;
+    let mut options = OptionsFile::read(OPTIONS_FILE.as_ref())?;
+    let parse = |options: &OptionsFile| {
+        frontend.parse(&options.arguments).map_err(Error::file(OPTIONS_FILE.as_ref()))
+    };
+    let stored = options.clone();
+    for (name, value) in &request.options {
+        options.set(name, Some(value));
+    }
+    if token.is_some() {
+        options.set("token-file", Some(TOKEN_FILE));
+    }
+    // This command may be correcting an invalid option.
+    let running = LocalServer::new(parse(&stored).or_else(|_| parse(&options))?)?;
+    choose_seals(&mut options, &running, frontend)?;
+    let server = LocalServer::new(parse(&options)?)?;
+    let is_resealed = server.check_seal_change(request)?;
+
+    let user = ServiceUser::find()?;
+    let drop_in = access::grant(&server.settings, running.seal_kind(), &user)?;
+    let is_changed = options.arguments != stored.arguments
+        || !unit.has_drop_in(&drop_in)
+        || token.as_ref().is_some_and(|it| !access::has_token(it));
+    let needs_restart = is_changed || is_resealed || !unit.runs_with_present_files()?;
+    let was_serving = running.is_serving();
+    if request.rotate {
+        server.request_reseal()?;
+    }
+    let mut checked = unit.check(&options, &drop_in, progress);
+    if needs_restart && was_serving {
+        checked = checked.and_then(|()| running.check_majority_without_it());
+    }
+    if let Err(error) = &checked {
+        if !request.force {
+            server.cancel_reseal()?;
+            bail!(
+                "{error}\nThe service was not changed. Fix the cause and repeat the command, or add --force"
+            );
+        }
+        progress.line(format_args!("! {error}"));
+    }
+
+    if needs_restart {
+        token.iter().try_for_each(|it| access::install_token(it, &user))?;
+        unit.write_drop_in(&drop_in)?;
+        options.write(OPTIONS_FILE.as_ref())?;
+        progress.line("Starting strongroom-server.service.");
+        unit.restart()?;
+    }
+    unit.enable()?;
+    server.wait_until_started(&unit, checked.is_ok(), was_serving)?;
+    if checked.is_ok() && server.settings.previous_seal.is_some() {
+        options.set("previous-seal", None);
+        options.write_keeping_time(OPTIONS_FILE.as_ref())?;
+    }
+    server.print_summary(progress)
+}
+
+/// Asks the HSM in `settings.dir` to take `settings.seal`, with a new key, when it next starts with that option.
+pub fn request_reseal(
+    settings: ServerSettings,
+    request: &SetupRequest,
+    progress: &Progress,
+) -> Result {
+    let server = LocalServer::new(settings)?;
+    server.check_seal_change(request)?;
+    server.request_reseal()?;
+    let wanted = server.settings.seal.spec();
+    let previous = server.seal.filter(|it| it.kind.inherits_environment() && !wanted.matches(it));
+    progress.line(format_args!(
+        "The request is stored. Now restart the server with --seal {}{}",
+        wanted.setting,
+        previous.map(|it| format!(" --previous-seal {}", it.setting)).unwrap_or_default()
+    ));
+    Ok(())
+}
+
+/// Sets `--seal` if it is missing, and `--previous-seal` if the HSM needs that to open its secrets.
+fn choose_seals(
+    options: &mut OptionsFile,
+    running: &LocalServer,
+    frontend: &dyn SetupFrontend,
+) -> Result {
+    if options.get("seal").is_none() {
+        let has_tpm = Path::new(tpm::DEFAULT_DEVICE).exists();
+        if !has_tpm {
+            frontend.confirm_file_seal()?;
+        }
+        options.set("seal", Some(if has_tpm { "tpm" } else { "file" }));
+    }
+    let ServerSettings { seal, previous_seal, .. } = &running.settings;
+    let is_present =
+        |seal: &SealSetting| running.seal.as_ref().is_some_and(|it| seal.spec().matches(it));
+    let is_given = options.get("previous-seal") != previous_seal.as_ref().map(SealSetting::name);
+    let has_parameters = !matches!(seal.kind(), SealKind::File | SealKind::Passphrase);
+    let is_needed = has_parameters && is_present(seal) && options.get("seal") != Some(seal.name());
+    if is_needed && !is_given {
+        options.set("previous-seal", Some(seal.name()));
+    }
+    Ok(())
+}
+
+fn lock() -> Result<File> {
+    let dir = Path::new(RUNTIME_DIR);
+    create_private_dir(dir)?;
+    let file = File::open(dir).map_err(Error::file(dir))?;
+    file.try_lock().map_err(|_| {
+        usage!("another `strongroom server setup` or `reseal` is running: wait for its end")
+    })?;
+    Ok(file)
+}

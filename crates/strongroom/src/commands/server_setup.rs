@@ -1,0 +1,154 @@
+//! `strongroom server setup` and `strongroom server reseal`.
+
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use strongroom_provisioner::seal::SealSetting;
+use strongroom_provisioner::{Result, bail, usage};
+use strongroom_server::ServerSettings;
+use strongroom_server::setup::{self, SERVICE_DIR, SetupFrontend, SetupRequest};
+
+use super::progress;
+use super::prompts::TerminalPrompts;
+use super::server::{self, ServerOptions};
+
+#[derive(Subcommand)]
+pub(crate) enum ServerCommand {
+    /// Configure and start this machine's service, sealed to its TPM
+    ///
+    /// It tries the seal and the backup destination as the service, stores the options in /etc/default/strongroom-server,
+    /// and prints the server's fingerprint. You can repeat it: options that you leave out keep their values.
+    Setup {
+        #[command(flatten)]
+        options: GivenOptions,
+        /// Accept the file seal if the machine has no TPM
+        #[arg(long)]
+        yes: bool,
+        /// Restart the service even if a check fails, or the cluster loses its majority meanwhile
+        #[arg(long)]
+        force: bool,
+    },
+    /// Give this machine's HSM a new seal key or another seal, and restart the service
+    Reseal {
+        /// The new seal [default: the present one]
+        #[arg(long, value_name = "SEAL")]
+        seal: Option<SealSetting>,
+        /// Allow a seal that protects less than the present one
+        #[arg(long, requires = "seal")]
+        weaken: bool,
+        /// Restart the service even if a check fails, or the cluster loses its majority meanwhile
+        #[arg(long, conflicts_with = "no_restart")]
+        force: bool,
+        /// Without the packaged service: only store the request. You then restart the server with this --seal
+        #[arg(long, requires = "seal")]
+        no_restart: bool,
+        /// With --no-restart: the server's directory
+        #[arg(long, value_name = "DIR", default_value = SERVICE_DIR, requires = "no_restart")]
+        dir: PathBuf,
+    },
+}
+
+pub(super) fn run(command: ServerCommand) -> Result {
+    let mut prompts = TerminalPrompts::default();
+    let mut request = SetupRequest::default();
+    match command {
+        ServerCommand::Setup { options, yes, force } => {
+            (prompts.claim.yes, request.force) = (yes, force);
+            options
+                .0
+                .into_iter()
+                .try_for_each(|(name, value)| add_option(&mut request, name, value))?;
+        }
+        ServerCommand::Reseal { seal, weaken, force, no_restart, dir } => {
+            (request.rotate, request.weaken, request.force) = (true, weaken, force);
+            if no_restart {
+                let settings =
+                    ServerSettings { seal: seal.unwrap_or_default(), ..parse(&dir, &[])? };
+                return setup::request_reseal(settings, &request, &progress());
+            }
+            seal.into_iter()
+                .try_for_each(|seal| add_option(&mut request, "seal".into(), seal.into()))?;
+        }
+    }
+    setup::run(&request, &prompts, &progress())
+}
+
+fn add_option(request: &mut SetupRequest, name: String, value: String) -> Result {
+    let value = match name.as_str() {
+        "token-file" => {
+            request.token_file = Some(value.into());
+            return Ok(());
+        }
+        // The service has another working directory.
+        "backup-to" | "audit-to" => server::absolute(value.as_str().into())?.to_string(),
+        _ => value,
+    };
+    // The versions of systemd differ in how they read these.
+    if value.contains(|it: char| it.is_control() || "\"'\\\u{fffd}".contains(it)) {
+        bail!("--{name} must not contain quotes, backslashes or control characters");
+    }
+    request.options.push((name, value));
+    Ok(())
+}
+
+impl SetupFrontend for TerminalPrompts {
+    fn parse(&self, arguments: &[String]) -> Result<ServerSettings> {
+        parse(SERVICE_DIR.as_ref(), arguments)
+    }
+
+    fn confirm_file_seal(&self) -> Result {
+        self.ask_yes_or_no(
+            "This machine has no TPM 2.0. Use the file seal, with which a copy of its disk reveals the keys?",
+            "--seal kms:KEY, --seal command:/PROGRAM, or --seal file",
+        )
+    }
+}
+
+fn parse(dir: &Path, arguments: &[String]) -> Result<ServerSettings> {
+    let options = server_options()
+        .try_get_matches_from(arguments)
+        .and_then(|it| ServerOptions::from_arg_matches(&it));
+    let first_line = |e: clap::Error| {
+        usage!("{}", e.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "))
+    };
+    server::settings(dir, options.map_err(first_line)?)
+}
+
+fn server_options() -> clap::Command {
+    ServerOptions::augment_args(clap::Command::new("server").no_binary_name(true))
+}
+
+/// The server's options that the command line has, as names and text. Defaults must not replace stored values.
+pub(crate) struct GivenOptions(Vec<(String, String)>);
+
+impl Args for GivenOptions {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        ServerOptions::augment_args(command).mut_arg("seal", |seal| {
+            seal.hide_default_value(true)
+                .help("tpm, tpm:pcrs=7, kms:KEY, command:/PROGRAM, pkcs11:URI, passphrase or file [default: tpm]")
+        })
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for GivenOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = |argument: &clap::Arg| {
+            let id = argument.get_id().as_str();
+            matches.value_source(id).filter(|it| *it == ValueSource::CommandLine)?;
+            Some((
+                argument.get_long()?.to_owned(),
+                matches.get_raw(id)?.next()?.to_string_lossy().into_owned(),
+            ))
+        };
+        Ok(Self(server_options().get_arguments().filter_map(given).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|given| *self = given)
+    }
+}

@@ -1,0 +1,205 @@
+"""Seals `tpm` and `command`, the changes between seals, and the way off the file seal. swtpm is the TPM."""
+
+import atexit
+import base64
+import os
+import pty
+import socket
+import subprocess
+import sys
+import threading
+import tty
+from pathlib import Path
+
+import sealed_files
+from harness import INIT, OWNER, Server, assert_healthy, labels, make_key, problems, refused, status, strongroom, wait_for
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from cases import case, finish  # noqa: E402
+
+
+class Tpm:
+    """swtpm behind a pseudo-terminal, which is a character device too. `bus` has all bytes that have passed."""
+
+    def __init__(self, state):
+        self.state, self.bus, self.process = state, b"", None
+        self.terminal, device = pty.openpty()
+        tty.setraw(device)
+        self.seal = f"tpm:device={os.ttyname(device)}"
+        self.cut_power()
+        atexit.register(lambda: self.process.kill())
+        threading.Thread(target=self.relay, daemon=True).start()
+
+    def cut_power(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+        os.makedirs(self.state, exist_ok=True)
+        self.process = subprocess.Popen([
+            "swtpm", "socket", "--tpm2", "--tpmstate", f"dir={self.state}", "--flags", "not-need-init,startup-clear",
+            "--server", f"type=unixio,path={self.state}/socket", "--ctrl", f"type=unixio,path={self.state}/socket.ctrl"],
+            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        wait_for("swtpm listens", lambda: self.tools("tpm2_getrandom --hex 1").returncode == 0)
+
+    def relay(self):
+        commands = open(self.terminal, "rb")
+        while header := commands.read(6):
+            command = header + commands.read(int.from_bytes(header[2:], "big") - 6)
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.connect(f"{self.state}/socket")
+                connection.sendall(command)
+                response = connection.recv(4096)
+            self.bus += command + response
+            os.write(self.terminal, response)
+
+    def tools(self, script):
+        environment = {**os.environ, "TPM2TOOLS_TCTI": "swtpm:path=socket"}
+        return subprocess.run(["sh", "-ec", script], cwd=self.state, env=environment, capture_output=True, text=True)
+
+    def extend(self, digit):
+        self.tools(f"tpm2_pcrextend 7:sha256={digit * 64}").check_returncode()
+
+
+def sealed(server):
+    return next(server.dir.glob("hsms/*/secrets.sealed")).read_bytes()
+
+
+def restart(server, seal, *more):
+    server.stop()
+    server.options = ["--token-file", "token", "--seal", seal, *more]
+    server.start()
+
+
+def serves(server, protection):
+    assert_healthy("prod", servers)
+    assert [it["disk-protection"] for it in status("prod")["hsms"] if it["server"] == str(server)] == [protection]
+
+
+def waits(words):
+    wait_for(words, lambda: any(words in it for it in problems("prod", "hsm-down")))
+
+
+def reseal(server, seal, *more):
+    return ["server", "reseal", "--dir", server.dir, "--no-restart", "--seal", seal, *more]
+
+
+def check(seal):
+    return ["server", "--check", "--dir", "unused", "--listen", "127.0.0.1", "--seal", seal]
+
+
+def command(name, script):
+    Path(name).write_text(f"#!/bin/sh\n{script}\n")
+    Path(name).chmod(0o700)
+    return f"command:{os.path.abspath(name)}"
+
+
+def cipher(name):
+    return command(name, f'[ $1 = wrap ] || mode=-d; exec openssl enc $mode -aes-256-cbc -pbkdf2 -pass pass:{name}')
+
+
+tpm, other_tpm = Tpm("tpm"), Tpm("other-tpm")
+servers = first, second, third = Server(), Server(), Server()
+strongroom("init", *servers, "--dir", "prod", *INIT)
+make_key("prod", "payroll")
+
+with case("resealing_alone_is_reported_until_the_hsm_is_replaced"):
+    for server, seal in zip(servers, [tpm.seal, other_tpm.seal, cipher("helper")]):
+        restart(server, seal)
+        serves(server, seal.split(":")[0])
+    assert not problems("prod", "file-seal") and not list(Path().glob("server-*/hsms/*/seal.key"))
+    assert len(problems("prod", "former-file-seal")) == 3
+    before = status("prod")
+    for server in servers:
+        strongroom("replace", server, "--force", "--dir", "prod", *OWNER, "--yes")
+    serves(first, "tpm")
+    after = status("prod")
+    assert after["generation"] > before["generation"] and after["secrets-epoch"] > before["secrets-epoch"]
+    assert not {it["hsm-id"] for it in before["hsms"]} & {it["hsm-id"] for it in after["hsms"]}
+    assert not problems("prod", "former-file-seal") and "payroll" in labels("prod")
+
+with case("bus_never_shows_the_key"):
+    key = base64.b64decode(tpm.tools(sealed_files.unseal_script(sealed(first))).stdout)
+    assert b"hsm-" in sealed_files.decrypt(sealed(first), key)
+    assert sealed(first)[150:170] in tpm.bus and key[:8] not in tpm.bus
+
+with case("dictionary_lockout_and_changed_pcr_do_not_matter"):
+    for _ in range(5):
+        # Another program has used a key with dictionary protection.
+        tpm.tools("tpm2_createprimary -G ecc -c other; tpm2_create -C other -G hmac -u u -r r")
+        tpm.cut_power()
+    assert "inLockout: 1" in " ".join(tpm.tools("tpm2_getcap properties-variable").stdout.split())
+    refused("measures nothing into PCR 7", *check(f"{tpm.seal},pcrs=7"))
+    tpm.extend("1")
+    restart(first, tpm.seal)
+    serves(first, "tpm")
+
+with case("rotation_makes_a_new_key"):
+    strongroom(*reseal(first, tpm.seal))
+    restart(first, tpm.seal)
+    serves(first, "tpm")
+    new_key = base64.b64decode(tpm.tools(sealed_files.unseal_script(sealed(first))).stdout)
+    assert new_key != key and b"hsm-" in sealed_files.decrypt(sealed(first), new_key)
+
+with case("pcr_binding_holds_and_is_dropped_only_on_request"):
+    restart(first, f"{tpm.seal},pcrs=7")
+    serves(first, "tpm")
+    assert "Esys_Unseal" in tpm.tools(sealed_files.unseal_script(sealed(first))).stderr
+    tpm.extend("2")
+    restart(first, f"{tpm.seal},pcrs=7")
+    waits("a PCR has changed")
+    restart(first, tpm.seal)
+    waits("is weaker")
+    tpm.cut_power()
+    tpm.extend("1")
+    refused("--weaken", *reseal(first, tpm.seal))
+    strongroom(*reseal(first, tpm.seal, "--weaken"))
+    serves(first, "tpm")
+
+with case("another_tpm_opens_nothing_and_replace_is_the_cure"):
+    before, tpm.state = sealed(first), "new-tpm"
+    tpm.cut_power()
+    restart(first, tpm.seal)
+    waits("not the TPM that sealed this disk")
+    assert sealed(first) == before
+    strongroom("replace", first, "--dir", "prod", *OWNER, "--yes")
+    serves(first, "tpm")
+
+with case("faulty_commands_are_refused_without_showing_the_key"):
+    for script in ["cat", "base64", "base64 -d"]:
+        refused("without encrypting", *check(command("faulty", script)))
+    refused("did not return the key", *check(command("faulty", "openssl rand -base64 32")))
+    refused("must have 1 to", *check(command("faulty", "true")))
+    refused("denied: [redacted]", *check(command("faulty", 'echo "denied: $(cat)" >&2; exit 3')))
+    refused("cannot run", *check("command:/missing"))
+    assert not os.path.exists("unused")
+
+with case("only_an_option_names_the_previous_command"):
+    restart(third, cipher("new-helper"))
+    waits("--previous-seal")
+    restart(third, cipher("new-helper"), "--previous-seal", cipher("helper"))
+    serves(third, "command")
+    assert b"new-helper" in sealed(third)
+
+with case("passphrase_on_the_same_disk_counts_as_a_file_and_can_be_changed"):
+    os.mkdir("credentials")
+    Path("credentials/strongroom-passphrase").write_text("old")
+    third.env = {"CREDENTIALS_DIRECTORY": os.path.abspath("credentials")}
+    strongroom(*reseal(third, "passphrase", "--weaken"))
+    restart(third, "passphrase", "--previous-seal", cipher("new-helper"))
+    serves(third, "file")
+    assert "its passphrase is in the file" in problems("prod", "file-seal")[0]
+    os.rename("credentials/strongroom-passphrase", "credentials/strongroom-previous-passphrase")
+    Path("credentials/strongroom-passphrase").write_text("new")
+    restart(third, "passphrase")
+    serves(third, "file")
+    os.remove("credentials/strongroom-previous-passphrase")
+
+with case("missing_option_does_not_weaken_the_seal"):
+    restart(third, "file")
+    waits("is weaker")
+    assert not list(third.dir.glob("hsms/*/seal.key"))
+    strongroom(*reseal(third, "file", "--weaken"))
+    serves(third, "file")
+    assert "payroll" in labels("prod")
+
+finish("seal_tpm")

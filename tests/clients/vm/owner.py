@@ -1,0 +1,29 @@
+"""The manual's commands, and the owner's machine on which they run."""
+
+import os
+import sys
+from pathlib import Path
+
+from debian import output_of
+
+REPOSITORY = Path(__file__).resolve().parents[3]
+PROGRAMS = Path(os.environ["STRONGROOM"]).parent
+sys.path.append(str(REPOSITORY / "tests/clients/manual"))
+
+import pages  # noqa: E402
+
+
+def printed(page, words):
+    """The page's first command with these words."""
+    blocks = pages.blocks(next(REPOSITORY.glob(f"docs/manual/**/{page}.md")))
+    return next(it for block in blocks for it in pages.commands(block) if words in it)
+
+
+def laptop(command, programs=PROGRAMS):
+    environment = {"PATH": f"{programs}:/usr/bin:/bin", "HOME": os.getcwd(), "STRONGROOM_CONFIG": os.path.abspath("prod/client.json")}
+    return output_of("bash", "-eo", "pipefail", "-c", command, env=environment, start_new_session=True)
+
+
+def printed_block(page, words):
+    """The page's first block with these words."""
+    return next(it for it in pages.blocks(next(REPOSITORY.glob(f"docs/manual/**/{page}.md"))) if words in it)

@@ -1,0 +1,222 @@
+"""`strongroom server setup` and seal `tpm` under a real systemd, udev and kernel. swtpm is the TPM.
+
+Usage: stolen_disk.py bios|uefi. Environment: PACKAGE, STRONGROOM. The guest is the only server, so no replica hides a loss.
+"""
+
+import base64
+import json
+import mmap
+import os
+import re
+import secrets
+import subprocess
+import sys
+from pathlib import Path
+
+import debian
+from debian import output_of
+from guest import ADDRESS, FILES, TIMEOUT_SECONDS, Guest, step, systemd_root
+from kmip.core.enums import CryptographicAlgorithm
+from kmip.pie.client import ProxyKmipClient
+from kmip.pie.objects import SymmetricKey
+from owner import laptop, printed, printed_block
+from runner import REPOSITORY, isolate, set_names, wait_for
+
+sys.path.append(str(REPOSITORY / "tests/clients/servers"))
+
+import sealed_files  # noqa: E402
+
+IS_UEFI = sys.argv[1] == "uefi"
+GUEST = "hsm1.example"
+PACKAGE = Path(os.environ["PACKAGE"])
+KIT = "--passphrase-file passphrase"
+KNOWN_KEY = secrets.token_bytes(32)
+POWER_CUTS = 10
+
+
+class GuestWithTpm(Guest):
+    tpm_state, tpm = "tpm", None
+
+    def power_on(self):
+        if self.tpm:
+            self.tpm.kill()
+            self.tpm.wait()
+        os.makedirs(self.tpm_state, exist_ok=True)
+        socket = FILES / "tpm.sock"
+        socket.unlink(missing_ok=True)
+        self.tpm = subprocess.Popen(["swtpm", "socket", "--tpm2", "--tpmstate", f"dir={self.tpm_state}", "--ctrl", f"type=unixio,path={socket}"])
+        wait_for("swtpm listens", socket.exists)
+        firmware = ["-bios", "/usr/share/ovmf/OVMF.fd"] if IS_UEFI else []
+        self.options = [*firmware, "-chardev", f"socket,id=t,path={socket}", "-tpmdev", "emulator,id=tpm,chardev=t", "-device", "tpm-tis,tpmdev=tpm"]
+        super().power_on()
+
+    def cut_power(self):
+        # First, or swtpm would shut its TPM down in order.
+        self.tpm.kill()
+        super().cut_power()
+
+
+def boot(kernel, system):
+    root = systemd_root(system)
+    root.write("/etc/hosts", Path("/etc/hosts").read_text() + "127.0.1.1 guest\n")
+    root.copy(PACKAGE, f"/root/{PACKAGE.name}")
+    root.copy("token", "/root/token")
+    for unit in ["systemd-udevd.service", "systemd-udev-trigger.service"]:
+        root.link(f"/usr/lib/systemd/system/sysinit.target.wants/{unit}", f"../{unit}")
+    # Other devices would only cost time.
+    root.write("/etc/systemd/system/systemd-udev-trigger.service.d/tpm.conf",
+               "[Service]\nExecStart=\nExecStart=udevadm trigger --action=add --subsystem-match=tpmrm\n")
+    if not IS_UEFI:
+        # As on a machine without the distribution's TPM packages.
+        (root.path / "usr/lib/udev/rules.d/60-tpm-udev.rules").unlink()
+        output_of("/usr/sbin/chroot", root.path, "/usr/sbin/userdel", "tss")
+    return GuestWithTpm(kernel, root)
+
+
+def wait_for_status(words):
+    wait_for(words, lambda: words in laptop("strongroom status --json --dir prod || true"), TIMEOUT_SECONDS, pause=2)
+
+
+def kmip():
+    guest.wait_for("busybox netstat -ltn | grep :5696")
+    return ProxyKmipClient(GUEST, 5696, "app/client.crt", "app/client.key", "app/ca.crt", config_file=os.devnull)
+
+
+def assert_serves(protection):
+    with kmip() as client:
+        assert client.get(key_id).value == KNOWN_KEY
+    assert json.loads(laptop("strongroom status --json --dir prod || true"))["hsms"][0]["disk-protection"] == protection
+
+
+def refused(words, script):
+    status, output = guest.attempt(script)
+    assert status != 0 and words in output, output
+
+
+def sealed():
+    return base64.b64decode(guest.run("base64 /var/lib/strongroom-server/hsms/*/secrets.sealed"))
+
+
+def service_state():
+    return guest.run("systemctl show --property=MainPID strongroom-server; cat /etc/default/strongroom-server")
+
+
+def set_up():
+    assert (guest.attempt("test -d /sys/firmware/efi")[0] == 0) == IS_UEFI
+    guest.run(printed("production", "apt install"))
+    output = guest.run(printed("production", "server setup"))
+    step(output)
+    fingerprint = re.search(r"Fingerprint: (\w+)", output)[1]
+    laptop(f"""strongroom init {GUEST} --dir prod --token-file token --fingerprint {fingerprint} --kms --kmip {KIT} \\
+                   --admin-password-file admin-password --user-password-file user-password
+               strongroom kmip client add app --may-fetch --out app --dir prod {KIT}""")
+    with kmip() as client:
+        return client.register(SymmetricKey(CryptographicAlgorithm.AES, 256, KNOWN_KEY))
+
+
+def repeat_and_mistype_setup():
+    before = service_state()
+    assert "with seal tpm" in guest.run(printed("production", "server setup"))
+    refused("with sudo", "su user -c 'strongroom server setup'")
+    refused("--weaken", "strongroom server setup --seal file")
+    refused("cannot write to /usr", "strongroom server setup --backup-to /usr")
+    refused("below /tmp", "strongroom server setup --backup-to /tmp/backups")
+    refused("LoadCredential", "strongroom server reseal --seal passphrase --weaken")
+    refused("is running", "flock /run/strongroom-server-setup strongroom server setup")
+    assert service_state() == before
+    guest.run("umask 077; cd /srv; strongroom server setup --backup-to 'our backups/100%'")
+    assert "/srv/our backups/100%/" in laptop("strongroom backup create --dir prod")
+    step("a repeated or mistaken setup changes nothing")
+
+
+def survive_reboots():
+    guest.reboot()
+    assert_serves("tpm")
+    for _ in range(POWER_CUTS):
+        # After a use of a key with dictionary protection, the TPM counts a power cut as a wrong password.
+        guest.attempt("cd /run; tpm2_createprimary -G ecc -c other; tpm2_create -C other -G hmac -u u -r r")
+        guest.cut_power()
+        guest.power_on()
+        assert_serves("tpm")
+    guest.run(f"""tpm2_getcap properties-variable | grep 'inLockout: *1'; tpm2_dictionarylockout --clear-lockout
+                  tpm2_pcrextend 7:sha256={'1' * 64}; systemctl restart strongroom-server""")
+    assert_serves("tpm")
+    step(f"a reboot, {POWER_CUTS} power cuts, the lock-out and a changed PCR need no person")
+
+
+def known_secrets():
+    blob = sealed()
+    key = base64.b64decode(guest.run("cd /run; " + sealed_files.unseal_script(blob)))
+    root_keys = re.findall(rb"[\x04\x12]\x20(.{32})", sealed_files.decrypt(blob, key), re.S)
+    passwords = set(re.findall(r"_gateway:(\w+)", guest.run("cat /proc/[0-9]*/environ 2> /dev/null || true")))
+    assert len(root_keys) >= 7 and len(passwords) == 2, (len(root_keys), len(passwords))
+    return [KNOWN_KEY, key, *root_keys, *(it.encode() for it in passwords), Path("user-password").read_bytes()]
+
+
+def found_on_disk(patterns):
+    """Searches the whole image, its free blocks too. Holes were never written."""
+    found, end = set(), 0
+    with open(FILES / "vda", "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as disk:
+        while True:
+            try:
+                start = os.lseek(file.fileno(), end, os.SEEK_DATA)
+            except OSError:
+                return found
+            end = os.lseek(file.fileno(), start, os.SEEK_HOLE)
+            extent = disk[start:end]
+            found |= {it for it in patterns if it in extent}
+
+
+def steal_disk():
+    before, wanted = sealed(), known_secrets()
+    guest.run("sync")
+    guest.cut_power()
+    forms = [form for it in wanted for form in [it, it.hex().encode(), base64.b64encode(it)[:-4]]]
+    assert found_on_disk([*forms, before[:200]]) == {before[:200]}
+    guest.tpm_state = "another-tpm"
+    guest.power_on()
+    wait_for_status("not the TPM that sealed this disk")
+    refused("not the TPM", "strongroom server reseal --seal file --weaken")
+    refused("integrity check failed", "cd /run; " + sealed_files.unseal_script(before))
+    assert sealed() == before and ":2223" not in guest.run("busybox netstat -ltn")
+    guest.cut_power()
+    guest.tpm_state = "tpm"
+    guest.power_on()
+    assert_serves("tpm")
+    step(f"the disk has none of {len(wanted)} secrets, and opens only with its own TPM")
+
+
+def change_seals():
+    before = sealed()
+    guest.run(printed("seal", "a new key"))
+    assert sealed()[:200] != before[:200]
+    guest.run(printed("seal", "pcrs=7"))
+    guest.run(f"tpm2_pcrextend 7:sha256={'1' * 64}")
+    refused("a PCR has changed", "strongroom server reseal")
+    assert_serves("tpm")
+    guest.reboot()
+    assert_serves("tpm")
+    guest.run(printed("seal", "--weaken"))
+    recipe = printed_block("region-seal", "systemd-creds").replace("strongroom-host", "strongroom-server")
+    guest.run(recipe.replace("host+tpm2", "host"))
+    assert "systemd's own key on the same disk" in guest.run("strongroom server reseal --seal passphrase --weaken")
+    assert_serves("file")
+    assert "older copy of its disk" in guest.run(printed("seal", "on each server"))
+    guest.run(f"{recipe}\nstrongroom server reseal --seal passphrase --weaken")
+    assert_serves("passphrase")
+    step("rotated, bound to a PCR, weakened and strengthened; a credential counts as what protects it")
+
+
+kernel, system = debian.Kernel("bookworm"), debian.system("bookworm", "udev", "tpm2-tools")
+isolate()
+os.chdir(os.environ["WORK_DIR"])
+set_names({GUEST: ADDRESS})
+for name in ["token", "passphrase", "admin-password", "user-password"]:
+    Path(name).write_text(secrets.token_hex(12))
+guest = boot(kernel, system)
+key_id = set_up()
+repeat_and_mistype_setup()
+survive_reboots()
+steal_disk()
+change_seals()
+print("stolen_disk: done")
