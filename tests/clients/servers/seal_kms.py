@@ -92,11 +92,14 @@ with case("own_gateway_is_refused"):
 
 with case("another_cluster_seals_and_its_stored_access_key_is_reported"):
     restart(first, provider_seal, "--previous-seal", moto_seal)
+    waits("this disk has what opens it")
+    strongroom("server", "reseal", "--dir", first.dir, "--no-restart", "--seal", provider_seal, "--weaken")
     assert_healthy("prod", servers)
     assert protections("prod") == ["kms", "kms", "kms-stored-key"] and access_key_id in problems("prod", "seal-access-key")[0]
 
 with case("outage_stops_no_running_hsm_and_a_starting_one_waits"):
     provider.stop()
+    refused("needs a seal first", "replace", first, "--force", "--dir", "prod", *OWNER, "--yes")
     # The first server seals a new generation of secrets.
     strongroom("replace", third, "--force", "--dir", "prod", *OWNER, "--yes")
     restart(first, provider_seal)

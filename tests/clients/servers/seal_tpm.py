@@ -197,6 +197,7 @@ with case("passphrase_on_the_same_disk_counts_as_a_file_and_can_be_changed"):
 with case("missing_option_does_not_weaken_the_seal"):
     restart(third, "file")
     waits("is weaker")
+    refused("is weaker", "replace", third, "--dir", "prod", *OWNER, "--yes")
     assert not list(third.dir.glob("hsms/*/seal.key"))
     strongroom(*reseal(third, "file", "--weaken"))
     serves(third, "file")

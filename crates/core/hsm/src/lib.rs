@@ -55,7 +55,7 @@ pub use backup::{
 pub use certificates::{CertificateError, CertificateRole, check_owner_certificates};
 pub use config::{Config, Endpoint, FirstJoinPolicy, mode_name};
 pub use data_dir::rollback_marker::{RollbackMarker, hold_process_lock};
-pub use data_dir::seal::config::{SealConfig, SealSpec};
+pub use data_dir::seal::config::{ResealRequest, SealConfig, SealSpec};
 pub use data_dir::seal::credential::{credential_source, secret_on_disk};
 pub use data_dir::seal::passphrase::{ask_secret, passphrase_credential};
 pub use data_dir::seal::protection::DiskProtection;

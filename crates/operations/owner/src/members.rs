@@ -85,6 +85,11 @@ pub fn replace(
             old.whereabouts()
         );
     }
+    let call = |request| ServerConnection::open(owner_dir, &new)?.call_for_info(&request);
+    if is_same_machine && !call(ServerRequest::Describe)?.is_version_0_3() {
+        call(ServerRequest::CheckSeal)
+            .map_err(|e| usage!("{e}\nNothing was changed: the new HSM needs a seal first."))?;
+    }
     let leaving = PendingRemoval { force: true, distrusted: force, successor: None };
     description.mark_for_removal(&old.hsm_id, leaving);
     if is_same_machine {

@@ -3,7 +3,9 @@
 use std::net::UdpSocket;
 
 use strongroom_hsm::{PassphraseSource, SealConfig};
-use strongroom_provisioner::driver::supervisor::check_seal;
+use strongroom_provisioner::directory::HostDir;
+use strongroom_provisioner::driver::server_protocol::ServerClaim;
+use strongroom_provisioner::driver::supervisor::{check_seal, try_seal_once};
 use strongroom_provisioner::kit::protect_memory;
 use strongroom_provisioner::seal::SealSetting;
 use strongroom_provisioner::{Error, Progress, Result, usage};
@@ -22,12 +24,7 @@ pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
     }
     let claim = ClaimRecord::read(&settings.dir)?.map(|record| record.claim);
     let cluster_id = claim.as_ref().map_or("", |it| &it.cluster_id);
-    let config = SealConfig {
-        wanted: settings.seal.spec(),
-        previous: settings.previous_seal.as_ref().map(SealSetting::spec),
-        passphrase: PassphraseSource::CredentialOrPrompt,
-        server_cluster_id: Some(cluster_id.to_owned()),
-    };
+    let config = seal_config(settings, cluster_id);
     let dir = claim.as_ref().map_or_else(|| settings.dir.clone(), |it| settings.hsm_dir(it));
     let protection = strongroom_hsm::check_seal(&config, &dir)?;
     progress.line(format_args!("Seal {} works.", settings.seal.name()));
@@ -48,6 +45,26 @@ pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
         progress.line("! That is this server's own disk. Use storage that outlives the machine.");
     }
     Ok(())
+}
+
+/// Checks that a new HSM could take the place of this one, under a seal that is no weaker.
+pub(crate) fn check_new_seal(settings: &ServerSettings, claim: &ServerClaim) -> Result {
+    let (config, dir) = (seal_config(settings, &claim.cluster_id), settings.hsm_dir(claim));
+    // A damaged file is a reason to replace the HSM.
+    if let Ok(Some(header)) = strongroom_hsm::present_seal(&dir) {
+        config.check_weakening(&dir, &header, false)?;
+    }
+    let try_new_key = || Ok(strongroom_hsm::check_seal(&config, &settings.dir).map(drop)?);
+    try_seal_once(&HostDir::at(&settings.dir), &settings.seal, try_new_key)
+}
+
+fn seal_config(settings: &ServerSettings, cluster_id: &str) -> SealConfig {
+    SealConfig {
+        wanted: settings.seal.spec(),
+        previous: settings.previous_seal.as_ref().map(SealSetting::spec),
+        passphrase: PassphraseSource::CredentialOrPrompt,
+        server_cluster_id: Some(cluster_id.to_owned()),
+    }
 }
 
 /// A service has no terminal to ask on.

@@ -71,6 +71,9 @@ pub(crate) fn handle<'a>(
             hsm_process::ensure_running(server, true)?;
         }
         ServerRequest::Erase { force } => erase(server, claimed, force)?,
+        ServerRequest::CheckSeal => {
+            crate::check::check_new_seal(&server.settings, claimed.claim())?
+        }
         ServerRequest::Report => {
             return Ok((ServerReply::Report(server.driver(&hsm).report()?), follow_up));
         }
@@ -135,6 +138,7 @@ fn required_role(request: &ServerRequest) -> CallerRole {
         ServerRequest::Claim(_)
         | ServerRequest::Rename(_)
         | ServerRequest::Erase { force: true }
+        | ServerRequest::CheckSeal
         | ServerRequest::RecordDrill
         | ServerRequest::DismissBackups(_)
         | ServerRequest::SetGateway(_) => CallerRole::Owner,

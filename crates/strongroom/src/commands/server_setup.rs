@@ -22,7 +22,7 @@ pub(crate) enum ServerCommand {
     Setup {
         #[command(flatten)]
         options: GivenOptions,
-        /// Accept the file seal if the machine has no TPM
+        /// Ask nothing. Without a TPM, that accepts the file seal
         #[arg(long)]
         yes: bool,
         /// Restart the service even if a check fails, or the cluster loses its majority meanwhile
@@ -97,11 +97,8 @@ impl SetupFrontend for TerminalPrompts {
         parse(SERVICE_DIR.as_ref(), arguments)
     }
 
-    fn confirm_file_seal(&self) -> Result {
-        self.ask_yes_or_no(
-            "This machine has no TPM 2.0. Use the file seal, with which a copy of its disk reveals the keys?",
-            "--seal kms:KEY, --seal command:/PROGRAM, or --seal file",
-        )
+    fn ask(&self, question: &str, options: &str) -> Result {
+        self.ask_yes_or_no(question, options)
     }
 }
 

@@ -26,7 +26,7 @@ pub const LOG_FILE: &str = "hsm.log";
 pub const SOCKET_FILE: &str = "hsm.sock";
 /// Holds the socket's path if the folder's own path is too long for a socket.
 pub const SOCKET_POINTER_FILE: &str = "socket";
-/// Holds a value of `--seal`. If the next start has that value, it reseals with a new key, even to a weaker seal.
+/// Holds a [`ResealRequest`](crate::ResealRequest).
 pub const RESEAL_REQUEST_FILE: &str = "reseal";
 /// The key of seal `file`.
 pub(crate) const SEAL_KEY_FILE: &str = "seal.key";

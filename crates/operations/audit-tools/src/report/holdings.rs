@@ -83,7 +83,12 @@ fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> Re
         let mut seal = row(
             &format!("A copy of the directory of {hsm} does not reveal keys"),
             strongroom_hsm::DiskProtection::is_effective(&own.seal),
-            format!("seal: {}", own.seal),
+            match own.seal.as_str() {
+                "command" => {
+                    "seal: command; check yourself that its key is not on the same disk".to_owned()
+                }
+                seal => format!("seal: {seal}"),
+            },
         );
         seal["record"] = json!(at);
         rows.push(seal);

@@ -92,6 +92,8 @@ pub enum ServerRequest {
     RefreshBackups,
     /// Name the servers in the newest backup of each lineage at the destination. The HSM needs no cluster for that.
     ListBackupServers,
+    /// Check that a new HSM could be sealed here, no more weakly than the present one. Version 0.3.0 does not know it.
+    CheckSeal,
     /// Run a gateway with these credentials.
     SetGateway(GatewayCredentials),
 }

@@ -304,7 +304,7 @@ pub fn check_seal_change(
 }
 
 /// Runs `open`, which opens the seal, unless its token has refused the PIN before.
-fn try_seal_once<T>(
+pub fn try_seal_once<T>(
     host_dir: &HostDir,
     seal: &SealSetting,
     open: impl FnOnce() -> Result<T>,

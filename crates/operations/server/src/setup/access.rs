@@ -55,13 +55,17 @@ pub(super) fn grant(
         }
     }
     let configured =
-        [&settings.seal].into_iter().chain(&settings.previous_seal).find_map(|seal| match seal {
+        [&settings.seal].into_iter().chain(&settings.previous_seal).filter_map(|seal| match seal {
             SealSetting::Tpm(tpm) => Some(tpm.device.as_path()),
             _ => None,
         });
     let present = (present_seal == Some(SealKind::Tpm)).then_some(Path::new(tpm::DEFAULT_DEVICE));
     // The check reports a device that is missing.
-    if let Some(device) = configured.or(present).filter(|it| it.exists()) {
+    for device in configured
+        .chain(present)
+        .filter(|it| it.exists())
+        .collect::<std::collections::BTreeSet<_>>()
+    {
         lines.push(format!("SupplementaryGroups={}", share_tpm(device)?));
         // DevicePolicy still forbids all others. The class covers a TPM that appears after the service has started.
         lines.push(format!(

@@ -1,12 +1,13 @@
 //! The server on this machine, as its administrator sees it: through its directory and its HSM's port 2224.
 
+use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use strongroom_hsm::{RESEAL_REQUEST_FILE, present_seal};
+use strongroom_hsm::{RESEAL_REQUEST_FILE, ResealRequest, present_seal};
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{HostDir, shell_quote};
@@ -81,18 +82,25 @@ impl LocalServer {
         }
     }
 
-    pub(super) fn request_reseal(&self) -> Result {
+    pub(super) fn request_reseal(&self, weaken: bool) -> Result {
         let Some(file) = self.request_file() else { return Ok(()) };
         let owner = self.settings.dir.metadata().map_err(Error::file(&self.settings.dir))?.uid();
-        write_atomically(&file, self.settings.seal.name().as_bytes())?;
+        let request = if weaken { ResealRequest::Weaken } else { ResealRequest::Rotate };
+        write_atomically(&file, request.text(&self.settings.seal.spec()).as_bytes())?;
         if rustix::process::geteuid().is_root() {
-            lchown(&file, Some(owner), None).map_err(Error::file(&file))?;
+            lchown(&file, Some(owner), None)
+                .and_then(|()| File::open(&file)?.sync_all())
+                .map_err(Error::file(&file))?;
         }
         Ok(())
     }
 
     pub(super) fn cancel_reseal(&self) -> Result {
-        self.request_file().map_or(Ok(()), remove_if_present)
+        let Some(file) = self.request_file().filter(|it| it.exists()) else { return Ok(()) };
+        let dir = file.with_file_name("");
+        remove_if_present(file)?;
+        // Or a power cut would bring the request back.
+        File::open(&dir).and_then(|it| it.sync_all()).map_err(Error::file(&dir))
     }
 
     fn request_file(&self) -> Option<PathBuf> {

@@ -14,7 +14,7 @@ mod systemd;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use strongroom_provisioner::directory::create_private_dir;
+use strongroom_provisioner::directory::{create_private_dir, shell_quote};
 use strongroom_provisioner::seal::{SealSetting, tpm};
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 use strongroom_seal::SealKind;
@@ -52,8 +52,8 @@ pub trait SetupFrontend {
     /// Parses the options of `strongroom server`.
     fn parse(&self, arguments: &[String]) -> Result<ServerSettings>;
 
-    /// Fails unless the administrator accepts the file seal.
-    fn confirm_file_seal(&self) -> Result;
+    /// Fails unless the administrator says yes. A script answers with `options`.
+    fn ask(&self, question: &str, options: &str) -> Result;
 }
 
 /// Makes the service run with the requested options.
@@ -86,7 +86,7 @@ pub fn run(request: &SetupRequest, frontend: &dyn SetupFrontend, progress: &Prog
     let needs_restart = is_changed || is_resealed || !unit.runs_with_present_files()?;
     let was_serving = running.is_serving();
     if request.rotate {
-        server.request_reseal()?;
+        server.request_reseal(request.weaken)?;
     }
     let mut checked = unit.check(&options, &drop_in, progress);
     if needs_restart && was_serving {
@@ -126,13 +126,20 @@ pub fn request_reseal(
 ) -> Result {
     let server = LocalServer::new(settings)?;
     server.check_seal_change(request)?;
-    server.request_reseal()?;
+    server.request_reseal(request.weaken)?;
     let wanted = server.settings.seal.spec();
-    let previous = server.seal.filter(|it| it.kind.inherits_environment() && !wanted.matches(it));
+    let previous = match &server.seal {
+        Some(it) if it.kind == SealKind::Token => {
+            ", and its present URI as --previous-seal".to_owned()
+        }
+        Some(it) if it.setting != it.kind.name() && !wanted.matches(it) => {
+            format!(" --previous-seal {}", shell_quote(&it.setting))
+        }
+        _ => String::new(),
+    };
     progress.line(format_args!(
-        "The request is stored. Now restart the server with --seal {}{}",
-        wanted.setting,
-        previous.map(|it| format!(" --previous-seal {}", it.setting)).unwrap_or_default()
+        "The request is stored, and `strongroom server --check` can try it. Within an hour, restart the server with --seal {}{previous}",
+        shell_quote(&wanted.setting)
     ));
     Ok(())
 }
@@ -146,7 +153,12 @@ fn choose_seals(
     if options.get("seal").is_none() {
         let has_tpm = Path::new(tpm::DEFAULT_DEVICE).exists();
         if !has_tpm {
-            frontend.confirm_file_seal()?;
+            frontend.ask(
+                "This machine has no TPM 2.0. Use the file seal, with which a copy of its disk reveals the keys?",
+                "--seal kms:KEY, --seal command:/PROGRAM, or --seal file",
+            )?;
+        } else if running.seal_kind() == Some(SealKind::File) {
+            frontend.ask("Move this server's HSM from the file seal to the TPM? Version 0.3.0 can't open that.", "--seal tpm or --seal file")?;
         }
         options.set("seal", Some(if has_tpm { "tpm" } else { "file" }));
     }

@@ -4,12 +4,13 @@
 //! neither a changed option nor a changed disk is enough to reveal the keys.
 
 use std::path::Path;
+use std::time::Duration;
 
 use strongroom_files::escape;
 use strongroom_seal::{SealHeader, SealKind};
 
-use crate::PassphraseSource;
 use crate::data_dir::RESEAL_REQUEST_FILE;
+use crate::{Error, PassphraseSource};
 
 /// An HSM's options for its seal.
 #[derive(Clone, Debug)]
@@ -85,16 +86,33 @@ impl SealConfig {
         found
     }
 
-    pub(super) fn weakening_refusal(&self, header: &SealHeader) -> String {
+    /// Refuses a weaker seal than that of `header`, unless the directory has a request for it. `is_weaker` adds what
+    /// the settings alone don't show.
+    ///
+    /// # Errors
+    /// The refusal, with its cure.
+    pub fn check_weakening(
+        &self,
+        dir: &Path,
+        header: &SealHeader,
+        is_weaker: bool,
+    ) -> Result<(), Error> {
+        if !(is_weaker || self.wanted.is_weaker_than(header))
+            || ResealRequest::read(dir, &self.wanted) == Some(ResealRequest::Weaken)
+        {
+            return Ok(());
+        }
+        let reason = if is_weaker { ", because this disk has what opens it" } else { "" };
         let (present, wanted) = (escape::line(&header.setting), &self.wanted.setting);
-        let mut refusal =
-            format!("it was sealed with seal {present}, and {wanted} is weaker: check --seal");
+        let mut refusal = format!(
+            "it was sealed with seal {present}, and {wanted} is weaker{reason}: check --seal"
+        );
         if self.server_cluster_id.is_some() {
             refusal += &format!(
-                ". To weaken it on purpose, run `strongroom server reseal --seal {wanted} --weaken` on that machine"
+                ". To weaken it on purpose, run `strongroom server reseal --seal '{wanted}' --weaken` on that machine"
             );
         }
-        refusal
+        Err(Error::folder(dir, refusal))
     }
 
     pub(super) fn unnamed_seal_refusal(&self, header: &SealHeader) -> String {
@@ -116,7 +134,7 @@ impl SealConfig {
         }
         match self.server_cluster_id {
             Some(_) => format!(
-                "{problem}. Its data is untouched. If the seal is lost for good, `strongroom replace` this server, or \
+                "{problem}. Its data is untouched. If you are changing seals, add --previous-seal. If the seal is lost for good, `strongroom replace` this server, or \
                  `strongroom restore` a backup if all servers shared it"
             ),
             None => problem,
@@ -124,9 +142,33 @@ impl SealConfig {
     }
 }
 
-/// Whether `strongroom server reseal` has asked for this seal.
-pub(super) fn is_reseal_requested(dir: &Path, wanted: &SealSpec) -> bool {
-    std::fs::read(dir.join(RESEAL_REQUEST_FILE)).is_ok_and(|it| it == wanted.setting.as_bytes())
+/// What `strongroom server reseal` has asked of the next start with a certain seal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ResealRequest {
+    /// A new key.
+    Rotate,
+    /// The same, even if that seal is weaker.
+    Weaken,
+}
+
+impl ResealRequest {
+    /// A forgotten request must not let a later mistake weaken the seal.
+    const LIFETIME: Duration = Duration::from_secs(3600);
+
+    /// The contents of its file.
+    #[must_use]
+    pub fn text(self, wanted: &SealSpec) -> String {
+        format!("{} {}", if self == Self::Weaken { "weaken" } else { "rotate" }, wanted.setting)
+    }
+
+    /// The request for this seal in an HSM's directory.
+    #[must_use]
+    pub fn read(dir: &Path, wanted: &SealSpec) -> Option<Self> {
+        let file = dir.join(RESEAL_REQUEST_FILE);
+        let age = file.metadata().ok()?.modified().ok()?.elapsed().unwrap_or_default();
+        let text = std::fs::read_to_string(file).ok().filter(|_| age < Self::LIFETIME)?;
+        [Self::Rotate, Self::Weaken].into_iter().find(|it| it.text(wanted) == text)
+    }
 }
 
 #[cfg(test)]

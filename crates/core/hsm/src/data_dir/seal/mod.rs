@@ -16,7 +16,7 @@ use std::sync::Arc;
 use strongroom_seal::{FileSeal, PassphraseSeal, Seal, SealHeader, SealKind, destroy, fetch};
 use strongroom_store::{DataDirectory, RootSecrets};
 
-use self::config::{SealConfig, SealSpec, is_reseal_requested};
+use self::config::{ResealRequest, SealConfig, SealSpec};
 use self::protection::DiskProtection;
 use crate::Error;
 use crate::data_dir::membership::Membership;
@@ -61,7 +61,7 @@ pub(crate) fn load_secrets(
     let secrets = RootSecrets::load(folder, Arc::clone(&opened.seal))?;
     if let Some(secrets) = secrets.as_ref().filter(|_| is_due) {
         opened.protection.record_exposure(dir)?;
-        opened = open(config, &config.wanted, dir, None)?;
+        opened = open_successor(config, dir, &opened)?;
         secrets.save(folder, Arc::clone(&opened.seal))?;
         tracing::warn!(
             "changed the seal to `{}`; older copies of the data directory still use the old seal",
@@ -73,7 +73,9 @@ pub(crate) fn load_secrets(
         // A passphrase can get better protection without a change of the seal. A full disk must not prevent a start.
         let _ = opened.protection.record_exposure(dir);
     }
-    destroy(&dir.join(RESEAL_REQUEST_FILE))?;
+    if ResealRequest::read(dir, &config.wanted).is_some() {
+        destroy(&dir.join(RESEAL_REQUEST_FILE))?;
+    }
     opened.protection.read_former_exposure(dir);
     Ok((opened, secrets))
 }
@@ -86,17 +88,34 @@ pub fn check_seal(config: &SealConfig, dir: &Path) -> Result<DiskProtection, Err
     match open_for_start(config, dir)? {
         Some((opened, false)) => Ok(opened.protection),
         _ if config.wanted.kind == SealKind::File => Ok(DiskProtection::new(SealKind::File, None)),
-        _ => Ok(open(config, &config.wanted, dir, None)?.protection),
+        Some((opened, true)) => Ok(open_successor(config, dir, &opened)?.protection),
+        None => Ok(open(config, &config.wanted, dir, None)?.protection),
     }
+}
+
+/// A new key under the wanted seal. Only now is it known what that really protects.
+fn open_successor(
+    config: &SealConfig,
+    dir: &Path,
+    present: &OpenedSeal,
+) -> Result<OpenedSeal, Error> {
+    let new = open(config, &config.wanted, dir, None)?;
+    let [was, is] = [present, &new].map(|it| DiskProtection::is_effective(it.protection.name()));
+    // Released versions change from a passphrase to any token without a request.
+    let is_weaker = was
+        && !is
+        && (present.protection.kind, config.wanted.kind) != (SealKind::Passphrase, SealKind::Token);
+    present_seal(dir)?
+        .iter()
+        .try_for_each(|header| config.check_weakening(dir, header, is_weaker))?;
+    Ok(new)
 }
 
 /// The present seal, and whether a new one is due.
 fn open_for_start(config: &SealConfig, dir: &Path) -> Result<Option<(OpenedSeal, bool)>, Error> {
     let Some(header) = present_seal(dir)? else { return Ok(None) };
-    let is_requested = is_reseal_requested(dir, &config.wanted);
-    if config.wanted.is_weaker_than(&header) && !is_requested {
-        return Err(Error::folder(dir, config.weakening_refusal(&header)));
-    }
+    let is_requested = ResealRequest::read(dir, &config.wanted).is_some();
+    config.check_weakening(dir, &header, false)?;
     let (opened, is_wanted) = open_present(config, dir, &header)?;
     Ok(Some((opened, !is_wanted || (is_requested && !header.wrapped.is_empty()))))
 }
