@@ -13,6 +13,7 @@ mod import;
 mod kmip;
 mod kms;
 mod peer;
+mod recovery_kit;
 mod seal;
 mod server;
 mod state;
@@ -73,6 +74,7 @@ targets! {
     "store-chunks", 20_000: store::chunks, store::chunks_seeds;
     "store-snapshot", 4_000: store::snapshot, store::snapshot_seeds;
     "cluster-entry", 20_000: store::sealed_entry, store::sealed_entry_seeds;
+    "recovery-kit", 3_000: recovery_kit::file, recovery_kit::seeds;
     "seal-file", 20_000: seal::file, seal::file_seeds;
     "seal-providers", 20_000: seal::provider_input, seal::provider_input_seeds;
     "seal-settings", 20_000: seal::settings, seal::settings_seeds;

@@ -7,7 +7,7 @@ use strongroom_provisioner::driver::server_protocol::{
     ClaimToken, ProverSide, ServerGreeting, read_line, write_line,
 };
 use strongroom_provisioner::kit::RecoveryKit;
-use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::kit::callers::{Caller, CallerRole};
 use strongroom_provisioner::service_health::HttpAnswer;
 use strongroom_server::authenticate_for_fuzzing;
 
@@ -88,7 +88,10 @@ fn owner() -> &'static TestOwner {
     static OWNER: OnceLock<TestOwner> = OnceLock::new();
     OWNER.get_or_init(|| {
         let kit = RecoveryKit::generate(fixed::CLUSTER_ID, Vec::new(), None).expect("a kit");
-        let viewer = kit.issue_caller(CallerRole::Viewer).expect("a certificate").certificate;
+        let viewer = kit
+            .issue_caller(&Caller { role: CallerRole::Viewer, name: None, shared_id: 0 })
+            .expect("a certificate")
+            .certificate;
         TestOwner {
             signer: Signer::new(&kit.customer_ca().key.serialize_der()),
             token: ClaimToken::parse("a token of enough characters").expect("a token"),

@@ -72,7 +72,7 @@ def script(page):
         steps += [(block, whole)] if whole else [(it, hook("@", it) or "run") for it in commands(block)]
     assert not unused, f"{notes} names commands that {page} does not print: {[it[1] for it in unused]}"
     lines = [f"begin {shlex.quote(printed)}\n{body}\nend" for printed, body in steps]
-    region = "" if re.search("^on_servers", preparation, re.M) else "on_region"
+    region = "" if re.search("^on_(empty_)?servers", preparation, re.M) else "on_region"
     return "\n".join(['. "$ROOT/tests/clients/manual/shell.sh"', region, preparation, *lines]) if steps else None
 
 def passes(page, folder):

@@ -115,6 +115,12 @@ on_region() {
 
 # on_servers [COUNT]: the cluster `prod` of production.md, on hsm1.example and the next servers.
 on_servers() {
+    on_empty_servers "$@"
+    strongroom init $(printf 'hsm%s.example ' $(seq "${1:-3}")) --dir prod --token-file token $KIT \
+        --admin-password-file password --user-password-file password > init.log
+}
+
+on_empty_servers() {
     local numbers=$(seq "${1:-3}")
     { echo 127.0.0.1 localhost; for number in {1..9}; do echo 127.0.5.$number hsm$number.example; done; } > hosts
     mount --bind hosts /etc/hosts
@@ -122,8 +128,6 @@ on_servers() {
     echo correct horse battery > passphrase
     echo test-password > password
     for number in $numbers; do start_server $number; done
-    strongroom init $(printf 'hsm%s.example ' $numbers) --dir prod --token-file token $KIT \
-        --admin-password-file password --user-password-file password > init.log
     export STRONGROOM_CONFIG=$HOME/prod/client.json CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:test-password
 }
 

@@ -132,6 +132,7 @@ class ServerCluster(Deployment):
     def finish(self):
         """The servers' archive verifies, once the members' last records are in it."""
         ca = ["--ca", f"{self.directory}/customerCA.crt"]
+        ca += [f"--former-ca={it}" for it in Path(self.directory).glob("former-customerCA.crt")]
         export = execute(["audit", "export", "--archive", "backups/audit", *ca], 60, env=self.admin_environment())
         require("3", export.code == 0, f"`audit export` fails:\n{export.output}")
         excused = [hsm.id for hsm in self.hsms.values() if hsm.has_lost_records or not hsm.current_at]

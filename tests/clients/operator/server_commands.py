@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 import common_actions
+import people_commands
 import rehearsals
 from command import Command, run
 from common_actions import removal
@@ -227,4 +228,5 @@ COMMANDS = [
     (7, upgrade), (4, renew), (4, backup), (4, common_actions.drill),
     (7, common_actions.zeroise), (110, common_actions.recover),
     (5, rehearsals.restore_a_copy), (5, rehearsals.restore_a_successor), (2, restore), (2, restore_onto_members),
+    (6, people_commands.rotate_kit), (4, people_commands.add_and_revoke_credential), (2, people_commands.reset_admin_password),
 ]

@@ -22,6 +22,12 @@ pub(crate) fn pages_with(python: &Path, scratch: &Scratch) -> Program {
 }
 
 #[test]
+#[ignore = "needs root for namespaces: cargo xtask test --system"]
+fn holders_and_operators_leave_while_a_program_signs() {
+    pages_with(&crate::servers::python(), &Scratch::new("pages")).arg("people").ok();
+}
+
+#[test]
 #[ignore = "a long form that needs root for namespaces: cargo xtask test --full --system"]
 fn wallet_libraries_accept_the_addresses_and_transactions_of_the_page_on_wallets() {
     let libraries = ["embit==0.8.0", "eth-account==0.14.0", "solders==0.29.0", "PyKCS11==1.5.20"];
@@ -81,6 +87,7 @@ fn the_commands_of_all_other_pages_work() {
         .args([
             "--but",
             "clients",
+            "people",
             "region-seal",
             "report",
             "import",

@@ -43,6 +43,14 @@ fn kms_seal_survives_outages_and_refuses_its_own_cluster() {
 }
 
 #[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn kit_is_rotated_with_gateways_and_released_clients() {
+    let scratch = Scratch::new("kit-released");
+    let Some(old) = released_program("0.3.0", &scratch) else { return };
+    run_with("kit_rotation", |script| script.env("FOUNDER", &old));
+}
+
+#[test]
 fn commands_at_once_and_at_wrong_targets_do_no_harm() {
     run("wrong_targets");
 }

@@ -167,6 +167,8 @@ impl SigningKey {
 #[derive(Clone, Default)]
 pub struct TrustAnchors {
     anchor: Option<Certificate>,
+    /// Those of earlier recovery kits.
+    former: Vec<Certificate>,
     /// SubjectPublicKeyInfo by HSM.
     keys: Vec<(String, Vec<u8>)>,
     /// SHA-256 of keys that are trusted without a certificate.
@@ -188,6 +190,17 @@ impl TrustAnchors {
             UntrustedCertificate(format!("the owner's certificate does not parse: {e}"))
         })?;
         Ok(Self { anchor: Some(anchor), ..Self::default() })
+    }
+
+    /// Also trusts the owner's earlier CAs, in DER.
+    ///
+    /// # Errors
+    /// If one does not parse.
+    pub fn and_former(mut self, anchors: &[Vec<u8>]) -> Result<Self, UntrustedCertificate> {
+        for anchor in anchors {
+            self.former.extend(Self::under(anchor)?.anchor);
+        }
+        Ok(self)
     }
 
     /// Also trusts the key with this SHA-256 of its SubjectPublicKeyInfo, for an HSM without an owner.
@@ -215,6 +228,7 @@ impl TrustAnchors {
         };
         let Some(anchor) = &self.anchor else { return Ok(()) };
         let (audit, cluster) = (parse("audit", audit)?, parse("cluster's", cluster)?);
+        let anchor = self.former.iter().find(|it| it.subject == cluster.issuer).unwrap_or(anchor);
         // Only the HSM vouches for a checkpoint's time, so dates don't count.
         let verified = chain::verify(
             ChainProfile::AuditSigner { cluster_id },

@@ -68,6 +68,38 @@ pub struct ClusterInventory {
     /// All users.
     #[prost(message, repeated, tag = "13")]
     pub users: Vec<UserEntry>,
+    /// For a cluster of servers whose owner has split the kit or issued credentials.
+    #[prost(message, optional, tag = "14")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owners: Option<OwnerInventory>,
+}
+
+/// Who can own and operate a cluster of servers.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct OwnerInventory {
+    /// The holders of the recovery kit's shares.
+    #[prost(string, repeated, tag = "1")]
+    pub holders: Vec<String>,
+    /// How many of them open it.
+    #[prost(uint32, tag = "2")]
+    pub threshold: u32,
+    /// The named credentials.
+    #[prost(message, repeated, tag = "3")]
+    pub credentials: Vec<CredentialEntry>,
+}
+
+/// A named credential.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct CredentialEntry {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its role.
+    #[prost(string, tag = "2")]
+    pub role: String,
+    /// In seconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub expires: u64,
 }
 
 /// A member of the cluster.

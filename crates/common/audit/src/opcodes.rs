@@ -73,6 +73,8 @@ const TABLE: &[(&str, &str, u32)] = &[
     ("confirm-clock", "SR_CONFIRM_CLOCK", 0x9012),
     ("accept-loss", "SR_ACCEPT_LOSS", 0x9013),
     ("unlock-admin", "SR_UNLOCK_ADMIN", 0x9014),
+    ("set-ownership", "SR_SET_OWNERSHIP", 0x9020),
+    ("reset-admin-password", "SR_RESET_ADMIN_PASSWORD", 0x9021),
     ("begin-leave", "SR_BEGIN_LEAVE", 0x9015),
     ("cancel-leave", "SR_CANCEL_LEAVE", 0x9016),
     ("release-member", "SR_RELEASE_MEMBER", 0x9017),

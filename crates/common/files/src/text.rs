@@ -18,6 +18,17 @@ pub fn decode(file: &[u8]) -> Result<Zeroizing<String>, ParseError> {
     }
 }
 
+/// The first line of a password's file. Unlike [`decode`], it keeps the blanks at its end.
+///
+/// # Errors
+/// As [`decode`].
+pub fn first_line(file: &[u8]) -> Result<Zeroizing<String>, ParseError> {
+    decode(file)?;
+    let (text, _) = transcode(file);
+    let line = text.trim_start_matches('\u{feff}').split(['\r', '\n', '\x1a']).next();
+    Ok(line.unwrap_or_default().to_owned().into())
+}
+
 /// As [`decode`], for files in which only ASCII counts: comments may have any encoding.
 pub(crate) fn decode_lossy(file: &[u8]) -> Zeroizing<String> {
     tidy(&transcode(file).0)

@@ -154,3 +154,10 @@ impl ClientCertVerifier for TlsVerifier {
 fn parse(certificate: &[u8]) -> Result<Certificate, Error> {
     Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
+
+/// The TLS server name by which a client says which customerCA it trusts. While a cluster changes its CA, the HSMs
+/// choose their certificate by it.
+#[must_use]
+pub fn server_name_for(customer_ca: &crate::Certificate) -> String {
+    format!("{}.strongroom.invalid", strongroom_files::hex(&customer_ca.public_key_sha256()[..16]))
+}

@@ -13,6 +13,7 @@ use crate::backup::{
 };
 use crate::message::ClusterCsr;
 pub use crate::overrides::{ConfirmClock, LockedAdmin, UnlockAdmin};
+use crate::ownership::{CatchUp, RecordCaller, ResetAdminPassword, SetOwnership};
 pub use crate::status::{HsmState, MemberStatus, StatusReply};
 use crate::supervision::{Activate, OpenGatewayPassword, OwnAuditLog};
 
@@ -25,7 +26,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -84,6 +85,18 @@ pub enum AdminOperation {
     /// To a member: unlock an admin, with the owner's signature.
     #[prost(message, tag = "32")]
     UnlockAdmin(UnlockAdmin),
+    /// To a server's HSM: change the credentials or the kit.
+    #[prost(message, tag = "37")]
+    SetOwnership(SetOwnership),
+    /// To a server's HSM: set an admin's password.
+    #[prost(message, tag = "38")]
+    ResetAdminPassword(ResetAdminPassword),
+    /// Wait until the status is current.
+    #[prost(message, tag = "39")]
+    CatchUp(CatchUp),
+    /// To a server's HSM: add a caller's request to the audit log.
+    #[prost(message, tag = "40")]
+    RecordCaller(RecordCaller),
     /// To a server's HSM: set the first admin's password.
     #[prost(message, tag = "33")]
     Activate(Activate),

@@ -137,6 +137,8 @@ pub enum ProblemKind {
     FormerFileSeal = 50,
     /// The access key for an HSM's KMS seal is on its machine's disk.
     SealAccessKey = 51,
+    /// The cluster has a new recovery kit, and still serves clients of the old one.
+    KitRotationPending = 52,
 }
 
 impl Problem {
@@ -235,6 +237,7 @@ impl ProblemKind {
             Self::MemoryUnlocked => "memory-unlocked",
             Self::FileSeal => "file-seal",
             Self::FormerFileSeal => "former-file-seal",
+            Self::KitRotationPending => "kit-rotation-pending",
             Self::SealAccessKey => "seal-access-key",
             Self::AutomaticJoin => "automatic-join",
             Self::RegionOpensBackups => "region-opens-backups",

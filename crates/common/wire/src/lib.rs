@@ -31,6 +31,7 @@ pub mod leaving;
 pub mod limits;
 pub mod message;
 mod overrides;
+pub mod ownership;
 pub mod peer;
 pub mod position;
 pub mod read_buffer;

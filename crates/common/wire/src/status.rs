@@ -6,6 +6,7 @@ use crate::backup::{BackupPosition, BackupReport, LineageHistory};
 use crate::health::{Problem, ProblemKind};
 use crate::message::{JoinRequestInfo, MemberRole, SetJoinPolicy};
 use crate::overrides::LockedAdmin;
+use crate::ownership::Ownership;
 use crate::position::DiskPosition;
 use crate::supervision::GatewayStatus;
 
@@ -184,6 +185,9 @@ pub struct StatusReply {
     /// `kms-stored-key`. Empty from versions up to 0.3.0.
     #[prost(string, tag = "205")]
     pub disk_protection: String,
+    /// The owner's settings, if there are any.
+    #[prost(message, optional, tag = "206")]
+    pub ownership: Option<Ownership>,
 }
 
 impl StatusReply {

@@ -27,6 +27,7 @@ const SOURCES: &[&str] = &[
     "supervision.rs",
     "backup.rs",
     "overrides.rs",
+    "ownership.rs",
     "health.rs",
     "position.rs",
 ];

@@ -83,6 +83,7 @@ fn target_role(state: &State, command: &Command) -> u32 {
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
         | Command::UnlockAdmin { user, .. }
+        | Command::ResetAdminPassword { user, .. }
         | Command::RefundCharge { user, .. }
         | Command::ConfirmCharge { user, .. }
         | Command::RefundLogin { user, .. } => state.user(*user).map(|user| user.role),
@@ -214,6 +215,8 @@ fn name(command: &Command) -> &'static str {
         Command::ConfirmClock => "confirm-clock",
         Command::AcceptLoss => "accept-loss",
         Command::UnlockAdmin { .. } => "unlock-admin",
+        Command::SetOwnership { .. } => "set-ownership",
+        Command::ResetAdminPassword { .. } => "reset-admin-password",
     }
 }
 
@@ -236,6 +239,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         Command::OpenLogin { user, .. }
         | Command::AdoptLogin { user, .. }
         | Command::UnlockAdmin { user, .. }
+        | Command::ResetAdminPassword { user, .. }
         | Command::RefundCharge { user, .. }
         | Command::ConfirmCharge { user, .. }
         | Command::RefundLogin { user, .. } => {
@@ -264,6 +268,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::Tick { .. }
         | Command::ConfirmClock
         | Command::AcceptLoss
+        | Command::SetOwnership { .. }
         | Command::GenerateToken { .. }
         | Command::DeleteTokens { .. }
         | Command::SetQuorumValue { .. }

@@ -25,6 +25,23 @@ impl Engine {
         self.activate(password).map_err(|error| error.to_string())
     }
 
+    /// Sets an admin's password. The caller has checked the owner's signature.
+    ///
+    /// # Errors
+    /// The reason for the refusal.
+    pub fn reset_admin_for_supervisor(
+        &self,
+        user: strongroom_vault::UserId,
+        password: &[u8],
+    ) -> Result<(), String> {
+        let reset = || -> Result<(), Error> {
+            password::check_rules(Personality::CloudHsm, password)?;
+            let verifier = self.passwords.permit()?.verifier(password)?;
+            self.propose_own(Command::ResetAdminPassword { user, verifier }).map(drop)
+        };
+        reset().map_err(|error| error.to_string())
+    }
+
     fn activate(&self, password: &[u8]) -> Result<(), Error> {
         self.replicator.state().read().authorise(&Principal::System, &Action::Activate)?;
         password::check_rules(Personality::CloudHsm, password)?;

@@ -506,6 +506,24 @@ pub enum Command {
     ConfirmClock,
     /// The cluster goes on from older disks, without some acknowledged entries (`System`).
     AcceptLoss,
+    /// Replaces [`State::ownership`](crate::State::ownership); the proposer has checked the owner's signature (`System`).
+    SetOwnership {
+        /// The value that it replaces.
+        previous: Vec<u8>,
+        /// With a new trust anchor: the version of the members that the proposer has checked.
+        members_version: crate::LogIndex,
+        /// The new value.
+        ownership: Vec<u8>,
+        /// A new customerCA, DER. It begins a new generation of the cluster's key and secrets.
+        trust_anchor: Option<Vec<u8>>,
+    },
+    /// Sets an admin's password; the proposer has checked the owner's signature (`System`).
+    ResetAdminPassword {
+        /// The admin.
+        user: UserId,
+        /// Of the new password.
+        verifier: PasswordVerifier,
+    },
     /// Clears an admin's failed logins; the proposer has checked the owner's signature (`System`).
     UnlockAdmin {
         /// The admin.

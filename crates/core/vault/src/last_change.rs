@@ -77,6 +77,8 @@ impl Command {
             | Self::ConfirmClock
             | Self::AcceptLoss
             | Self::UnlockAdmin { .. }
+            | Self::SetOwnership { .. }
+            | Self::ResetAdminPassword { .. }
             | Self::CreateCluster { .. }
             | Self::InitialiseCluster { .. }
             | Self::ActivateCluster { .. }

@@ -50,6 +50,8 @@ pub const FORGOTTEN_RANGES_MAX: usize = 256;
 pub const CLIENT_MEMORY_MS_MIN: u64 = 60_000;
 /// A certificate of the owner's, in bytes of DER.
 pub const CERTIFICATE_BYTES_MAX: usize = 20_000;
+/// The owner's settings: credentials, the kit's holders, and the servers' certificates.
+pub const OWNERSHIP_BYTES_MAX: usize = 64 * 1024;
 /// A cluster's identifier, in characters.
 pub const CLUSTER_ID_CHARS_MAX: usize = 64;
 /// A token's label (PKCS#11 v3.1, section 3.2, CK_TOKEN_INFO), in bytes, blank-padded.

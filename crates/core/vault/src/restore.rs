@@ -45,6 +45,8 @@ pub struct SuccessorChanges {
     /// The owner's new CA certificate, DER. The caller has parsed it, and it is at most
     /// [`CERTIFICATE_BYTES_MAX`](crate::limits::CERTIFICATE_BYTES_MAX) long.
     pub trust_anchor: Option<Vec<u8>>,
+    /// With a new CA: what remains of [`State::ownership`].
+    pub ownership: Vec<u8>,
     /// Admits all networks again: the backup's security group may shut out the new site.
     pub clear_security_group: bool,
     /// Random, and not 0. It tells the restored cluster from all others with its id.
@@ -122,6 +124,7 @@ impl State {
         }
         if let Some(trust_anchor) = changes.trust_anchor {
             cluster.trust_anchor = Some(trust_anchor);
+            topology.ownership = changes.ownership;
             // Otherwise each server could add an HSM without the new owner, and so read the keys.
             if topology.join_policy == JoinPolicy::Automatic {
                 topology.join_policy = JoinPolicy::Owner;
@@ -141,6 +144,7 @@ impl State {
         cluster.cluster_certificate = None;
         (topology.generation, topology.certified_generation) = (1, 0);
         topology.rotation_due = false;
+        topology.ownership.clear();
         topology.serial_number = first_hsm.unwrap_or_default();
         (topology.lineage_id, topology.lineage_history) = (0, Vec::new());
         // Shares that were given to restore the copy would open the original's backups.
@@ -338,6 +342,7 @@ mod tests {
         let quorum = JoinPolicy::Quorum { approvals: 1 };
         let moved = SuccessorChanges {
             trust_anchor: Some(vec![7]),
+            ownership: Vec::new(),
             clear_security_group: true,
             lineage_id: 5,
             lineage_history: vec![6],

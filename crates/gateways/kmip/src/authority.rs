@@ -11,7 +11,7 @@ use rcgen::{
 use strongroom_crypto::{Curve, Key, KeyKind};
 use strongroom_files::pem;
 use strongroom_gateway::{RecordSource, RecordValue, TemplateBuilder, held};
-use strongroom_wire::message::{GenerateKeyPair, Operation, PutRecord, RecordContent};
+use strongroom_wire::message::{GenerateKeyPair, HeldKey, Operation, PutRecord, RecordContent};
 use time::{Duration, OffsetDateTime};
 
 use crate::error::{Error, Result, bail};
@@ -35,6 +35,21 @@ struct StoredAuthority {
     /// SubjectPublicKeyInfo.
     #[prost(bytes = "vec", tag = "2")]
     public_key: Vec<u8>,
+    /// How many CAs came before it.
+    #[prost(uint32, tag = "3")]
+    generation: u32,
+    /// The CA that clients are learning to trust, and that signs nothing yet.
+    #[prost(message, optional, boxed, tag = "4")]
+    successor: Option<Box<StoredAuthority>>,
+    /// The rotation that has made it.
+    #[prost(string, tag = "5")]
+    rotation_id: String,
+}
+
+impl StoredAuthority {
+    fn key_number(&self) -> u32 {
+        self.generation.saturating_add(1)
+    }
 }
 
 impl RecordValue for StoredAuthority {
@@ -59,7 +74,11 @@ impl<'a> Authority<'a> {
         let record =
             cluster.run(RecordSource::Fresh, |attempt| attempt.get::<StoredAuthority>(RECORD))?;
         let found = record.and_then(|record| {
-            Some(Self { cluster, handle: record.key(1)?.handle, stored: record.value.clone() })
+            Some(Self {
+                cluster,
+                handle: record.key(record.value.key_number())?.handle,
+                stored: record.value.clone(),
+            })
         });
         found.ok_or_else(|| Error::internal("the KMIP CA has lost its key"))
     }
@@ -69,8 +88,37 @@ impl<'a> Authority<'a> {
         attempt.get::<StoredAuthority>(RECORD).map(drop)
     }
 
+    /// What clients must trust: its certificate, and that of its successor.
     pub(crate) fn pem(&self) -> String {
-        pem::encode("CERTIFICATE", &self.stored.certificate)
+        let both = [&self.stored].into_iter().chain(self.stored.successor.as_deref());
+        both.map(|it| pem::encode("CERTIFICATE", &it.certificate)).collect()
+    }
+
+    /// Makes a successor, unless this rotation has made one. Returns whether it did.
+    pub(crate) fn prepare_successor(&self, rotation_id: &str) -> Result<bool> {
+        self.cluster.run(RecordSource::Fresh, |attempt| {
+            let Some(record) = attempt.get::<StoredAuthority>(RECORD)? else { return Ok(false) };
+            let unused = record.value.successor.as_deref();
+            let newest = unused.unwrap_or(&record.value);
+            if newest.rotation_id == rotation_id {
+                return Ok(false);
+            }
+            let (mut successor, key) = generate(attempt, newest.generation.saturating_add(1))?;
+            successor.rotation_id = rotation_id.to_owned();
+            let put = record.changed(|stored, _| stored.successor = Some(Box::new(successor)));
+            let destroy = unused.iter().map(|it| it.key_number()).collect();
+            attempt.put(PutRecord { add: vec![key], destroy, ..put }).map(|()| true)
+        })
+    }
+
+    /// Lets the successor sign from now on, and destroys this CA's key.
+    pub(crate) fn activate_successor(&self) -> Result<()> {
+        self.cluster.run(RecordSource::Fresh, |attempt| {
+            let Some(record) = attempt.get::<StoredAuthority>(RECORD)? else { return Ok(()) };
+            let Some(successor) = record.value.successor.clone() else { return Ok(()) };
+            let put = record.changed(|stored, _| *stored = *successor);
+            attempt.put(PutRecord { destroy: vec![record.value.key_number()], ..put })
+        })
     }
 
     /// A certificate in DER.
@@ -86,7 +134,7 @@ impl<'a> Authority<'a> {
                 key: SubjectKey::from_info(&self.stored.public_key)?,
             };
             Ok(params
-                .signed_by(key, &Issuer::new(ca_params(), signer))
+                .signed_by(key, &Issuer::new(ca_params(self.stored.generation), signer))
                 .map_err(failed)?
                 .der()
                 .to_vec())
@@ -101,6 +149,11 @@ fn create(attempt: &Attempt<'_>) -> Result<()> {
             "KMIP needs the log format of version 0.3.0: run `strongroom upgrade --raise` first"
         );
     }
+    let (stored, key) = generate(attempt, 0)?;
+    attempt.put(PutRecord { add: vec![key], ..stored.put(RECORD, RecordContent::default()) })
+}
+
+fn generate(attempt: &Attempt<'_>, generation: u32) -> Result<(StoredAuthority, HeldKey)> {
     let template = |class, usage| TemplateBuilder::key(class, CKK_RSA, "kmip/ca", &[usage]);
     let (handle, public) = attempt.make(Operation::GenerateKeyPair(GenerateKeyPair {
         mechanism: Some(plain(CKM_RSA_PKCS_KEY_PAIR_GEN)),
@@ -112,9 +165,10 @@ fn create(attempt: &Attempt<'_>) -> Result<()> {
     }))?;
     let public_key = attempt.attribute(public.unwrap_or_default(), CKA_PUBLIC_KEY_INFO)?;
     let signer = HsmSigner { attempt, handle, key: SubjectKey::from_info(&public_key)? };
-    let certificate = ca_params().self_signed(&signer).map_err(failed)?.der().to_vec();
-    let put = StoredAuthority { certificate, public_key }.put(RECORD, RecordContent::default());
-    attempt.put(PutRecord { add: vec![held(1, handle)], ..put })
+    let certificate = ca_params(generation).self_signed(&signer).map_err(failed)?.der().to_vec();
+    let stored = StoredAuthority { certificate, public_key, generation, ..Default::default() };
+    let key = held(stored.key_number(), handle);
+    Ok((stored, key))
 }
 
 /// An RSA-2048 key for a client or a gateway.
@@ -122,8 +176,9 @@ pub(crate) fn generate_key() -> Result<KeyPair> {
     KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).map_err(failed)
 }
 
-fn ca_params() -> CertificateParams {
-    let mut params = params(NAME, CA_DAYS);
+fn ca_params(generation: u32) -> CertificateParams {
+    let name = if generation == 0 { NAME.to_owned() } else { format!("{NAME} {generation}") };
+    let mut params = params(&name, CA_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

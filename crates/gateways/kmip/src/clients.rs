@@ -160,6 +160,17 @@ impl KmipOwner {
         Ok(Authority::open(&self.0)?.pem())
     }
 
+    /// Makes a new CA, which [`KmipOwner::ca_certificate`] lists beside the present one. Returns `false` if an earlier
+    /// call with this id has done that.
+    pub fn prepare_new_ca(&self, rotation_id: &str) -> Result<bool> {
+        Authority::open(&self.0)?.prepare_successor(rotation_id)
+    }
+
+    /// Replaces the CA by that one. Gateways use it from their next start on, and clients keep their certificates.
+    pub fn activate_new_ca(&self) -> Result<()> {
+        Authority::open(&self.0)?.activate_successor()
+    }
+
     /// Signs a certificate for a client that could be added: for the key of a signing request, PEM, or for a new one.
     pub fn issue(
         &self,

@@ -106,11 +106,22 @@ pub(crate) fn in_order(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Option<FileHea
     Ok(files)
 }
 
+/// Adds the customerCAs of earlier recovery kits from a file.
+pub fn with_former_cas(trust: TrustAnchors, file: &Path) -> Result<TrustAnchors> {
+    const KITS_MAX: usize = 128;
+    let anchors =
+        strongroom_files::read(file, |it| strongroom_files::pem::certificates(it, KITS_MAX));
+    trust.and_former(&anchors.map_err(Error::file(file))?).map_err(Error::file(file))
+}
+
 /// Checks that a file is a log of this cluster, under its customerCA.
 pub fn verify_export(cluster_dir: &ClusterDir, path: &Path) -> Result<VerifyReport> {
     let ca = cluster_dir.customer_ca().certificate;
     let trust =
         TrustAnchors::under(&certificates::read_certificate(&ca)?).map_err(Error::file(&ca))?;
+    let former =
+        strongroom_provisioner::directory::OwnerDir::new(cluster_dir).former_customer_cas();
+    let trust = if former.exists() { with_former_cas(trust, &former)? } else { trust };
     let report = verify_part(&trust, path, |_| {})?;
     check_beginning(&report, path)?;
     if report.cluster_id != cluster_dir.description()?.cluster_id {

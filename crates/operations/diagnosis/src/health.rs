@@ -13,7 +13,7 @@ use strongroom_provisioner::directory::{
 use strongroom_provisioner::driver::crashes::logged_errors;
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{DeploymentMode, ServerClient};
-use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::kit::callers::CallerRole;
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result};
 use strongroom_region::api::RegionApi;

@@ -4,22 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use strongroom_pki::Certificate;
 use strongroom_provisioner::admin::state_text;
+use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayDescription, OwnerDir, ServerLocation, create_private_dir,
 };
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerClient, ServerConnection, ServerIdentity};
-use strongroom_provisioner::kit::certificates::CallerRole;
-use strongroom_provisioner::kit::{RecoveryKit, protect_memory};
+use strongroom_provisioner::kit::RecoveryKit;
+use strongroom_provisioner::kit::callers::{Caller, CallerRole};
 use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::reconcile::servers;
-use strongroom_provisioner::{Error, Progress, Result, bail, usage};
+use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use zeroize::Zeroizing;
 
-use crate::{OwnerPrompts, OwnerSecret, OwnerSession, claim, options};
+use crate::{OwnerPrompts, OwnerSecret, OwnerSession, claim, kit_files, options};
 
 /// Opens the recovery kit of this directory.
 pub fn open_kit(
@@ -27,40 +29,93 @@ pub fn open_kit(
     file: &Path,
     prompts: &dyn OwnerPrompts,
 ) -> Result<OwnerSession> {
-    if !file.exists() {
-        return Err(missing_kit(file));
+    let session =
+        OwnerSession::new(owner_dir, kit_files::open(file, OwnerSecret::Passphrase, prompts)?)?;
+    if is_of_former_kit(owner_dir, &session.kit, file)? {
+        // Another copy of the directory has rotated the kit, or that command was interrupted.
+        let statuses = driver::statuses(&session.dir, &owner_dir.description()?.hsms);
+        if statuses.iter().all(Result::is_err) {
+            bail!(
+                "no server accepts the new kit {}{}",
+                file.display(),
+                driver::failure_lines(&statuses)
+            );
+        }
+        write_certificates(&session, false)?;
     }
-    protect_memory()?;
-    let kit = RecoveryKit::open(file, || prompts.secret(OwnerSecret::Passphrase, false))?;
-    if let Some(found) = owner_dir.find()?.filter(|found| found.cluster_id != kit.cluster_id()) {
-        let (file, dir) = (file.display(), owner_dir.dir().display());
+    Ok(session)
+}
+
+/// Whether the directory is still under one of the kit's predecessors.
+///
+/// # Errors
+/// If it is another cluster's, or under a kit that this one does not know.
+pub fn is_of_former_kit(owner_dir: &OwnerDir, kit: &RecoveryKit, file: &Path) -> Result<bool> {
+    let Some(found) = owner_dir.find()? else { return Ok(false) };
+    let (file, dir) = (file.display(), owner_dir.dir().display());
+    if found.cluster_id != kit.cluster_id() {
         bail!(
             "{file} is the kit of {}, but {dir} is the directory of {}",
             kit.cluster_id(),
             found.cluster_id
         );
     }
-    OwnerSession::new(owner_dir, kit)
+    let Ok(customer_ca) = parse_certificate(&owner_dir.customer_ca().certificate) else {
+        return Ok(false);
+    };
+    if kit.kit_of(&customer_ca).is_none() && owner_dir.former_customer_cas().exists() {
+        bail!(
+            "`strongroom kit rotate` has replaced the kit {file}: name the new one with --kit or --share"
+        );
+    }
+    Ok(kit.predecessor().is_some_and(|former| former.kit_of(&customer_ca).is_some()))
 }
 
-pub(crate) fn missing_kit(file: &Path) -> Error {
-    usage!(
-        "this command needs the recovery kit, and {} does not exist: name your copy with --kit",
-        file.display()
-    )
-}
-
-/// Writes the kit's public certificates, and identities for an operator and a viewer. `renew` replaces existing ones.
+/// Writes the kit's public certificates, and shared identities for an operator and a viewer, unless the directory is one
+/// person's. It replaces those that are revoked or another kit's, and with `renew` all.
 pub(crate) fn write_certificates(session: &OwnerSession, renew: bool) -> Result {
-    let owner_dir = &session.dir;
-    let kit = &session.kit;
-    for role in [CallerRole::Operator, CallerRole::Viewer] {
-        let files = owner_dir.caller(role);
-        if renew || !files.certificate.exists() {
-            let identity = kit.issue_caller(role)?;
-            write_atomically(&files.key, Zeroizing::new(identity.key.serialize_pem()).as_bytes())?;
-            write_atomically(&files.certificate, identity.certificate.as_bytes())?;
+    let OwnerSession { dir: owner_dir, kit } = session;
+    let hsms = owner_dir.find()?.map(|it| it.hsms).unwrap_or_default();
+    let joined: Vec<_> =
+        hsms.into_iter().filter(|it| it.server.as_ref().is_some_and(|it| it.has_joined)).collect();
+    let settings =
+        driver::statuses(owner_dir, &joined).into_iter().flatten().filter_map(|it| it.ownership);
+    let shared_id = settings.max_by_key(|it| it.version).map(|it| it.shared_id);
+    let is_personal = CallerRole::STORED
+        .iter()
+        .filter_map(|role| stored_caller(owner_dir, *role))
+        .any(|(it, _)| it.name.is_some());
+    for role in [CallerRole::Operator, CallerRole::Viewer].into_iter().filter(|_| !is_personal) {
+        let stored = stored_caller(owner_dir, role)
+            .filter(|(_, it)| it.issuer == kit.customer_ca().certificate.subject);
+        let stored_id = stored.map(|(caller, _)| caller.shared_id);
+        let shared_id = shared_id.or(stored_id).unwrap_or_default();
+        if renew || stored_id != Some(shared_id) {
+            write_caller(owner_dir, kit, &Caller { role, name: None, shared_id })?;
         }
+    }
+    write_authorities(owner_dir, kit)
+}
+
+pub(crate) fn stored_caller(
+    owner_dir: &OwnerDir,
+    role: CallerRole,
+) -> Option<(Caller, Certificate)> {
+    let certificate = parse_certificate(&owner_dir.caller(role).certificate).ok()?;
+    Some((Caller::of(&certificate)?, certificate))
+}
+
+pub(crate) fn write_caller(owner_dir: &OwnerDir, kit: &RecoveryKit, caller: &Caller) -> Result {
+    let (files, identity) = (owner_dir.caller(caller.role), kit.issue_caller(caller)?);
+    write_atomically(&files.key, Zeroizing::new(identity.key.serialize_pem()).as_bytes())?;
+    Ok(write_atomically(&files.certificate, identity.certificate.as_bytes())?)
+}
+
+/// customerCA comes last: it says which kit the directory is under.
+pub(crate) fn write_authorities(owner_dir: &OwnerDir, kit: &RecoveryKit) -> Result {
+    let former: String = kit.with_predecessors().skip(1).map(|it| it.customer_ca().pem()).collect();
+    if !former.is_empty() {
+        write_atomically(&owner_dir.former_customer_cas(), former.as_bytes())?;
     }
     write_atomically(&owner_dir.kms_ca(), kit.kms_ca().pem().as_bytes())?;
     Ok(write_atomically(&owner_dir.customer_ca().certificate, kit.customer_ca().pem().as_bytes())?)
@@ -153,6 +208,8 @@ pub fn rebuild(session: &OwnerSession, named: &[ServerLocation], progress: &Prog
         progress.step("! client.json is not written, because the cluster has no leader");
     }
     owner_dir.save_description(&description)?;
+    // Only the members know which shared certificates are valid.
+    write_certificates(session, false)?;
     let names: Vec<_> = description.hsms.iter().map(|hsm| hsm.whereabouts()).collect();
     progress.step(format_args!(
         "{} rebuilt: {} on {}",
@@ -264,7 +321,7 @@ pub(crate) fn create(
     progress: &Progress,
 ) -> Result {
     let owner_dir = &session.dir;
-    let passphrase = new_kit.map(|_| prompts.secret(OwnerSecret::Passphrase, true)).transpose()?;
+    new_kit.map(|_| prompts.new_passphrases()).transpose()?;
     create_private_dir(owner_dir.dir())?;
     let _lock = owner_dir.lock_for_changes(progress)?;
     if owner_dir.find()?.is_some() && owner_dir.customer_ca().certificate.exists() {
@@ -274,10 +331,7 @@ pub(crate) fn create(
         );
     }
     owner_dir.save_description(description)?;
-    if let Some((file, passphrase)) = new_kit.zip(passphrase) {
-        session.kit.save(file, passphrase)?;
-        progress.step(format_args!("{} written", file.display()));
-    }
+    new_kit.map(|file| kit_files::save(&session.kit, file, prompts, progress)).transpose()?;
     write_certificates(session, false)
 }
 

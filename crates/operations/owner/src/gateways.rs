@@ -9,7 +9,7 @@ use strongroom_files::pem;
 use strongroom_pki::{Certificate, calendar};
 use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Login, OwnerDir};
 use strongroom_provisioner::driver::server_protocol::{
-    GatewayCredentials, GatewayInfo, ServerRequest,
+    GatewayCredentials, GatewayInfo, ServerReply, ServerRequest,
 };
 use strongroom_provisioner::driver::{Driver as _, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
@@ -17,6 +17,7 @@ use strongroom_provisioner::message_kinds::failed_gateway;
 use strongroom_provisioner::reconcile::{client_config, members, users};
 use strongroom_provisioner::service_health::wait_for_gateways;
 use strongroom_provisioner::{Error, Progress, Result, usage};
+use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
 use zeroize::Zeroizing;
@@ -76,13 +77,62 @@ pub fn current_pin(session: &OwnerSession, kind: GatewayKind) -> Result<Zeroizin
         usage!("this cluster has no {} gateways: repeat its `strongroom init` or `restore` with --{option}", option.to_uppercase())
     })?;
     let (_, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
-    if status.generation != gateways.generation {
+    if password_generation(&status) != gateways.generation {
         return Err(usage!(
             "the gateways' password is due to change: run `strongroom renew{}` first",
             owner_dir.dir_option()
         ));
     }
     Ok(pin(&session.kit, kind, gateways.generation))
+}
+
+/// The same for a credential with the role `gateways`. A server sends it, and records `command` in the audit log.
+pub fn fetch_pin(
+    owner_dir: &OwnerDir,
+    kind: GatewayKind,
+    command: &str,
+) -> Result<Zeroizing<String>> {
+    let description = owner_dir.description()?;
+    let generation =
+        password_generation(&members::connect_to_leader(owner_dir, &description.hsms)?.1);
+    let mut failure = usage!(
+        "no server runs {} with the present password: see `strongroom status`",
+        kind.title()
+    );
+    for server in ServerClient::all(owner_dir, &description) {
+        // An outdated password would count towards the lock-out.
+        let gateways =
+            server.call(&ServerRequest::Describe).map(|it| it.gateways).unwrap_or_default();
+        if gateways.iter().any(|it| it.kind == kind && it.generation == generation) {
+            match server
+                .open()
+                .and_then(|mut it| it.call(&ServerRequest::GatewayPin(kind, command.to_owned())))
+            {
+                Ok(ServerReply::Pin(pin)) => return Ok(pin.into()),
+                Ok(_) => {}
+                Err(error) => failure = error,
+            }
+        }
+    }
+    Err(failure)
+}
+
+/// The generation from which the kit derives the gateways' passwords.
+pub(crate) fn password_generation(status: &StatusReply) -> u64 {
+    status.generation.saturating_add(status.ownership.as_ref().map_or(0, |it| it.gateway_epoch))
+}
+
+/// Gives each gateway a new certificate, and restarts them one by one.
+pub(crate) fn restart_all(session: &OwnerSession) -> Result {
+    let description = session.dir.description()?;
+    for server in ServerClient::all(&session.dir, &description) {
+        let gateways =
+            server.call(&ServerRequest::Describe).map(|it| it.gateways).unwrap_or_default();
+        gateways.into_iter().try_for_each(|it| {
+            configure(&server, &session.kit, it.kind, it.generation, it.names)
+        })?;
+    }
+    Ok(())
 }
 
 /// Gives each server's gateway the present password and a certificate, if the cluster has gateways.
@@ -139,7 +189,8 @@ fn reconcile_kind(
     let owner_dir = &session.dir;
     let Some(mut gateways) = description.gateways(kind).clone() else { return Ok(()) };
     let kit = &session.kit;
-    let generation = members::connect_to_leader(owner_dir, &description.hsms)?.1.generation;
+    let generation =
+        password_generation(&members::connect_to_leader(owner_dir, &description.hsms)?.1);
     // Also without a new generation: the user may be locked, or an admin may have changed the password.
     let is_reset = set_password(owner_dir, kit, kind, gateways.generation, generation, prompts)?;
     if is_reset && gateways.generation > 0 {
@@ -193,15 +244,19 @@ fn configure(
         GatewayInfo { kind, generation, names, via: server.location().via.clone(), expires: None },
         None,
     );
+    let mut hsm = server.connect()?;
     if kind == GatewayKind::Kms {
-        let identity = kit.issue_gateway(info.names.iter().chain(&info.via).cloned().collect())?;
+        let mut identity =
+            kit.issue_gateway(info.names.iter().chain(&info.via).cloned().collect())?;
         let der = pem::certificate(identity.certificate.as_bytes()).map_err(Error::other)?;
         info.expires = Some(Certificate::from_der(&der).map_err(Error::other)?.expires());
+        if hsm.status()?.ownership.is_some_and(|it| it.former_identity.is_some()) {
+            identity.certificate += &kit.kms_cross_certificate()?;
+        }
         tls = Some([identity.certificate, identity.key.serialize_pem()]);
     }
-    let sealed_pin = server
-        .connect()?
-        .seal_to_hsm(GATEWAY_PASSWORD_INFO, pin(kit, kind, generation).as_bytes())?;
+    let sealed_pin =
+        hsm.seal_to_hsm(GATEWAY_PASSWORD_INFO, pin(kit, kind, generation).as_bytes())?;
     let credentials = GatewayCredentials { info, sealed_pin, tls };
     server.call(&ServerRequest::SetGateway(credentials)).map(drop)
 }
@@ -222,8 +277,19 @@ fn set_password(
     // An interrupted command may have changed it already; a backup may be from just before a change.
     let candidates =
         if known == 0 || known == wanted { vec![wanted] } else { vec![known, wanted, known - 1] };
-    for generation in candidates.into_iter().filter(|generation| exists && *generation > 0) {
-        let old = kit.gateway_password(kind, generation);
+    let mut candidates: Vec<_> =
+        candidates.into_iter().map(|generation| (kit, generation)).collect();
+    if known != wanted && kit.predecessor().is_some() {
+        // It may be from before a rotation of the kit. That makes four tries, and five would lock.
+        match kit.kit_of_generation(known) {
+            former if former.id() != kit.id() => candidates.insert(0, (former, known)),
+            _ => candidates.extend(kit.predecessor().map(|former| (former, known))),
+        }
+    }
+    for (maker, generation) in
+        candidates.into_iter().filter(|(_, generation)| exists && *generation > 0)
+    {
+        let old = maker.gateway_password(kind, generation);
         match client.login(kind.user(), Role::CryptoUser, old.as_bytes()) {
             Ok(()) => {}
             Err(e) if e.ckr() == CKR_PIN_INCORRECT => continue,

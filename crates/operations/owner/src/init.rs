@@ -174,11 +174,13 @@ fn begin(
     let cluster_id = new_cluster_id()?;
     let session = OwnerSession::new(
         owner_dir,
-        RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?,
+        RecoveryKit::generate(&cluster_id, cluster.server_names(), None)?
+            .held_by(prompts.new_holders(&Default::default())?),
     )?;
     let owner_dir = &session.dir;
     let servers = claim::verify_all(owner_dir, &cluster.servers, prompts)?;
-    for secret in [OwnerSecret::Passphrase, OwnerSecret::AdminPassword, OwnerSecret::UserPassword] {
+    prompts.new_passphrases()?;
+    for secret in [OwnerSecret::AdminPassword, OwnerSecret::UserPassword] {
         prompts.secret(secret, true)?;
     }
     progress.step(format_args!("all {} servers have proved their token", servers.len()));
@@ -226,6 +228,9 @@ pub(crate) fn complete(
     if cluster.pin {
         servers::pin_cluster_key(owner_dir, description)?;
     }
+    // A backup may have revoked the shared certificates.
+    directory::write_certificates(session, false)?;
+    session.record_holders()?;
     set_up_gateways(session, description, cluster, account, prompts, progress)?;
     let stored = backups::create(owner_dir, |failure| progress.step(format_args!("! {failure}")));
     let stored = stored.map_err(|error| {

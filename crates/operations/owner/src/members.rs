@@ -263,7 +263,7 @@ pub(crate) fn reconcile(
     reconciler.reconcile(description).map_err(|error| reconciler.with_crashes(description, error))
 }
 
-fn finish(
+pub(crate) fn finish(
     session: &OwnerSession,
     description: &mut ClusterDescription,
     prompts: &dyn OwnerPrompts,
@@ -310,7 +310,9 @@ pub fn renew(session: &OwnerSession, prompts: &dyn OwnerPrompts, progress: &Prog
     let owner_dir = &session.dir;
     let (kit, mut description) = (&session.kit, owner_dir.description()?);
     directory::write_certificates(session, true)?;
-    progress.step("operator.crt and viewer.crt renewed; older copies stay valid until they expire");
+    progress.step("operator.crt and viewer.crt renewed; older copies stay valid until they expire, or `strongroom credential revoke shared`");
+    session.record_command("renew")?;
+    session.record_holders()?;
     servers::certify_newest_key(owner_dir, &description, kit, progress)?;
     let (mut leader, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
     let mut certificate = servers::verify_cluster_certificate(

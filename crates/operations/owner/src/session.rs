@@ -1,8 +1,13 @@
 //! The opened recovery kit, for as long as one command runs.
 
 use strongroom_provisioner::Result;
+use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::OwnerDir;
+use strongroom_provisioner::driver::server_protocol::ServerRequest;
+use strongroom_provisioner::driver::{self, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
+use strongroom_provisioner::reconcile::members::connect_to_leader;
+use strongroom_wire::ownership::Ownership;
 
 /// What a command has that acts as the owner. A function that signs nothing takes only the directory.
 pub struct OwnerSession {
@@ -13,7 +18,65 @@ pub struct OwnerSession {
 }
 
 impl OwnerSession {
-    pub(crate) fn new(dir: &OwnerDir, kit: RecoveryKit) -> Result<Self> {
+    /// Calls the servers of `dir` as the owner of this kit.
+    pub fn new(dir: &OwnerDir, kit: RecoveryKit) -> Result<Self> {
         Ok(Self { dir: dir.as_owner(&kit)?, kit })
+    }
+
+    /// Changes the cluster's settings. Returns the servers that have not confirmed the result.
+    pub(crate) fn change_ownership(
+        &self,
+        action: String,
+        change: impl FnOnce(&mut Ownership) -> Result,
+    ) -> Result<Vec<String>> {
+        let hsms = self.dir.description()?.hsms;
+        let (mut leader, status) = connect_to_leader(&self.dir, &hsms)?;
+        let present = ownership_of(&status)?;
+        let mut changed = present.clone();
+        change(&mut changed)?;
+        if changed != present {
+            leader.set_ownership(&self.kit, changed, action)?;
+        }
+        let confirmed =
+            driver::in_parallel(&hsms, |hsm| driver::connect(&self.dir, hsm)?.current_status());
+        Ok(hsms
+            .iter()
+            .zip(confirmed)
+            .filter(|(_, it)| it.is_err())
+            .map(|(hsm, _)| hsm.whereabouts())
+            .collect())
+    }
+
+    /// Tells the cluster who holds this kit, for its reports. An older cluster can't keep that.
+    pub fn record_holders(&self) -> Result {
+        let (mut leader, status) = connect_to_leader(&self.dir, &self.dir.description()?.hsms)?;
+        let Ok(present) = ownership_of(&status) else { return Ok(()) };
+        let holders = self.kit.holders();
+        let changed = Ownership {
+            holders: holders.names.clone(),
+            threshold: holders.threshold,
+            ..present.clone()
+        };
+        if changed == present && present.version > 0 {
+            return Ok(());
+        }
+        leader.set_ownership(
+            &self.kit,
+            changed,
+            format!("record-holders {}", holders.names.join("+")),
+        )
+    }
+
+    /// Names the owner in the audit log, for a command that need not send a server any other request.
+    pub fn record_command(&self, command: &str) -> Result {
+        let (description, request) =
+            (self.dir.description()?, ServerRequest::RecordCommand(command.to_owned()));
+        let (_, status) = connect_to_leader(&self.dir, &description.hsms)?;
+        match ServerClient::of(&self.dir, description.hsm(&status.hsm_id)?) {
+            Some(leader) if !leader.call(&ServerRequest::Describe)?.is_version_0_3() => {
+                leader.call(&request).map(drop)
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -75,7 +75,9 @@ impl AuditSchedule {
         claimed: &ClaimedServer,
         prune: bool,
     ) -> Result {
-        let trust = TrustAnchors::under(claimed.customer_ca.der()).map_err(Error::other)?;
+        let trust = TrustAnchors::under(claimed.customer_ca.der())
+            .and_then(|it| it.and_former(claimed.former_cas()))
+            .map_err(Error::other)?;
         let progress = Progress::new(|line| tracing::info!("audit log archived as {line}"));
         let destination = server.settings.audit_destination();
         let mut archive = AuditArchive::open(destination, trust, &progress)?;

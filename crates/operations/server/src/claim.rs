@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use prost::Message as _;
 use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 use strongroom_files::{pem, text};
@@ -18,6 +19,7 @@ use strongroom_provisioner::driver::server_protocol::{
 use strongroom_provisioner::kit::certificates::claimed_hsm_id;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_seal::write_atomically;
+use strongroom_wire::ownership::Ownership;
 
 use crate::ServerSettings;
 
@@ -33,6 +35,9 @@ pub(crate) struct ClaimRecord {
     /// The address that it came from.
     pub claimed_from: IpAddr,
     pub start: HsmStart,
+    /// The newest [`Ownership`] that its HSM has shown, encoded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ownership: Vec<u8>,
 }
 
 impl ClaimRecord {
@@ -64,6 +69,7 @@ pub(crate) enum ClaimState {
 pub(crate) struct ClaimedServer {
     pub record: ClaimRecord,
     pub customer_ca: Certificate,
+    pub ownership: Ownership,
     pub tls: Arc<ServerConfig>,
 }
 
@@ -125,7 +131,7 @@ impl ClaimState {
 }
 
 impl ClaimedServer {
-    fn check(dir: &Path, record: ClaimRecord) -> Result<Self> {
+    pub(crate) fn check(dir: &Path, record: ClaimRecord) -> Result<Self> {
         let ServerClaim { cluster_id, hsm_id, name, customer_ca, certificate, .. } = &record.claim;
         let parse =
             |text: &str| Certificate::from_der(&pem::certificate(text.as_bytes()).ok()?).ok();
@@ -144,7 +150,13 @@ impl ClaimedServer {
             bail!("the claim's certificate is for another server's key");
         }
         let tls = pinned_tls::server_showing(certificate, &key)?;
-        Ok(Self { record, customer_ca, tls })
+        let ownership = Ownership::decode(&record.ownership[..]).map_err(Error::other)?;
+        Ok(Self { record, customer_ca, ownership, tls })
+    }
+
+    /// The customerCAs of earlier kits, DER, newest first.
+    pub(crate) fn former_cas(&self) -> &[Vec<u8>] {
+        self.ownership.rotation.as_ref().map_or(&[], |it| &it.former_anchors)
     }
 
     pub(crate) fn claim(&self) -> &ServerClaim {

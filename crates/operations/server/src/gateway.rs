@@ -45,6 +45,18 @@ pub(crate) fn infos(server: &ServerSupervisor) -> impl Iterator<Item = GatewayIn
         .filter_map(|kind| Some(read_json::<GatewayRecord>(&record_file(server, kind)).ok()??.info))
 }
 
+/// A gateway's `user:password`.
+pub(crate) fn pin(
+    server: &ServerSupervisor,
+    claimed: &ClaimedServer,
+    kind: GatewayKind,
+) -> Result<String> {
+    let record = read_json::<GatewayRecord>(&record_file(server, kind))?;
+    let record = record.ok_or_else(|| Error::Usage(format!("it does not run {}", kind.title())))?;
+    Ok(String::from_utf8_lossy(&server.connect(claimed)?.open_gateway_password(record.sealed_pin)?)
+        .into_owned())
+}
+
 /// When the KMS gateway's certificate expires.
 pub(crate) fn certificate_expiry(server: &ServerSupervisor) -> Option<u64> {
     infos(server).find_map(|info| info.expires)
@@ -201,7 +213,12 @@ fn write_client_config(
     let hosts = first_addresses(server, status).into_iter().map(|address| address.to_string());
     let certificate = Certificate::from_der(&status.cluster_certificate).map_err(Error::other)?;
     let mut document = ConfigDocument::new(path);
-    document.set_hsm_ca(&claimed.claim().customer_ca);
+    match claimed.former_cas().first().filter(|_| certificate.issuer != claimed.customer_ca.subject)
+    {
+        // A rotation of the kit was interrupted before the new key was signed.
+        Some(former) => document.set_hsm_ca(&strongroom_files::pem::encode("CERTIFICATE", former)),
+        None => document.set_hsm_ca(&claimed.claim().customer_ca),
+    }
     document.set_servers(&hosts.map(|host| ServerAddress::new(host, port)).collect::<Vec<_>>());
     document.set_cluster_id(Some(&claimed.claim().cluster_id));
     // The other members' addresses may be a successor's by now, where this password would lock the user.

@@ -111,6 +111,7 @@ pub(crate) fn take_sample(server: &ServerSupervisor, connection: &mut Option<Adm
     };
     let sample = ask();
     if let Some(sample) = &sample {
+        crate::authorization::follow_owner(server, &sample.status);
         lock(&server.backups).observe(&sample.status, &server.settings);
     }
     lock(&server.health).sample = sample;

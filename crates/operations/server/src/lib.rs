@@ -21,7 +21,7 @@
 //! |---|---|
 //! | `setup`, `check` | The commands that an administrator runs on the machine. |
 //! | `process` | Start, periodic tasks, stop and restart. Start here. |
-//! | `listener`, `requests`, `relay` | Port 2226: who calls, what each role may ask, and port 2224 behind it. |
+//! | `listener`, `requests`, `relay`, `authorization` | Port 2226: who calls, what each role may ask, and port 2224 behind it. |
 //! | `monitoring` | `/live`, `/ready` and `/metrics`. |
 //! | `backups`, `audit_archive`, `destination_check`, `gateway`, `hsm_process`, `addresses` | One task each. |
 //! | `supervisor` | The state that they share. |
@@ -31,6 +31,7 @@
 
 mod addresses;
 mod audit_archive;
+mod authorization;
 mod backups;
 mod check;
 mod child;

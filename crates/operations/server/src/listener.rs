@@ -17,9 +17,10 @@ use strongroom_provisioner::driver::server_protocol::{
     ClaimToken, ProverSide, ServerGreeting, ServerInfo, ServerReply, ServerRequest, TokenProof,
     channel_binding, read_line, write_line,
 };
-use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::kit::callers::{Caller, CallerRole};
 use strongroom_provisioner::{Result, bail};
 
+use crate::authorization::Peer;
 use crate::claim::{ClaimRecord, ClaimState, ClaimedServer, HsmStart};
 use crate::requests::{self, FollowUp};
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
@@ -123,7 +124,13 @@ fn serve_claim(
         }
         let message =
             format!("claimed as {} of {}, named {}", claim.hsm_id, claim.cluster_id, claim.name);
-        let record = ClaimRecord { claim, claimed_on, claimed_from, start: HsmStart::NotYet };
+        let record = ClaimRecord {
+            claim,
+            claimed_on,
+            claimed_from,
+            start: HsmStart::NotYet,
+            ownership: Vec::new(),
+        };
         *ownership = ClaimState::save(&server.settings.dir, record)?;
         tracing::info!(caller = %claimed_from, "{message}");
         Ok(())
@@ -155,22 +162,6 @@ fn accept_token(
     stream.flush().map(|()| true)
 }
 
-/// A claimed server's authentication.
-fn accept_certificate(
-    stream: &mut impl Write,
-    certificate: &[u8],
-    customer_ca: &Certificate,
-) -> io::Result<Option<CallerRole>> {
-    let role = CallerRole::of(certificate, customer_ca, calendar::now());
-    let greeting = match &role {
-        Ok(_) => ServerGreeting::Ready,
-        Err(fault) => ServerGreeting::Refused(format!(
-            "the caller's certificate {fault}: check both clocks, or run `strongroom renew` with the recovery kit"
-        )),
-    };
-    write_line(stream, &greeting).map(|()| role.ok())
-}
-
 fn serve_request(
     server: &ServerSupervisor,
     claimed: &ClaimedServer,
@@ -180,25 +171,25 @@ fn serve_request(
 ) -> io::Result<()> {
     let certificate =
         stream.conn.peer_certificates().and_then(<[_]>::first).map(|der| der.to_vec());
-    let Some(role) =
-        accept_certificate(&mut stream, &certificate.unwrap_or_default(), &claimed.customer_ca)?
-    else {
-        tracing::warn!(%caller, "refused a caller: its certificate is not valid under this server's owner");
-        return Ok(());
-    };
+    let peer = Peer { certificate: certificate.unwrap_or_default(), address: caller };
+    if let Err(refusal) = peer.check(server, CallerRole::Viewer) {
+        tracing::warn!(%caller, "refused a caller: {refusal}");
+        return write_line(&mut stream, &ServerGreeting::Refused(refusal.to_string()));
+    }
+    write_line(&mut stream, &ServerGreeting::Ready)?;
     let request = read_line(&mut stream)?;
     drop(pending);
     let socket = stream.sock.into_inner();
     socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
     socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
     let mut stream = StreamOwned::new(stream.conn, socket);
-    let (reply, follow_up) = requests::handle(server, claimed, (role, caller), request)
+    let (reply, follow_up) = requests::handle(server, claimed, &peer, request)
         .unwrap_or_else(|e| (ServerReply::Refused(e.to_string()), FollowUp::Close));
     let replied = write_line(&mut stream, &reply);
     match follow_up {
         FollowUp::Close => replied,
         FollowUp::Relay(hsm) => {
-            replied.and_then(|()| relay::run(server, claimed, role, &mut stream, *hsm))
+            replied.and_then(|()| relay::run(server, claimed, &peer, &mut stream, *hsm))
         }
         FollowUp::SendFile(mut file) => {
             replied.and_then(|()| io::copy(&mut file, &mut stream)).and_then(|_| stream.flush())
@@ -234,6 +225,6 @@ pub fn authenticate_for_fuzzing(
             Ok(())
         }
     }
-    accept_certificate(&mut io::sink(), bytes, customer_ca).is_ok_and(|role| role.is_some())
+    Caller::verify(bytes, customer_ca, &Default::default(), calendar::now()).is_ok()
         || accept_token(&mut FuzzStream(bytes), token, &[0; 32]).unwrap_or(false)
 }

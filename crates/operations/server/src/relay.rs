@@ -4,13 +4,15 @@ use std::io::{self, Read, Write};
 
 use strongroom_pki::calendar;
 use strongroom_provisioner::admin::{AdminClient, RESTORE_TIMEOUT};
-use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::kit::callers::CallerRole;
+use strongroom_provisioner::usage;
 use strongroom_wire::admin::{AdminOperation, AdminReply, AdminRequest};
 use strongroom_wire::frame;
 use strongroom_wire::health::{Problem, ProblemKind};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::supervision::GatewayStatus;
 
+use crate::authorization::{Peer, follow_owner};
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
@@ -23,20 +25,32 @@ const EXPIRY_WARNING_DAYS: u64 = 90;
 pub(crate) fn run(
     server: &ServerSupervisor,
     claimed: &ClaimedServer,
-    role: CallerRole,
+    peer: &Peer,
     caller: &mut (impl Read + Write),
     mut hsm: AdminClient,
 ) -> io::Result<()> {
     hsm.set_timeout(RESTORE_TIMEOUT).map_err(io::Error::other)?;
+    let mut is_in_backup = false;
     while let Ok(request) = frame::read::<AdminRequest>(caller, FRAME_BYTES_MAX) {
-        // The HSM gets what was decoded and checked here, not the caller's bytes.
-        let mut reply = match request.operation.as_ref().and_then(required_role) {
-            Some(required) if required <= role => {
-                hsm.exchange(&request).map_err(io::Error::other)?
+        let is_part = matches!(request.operation, Some(AdminOperation::GiveBackupPart(_)));
+        let allowed = match request.operation.as_ref().and_then(requirement) {
+            // A backup's parts share one record.
+            Some((role, Some(action))) if !(is_part && is_in_backup) => {
+                peer.authorise(server, role, &action)
             }
-            required => AdminReply { error: refusal(role, required), ..AdminReply::default() },
+            Some((role, _)) => peer.check(server, role).map(drop),
+            None => peer.check(server, CallerRole::Viewer).and_then(|it| {
+                Err(usage!("the {} may not send this request: no server relays it", it.role.name()))
+            }),
+        };
+        is_in_backup = is_part && allowed.is_ok();
+        // The HSM gets what was decoded and checked here, not the caller's bytes.
+        let mut reply = match allowed {
+            Ok(()) => hsm.exchange(&request).map_err(io::Error::other)?,
+            Err(refusal) => AdminReply { error: refusal.to_string(), ..AdminReply::default() },
         };
         if let Some(status) = &mut reply.status {
+            follow_owner(server, status);
             // So that a change counts as exposed as soon as it is acknowledged.
             lock(&server.backups).observe(status, &server.settings);
             status.backups = lock(&server.backups).report(&server.settings);
@@ -54,51 +68,45 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// The least role that may ask for an operation; `None` if only the supervisor itself may.
-fn required_role(operation: &AdminOperation) -> Option<CallerRole> {
+/// The role that an operation needs, and its name in the audit log if it changes anything. `None` if only the supervisor
+/// itself may ask for it.
+fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>)> {
     use AdminOperation as Op;
-    match operation {
-        Op::Status(_) | Op::Load(_) => Some(CallerRole::Viewer),
-        Op::RemoveHsm(remove) if !remove.force => Some(CallerRole::Operator),
-        Op::GiveBackupPart(part) if !part.restore => Some(CallerRole::Operator),
-        Op::Leave(_)
-        | Op::PrepareLeave(_)
-        | Op::UpdateAddress(_)
-        | Op::TransferLeadership(_)
-        | Op::RaiseLevel(_)
-        | Op::DomainKey(_)
-        | Op::GiveShare(_) => Some(CallerRole::Operator),
-        Op::ClusterCsr(_)
-        | Op::Initialize(_)
-        | Op::Activate(_)
-        | Op::DeviceInfo(_)
-        | Op::Join(_)
-        | Op::AddHsm(_)
-        | Op::RemoveHsm(_)
-        | Op::Zeroise(_)
-        | Op::RecoveryStatement(_)
-        | Op::Recover(_)
-        | Op::ConfirmClock(_)
-        | Op::UnlockAdmin(_)
-        | Op::GiveBackupPart(_) => Some(CallerRole::Owner),
+    use CallerRole::{Operator, Owner, Viewer};
+    let (role, action, target) = match operation {
+        Op::Status(_) | Op::Load(_) | Op::CatchUp(_) => return Some((Viewer, None)),
+        // These are for an HSM without a cluster.
+        Op::DomainKey(_) | Op::GiveShare(_) => return Some((Operator, None)),
+        Op::ClusterCsr(_) | Op::DeviceInfo(_) | Op::Join(_) | Op::RecoveryStatement(_) => {
+            return Some((Owner, None));
+        }
+        Op::GiveBackupPart(part) if part.restore => return Some((Owner, None)),
+        Op::GiveBackupPart(_) => (Operator, "check-backup", ""),
+        Op::RemoveHsm(it) => (if it.force { Owner } else { Operator }, "remove-hsm", &*it.hsm_id),
+        Op::Leave(it) => (Operator, "leave", &*it.hsm_id),
+        Op::PrepareLeave(it) => (Operator, "prepare-leave", &*it.hsm_id),
+        Op::UpdateAddress(it) => (Operator, "update-address", &*it.hsm_id),
+        Op::TransferLeadership(_) => (Operator, "transfer-leadership", ""),
+        Op::RaiseLevel(_) => (Operator, "raise-level", ""),
+        Op::Initialize(_) => (Owner, "sign-cluster-key", ""),
+        Op::Activate(_) => (Owner, "activate", ""),
+        Op::AddHsm(_) => (Owner, "add-hsm", ""),
+        Op::Zeroise(it) => (Owner, "zeroise", &*it.hsm_id),
+        Op::Recover(_) => (Owner, "recover", ""),
+        Op::ConfirmClock(_) => (Owner, "confirm-clock", ""),
+        Op::UnlockAdmin(it) => (Owner, "unlock-admin", it.admin.as_ref().map_or("", |it| &it.name)),
+        Op::ResetAdminPassword(it) => (Owner, "reset-admin-password", &*it.name),
+        Op::SetOwnership(it) => (Owner, &*it.action, ""),
         Op::OwnAuditLog(_)
         | Op::OpenGatewayPassword(_)
+        | Op::RecordCaller(_)
         | Op::ManagementLog(_)
         | Op::MakeBackup(_)
         | Op::NextBackupPart(_)
         | Op::SetQuota(_)
-        | Op::Shutdown(_) => None,
-    }
-}
-
-/// Why a caller may not do something that needs this role.
-pub(crate) fn refusal(role: CallerRole, required: Option<CallerRole>) -> String {
-    let cure = match required {
-        Some(CallerRole::Owner) => "it needs the recovery kit",
-        Some(_) => "it needs operator.key",
-        None => "no server relays it",
+        | Op::Shutdown(_) => return None,
     };
-    format!("the {} may not send this request: {cure}", role.name())
+    Some((role, Some(format!("{action} {target}").trim_end().to_owned())))
 }
 
 /// The server's own problems, which `status`, `doctor` and the console show with its HSM's.
@@ -138,6 +146,10 @@ mod tests {
     use strongroom_wire::supervision::{OpenGatewayPassword, OwnAuditLog};
 
     use super::*;
+
+    fn required_role(operation: &AdminOperation) -> Option<CallerRole> {
+        requirement(operation).map(|(role, _)| role)
+    }
 
     #[test]
     fn operator_can_neither_reach_keys_nor_see_their_uses() {

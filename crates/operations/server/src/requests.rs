@@ -1,22 +1,22 @@
 //! What a server does for a caller whose role is known.
 
 use std::fs::{self, File};
-use std::net::IpAddr;
 use std::sync::{MutexGuard, TryLockError};
 
 use strongroom_pki::calendar;
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::driver::Driver as _;
 use strongroom_provisioner::driver::server_protocol::{ServerInfo, ServerReply, ServerRequest};
-use strongroom_provisioner::kit::certificates::CallerRole;
+use strongroom_provisioner::kit::callers::CallerRole;
 use strongroom_provisioner::{Error, Result, bail};
 use strongroom_wire::admin::HsmState;
 
+use crate::authorization::Peer;
 use crate::backups::{BackupState, ClusterBackups};
 use crate::claim::{ClaimState, ClaimedServer, HsmStart};
 use crate::health::{ServerHealth, ServerTask};
 use crate::supervisor::ServerSupervisor;
-use crate::{gateway, hsm_process, lock, relay};
+use crate::{gateway, hsm_process, lock};
 
 /// What follows the reply on a connection.
 pub(crate) enum FollowUp<'a> {
@@ -32,12 +32,12 @@ pub(crate) enum FollowUp<'a> {
 pub(crate) fn handle<'a>(
     server: &'a ServerSupervisor,
     claimed: &ClaimedServer,
-    (role, caller): (CallerRole, IpAddr),
+    peer: &Peer,
     request: ServerRequest,
 ) -> Result<(ServerReply, FollowUp<'a>)> {
-    let required = required_role(&request);
-    if role < required {
-        return Err(Error::Usage(relay::refusal(role, Some(required))));
+    match requirement(&request) {
+        (role, Some(action)) => peer.authorise(server, role, &action)?,
+        (role, None) => drop(peer.check(server, role)?),
     }
     if server.is_shutting_down() {
         bail!("it is stopping or restarting");
@@ -46,8 +46,11 @@ pub(crate) fn handle<'a>(
     let mut follow_up = FollowUp::Close;
     match request {
         ServerRequest::Claim(_) => bail!("it has an owner already"),
-        ServerRequest::Describe => {}
-        ServerRequest::Start { founds } => start(server, claimed, role, founds)?,
+        ServerRequest::Describe | ServerRequest::RecordCommand(_) => {}
+        ServerRequest::GatewayPin(kind, _) => {
+            return Ok((ServerReply::Pin(gateway::pin(server, claimed, kind)?), follow_up));
+        }
+        ServerRequest::Start { founds } => start(server, claimed, peer, founds)?,
         ServerRequest::Restart => {
             // Otherwise the server would end for good.
             let program = strongroom_hsm::installed_program()?;
@@ -111,7 +114,7 @@ pub(crate) fn handle<'a>(
         fips: claimed.claim().fips,
         device_certificate: fs::read_to_string(server.host_dir.device_certificate(&hsm)).ok(),
         zeroised: fs::read(server.host_dir.zeroised_record(&hsm)).ok(),
-        caller: Some(caller),
+        caller: Some(peer.address),
         gateways: gateway::infos(server).collect(),
         unwritable: server.unwritable(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -119,42 +122,43 @@ pub(crate) fn handle<'a>(
     Ok((ServerReply::Info(info), follow_up))
 }
 
-fn required_role(request: &ServerRequest) -> CallerRole {
-    match request {
+/// The role that a request needs, and its name in the audit log if it changes or reveals anything.
+fn requirement(request: &ServerRequest) -> (CallerRole, Option<String>) {
+    use CallerRole::{Gateways, Operator, Owner, Viewer};
+    let (role, action) = match request {
         ServerRequest::Describe
         | ServerRequest::Report
         | ServerRequest::Relay
         | ServerRequest::RefreshBackups
         | ServerRequest::ListBackupServers
         | ServerRequest::ListBackups
-        | ServerRequest::ListBackupsBefore(_) => CallerRole::Viewer,
-        ServerRequest::Start { .. }
-        | ServerRequest::Restart
-        | ServerRequest::LockUpgrade
-        | ServerRequest::Erase { force: false }
-        | ServerRequest::ArchiveAudit
-        | ServerRequest::CreateBackup
-        | ServerRequest::FetchBackup(_) => CallerRole::Operator,
-        ServerRequest::Claim(_)
-        | ServerRequest::Rename(_)
-        | ServerRequest::Erase { force: true }
-        | ServerRequest::CheckSeal
-        | ServerRequest::RecordDrill
-        | ServerRequest::DismissBackups(_)
-        | ServerRequest::SetGateway(_) => CallerRole::Owner,
-    }
+        | ServerRequest::ListBackupsBefore(_) => return (Viewer, None),
+        // These are for an HSM that does not run, or has no keys.
+        ServerRequest::Start { .. } | ServerRequest::Erase { force: false } => {
+            return (Operator, None);
+        }
+        ServerRequest::Claim(_) | ServerRequest::CheckSeal => return (Owner, None),
+        ServerRequest::Restart => (Operator, "restart".to_owned()),
+        ServerRequest::LockUpgrade => (Operator, "upgrade".to_owned()),
+        ServerRequest::ArchiveAudit => (Operator, "archive-audit-log".to_owned()),
+        ServerRequest::CreateBackup => (Operator, "create-backup".to_owned()),
+        ServerRequest::FetchBackup(name) => (Operator, format!("fetch-backup {name}")),
+        ServerRequest::GatewayPin(kind, command) => {
+            (Gateways, format!("manage-{} {command}", kind.command()))
+        }
+        ServerRequest::Rename(name) => (Owner, format!("rename {name}")),
+        ServerRequest::Erase { force: true } => (Owner, "erase".to_owned()),
+        ServerRequest::RecordDrill => (Owner, "drill".to_owned()),
+        ServerRequest::DismissBackups(_) => (Owner, "dismiss-backups".to_owned()),
+        ServerRequest::SetGateway(it) => (Owner, format!("set-gateway {}", it.info.kind.command())),
+        ServerRequest::RecordCommand(command) => (Owner, command.clone()),
+    };
+    (role, Some(action))
 }
 
-fn start(
-    server: &ServerSupervisor,
-    claimed: &ClaimedServer,
-    role: CallerRole,
-    founds: bool,
-) -> Result {
+fn start(server: &ServerSupervisor, claimed: &ClaimedServer, peer: &Peer, founds: bool) -> Result {
     if claimed.record.start == HsmStart::NotYet {
-        if role < CallerRole::Owner {
-            return Err(Error::Usage(relay::refusal(role, Some(CallerRole::Owner))));
-        }
+        peer.check(server, CallerRole::Owner)?;
         server.update_claim(|record| {
             record.start = if founds { HsmStart::Founding } else { HsmStart::Joining }
         })?;

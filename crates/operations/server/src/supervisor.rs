@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use strongroom_provisioner::admin::AdminClient;
 use strongroom_provisioner::directory::{GatewayKind, HostDir, HsmDescription};
@@ -32,6 +32,7 @@ pub(crate) enum ShutdownReason {
 /// A running server. Take its locks in the order of the fields.
 pub(crate) struct ServerSupervisor {
     pub settings: ServerSettings,
+    pub started: Instant,
     /// Its directory, which holds one HSM as a region's holds several.
     pub host_dir: HostDir,
     pub backup_destination: Destination,
@@ -57,6 +58,7 @@ pub(crate) struct ServerSupervisor {
 impl ServerSupervisor {
     pub(crate) fn new(settings: ServerSettings, shutdown: Sender<ShutdownReason>) -> Result<Self> {
         Ok(Self {
+            started: Instant::now(),
             host_dir: HostDir::at(&settings.dir),
             backup_destination: Destination::new(settings.backup_destination()),
             upgrade_turn: Mutex::default(),

@@ -98,19 +98,29 @@ impl Target {
 pub(crate) struct KitOptions {
     /// For a cluster of servers: its recovery kit, which also rebuilds a lost --dir [default: DIR/recovery-kit]
     #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) kit: Option<PathBuf>,
+    kit: Option<PathBuf>,
     /// A file whose first line is the kit's passphrase [default: ask, if the kit is needed]
     #[arg(long, global = true, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    /// For a kit with holders: one holder's share, and a file with its passphrase. Repeat it for each [default: ask]
+    #[arg(long = "share", global = true, value_name = "FILE[=FILE]", value_parser = super::holders::share_source)]
+    kit_shares: Vec<strongroom_owner::ShareSource>,
 }
 
 impl KitOptions {
     pub(crate) fn file(&self, owner_dir: &OwnerDir) -> PathBuf {
-        self.kit.clone().unwrap_or_else(|| owner_dir.kit_file())
+        self.named_file().unwrap_or_else(|| owner_dir.kit_file())
+    }
+
+    /// Each share has the encrypted kit too.
+    pub(crate) fn named_file(&self) -> Option<PathBuf> {
+        self.kit.clone().or_else(|| self.kit_shares.first().map(|it| it.file.clone()))
     }
 
     pub(crate) fn prompts(&self, claim: &ClaimOptions) -> TerminalPrompts {
-        TerminalPrompts::new(self.passphrase_file.clone(), claim.clone())
+        let mut prompts = TerminalPrompts::new(self.passphrase_file.clone(), claim.clone());
+        prompts.shares.clone_from(&self.kit_shares);
+        prompts
     }
 
     /// For a cluster of servers: rebuilds its directory if that is lost, opens the kit if it `is_needed`, and brings the
@@ -132,7 +142,7 @@ impl KitOptions {
     ) -> Result<(Target, RefreshOutcome)> {
         let owner_dir = OwnerDir::new(&region);
         let file = self.file(&owner_dir);
-        if (self.kit.is_some() || file.exists()) && region.find()?.is_none() {
+        if (self.named_file().is_some() || file.exists()) && region.find()?.is_none() {
             let session = directory::open_kit(&owner_dir, &file, prompts)?;
             // Standard output may be for a shell or a program.
             let progress = Progress::new(|line| {
@@ -195,10 +205,31 @@ impl ClusterOptions {
         }
     }
 
+    /// For a command that is only for the owner of servers.
+    pub(crate) fn open_session(&self, prompts: &TerminalPrompts) -> Result<OwnerSession> {
+        match self.open_for_changes(true, prompts)? {
+            Target::Owner(session) => Ok(*session),
+            other => Err(not_of_servers(other.dir())),
+        }
+    }
+
+    /// The directory, which must be that of a cluster of servers.
+    pub(crate) fn owner_dir(&self) -> Result<OwnerDir> {
+        let region = self.region.non_server_region()?;
+        OwnerDir::of(&region).ok_or_else(|| not_of_servers(&region))
+    }
+
     /// The prompts of a command that claims no server.
     pub(crate) fn prompts(&self) -> TerminalPrompts {
         self.kit.prompts(&ClaimOptions::default())
     }
+}
+
+fn not_of_servers(dir: &ClusterDir) -> Error {
+    Error::Usage(format!(
+        "{} is not the directory of a cluster of servers: name that with --dir",
+        dir.dir().display()
+    ))
 }
 
 /// A cluster's mode, as AWS's API has it.

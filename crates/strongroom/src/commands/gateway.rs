@@ -9,7 +9,9 @@ use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
 use strongroom_files::text;
 use strongroom_gateway::{EventFiles, GatewayHealth, HealthCheck, HealthListener};
 use strongroom_hsm::ParentLink;
-use strongroom_provisioner::directory::{ClusterDir, GatewayKind, Region, read_file};
+use strongroom_owner::gateways;
+use strongroom_provisioner::directory::{ClusterDir, GatewayKind, OwnerDir, Region, read_file};
+use strongroom_provisioner::kit::callers::CallerRole;
 use strongroom_provisioner::reconcile::client_config;
 use strongroom_provisioner::{Error, Result, usage};
 use strongroom_region::gateway::LocalGateway;
@@ -67,7 +69,11 @@ impl GatewayProcess {
             .map_err(Error::io("cannot protect this process's memory"))?;
         strongroom_hsm::raise_descriptor_limit(DESCRIPTORS);
         let target = region
-            .map(|region| kit.open(region, true, &kit.prompts(&ClaimOptions::default())))
+            .map(|region| {
+                let has_credential =
+                    OwnerDir::new(&region).caller(CallerRole::Gateways).key.exists();
+                kit.open(region, !has_credential, &kit.prompts(&ClaimOptions::default()))
+            })
             .transpose()?;
         Ok(Self { kind, target, is_memory_locked })
     }
@@ -90,10 +96,21 @@ impl GatewayProcess {
         };
         let cluster_dir = target.dir();
         let open = |pin| Ok(open(client_config::read(cluster_dir)?, pin)?);
-        if let Some(session) = target.session() {
-            open(strongroom_owner::gateways::current_pin(session, self.kind)?)
-        } else {
-            LocalGateway { cluster_dir, kind: self.kind }.log_in(open)
+        // For the audit log. No argument is a secret.
+        let words: Vec<_> =
+            std::env::args_os().skip(2).map(|it| it.to_string_lossy().into_owned()).collect();
+        match target {
+            Target::Owner(session) => {
+                let pin = gateways::current_pin(session, self.kind)?;
+                session.record_command(&format!(
+                    "manage-{} {}",
+                    self.kind.command(),
+                    words.join(" ")
+                ))?;
+                open(pin)
+            }
+            Target::Servers(dir) => open(gateways::fetch_pin(dir, self.kind, &words.join(" "))?),
+            Target::Region(_) => LocalGateway { cluster_dir, kind: self.kind }.log_in(open),
         }
     }
 

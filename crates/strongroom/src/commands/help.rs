@@ -12,7 +12,7 @@ use super::Arguments;
 
 /// Every visible command, by task.
 const GROUPS: [(&str, &[&str]); 9] = [
-    ("Run a cluster of servers", &["server", "init", "add", "restore"]),
+    ("Run a cluster of servers", &["server", "init", "add", "restore", "kit", "credential"]),
     ("Run a region on this machine", &["up", "env", "console", "down"]),
     ("Check health", &["status", "doctor"]),
     ("Maintain a cluster", &["backup", "upgrade", "renew", "replace", "leave", "zeroise"]),

@@ -9,12 +9,15 @@ mod backup;
 mod console;
 pub(crate) mod container;
 mod control;
+mod credential;
 mod doctor;
 mod gateway;
 mod help;
+mod holders;
 mod host;
 mod hsm;
 mod import;
+mod kit;
 mod kmip;
 mod kms;
 pub(crate) mod log;
@@ -116,7 +119,13 @@ pub(crate) enum Command {
         #[command(flatten)]
         region: RegionOptions,
     },
-    /// Unlock a locked-out admin, with customerCA's key
+    /// Check, split or replace the recovery kit
+    #[command(subcommand)]
+    Kit(kit::KitCommand),
+    /// Add, list or revoke the credentials of viewers and operators
+    #[command(subcommand)]
+    Credential(credential::CredentialCommand),
+    /// Unlock a locked-out admin with customerCA's key, or reset its password with the kit
     Unlock(unlock::UnlockOptions),
     /// Confirm that the clocks are right, which releases the deletions on hold
     ConfirmClock(ClusterOptions),
@@ -254,6 +263,8 @@ pub(crate) fn run(argv: Vec<OsString>) -> Result<ExitCode> {
             accept_loss::run(&region, &hsm_ids, progress)
         }
         Command::Recover(options) => recover::run(&options),
+        Command::Kit(command) => kit::run(command),
+        Command::Credential(command) => credential::run(command),
         Command::Unlock(options) => unlock::run(&options),
         Command::ConfirmClock(options) => {
             let target = options.open_as_owner(&options.prompts())?;

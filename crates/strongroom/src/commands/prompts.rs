@@ -1,6 +1,6 @@
 //! The owner's secrets and confirmations: from files and options, or else from the terminal.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,12 +9,16 @@ use clap::Args;
 use strongroom_crypto::SecretBytes;
 use strongroom_files::text;
 use strongroom_hsm::ask_secret;
-use strongroom_owner::{OwnerPrompts, OwnerSecret};
+use strongroom_owner::{OwnerPrompts, OwnerSecret, ShareSource};
 use strongroom_provisioner::directory::{ServerLocation, read_file};
 use strongroom_provisioner::driver::server_protocol::ClaimToken;
+use strongroom_provisioner::kit::KitHolders;
 use strongroom_provisioner::{Error, Result, bail, usage};
 use strongroom_wire::limits::{PASSWORD_CHARS_MAX, PASSWORD_CHARS_MIN};
 
+use super::holders::HolderOptions;
+
+const BLANKS: [char; 2] = [' ', '\t'];
 /// Whoever has a copy of the kit can guess offline.
 const PASSPHRASE_CHARS_MIN: usize = 8;
 
@@ -40,7 +44,10 @@ pub(crate) struct ClaimOptions {
 pub(crate) struct TerminalPrompts {
     pub(crate) passphrase_file: Option<PathBuf>,
     original_passphrase_file: Option<PathBuf>,
-    is_for_copy: bool,
+    has_two_kits: bool,
+    pub(crate) shares: Vec<ShareSource>,
+    pub(crate) holders: HolderOptions,
+    new_passphrases: OnceCell<Vec<SecretBytes>>,
     pub(crate) user_password_file: Option<PathBuf>,
     pub(crate) claim: ClaimOptions,
     known: RefCell<BTreeMap<OwnerSecret, SecretBytes>>,
@@ -51,12 +58,12 @@ impl TerminalPrompts {
         Self { passphrase_file, claim, ..Self::default() }
     }
 
-    /// For a copy, `--passphrase-file` opens the original's kit. It protects the new one too, unless that has its own.
-    pub(crate) fn for_copy(self, new_passphrase_file: Option<PathBuf>) -> Self {
+    /// For a command that makes a kit from another, which `--passphrase-file` and `--share` open.
+    pub(crate) fn for_second_kit(self, new_passphrase_file: Option<PathBuf>) -> Self {
         Self {
-            passphrase_file: new_passphrase_file.or_else(|| self.passphrase_file.clone()),
+            passphrase_file: new_passphrase_file,
             original_passphrase_file: self.passphrase_file,
-            is_for_copy: true,
+            has_two_kits: true,
             ..self
         }
     }
@@ -64,38 +71,53 @@ impl TerminalPrompts {
     fn read(&self, secret: OwnerSecret, is_new: bool) -> Result<SecretBytes> {
         let (name, option) = match secret {
             OwnerSecret::OriginalPassphrase => {
-                ("passphrase of the original's recovery kit", "--passphrase-file")
+                ("passphrase of the present recovery kit", "--passphrase-file")
             }
-            OwnerSecret::Passphrase if self.is_for_copy => {
-                ("passphrase of the copy's recovery kit", "--new-passphrase-file")
+            OwnerSecret::Passphrase if self.has_two_kits => {
+                ("passphrase of the new recovery kit", "--new-passphrase-file")
             }
             OwnerSecret::Passphrase => ("passphrase of the recovery kit", "--passphrase-file"),
             OwnerSecret::AdminPassword => ("password of admin", "--admin-password-file"),
             OwnerSecret::UserPassword => ("password of crypto_user", "--user-password-file"),
         };
-        let file = self.secret_file(secret);
-        let ask = |question: &str| {
-            ask_secret(question)
-                .ok_or_else(|| usage!("cannot ask for the {name} without a terminal: add {option}"))
-        };
-        let value = match file {
-            Some(file) => SecretBytes::copied(
-                read_file(file, text::decode)?.lines().next().unwrap_or_default().as_bytes(),
-            ),
-            None => ask(&format!("{} {name}: ", if is_new { "New" } else { "The" }))?,
-        };
-        check_rules(secret, is_new, value.as_bytes())
-            .map_err(|rule| usage!("the {name} {rule}"))?;
-        if is_new && file.is_none() && !value.ct_eq(ask("Once more: ")?.as_bytes()) {
-            bail!("the two entries of the {name} differ");
-        }
-        Ok(value)
+        read_secret(secret, is_new, self.secret_file(secret), (name, option))
     }
+}
+
+/// Reads a secret of this kind from `file`, or asks for it by `name`. `option` gives the file.
+pub(crate) fn read_secret(
+    secret: OwnerSecret,
+    is_new: bool,
+    file: Option<&Path>,
+    (name, option): (&str, &str),
+) -> Result<SecretBytes> {
+    let ask = |question: &str| {
+        ask_secret(question)
+            .ok_or_else(|| usage!("cannot ask for the {name} without a terminal: add {option}"))
+    };
+    let value = match file {
+        Some(file) => {
+            let line = read_file(file, text::first_line)?;
+            // Version 0.3.0 set passwords without the blanks. A kit is tried both ways.
+            let is_trimmed =
+                !is_new && matches!(secret, OwnerSecret::AdminPassword | OwnerSecret::UserPassword);
+            SecretBytes::copied(
+                if is_trimmed { line.trim_end_matches(BLANKS) } else { &line }.as_bytes(),
+            )
+        }
+        None => ask(&format!("{} {name}: ", if is_new { "New" } else { "The" }))?,
+    };
+    check_rules(secret, is_new, value.as_bytes()).map_err(|rule| usage!("the {name} {rule}"))?;
+    if is_new && file.is_none() && !value.ct_eq(ask("Once more: ")?.as_bytes()) {
+        bail!("the two entries of the {name} differ");
+    }
+    Ok(value)
 }
 
 /// The HSM has the same rules for passwords. They are checked here before anything is changed.
 fn check_rules(secret: OwnerSecret, is_new: bool, value: &[u8]) -> Result<(), String> {
     let text = str::from_utf8(value).map_err(|_| "is not valid UTF-8")?;
+    let (has_blank_end, text) = (text.ends_with(BLANKS), text.trim_end_matches(BLANKS));
     let length = text.chars().count();
     match secret {
         _ if length == 0 => Err("is empty".to_owned()),
@@ -107,6 +129,7 @@ fn check_rules(secret: OwnerSecret, is_new: bool, value: &[u8]) -> Result<(), St
             Err(format!("must have at least {PASSPHRASE_CHARS_MIN} characters"))
         }
         OwnerSecret::Passphrase => Ok(()),
+        _ if has_blank_end => Err("ends with a blank, which some programs would drop at the login and others keep: remove it".to_owned()),
         _ if (PASSWORD_CHARS_MIN..=PASSWORD_CHARS_MAX).contains(&length) => Ok(()),
         _ => Err(format!(
             "must have {PASSWORD_CHARS_MIN} to {PASSWORD_CHARS_MAX} characters, and has {length}"
@@ -131,6 +154,47 @@ impl OwnerPrompts for TerminalPrompts {
             OwnerSecret::AdminPassword => self.claim.admin_password_file.as_deref(),
             OwnerSecret::UserPassword => self.user_password_file.as_deref(),
         }
+    }
+
+    fn shares(&self, secret: OwnerSecret, file: &Path) -> Vec<ShareSource> {
+        // A repeated command opens the kit that it has written.
+        let is_own =
+            secret == OwnerSecret::Passphrase && (self.has_two_kits || self.shares.is_empty());
+        if is_own { self.holders.shares(file) } else { self.shares.clone() }
+    }
+
+    fn another_share(&self, holders: &KitHolders) -> Option<ShareSource> {
+        let file =
+            ask_line(&format!("The recovery kit needs {holders}. The file of the next share: "))?;
+        (!file.is_empty()).then(|| ShareSource { file: file.into(), passphrase_file: None })
+    }
+
+    fn share_passphrase(&self, holder: &str, share: &ShareSource) -> Result<SecretBytes> {
+        let (name, option) = (
+            format!("passphrase of {holder}"),
+            format!("--share {}=PASSPHRASE_FILE", share.file.display()),
+        );
+        read_secret(
+            OwnerSecret::Passphrase,
+            false,
+            share.passphrase_file.as_deref(),
+            (&name, &option),
+        )
+    }
+
+    fn new_holders(&self, original: &KitHolders) -> Result<KitHolders> {
+        self.holders.checked(original)
+    }
+
+    fn new_passphrases(&self) -> Result<&[SecretBytes]> {
+        if let Some(known) = self.new_passphrases.get() {
+            return Ok(known);
+        }
+        let mut passphrases = self.holders.read_passphrases()?;
+        if passphrases.is_empty() {
+            passphrases.push(self.secret(OwnerSecret::Passphrase, true)?);
+        }
+        Ok(self.new_passphrases.get_or_init(|| passphrases))
     }
 
     fn has_fingerprints(&self) -> bool {
@@ -181,16 +245,20 @@ impl TerminalPrompts {
         if self.claim.yes {
             return Ok(());
         }
-        if !std::io::stdin().is_terminal() {
+        let Some(answer) = ask_line(&format!("{question} [y/N] ")) else {
             bail!("{question} There is no terminal to ask on: repeat the command with {options}");
-        }
-        let mut answer = String::new();
-        write!(std::io::stderr(), "{question} [y/N] ")
-            .and_then(|()| std::io::stdin().read_line(&mut answer))
-            .map_err(Error::io("cannot ask on the terminal"))?;
-        match answer.trim().to_ascii_lowercase().as_str() {
+        };
+        match answer.to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(usage!("stopped at your request")),
         }
     }
+}
+
+/// `None` without a terminal.
+fn ask_line(question: &str) -> Option<String> {
+    let (input, mut answer) =
+        (Some(std::io::stdin()).filter(|it| it.is_terminal())?, String::new());
+    write!(std::io::stderr(), "{question}").and_then(|()| input.read_line(&mut answer)).ok()?;
+    Some(answer.trim().to_owned())
 }

@@ -13,6 +13,7 @@ use strongroom_provisioner::directory::{
     GatewayKind, OwnerDir, ServerLocation, shell_quote, volume,
 };
 use strongroom_provisioner::driver::OperatorCommands;
+use strongroom_provisioner::kit::KitFile;
 use strongroom_provisioner::operations::remove;
 use strongroom_provisioner::{Error, Progress, Result, bail};
 use strongroom_region::control;
@@ -22,7 +23,7 @@ use zeroize::Zeroizing;
 
 use super::arguments::{ClusterOptions, KitOptions, ModeArgument, Target};
 use super::progress;
-use super::prompts::ClaimOptions;
+use super::prompts::{ClaimOptions, TerminalPrompts};
 
 /// Options of `init` and `restore`.
 #[derive(Args)]
@@ -36,6 +37,8 @@ pub(crate) struct NewClusterOptions {
     dir: PathBuf,
     #[command(flatten)]
     kit: KitOptions,
+    #[command(flatten)]
+    holders: super::holders::HolderOptions,
     #[command(flatten)]
     claim: ClaimOptions,
     /// Give every server a gateway for AWS's KMS API, over TLS on port 8552
@@ -157,6 +160,12 @@ pub(crate) struct LeaveOptions {
 }
 
 impl NewClusterOptions {
+    fn prompts(&self) -> TerminalPrompts {
+        let mut prompts = self.kit.prompts(&self.claim);
+        prompts.holders = self.holders.clone();
+        prompts
+    }
+
     fn settings(&self) -> (OwnerDir, NewClusterSettings) {
         let region = OwnerDir::at(&self.dir);
         let settings = NewClusterSettings {
@@ -195,7 +204,7 @@ impl KmsAccountStore for GatewayAccountStore {
 
 pub(crate) fn init(options: InitOptions) -> Result {
     let (region, cluster) = options.cluster.settings();
-    let mut prompts = options.cluster.kit.prompts(&options.cluster.claim);
+    let mut prompts = options.cluster.prompts();
     prompts.user_password_file = options.user_password_file;
     let settings = InitSettings {
         fips: options.mode.map(|mode| mode == ModeArgument::Fips),
@@ -233,10 +242,12 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
     let RestoreOptions { source, backup_key_dir, new_kit, clear_security_group, force, .. } =
         options;
     let (region, mut cluster) = options.cluster.settings();
-    let mut prompts = options.cluster.kit.prompts(&options.cluster.claim);
+    let mut prompts = options.cluster.prompts();
     if options.copy {
         cluster.kit_file = region.kit_file();
-        prompts = prompts.for_copy(options.new_passphrase_file);
+        let passphrase_file =
+            options.new_passphrase_file.or_else(|| prompts.passphrase_file.clone());
+        prompts = prompts.for_second_kit(passphrase_file);
     }
     let settings = RestoreSettings {
         source: source
@@ -249,7 +260,7 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
         clear_security_group,
         force,
         copy: options.copy.then_some(CopySettings {
-            original_kit: options.cluster.kit.kit,
+            original_kit: options.cluster.kit.named_file(),
             replicate_to: options.replicate_to,
             kmip_credential_records: &strongroom_kmip::CREDENTIAL_RECORD_PREFIXES,
         }),
@@ -318,13 +329,20 @@ fn print_next_steps(
     let config = shell_quote(&owner_dir.client_config().display().to_string());
     progress.line(format_args!(
         "Ready after {} ms. This is software, not FIPS-validated.\n\n\
-         Keep {} and its passphrase offline, in two places. They open every key, and without them no backup does.\n\n\
+         {}. They open every key, and without them no backup does.\n\n\
          Next:\n  \
          export STRONGROOM_CONFIG={config}     # on each client\n  \
          strongroom status{option}\n  \
          strongroom backup drill{option}{kit}",
         progress.total_ms(),
-        cluster.kit_file.display(),
+        match KitFile::read(&cluster.kit_file) {
+            Ok(KitFile::Split(it)) =>
+                format!("The recovery kit needs {}, who keep their shares offline", it.kit.holders),
+            _ => format!(
+                "Keep {} and its passphrase offline, in two places",
+                cluster.kit_file.display()
+            ),
+        },
     ));
     if owner_dir.description()?.kms.is_some() {
         progress.line(format_args!(

@@ -3,12 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use strongroom_owner::OwnerSecret;
+use strongroom_provisioner::admin::ownership_of;
 use strongroom_provisioner::directory::{clusters, read_file};
 use strongroom_provisioner::reconcile::members;
 use strongroom_provisioner::{Result, bail, certificates};
 use strongroom_wire::admin::UnlockAdmin;
 
 use super::print;
+use super::prompts::read_secret;
 use crate::commands::arguments::ClusterOptions;
 
 #[derive(Args)]
@@ -21,12 +24,21 @@ pub(crate) struct UnlockOptions {
     /// A signature of the statement, made where that key is kept
     #[arg(long, value_name = "FILE")]
     signature: Option<PathBuf>,
+    /// On servers: also set a new password, whether or not the admin is locked
+    #[arg(long, conflicts_with_all = ["sign_with", "signature"])]
+    reset_password: bool,
+    /// A file whose first line is that password [default: ask]
+    #[arg(long, value_name = "FILE", requires = "reset_password")]
+    new_password_file: Option<PathBuf>,
     #[command(flatten)]
     region: ClusterOptions,
 }
 
 /// Unlocks the admin. Without a key or a signature, it writes the statement to sign and fails.
 pub(crate) fn run(options: &UnlockOptions) -> Result {
+    if options.reset_password {
+        return reset_password(options);
+    }
     let target = options.region.open_as_owner(&options.region.prompts())?;
     let region = clusters::default(target.dir())?;
     let (mut hsm, status) = members::connect_to_leader(&region, &region.description()?.serving())?;
@@ -34,7 +46,7 @@ pub(crate) fn run(options: &UnlockOptions) -> Result {
     let Some(admin) = status.locked_admins.iter().find(|admin| admin.name == name).cloned() else {
         bail!(
             "{name} is not a locked admin. `strongroom status{}` lists the locked users, if the HSMs have version \
-             0.3.0 or later",
+             0.3.0 or later. For a forgotten password on servers, add --reset-password",
             region.dir_option()
         );
     };
@@ -55,5 +67,24 @@ pub(crate) fn run(options: &UnlockOptions) -> Result {
     };
     hsm.unlock_admin(UnlockAdmin { admin: Some(admin), signature })?;
     print(format_args!("{name} is unlocked. The password is unchanged."));
+    Ok(())
+}
+
+fn reset_password(options: &UnlockOptions) -> Result {
+    let session = options.region.open_session(&options.region.prompts())?;
+    let (name, file) = (options.name.to_ascii_lowercase(), options.new_password_file.as_deref());
+    let password = read_secret(
+        OwnerSecret::AdminPassword,
+        true,
+        file,
+        (&format!("password of {name}"), "--new-password-file"),
+    )?;
+    let (mut hsm, status) =
+        members::connect_to_leader(&session.dir, &session.dir.description()?.serving())?;
+    ownership_of(&status)?;
+    hsm.reset_admin_password(&session.kit, &name, password.as_bytes())?;
+    print(format_args!(
+        "{name} has the new password, and its logins have ended. Its keys for MFA and approvals are unchanged."
+    ));
     Ok(())
 }

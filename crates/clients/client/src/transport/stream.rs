@@ -76,7 +76,8 @@ impl TlsSettings {
         };
         // Every connection proves the HSM's identity again.
         config.resumption = Resumption::disabled();
-        config.enable_sni = false;
+        // Only a cluster of servers can change its CA.
+        config.enable_sni = cluster.cluster_key_sequence.is_some();
         Ok(Self { config: Arc::new(config), anchor })
     }
 }
@@ -84,6 +85,19 @@ impl TlsSettings {
 /// Connects and verifies the peer, each before its deadline. Also returns the peer's socket address. Errors name the
 /// configured one.
 pub(crate) fn handshake(
+    server: &ServerAddress,
+    tls: &TlsSettings,
+    deadlines: (Instant, Instant),
+) -> Result<(TlsStream, PeerIdentity, SocketAddr), RequestFailure> {
+    let name = tls.anchor.server_name();
+    match try_handshake(server, tls, deadlines) {
+        // The file has a new CA since this handshake named the former one.
+        Err(_) if tls.anchor.server_name() != name => try_handshake(server, tls, deadlines),
+        result => result,
+    }
+}
+
+fn try_handshake(
     server: &ServerAddress,
     tls: &TlsSettings,
     (connect, deadline): (Instant, Instant),
@@ -113,7 +127,7 @@ impl TlsStream {
     ) -> Result<(Self, PeerIdentity), RequestFailure> {
         socket.set_timeout(SLICE).map_err(unsent)?;
         // The HSM is known by the URI in its certificate; a host name plays no part.
-        let name = ServerName::try_from("strongroom.invalid").map_err(unsent)?;
+        let name = ServerName::try_from(tls.anchor.server_name()).map_err(unsent)?;
         let config = Arc::clone(&tls.config);
         let mut connection = ClientConnection::new(config, name).map_err(unsent)?;
         connection.set_buffer_limit(Some(TLS_WRITE_BYTES));

@@ -3,7 +3,7 @@
 //! A cluster can get a new key while programs run. Its owner writes the new pin into the file, and programs go on
 //! without a restart. The client checks the file as it did when it was opened.
 //!
-//! It must never take anything but pins and the sequence from the file, never go from pins to none, and never ask the
+//! It must never take anything but pins, the sequence and a newer customerCA from the file, never go from pins to none, and never ask the
 //! file more than once for each new connection.
 
 use std::{
@@ -56,8 +56,8 @@ impl KeyPins {
         self.file = Some(file);
     }
 
-    /// Reads the file again if it has changed, and then returns its `cluster_key_sequence`.
-    pub(crate) fn read_again(&self) -> Option<u64> {
+    /// Reads the file again if it has changed, and then returns its settings for this cluster.
+    pub(crate) fn read_again(&self) -> Option<ClusterConfig> {
         let file = self.file.as_ref()?;
         let metadata = fs::metadata(file).ok()?;
         let version = Some(FileVersion::of(&metadata));
@@ -81,9 +81,9 @@ impl KeyPins {
             return None;
         }
         if !cluster.cluster_keys.is_empty() {
-            state.keys = cluster.cluster_keys;
+            state.keys.clone_from(&cluster.cluster_keys);
         }
-        cluster.cluster_key_sequence
+        Some(cluster)
     }
 
     /// Whether the file is still about this client's cluster.

@@ -10,12 +10,14 @@
 //! The TLS handshake then proves that the peer has the leaf's key.
 //!
 //! - `binding`: the check of the greeting, for clusters that share their certified id.
+//! - `customer_ca`: the CA, which follows the configuration file to a new recovery kit.
 //! - `key_pins`: the accepted cluster keys, which follow the configuration file.
 //! - `key_sequence`: the lowest accepted sequence of the cluster's certificate.
 //! - `client_certificate`: the client's own certificate, for mTLS.
 
 mod binding;
 pub(crate) mod client_certificate;
+mod customer_ca;
 mod key_pins;
 mod key_sequence;
 
@@ -32,7 +34,7 @@ use strongroom_wire::message::HelloReply;
 use self::{binding::ClusterBinding, key_pins::KeyPins, key_sequence::MinimumSequence};
 use crate::{
     Error,
-    config::{ClusterConfig, Config, ConnectTarget, HsmCa, read_secret},
+    config::{ClusterConfig, Config, ConnectTarget, read_secret},
 };
 
 /// The check that failed, and what to do.
@@ -73,10 +75,8 @@ impl PeerIdentity {
 
 /// The customer's CA and what is known about the cluster.
 pub struct TrustAnchor {
-    certificate: Certificate,
-    source: HsmCa,
+    ca: customer_ca::CurrentCa,
     pins: KeyPins,
-    sequence: Option<MinimumSequence>,
     cluster_id: Option<String>,
     binding: ClusterBinding,
 }
@@ -115,16 +115,13 @@ impl TrustAnchor {
     /// [`Error::Config`] if the file cannot be read or is not a certificate, [`Error::Trust`] if it is unfit as a trust
     /// anchor.
     pub fn open(cluster: &ClusterConfig) -> Result<Self, Error> {
-        let certificate = cluster.hsm_ca.certificate()?;
         let anchor = Self {
-            source: cluster.hsm_ca.clone(),
+            ca: customer_ca::CurrentCa::new(cluster)?,
             pins: KeyPins::new(cluster),
-            sequence: MinimumSequence::new(cluster, &certificate),
             cluster_id: cluster.certified_id.as_ref().or(cluster.cluster_id.as_ref()).cloned(),
             binding: ClusterBinding::new(cluster),
-            certificate,
         };
-        chain::verify_root(&anchor.certificate)
+        chain::verify_root(&anchor.ca.get().certificate)
             .map_err(|fault| Error::Trust(anchor.explain(ChainError { depth: 0, fault }).0))?;
         Ok(anchor)
     }
@@ -136,14 +133,20 @@ impl TrustAnchor {
         self
     }
 
+    /// The TLS server name, which tells an HSM which CA this client trusts.
+    pub(crate) fn server_name(&self) -> String {
+        self.ca.server_name()
+    }
+
     /// A warning if customerCA's own certificate has expired.
     pub(crate) fn expired(&self) -> Option<String> {
-        let Err(ValidityError::Expired(at)) = self.certificate.check_time(calendar::now()) else {
+        let Err(ValidityError::Expired(at)) = self.ca.get().certificate.check_time(calendar::now())
+        else {
             return None;
         };
         Some(format!(
             "customerCA ({}) expired at {at}. Connections still work; run `strongroom renew` to renew it",
-            self.source
+            self.ca.get().source
         ))
     }
 
@@ -167,21 +170,19 @@ impl TrustAnchor {
         let cluster = parse("the cluster's certificate", cluster)?;
         let leaf = parse("the HSM's certificate", leaf)?;
 
-        if let (Some(configured), Some(minimum)) = (self.pins.read_again(), &self.sequence) {
-            minimum.raise(configured);
-        }
+        let ca = self.ca.update(|| self.pins.read_again());
         let name = hsm_name(&leaf);
         // A fault of the chain says more than a missing name does.
         let claimed = name.as_ref().map_or(cluster.common_name(), |name| Some(&name.cluster_id));
         let profile = ChainProfile::HsmServer { cluster_id: claimed.unwrap_or_default() };
-        chain::verify(profile, &self.certificate, &[&cluster, &leaf], Some(now))
+        chain::verify(profile, &ca.certificate, &[&cluster, &leaf], Some(now))
             .map_err(|error| self.explain(error))?;
         self.check_identity(name?, &cluster)
     }
 
     /// Checks the sequence of an HSM that has completed its handshake.
     pub(crate) fn check_sequence(&self, hsm: &PeerIdentity) -> Result<(), String> {
-        let Some(minimum) = &self.sequence else { return Ok(()) };
+        let Some(minimum) = &self.ca.get().sequence else { return Ok(()) };
         minimum.check(&hsm.cluster_id, hsm.claims.sequence)
     }
 
@@ -193,14 +194,15 @@ impl TrustAnchor {
     /// Refuses sequences below that of this accepted HSM from now on. Returns it, if the client follows sequences.
     pub(crate) fn adopt_sequence(&self, hsm: &PeerIdentity) -> Option<u64> {
         let shown = hsm.claims.sequence?;
-        self.sequence.as_ref()?.adopt(&hsm.cluster_id, shown);
+        self.ca.get().sequence.as_ref()?.adopt(&hsm.cluster_id, shown);
         Some(shown)
     }
 
     /// Names the check that failed, and the cure.
     fn explain(&self, ChainError { depth, fault }: ChainError) -> CertificateError {
         use ChainFault as Fault;
-        let (file, member) = (self.source.to_string(), self.source.member());
+        let source = &self.ca.get().source;
+        let (file, member) = (source.to_string(), source.member());
         let what = [file.as_str(), "the cluster's certificate"]
             .get(depth)
             .copied()
@@ -218,7 +220,9 @@ impl TrustAnchor {
             (_, Fault::CriticalExtension(_)) => format!("extensions: {what} {fault}"),
             (0, _) => format!("anchor: {file} {fault}"),
             (1, Fault::Issuer) => {
-                format!("issuer: {what} was not issued by the CA in {file}: {check_file}")
+                format!(
+                    "issuer: {what} was not issued by the CA in {file}: {check_file}. After `strongroom kit rotate`, use the new client.json"
+                )
             }
             (1, Fault::Signature(why)) => {
                 format!("signature: {what} is not signed by the CA in {file}: {why}: {check_file}")

@@ -4,7 +4,8 @@ use cryptoki_sys::*;
 use prost::Message as _;
 use strongroom_audit::BODY_BYTES_MAX;
 use strongroom_audit::inventory::{
-    COMMAND, ClusterInventory, HsmEntry, InventoryPage, KeyEntry, UserEntry,
+    COMMAND, ClusterInventory, CredentialEntry, HsmEntry, InventoryPage, KeyEntry, OwnerInventory,
+    UserEntry,
 };
 use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::KeyKind;
@@ -12,6 +13,7 @@ use strongroom_vault::attributes::table::{AttributeStorage, TABLE};
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
 use strongroom_vault::quorum::Service;
 use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, State, UserId};
+use strongroom_wire::ownership::Ownership;
 
 use crate::audit::reading::refused;
 use crate::connection::Connection;
@@ -132,8 +134,20 @@ fn cluster(state: &State) -> ClusterInventory {
         key_holders_needed: domain.map_or(0, |domain| domain.threshold),
         hsms: hsms.collect(),
         users: users.collect(),
+        owners: owners(state),
         ..ClusterInventory::default()
     }
+}
+
+fn owners(state: &State) -> Option<OwnerInventory> {
+    let Ownership { version, holders, threshold, credentials, .. } =
+        prost::Message::decode(state.ownership()).ok()?;
+    let entries = credentials.into_iter().map(|it| CredentialEntry {
+        name: it.name,
+        role: it.role,
+        expires: it.expires,
+    });
+    (version > 0).then(|| OwnerInventory { holders, threshold, credentials: entries.collect() })
 }
 
 /// All but the algorithm; `None` for certificates and data.

@@ -185,6 +185,7 @@ pub(super) fn restore(
     if let Some(SuccessorOptions { trust_anchor, clear_security_group, .. }) = successor {
         let trust_anchor = Some(trust_anchor).filter(|anchor| !anchor.is_empty());
         state.prepare_successor(SuccessorChanges {
+            ownership: crate::service::ownership::settings_for_new_kit(&state),
             trust_anchor,
             clear_security_group,
             lineage_id,

@@ -3,6 +3,7 @@
 use prost::Message as _;
 use strongroom_cluster::disk::OutgoingChunks;
 use strongroom_crypto::{SecretBytes, random};
+use strongroom_pki::chain::{self, ChainProfile};
 use strongroom_pki::{Certificate, ClusterClaims};
 use strongroom_vault::{LogIndex, Phase, Replicator as _, SecurityDomain, State};
 use strongroom_wire::backup::{BackupPart, BackupPosition, MakeBackup};
@@ -49,6 +50,8 @@ impl BackupWriter {
             }
             (_, false) => None,
         };
+        let certificate_before =
+            member.node.state().read().cluster_certificate().map(<[u8]>::to_vec);
         let source = member.node.read_all().map_err(crate::Error::from)?;
         let OutgoingChunks::Plain(chunks) = source.chunks else {
             return Err(BackupError::Part("this HSM is a witness and has no keys"));
@@ -63,7 +66,13 @@ impl BackupWriter {
         )?;
         description.kit = !request.kit_key.is_empty();
         if description.kit {
-            check_kit_key(hsm, &description.cluster_certificate, &request.kit_key)?;
+            check_kit_key(hsm, &description, &request.kit_key)?;
+            // The snapshot and the secrets were read earlier, so they could still be the former kit's.
+            if certificate_before.as_ref() != Some(&description.cluster_certificate) {
+                return Err(BackupError::NotNow(
+                    "the cluster's certificate has just changed".to_owned(),
+                ));
+            }
         }
         let domain = description.domain.as_ref().map(|domain| domain.public_key.clone());
         if fleet.is_none() && domain.is_none() && !description.kit {
@@ -114,16 +123,27 @@ impl BackupWriter {
 
 /// A provisioner that could name a recipient could read all keys. So the owner names it, in the cluster's certificate.
 /// Other clusters have no kit: there, an owner who signs such a certificate must not gain the keys by it.
-fn check_kit_key(hsm: &Hsm, cluster_certificate: &[u8], key: &[u8]) -> Result<(), BackupError> {
-    let named = Certificate::from_der(cluster_certificate)
+fn check_kit_key(
+    hsm: &Hsm,
+    description: &BackupDescription,
+    key: &[u8],
+) -> Result<(), BackupError> {
+    // Under a new kit, the former one's certificate stays until the new key is signed.
+    let anchor = Certificate::from_der(&description.trust_anchor);
+    let named = Certificate::from_der(&description.cluster_certificate)
         .ok()
+        .filter(|certificate| {
+            anchor.is_ok_and(|anchor| {
+                chain::verify(ChainProfile::Authorities, &anchor, &[certificate], None).is_ok()
+            })
+        })
         .and_then(|certificate| ClusterClaims::of(&certificate).backup_key_sha256);
     if hsm.is_supervised() && named == Some(hash(key)) {
         return Ok(());
     }
     Err(BackupError::NotNow(
         "refusing to seal a backup to a key that the cluster's certificate does not name: finish `strongroom \
-         init` or `restore` first"
+         init`, `restore` or `kit rotate` first"
             .to_owned(),
     ))
 }

@@ -50,10 +50,18 @@ pub(crate) fn server(
     verifier: Arc<TlsVerifier>,
     identity: Arc<CertifiedKey>,
 ) -> Result<Arc<ServerConfig>, Error> {
+    server_with_resolver(verifier, Arc::new(SingleCertAndKey::from(identity)))
+}
+
+/// The same for a listener that chooses its certificate for each connection.
+pub(crate) fn server_with_resolver(
+    verifier: Arc<TlsVerifier>,
+    resolver: Arc<dyn rustls::server::ResolvesServerCert>,
+) -> Result<Arc<ServerConfig>, Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+        .with_cert_resolver(resolver);
     config.ignore_client_order = true;
     // Each connection proves the certificate again: a resumed one would outlive a changed certificate, and early data
     // could be replayed. Connections are long; there is little to save.

@@ -22,7 +22,7 @@ use crate::hsm::invitation::Invitation;
 use crate::hsm::{Hsm, Member, MembershipState};
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
 use crate::server::status::status;
-use crate::server::{health, reports, supervision, unlock};
+use crate::server::{health, owner_requests, reports, supervision, unlock};
 use crate::service::propose;
 
 /// One connection's service.
@@ -88,6 +88,17 @@ impl AdminService {
                 propose(node, Command::ConfirmClock)?;
             }
             AdminOperation::UnlockAdmin(request) => unlock::unlock_admin(&*member()?, &request)?,
+            AdminOperation::SetOwnership(request) => {
+                owner_requests::set_ownership(hsm, &*member()?, request)?
+            }
+            AdminOperation::ResetAdminPassword(request) => {
+                let member = member()?;
+                owner_requests::reset_admin_password(hsm, (&member, service(&member)?), &request)?
+            }
+            AdminOperation::CatchUp(_) => owner_requests::catch_up(&*member()?)?,
+            AdminOperation::RecordCaller(request) => {
+                owner_requests::record_caller(hsm, &*member()?, &request)?
+            }
             AdminOperation::Activate(request) => {
                 supervision::activate(hsm, service(&*member()?)?, &request)?
             }

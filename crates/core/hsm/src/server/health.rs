@@ -53,6 +53,7 @@ pub(crate) fn problems(
     let found = [
         audit_log(id, audit_bytes, service.audit.bytes_max()),
         hsm.unlocked_memory.get().cloned(),
+        service.trust.as_ref().and_then(|trust| trust.pending_rotation(state)),
         locked_users(state, Role::Admin),
         locked_users(state, Role::CryptoUser),
         locked_users(state, Role::Auditor),

@@ -9,6 +9,7 @@ pub(crate) mod clients;
 pub(crate) mod health;
 pub(crate) mod listener;
 mod metrics;
+mod owner_requests;
 mod peer_requests;
 mod reports;
 pub(crate) mod startup;

@@ -148,6 +148,7 @@ fn describe_state(state: &State, reply: &mut StatusReply) {
     reply.backup_position = Some(lineage::position(state));
     reply.last_change = state.last_change().0;
     reply.lineage_history = Some(lineage::history(state));
+    reply.ownership = ownership::settings(state);
     reply.cluster_certificate = state.cluster_certificate().unwrap_or_default().to_vec();
     reply.security_group = state.security_group().map(ToString::to_string).collect();
     reply.trust_anchors = ClientAnchors::of(state).to_der();

@@ -41,13 +41,13 @@ pub(super) fn open_gateway_password(
     open(hsm, GATEWAY_PASSWORD_INFO, &request.sealed_password).map(SecretBytes::into_plain)
 }
 
-fn open(hsm: &Hsm, info: &[u8], sealed: &[u8]) -> Result<SecretBytes, String> {
+pub(super) fn open(hsm: &Hsm, info: &[u8], sealed: &[u8]) -> Result<SecretBytes, String> {
     check_supervised(hsm)?;
     hsm.open_sealed(info, sealed)
         .ok_or_else(|| "cannot decrypt the password: it was sealed to another HSM".to_owned())
 }
 
-fn check_supervised(hsm: &Hsm) -> Result<(), String> {
+pub(super) fn check_supervised(hsm: &Hsm) -> Result<(), String> {
     if hsm.is_supervised() {
         return Ok(());
     }

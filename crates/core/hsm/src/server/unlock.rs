@@ -1,9 +1,9 @@
 //! The owner unlocks an admin, with a signature of customerCA's key.
 
-use strongroom_pki::{Certificate, verify_message};
 use strongroom_vault::{Command, Replicator as _, Role, State};
 use strongroom_wire::admin::{LockedAdmin, UnlockAdmin};
 
+use super::owner_requests::check_signature;
 use crate::hsm::Member;
 use crate::service::propose;
 
@@ -25,12 +25,8 @@ pub(crate) fn unlock_admin(member: &Member, request: &UnlockAdmin) -> Result<(),
             .ok_or_else(|| format!("the cluster has no user named {:?}", admin.name))?;
         // Before the log has the command: an older HSM would stop at it.
         state.unlockable_admin(user.id, admin.epoch).map_err(|refusal| refusal.message)?;
-        let owner = state.trust_anchor().and_then(|der| Certificate::from_der(der).ok());
-        let owner = owner.ok_or("the cluster has no customerCA")?;
         let statement = admin.unlock_statement(state.cluster_id());
-        verify_message(&owner.public_key, statement.as_bytes(), &request.signature).map_err(
-            |_| "the signature is not that of customerCA's key; sign with customerCA.key",
-        )?;
+        check_signature(&state, statement.as_bytes(), &request.signature)?;
         Command::UnlockAdmin { user: user.id, epoch: admin.epoch }
     };
     propose(&*member.node, command).map_err(|e| e.to_string())?;

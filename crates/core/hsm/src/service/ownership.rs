@@ -4,9 +4,11 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use prost::Message as _;
 use strongroom_pki::Certificate;
 use strongroom_store::RootSecrets;
 use strongroom_vault::{Command, Replicator, State};
+use strongroom_wire::ownership::Ownership;
 
 use crate::Error;
 use crate::certificates::{CertificateError, LeafContent, P256Key, check_renewal, cluster_request};
@@ -115,6 +117,17 @@ impl OwnerCertificateHandler {
         let command = Command::InstallClusterCertificate { generation, cluster_certificate };
         propose(&*self.replicator, command).map(drop)
     }
+}
+
+/// The owner's settings, if there are any.
+pub(crate) fn settings(state: &State) -> Option<Ownership> {
+    Ownership::decode(state.ownership()).ok().filter(|it| it.version > 0)
+}
+
+/// The encoded settings after a restore under another kit. That kit needs the epoch to find the gateways' passwords.
+pub(crate) fn settings_for_new_kit(state: &State) -> Vec<u8> {
+    let Ownership { version, gateway_epoch, .. } = settings(state).unwrap_or_default();
+    Ownership { version, gateway_epoch, ..Ownership::default() }.encode_to_vec()
 }
 
 /// The action that an operator must take. `status` shows it in red until it is done.

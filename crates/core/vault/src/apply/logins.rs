@@ -175,6 +175,13 @@ impl State {
     /// CKR_ACTION_PROHIBITED, with the reason.
     pub fn unlockable_admin(&self, id: UserId, epoch: u64) -> Result<&User, Refusal> {
         self.require_level(OWNER_UNLOCKS_ADMINS)?;
+        let admin = self.admin_under_owner(id)?.filter(|it| it.epoch == epoch && it.is_locked());
+        let problem = "the admin is not locked, or this unlock request was already used";
+        admin.ok_or_else(|| Refusal::new(CKR_ACTION_PROHIBITED, problem))
+    }
+
+    /// Refuses unless the owner may unlock this user or set its password.
+    pub(super) fn admin_under_owner(&self, id: UserId) -> Result<Option<&User>, Refusal> {
         let refused = |message: &str| Err(Refusal::new(CKR_ACTION_PROHIBITED, message));
         // Under the other policies the owner can add an HSM, and so read all keys anyway.
         if matches!(self.join_policy(), JoinPolicy::Quorum { .. }) {
@@ -188,8 +195,7 @@ impl State {
                 "the owner can unlock only admins: to unlock a crypto user, run `cloudhsm-cli user \
                  change-password` as an admin",
             ),
-            Some(user) if user.epoch == epoch && user.is_locked() => Ok(user),
-            _ => refused("the admin is not locked, or this unlock request was already used"),
+            admin => Ok(admin),
         }
     }
 

@@ -11,6 +11,7 @@ mod logins;
 mod members;
 mod mtls;
 mod objects;
+mod ownership;
 mod password_rotation;
 mod policies;
 mod quorum;
@@ -151,6 +152,12 @@ impl State {
             Command::Tick { running_ms } => self.tick(&who, running_ms),
             Command::ConfirmClock => self.confirm_clock(&who),
             Command::AcceptLoss => self.accept_loss(&who),
+            Command::SetOwnership { previous, members_version, ownership, trust_anchor } => {
+                self.set_ownership(&who, (&previous, members_version), ownership, trust_anchor)
+            }
+            Command::ResetAdminPassword { user, verifier } => {
+                self.reset_admin_password(&who, user, verifier)
+            }
             Command::UnlockAdmin { user, epoch } => self.unlock_admin(&who, user, epoch),
             Command::CreateCluster { masking_domain, cluster_id, personality, join_policy } => {
                 let cluster = (masking_domain, cluster_id, personality, join_policy);

@@ -101,6 +101,8 @@ impl State {
             | Command::ConfirmClock
             | Command::AcceptLoss
             | Command::UnlockAdmin { .. }
+            | Command::SetOwnership { .. }
+            | Command::ResetAdminPassword { .. }
             | Command::InitialiseCluster { .. }
             | Command::ActivateCluster { .. }
             | Command::InitToken { .. }

@@ -44,6 +44,8 @@ pub(crate) struct TopologyRecord {
     pub(crate) lineage_id: u64,
     /// The restoring HSM's description of the backups that the lineage comes from. The vault does not read it.
     pub(crate) lineage_history: Vec<u8>,
+    /// See [`crate::State::ownership`].
+    pub(crate) ownership: Vec<u8>,
     /// The last entry that the state has from each earlier fence. Empty below level 3.
     pub(crate) fence_ends: BTreeMap<u64, u64>,
 }
@@ -229,6 +231,7 @@ pub(crate) fn encode_topology(topology: &TopologyRecord) -> Vec<u8> {
         departures: topology.departures.iter().map(departure_to).collect(),
         lineage_id: topology.lineage_id,
         lineage_history: topology.lineage_history.clone(),
+        ownership: topology.ownership.clone(),
         fence_ends: topology.fence_ends.clone(),
     })
 }
@@ -262,6 +265,7 @@ pub(super) fn topology_from(value: &[u8]) -> Result<TopologyRecord, Error> {
         departures: message.departures.into_iter().map(departure_from).collect(),
         lineage_id: message.lineage_id,
         lineage_history: message.lineage_history,
+        ownership: message.ownership,
         fence_ends: message.fence_ends,
     })
 }

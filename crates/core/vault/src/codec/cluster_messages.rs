@@ -216,6 +216,8 @@ pub(super) struct Topology {
     pub(super) lineage_history: Vec<u8>,
     #[prost(btree_map = "uint64, uint64", tag = "17")]
     pub(super) fence_ends: std::collections::BTreeMap<u64, u64>,
+    #[prost(bytes = "vec", tag = "18")]
+    pub(super) ownership: Vec<u8>,
 }
 
 /// 0: no limit of its own.

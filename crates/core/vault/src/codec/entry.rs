@@ -261,6 +261,20 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
         Command::Tick { running_ms } => To::Tick(*running_ms),
         Command::ConfirmClock => To::ConfirmClock(messages::EmptyReply {}),
         Command::AcceptLoss => To::AcceptLoss(messages::EmptyReply {}),
+        Command::SetOwnership { previous, members_version, ownership, trust_anchor } => {
+            To::SetOwnership(messages::SetOwnership {
+                previous: previous.clone(),
+                members_version: members_version.0,
+                ownership: ownership.clone(),
+                trust_anchor: trust_anchor.clone(),
+            })
+        }
+        Command::ResetAdminPassword { user, verifier } => {
+            To::ResetAdminPassword(messages::ResetAdminPassword {
+                user: user.0,
+                verifier: Some(verifier_to(verifier)),
+            })
+        }
         Command::UnlockAdmin { user, epoch } => {
             To::UnlockAdmin(messages::UserEpoch { user: user.0, epoch: *epoch })
         }
@@ -447,6 +461,16 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         From::Tick(running_ms) => Command::Tick { running_ms },
         From::ConfirmClock(_) => Command::ConfirmClock,
         From::AcceptLoss(_) => Command::AcceptLoss,
+        From::SetOwnership(set) => Command::SetOwnership {
+            previous: set.previous,
+            members_version: crate::LogIndex(set.members_version),
+            ownership: set.ownership,
+            trust_anchor: set.trust_anchor,
+        },
+        From::ResetAdminPassword(reset) => Command::ResetAdminPassword {
+            user: UserId(reset.user),
+            verifier: verifier_from(reset.verifier.unwrap_or_default()),
+        },
         From::UnlockAdmin(admin) => {
             Command::UnlockAdmin { user: UserId(admin.user), epoch: admin.epoch }
         }

@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224"
     )]
     pub(super) command: Option<Command>,
 }
@@ -150,6 +150,10 @@ pub(super) enum Command {
     AcceptLoss(EmptyReply),
     #[prost(message, tag = "203")]
     UnlockAdmin(UserEpoch),
+    #[prost(message, tag = "223")]
+    SetOwnership(SetOwnership),
+    #[prost(message, tag = "224")]
+    ResetAdminPassword(ResetAdminPassword),
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
@@ -336,6 +340,26 @@ pub(super) struct ExtraAttribute {
     pub(super) kind: u64,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) value: Vec<u8>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct SetOwnership {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) previous: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub(super) members_version: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub(super) ownership: Vec<u8>,
+    #[prost(bytes = "vec", optional, tag = "4")]
+    pub(super) trust_anchor: Option<Vec<u8>>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct ResetAdminPassword {
+    #[prost(uint32, tag = "1")]
+    pub(super) user: u32,
+    #[prost(message, optional, tag = "2")]
+    pub(super) verifier: Option<Verifier>,
 }
 
 /// An entry's result.

@@ -78,6 +78,7 @@ impl Default for TopologyRecord {
             serial_number: String::new(),
             departures: BTreeMap::new(),
             lineage_id: 0,
+            ownership: Vec::new(),
             lineage_history: Vec::new(),
             fence_ends: BTreeMap::new(),
         }

@@ -268,9 +268,10 @@ impl<P: Protocol> Call for Hsm<'_, P> {
         cluster.used.fetch_or(is_use, Ordering::Relaxed);
         let is_stale = result.as_ref().is_err_and(|e| match e.ckr() {
             CKR_STRONGROOM_RECORD_CHANGED => true,
-            // The use of a key is safe to repeat under a new login. A write may have been made under the old one.
+            // A read or the use of a key is safe to repeat under a new login. A write may have been made under the old one.
             CKR_USER_NOT_LOGGED_IN => {
-                attempt.source == RecordSource::Cached && cluster.keep_login().is_none()
+                (!is_use || attempt.source == RecordSource::Cached)
+                    && cluster.keep_login().is_none()
             }
             _ => false,
         });

@@ -119,6 +119,7 @@ fn changes(summary: &LogSummary) -> ReportSection {
         );
         let by = match change.actor() {
             ActorKind::Login => &change.user_name,
+            ActorKind::System if !change.user_name.is_empty() => &change.user_name,
             ActorKind::System => "(HSM or operator)",
             ActorKind::Anonymous | ActorKind::Unspecified => "(no login)",
         };

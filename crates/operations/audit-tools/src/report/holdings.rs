@@ -77,6 +77,23 @@ fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> Re
             format!("mTLS enforced: {}", cluster.mtls_enforced),
         ),
     ];
+    if let Some(owners) = &cluster.owners {
+        let holders = match owners.holders.len() {
+            0 => "one passphrase".to_owned(),
+            count => {
+                format!("{} of {count} holders: {}", owners.threshold, owners.holders.join(", "))
+            }
+        };
+        rows.push(row("The recovery kit needs several people", owners.threshold > 1, holders));
+        rows.extend(owners.credentials.iter().map(|it| {
+            let expires = strongroom_pki::calendar::extended_time(it.expires);
+            row(
+                &format!("{} has a named credential", it.name),
+                true,
+                format!("role {}, until {expires}", it.role),
+            )
+        }));
+    }
     for (hsm, (at, own)) in
         cluster.hsms.iter().filter_map(|hsm| summary.hsms.get_key_value(&hsm.hsm_id))
     {

@@ -115,7 +115,11 @@ impl RestoreCommand<'_> {
         let SourceBackup { header, owner, .. } = &backup.source;
         let new_kit = existing.is_none().then_some(kit_file.as_path());
         let generate = |id: &str, former| {
-            OwnerSession::new(owner_dir, RecoveryKit::generate(id, cluster.server_names(), former)?)
+            OwnerSession::new(
+                owner_dir,
+                RecoveryKit::generate(id, cluster.server_names(), former)?
+                    .held_by(prompts.new_holders(&backup.holders)?),
+            )
         };
         let session = match existing {
             Some(session) => session,
@@ -170,9 +174,7 @@ impl RestoreCommand<'_> {
         local: Option<SourceBackup>,
     ) -> Result<PreparedBackup> {
         let Self { owner_dir, settings, prompts, progress, .. } = *self;
-        let open = |file| {
-            RecoveryKit::open(file, || prompts.secret(OwnerSecret::OriginalPassphrase, false))
-        };
+        let open = |file| crate::kit_files::open(file, OwnerSecret::OriginalPassphrase, prompts);
         let original = settings
             .copy
             .as_ref()
@@ -184,7 +186,7 @@ impl RestoreCommand<'_> {
         let source =
             local.map_or_else(|| SourceBackup::fetch(owner_dir, kit, settings, progress), Ok)?;
         if kit.is_none() && source.header.kit && !settings.new_kit {
-            return Err(directory::missing_kit(&self.cluster.kit_file));
+            return Err(crate::kit_files::missing(&self.cluster.kit_file));
         }
         let file_key = source.key(kit, settings)?;
         let is_under_kit = kit.is_some_and(|kit| source.is_under(kit));
@@ -208,7 +210,8 @@ impl RestoreCommand<'_> {
             .replicate_to()
             .map(|dir| MaskingKeySource::fetch(dir, kit, progress))
             .transpose()?;
-        Ok(PreparedBackup { source, file_key, is_under_kit, masking })
+        let holders = kit.map(|kit| kit.holders().clone()).unwrap_or_default();
+        Ok(PreparedBackup { holders, source, file_key, is_under_kit, masking })
     }
 
     /// A successor takes the old cluster's clients, so that one should be gone.
@@ -306,7 +309,9 @@ impl RestoreCommand<'_> {
         for kind in GatewayKind::ALL {
             if had_kit && description.gateways(kind).as_ref().is_some_and(|it| it.generation == 0) {
                 // The restore has begun one new generation.
-                let generation = connect_to_leader(owner_dir, &description.hsms)?.1.generation - 1;
+                let generation = crate::gateways::password_generation(
+                    &connect_to_leader(owner_dir, &description.hsms)?.1,
+                ) - 1;
                 description.gateways(kind).get_or_insert_default().generation = generation;
             }
         }

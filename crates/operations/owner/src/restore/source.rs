@@ -81,9 +81,9 @@ impl SourceBackup {
         Ok(Self { name, file: file.to_owned(), header, owner, fetch_lock: None })
     }
 
-    /// Whether its cluster was under this kit's CA.
+    /// Whether its cluster was under this kit's CA, or a predecessor's.
     pub(super) fn is_under(&self, kit: &RecoveryKit) -> bool {
-        self.owner.public_key == kit.customer_ca().certificate.public_key
+        kit.kit_of(&self.owner).is_some()
     }
 
     /// Refuses the options for a backup without a kit, if the kit is this backup's.
@@ -121,13 +121,13 @@ impl SourceBackup {
                 || !(kit.succeeds(&self.owner) || self.is_under(kit))
             {
                 bail!(
-                    "{name} is a backup of {} under another owner, and this is the kit of {}. Give that cluster's kit; for \
+                    "{name} is a backup of {} under another owner, and this is the kit of {}. Give that cluster's newest kit; for \
                      a backup of `up` or of a control plane, leave --kit out",
                     header.cluster_id,
                     kit.cluster_id()
                 );
             }
-            if self.is_under(kit) {
+            if let Some(kit) = kit.kit_of(&self.owner) {
                 return open(
                     kit.backup_key(),
                     format!(

@@ -30,6 +30,8 @@ pub(super) struct PreparedBackup {
     pub file_key: Option<SecretBytes>,
     /// Its cluster was under the kit that the owner has given.
     pub is_under_kit: bool,
+    /// That kit's holders.
+    pub holders: strongroom_provisioner::kit::KitHolders,
     pub masking: Option<MaskingKeySource>,
 }
 
@@ -41,7 +43,7 @@ pub(super) fn run(
 ) -> Result {
     let RestoreCommand { settings, prompts, progress, .. } = *command;
     let OwnerSession { dir: owner_dir, kit } = session;
-    let PreparedBackup { source, file_key, is_under_kit, masking } = backup;
+    let PreparedBackup { source, file_key, is_under_kit, masking, .. } = backup;
     let first = first_hsm(description)?.clone();
     let server =
         ServerClient::of(owner_dir, &first).ok_or_else(|| Error::unknown_hsm(&first.hsm_id))?;
@@ -66,6 +68,12 @@ pub(super) fn run(
     let certificate = servers::verify_backup(&contents, &source.owner, &source.header.cluster_id)?;
     progress.step(format_args!("{} checked: all of its keys decrypt", source.name));
     show(&contents, &source.header, &certificate, !is_under_kit, progress)?;
+    if source.is_under(kit) && !kit.has_ca(&source.owner) {
+        progress.step(
+            "! this backup is from before `kit rotate`, and the former kit can forge such a backup. It brings back the \
+             passwords, access keys and KMIP CA of its time",
+        );
+    }
     if !settings.clear_security_group {
         check_security_group(&contents, info.caller)?;
     }
@@ -85,7 +93,7 @@ pub(super) fn run(
     let mut hsm = server.connect()?;
     transfer.restore = true;
     transfer.successor = Some(SuccessorOptions {
-        trust_anchor: if source.is_under(kit) {
+        trust_anchor: if kit.has_ca(&source.owner) {
             Vec::new()
         } else {
             kit.customer_ca().certificate.der().to_vec()

@@ -4,6 +4,7 @@
 //! that the HSM was started with.
 
 mod backup;
+mod ownership;
 mod status;
 mod supervision;
 
@@ -26,6 +27,7 @@ use strongroom_wire::message::ClusterCsr;
 use strongroom_wire::{API_LEVEL_MAX, frame};
 
 pub use self::backup::{BackupTransfer, RESTORE_TIMEOUT};
+pub use self::ownership::ownership_of;
 pub use self::status::{
     CLOCK_SKEW_SECONDS_MAX, clock_offset, impairment, impairment_problem, state_text,
 };

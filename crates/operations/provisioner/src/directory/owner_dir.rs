@@ -18,7 +18,7 @@ use super::{ClusterDir, KeyFiles};
 use crate::Result;
 use crate::driver::{CallerIdentity, DeploymentMode};
 use crate::kit::RecoveryKit;
-use crate::kit::certificates::CallerRole;
+use crate::kit::callers::CallerRole;
 
 /// The [`ClusterDir`] of a cluster of servers. No HSM runs from it.
 #[derive(Clone, Debug)]
@@ -61,6 +61,11 @@ impl OwnerDir {
     /// The local copy of a backup that a command works on, under [`ClusterDir::lock_for_fetched_backup`].
     pub fn fetched_backup(&self) -> PathBuf {
         self.dir().join("fetched.backup")
+    }
+
+    /// The customerCAs of earlier kits, which audit logs refer to.
+    pub fn former_customer_cas(&self) -> PathBuf {
+        self.dir().join("former-customerCA.crt")
     }
 
     /// The CA of the KMS gateways on servers.

@@ -18,7 +18,8 @@ use super::server_protocol::{
 use crate::certificates::{self, pinned_tls};
 use crate::directory::{ClusterDir, OwnerDir, ServerLocation};
 use crate::kit::RecoveryKit;
-use crate::kit::certificates::{CallerRole, claimed_hsm_id};
+use crate::kit::callers::CallerRole;
+use crate::kit::certificates::claimed_hsm_id;
 use crate::{Error, Result, usage};
 
 /// TCP repeats a lost first packet after a second.
@@ -77,6 +78,13 @@ impl ServerConnection {
             (ServerGreeting::Unclaimed, _) => ServerIdentity::Unclaimed,
             (ServerGreeting::Ready, Some(hsm_id)) => ServerIdentity::Claimed(hsm_id),
             (ServerGreeting::Refused(problem), Some(_)) => return Err(refused(problem)),
+            (_, None) if has_other_kit(&certificate, &customer_ca) => {
+                return Err(refused(
+                    "it is of this cluster, but under another recovery kit. After `strongroom kit rotate`, use the new kit or \
+                     a credential from it; if that command was interrupted, repeat it"
+                        .to_owned(),
+                ));
+            }
             (_, None) => {
                 return Err(refused(
                     "it belongs to another owner or cluster. Check the name. Only if nobody needs that cluster, stop it and empty its --dir, \
@@ -166,7 +174,7 @@ pub(crate) struct CallerIdentity {
 impl CallerIdentity {
     /// The owner's, which exists only in memory.
     pub(crate) fn of_owner(kit: &RecoveryKit) -> Result<Self> {
-        let owner = kit.issue_caller(CallerRole::Owner)?;
+        let owner = kit.issue_caller(&kit.owner())?;
         let tls = pinned_tls::unpinned_client(&owner.certificate, &owner.key)?;
         Ok(Self { customer_ca: kit.customer_ca().certificate.clone(), tls })
     }
@@ -183,8 +191,7 @@ fn identity(cluster_dir: &ClusterDir) -> Result<CallerIdentity> {
     if let Some(owner) = cluster_dir.owner_identity() {
         return Ok(owner.clone());
     }
-    let identities = [CallerRole::Operator, CallerRole::Viewer]
-        .map(|role| OwnerDir::new(cluster_dir).caller(role));
+    let identities = CallerRole::STORED.map(|role| OwnerDir::new(cluster_dir).caller(role));
     let files = identities.into_iter().find(|files| files.key.exists()).ok_or_else(|| {
         let (dir, option) = (cluster_dir.dir().display(), cluster_dir.dir_option());
         usage!(
@@ -198,6 +205,13 @@ fn identity(cluster_dir: &ClusterDir) -> Result<CallerIdentity> {
     let tls = pinned_tls::unpinned_client(&certificate, &certificates::read_key(&files.key)?)?;
     let customer_ca = certificates::parse_certificate(&cluster_dir.customer_ca().certificate)?;
     Ok(CallerIdentity { customer_ca, tls })
+}
+
+/// For a message alone: the names of a cluster's CAs all end with its id.
+fn has_other_kit(server: &Certificate, customer_ca: &Certificate) -> bool {
+    let cluster_id = customer_ca.common_name().and_then(|name| name.rsplit(' ').next());
+    server.issuer != customer_ca.subject
+        && cluster_id.is_some_and(|id| server.issuer.ends_with(id.as_bytes()))
 }
 
 /// Connects to the first of the server's addresses that answers.

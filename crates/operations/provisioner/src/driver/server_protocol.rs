@@ -96,6 +96,10 @@ pub enum ServerRequest {
     CheckSeal,
     /// Run a gateway with these credentials.
     SetGateway(GatewayCredentials),
+    /// Send a gateway's `user:password`, for the command that the text names. Version 0.3.0 knows neither this nor the next.
+    GatewayPin(GatewayKind, String),
+    /// Catch up with the cluster, and add this command of the owner's to the audit log.
+    RecordCommand(String),
 }
 
 /// A server's reply.
@@ -111,6 +115,8 @@ pub enum ServerReply {
     NewestBackups(Vec<StoredBackup>),
     /// To [`ServerRequest::ListBackupServers`].
     Servers(Vec<String>),
+    /// To [`ServerRequest::GatewayPin`].
+    Pin(String),
     /// It was not done, and why.
     Refused(String),
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! customerCA ─┬ the cluster's, a CA      with the key's sequence, and the hash of the kit's backup key
 //!             ├ a server's               proves it to callers on port 2226
-//!             └ a caller's               its common name is its role on port 2226
+//!             └ a caller's               for port 2226; see [`super::callers`]
 //! KMS CA ────── a gateway's
 //! ```
 //! Only the cluster's is a CA, so no other can pose as a cluster to a client or in a backup.
@@ -25,57 +25,12 @@ use crate::{Error, Result};
 pub const CLUSTER_DAYS: u32 = 3652;
 /// A kit never changes, so its CAs outlive any cluster.
 const CA_DAYS: u32 = 50 * 365;
-/// There is no revocation, so an operator's or viewer's certificate expires.
-const OPERATOR_DAYS: u32 = 400;
-/// The owner's is made in memory for one command.
-const OWNER_DAYS: u32 = 2;
 /// Apple's systems refuse a TLS server's certificate that is valid for more than 825 days.
 const GATEWAY_DAYS: u32 = 820;
 /// Certificates are valid from this many days ago, in case a machine's clock is behind.
 const BACKDATED_DAYS: u64 = 2;
 /// A server's common name is this and its HSM's id.
 const SERVER_PREFIX: &str = "Strongroom server ";
-
-/// What a caller may do on a server's port 2226. Each role includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CallerRole {
-    /// Reads the state.
-    Viewer,
-    /// Makes backups, restarts servers, and lets one leave. It can't reach a key.
-    Operator,
-    /// Has the recovery kit.
-    Owner,
-}
-
-impl CallerRole {
-    /// As in messages and file names.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Viewer => "viewer",
-            Self::Operator => "operator",
-            Self::Owner => "owner",
-        }
-    }
-
-    fn common_name(self) -> String {
-        format!("Strongroom {}", self.name())
-    }
-
-    /// The role of a TLS client's certificate under `customer_ca`, at `now` in seconds since 1970.
-    ///
-    /// # Errors
-    /// Why it has none, as the rest of a sentence about the certificate.
-    pub fn of(certificate: &[u8], customer_ca: &Certificate, now: u64) -> Result<Self, String> {
-        let certificate =
-            Certificate::from_der(certificate).map_err(|e| format!("is malformed: {e}"))?;
-        chain::verify(ChainProfile::TlsClient, customer_ca, &[&certificate], Some(now))
-            .map_err(|e| e.fault.to_string())?;
-        [Self::Viewer, Self::Operator, Self::Owner]
-            .into_iter()
-            .find(|role| certificate.has_common_name(&role.common_name()))
-            .ok_or_else(|| "names no role".to_owned())
-    }
-}
 
 /// The id of the HSM that a server was claimed for, if `customer_ca` has signed this certificate for a server.
 ///
@@ -103,9 +58,7 @@ pub struct IssuedIdentity {
 
 impl CertificateAuthority {
     pub(super) fn generate(common_name: &str) -> Result<Self> {
-        let mut params = params(common_name, CA_DAYS)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let params = ca_params(common_name, CA_DAYS)?;
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = params.self_signed(&key).map_err(failed)?;
         Ok(Self { certificate: Certificate::from_der(certificate.der()).map_err(failed)?, key })
@@ -137,7 +90,7 @@ impl CertificateAuthority {
         Ok(params.signed_by(key, &self.issuer()?).map_err(failed)?.pem())
     }
 
-    fn issue(&self, params: CertificateParams) -> Result<IssuedIdentity> {
+    pub(super) fn issue(&self, params: CertificateParams) -> Result<IssuedIdentity> {
         let key = KeyPair::generate().map_err(failed)?;
         Ok(IssuedIdentity { certificate: self.sign(params, &key)?, key })
     }
@@ -170,25 +123,33 @@ impl RecoveryKit {
         self.customer_ca.sign(leaf(&name, CLUSTER_DAYS, ExtendedKeyUsagePurpose::ServerAuth)?, &key)
     }
 
-    /// A new identity for a caller of port 2226.
-    pub fn issue_caller(&self, role: CallerRole) -> Result<IssuedIdentity> {
-        let days = if role == CallerRole::Owner { OWNER_DAYS } else { OPERATOR_DAYS };
-        self.customer_ca.issue(leaf(
-            &role.common_name(),
-            days,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        )?)
-    }
-
     /// A new TLS identity for a KMS gateway with these DNS names or IP addresses.
     pub fn issue_gateway(&self, hosts: Vec<String>) -> Result<IssuedIdentity> {
         let mut params = leaf("Strongroom KMS", GATEWAY_DAYS, ExtendedKeyUsagePurpose::ServerAuth)?;
         params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
         self.kms_ca.issue(params)
     }
+
+    /// The KMS CA's certificate under its predecessor, PEM. A gateway that sends it serves the clients of both.
+    pub fn kms_cross_certificate(&self) -> Result<String> {
+        let Some(former) = self.predecessor() else { return Ok(String::new()) };
+        let name = self.kms_ca.certificate.common_name().unwrap_or_default();
+        former.kms_ca.sign(ca_params(name, GATEWAY_DAYS)?, &self.kms_ca.key)
+    }
 }
 
-fn leaf(common_name: &str, days: u32, usage: ExtendedKeyUsagePurpose) -> Result<CertificateParams> {
+fn ca_params(common_name: &str, days: u32) -> Result<CertificateParams> {
+    let mut params = params(common_name, days)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(params)
+}
+
+pub(super) fn leaf(
+    common_name: &str,
+    days: u32,
+    usage: ExtendedKeyUsagePurpose,
+) -> Result<CertificateParams> {
     let mut params = params(common_name, days)?;
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -1,11 +1,17 @@
-//! The recovery kit of a cluster of servers: the owner's keys, in one file under a passphrase.
+//! The recovery kit of a cluster of servers: the owner's keys. It never reaches a server.
 //!
-//! It never changes after it is written, so copies that are kept offline stay good. It never reaches a server. The file
-//! is a sealed blob (`docs/spec/sealing.md`) in PEM, so that it survives a printer or a password manager.
+//! Its keys never change, so copies that are kept offline stay good. A rotation makes a new kit, which contains the
+//! old one for its backups.
 //!
-//! [`certificates`] has all that its CAs sign.
+//! [`certificates`] has all that its CAs sign, and [`callers`] the certificates of people. `file` stores it, under one
+//! `passphrase` or `split` among holders, and `armor` reads that text.
 
+mod armor;
+pub mod callers;
 pub mod certificates;
+mod file;
+mod passphrase;
+mod split;
 
 use std::fmt;
 use std::path::Path;
@@ -16,15 +22,16 @@ use strongroom_crypto::sealing::SealingKeyPair;
 use strongroom_crypto::{SecretBytes, memory, symmetric};
 use strongroom_files::{from_hex, hex, pem};
 use strongroom_pki::Certificate;
-use strongroom_seal::{PassphraseSeal, Seal as _, write_atomically};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use self::certificates::CertificateAuthority;
+pub use self::file::{KitFile, share_path};
+pub use self::split::{KitHolders, OpenedShare, SplitFile, SplitKit};
 use crate::directory::GatewayKind;
 use crate::{Error, Result};
 
-const PEM_LABEL: &str = "STRONGROOM RECOVERY KIT";
 const FORMAT: u32 = 1;
+const FORMAT_WITH_PREDECESSOR: u32 = 2;
 /// 96 bits as 24 hexadecimal digits: a password has at most 32 characters.
 const GATEWAY_PASSWORD_BYTES: usize = 12;
 
@@ -41,6 +48,12 @@ pub struct RecoveryKit {
     backup_key: SealingKeyPair,
     /// The gateways' passwords are derived from it.
     gateway_secret: SecretBytes,
+    predecessor: Option<Box<RecoveryKit>>,
+    /// The last generation of the gateways' passwords under the predecessor.
+    last_former_generation: u64,
+    holders: KitHolders,
+    /// The holders who are present for this command.
+    opened_by: Vec<String>,
 }
 
 /// The kit's plaintext, as JSON. Certificates and keys are PEM; the other secrets are hexadecimal.
@@ -56,6 +69,11 @@ struct KitContents {
     kms_ca_key: String,
     backup_key: String,
     gateway_secret: String,
+    /// It wipes itself.
+    #[zeroize(skip)]
+    predecessor: Option<Box<KitContents>>,
+    #[serde(default)]
+    last_former_generation: u64,
 }
 
 impl RecoveryKit {
@@ -65,23 +83,61 @@ impl RecoveryKit {
         servers: Vec<String>,
         former_owner: Option<[u8; 32]>,
     ) -> Result<Self> {
+        Self::generate_numbered(cluster_id, servers, former_owner, 1)
+    }
+
+    /// Verifiers find an issuer by its name, so each kit's CAs have their own.
+    fn generate_numbered(
+        cluster_id: &str,
+        servers: Vec<String>,
+        former_owner: Option<[u8; 32]>,
+        number: usize,
+    ) -> Result<Self> {
         let mut gateway_secret = SecretBytes::zeroed(32);
         strongroom_crypto::random(gateway_secret.as_mut_bytes()).map_err(Error::other)?;
+        let suffix = if number > 1 { format!(" {number}") } else { String::new() };
         Ok(Self {
             cluster_id: cluster_id.to_owned(),
             servers,
             former_owner,
-            customer_ca: CertificateAuthority::generate(&format!("customerCA of {cluster_id}"))?,
-            kms_ca: CertificateAuthority::generate(&format!("KMS CA of {cluster_id}"))?,
+            customer_ca: CertificateAuthority::generate(&format!(
+                "customerCA{suffix} of {cluster_id}"
+            ))?,
+            kms_ca: CertificateAuthority::generate(&format!("KMS CA{suffix} of {cluster_id}"))?,
             backup_key: SealingKeyPair::generate().map_err(Error::other)?,
             gateway_secret,
+            predecessor: None,
+            last_former_generation: 0,
+            holders: KitHolders::default(),
+            opened_by: Vec::new(),
         })
     }
 
-    /// Writes it, encrypted.
-    pub fn save(&self, path: &Path, passphrase: SecretBytes) -> Result {
-        let contents = KitContents {
-            format: FORMAT,
+    /// A new kit that contains this one. `generation` is that of the gateways' present passwords.
+    pub fn into_successor(self, servers: Vec<String>, generation: u64) -> Result<Self> {
+        let new = Self::generate_numbered(
+            &self.cluster_id,
+            servers,
+            self.former_owner,
+            self.with_predecessors().count() + 1,
+        )?;
+        Ok(Self { predecessor: Some(Box::new(self)), last_former_generation: generation, ..new })
+    }
+
+    /// The same keys, to be saved for these holders.
+    pub fn held_by(self, holders: KitHolders) -> Self {
+        let opened_by =
+            if self.opened_by.is_empty() { holders.names.clone() } else { self.opened_by.clone() };
+        Self { holders, opened_by, ..self }
+    }
+
+    fn to_plaintext(&self) -> Result<Zeroizing<Vec<u8>>> {
+        serde_json::to_vec(&self.contents()).map(Zeroizing::new).map_err(Error::other)
+    }
+
+    fn contents(&self) -> KitContents {
+        KitContents {
+            format: if self.predecessor.is_some() { FORMAT_WITH_PREDECESSOR } else { FORMAT },
             cluster_id: self.cluster_id.clone(),
             servers: self.servers.clone(),
             former_owner: self.former_owner,
@@ -91,34 +147,9 @@ impl RecoveryKit {
             kms_ca_key: self.kms_ca.key.serialize_pem(),
             backup_key: hex(self.backup_key.to_secret_bytes().as_bytes()),
             gateway_secret: hex(self.gateway_secret.as_bytes()),
-        };
-        let plaintext = Zeroizing::new(serde_json::to_vec(&contents).map_err(Error::file(path))?);
-        let sealed = PassphraseSeal::new(passphrase)?.seal(&plaintext)?;
-        Ok(write_atomically(path, pem::encode(PEM_LABEL, &sealed).as_bytes())?)
-    }
-
-    /// Reads a kit. It asks for the passphrase only if the file is one.
-    ///
-    /// # Errors
-    /// If the file is no kit, is damaged, or has another passphrase.
-    pub fn open(path: &Path, passphrase: impl FnOnce() -> Result<SecretBytes>) -> Result<Self> {
-        let sealed = strongroom_files::read(path, |file| pem::one(file, &[PEM_LABEL]))
-            .map_err(|e| Error::file(path)(format!("cannot read the recovery kit: {e}")))?;
-        let plaintext = PassphraseSeal::new(passphrase()?)?.open(&sealed).map_err(|e| match e {
-            strongroom_seal::Error::WrongPassphrase => {
-                Error::file(path)("the passphrase of the recovery kit is wrong")
-            }
-            e @ strongroom_seal::Error::Damaged(_) => {
-                Error::file(path)(format!("the recovery kit is {e}; use another copy"))
-            }
-            e => Error::file(path)(format!("cannot open the recovery kit: {e}")),
-        })?;
-        Self::parse(plaintext.as_bytes(), path)
-    }
-
-    /// Whether this file is a kit, which no command may overwrite.
-    pub fn is_in_file(path: &Path) -> bool {
-        path.is_file() && strongroom_files::read(path, |file| pem::one(file, &[PEM_LABEL])).is_ok()
+            predecessor: self.predecessor.as_ref().map(|it| Box::new(it.contents())),
+            last_former_generation: self.last_former_generation,
+        }
     }
 
     fn parse(plaintext: &[u8], path: &Path) -> Result<Self> {
@@ -126,19 +157,23 @@ impl RecoveryKit {
         struct KitHeader {
             format: u32,
         }
-        // A parser's message could quote a key.
-        let malformed = |part: &str| {
-            Error::file(path)(format!("cannot parse the recovery kit's {part}: use another copy"))
-        };
+        let malformed = |part| malformed(path, part);
         let version: KitHeader =
             serde_json::from_slice(plaintext).map_err(|_| malformed("format number"))?;
-        if version.format != FORMAT {
+        if ![FORMAT, FORMAT_WITH_PREDECESSOR].contains(&version.format) {
             return Err(Error::file(path)(
                 "a newer version wrote this recovery kit: upgrade this program",
             ));
         }
         let contents: KitContents =
             serde_json::from_slice(plaintext).map_err(|_| malformed("contents"))?;
+        Self::from_contents(&contents, path)
+    }
+
+    fn from_contents(contents: &KitContents, path: &Path) -> Result<Self> {
+        let malformed = |part: &str| malformed(path, part);
+        let predecessor =
+            contents.predecessor.as_ref().map(|it| Self::from_contents(it, path)).transpose()?;
         let authority = |name: &str, certificate: &str, key: &str| {
             let der = pem::certificate(certificate.as_bytes()).map_err(|_| malformed(name))?;
             Ok::<_, Error>(CertificateAuthority {
@@ -160,7 +195,46 @@ impl RecoveryKit {
                 Error::file(path)(format!("cannot load the recovery kit's backup key: {e}"))
             })?,
             gateway_secret: secret("gateway secret", &contents.gateway_secret)?,
+            predecessor: predecessor.map(Box::new),
+            last_former_generation: contents.last_former_generation,
+            holders: KitHolders::default(),
+            opened_by: Vec::new(),
         })
+    }
+
+    /// Tells a cluster's kits apart: the beginning of the hash of customerCA's key.
+    pub fn id(&self) -> String {
+        hex(&self.customer_ca.certificate.public_key_sha256()[..8])
+    }
+
+    /// Who can open the file that it came from.
+    pub fn holders(&self) -> &KitHolders {
+        &self.holders
+    }
+
+    /// The kit that this one has replaced.
+    pub fn predecessor(&self) -> Option<&Self> {
+        self.predecessor.as_deref()
+    }
+
+    /// This kit and all earlier ones, newest first.
+    pub fn with_predecessors(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |kit| kit.predecessor())
+    }
+
+    /// Whether this is its customerCA.
+    pub fn has_ca(&self, customer_ca: &Certificate) -> bool {
+        self.customer_ca.certificate.public_key == customer_ca.public_key
+    }
+
+    /// This kit or the earlier one with that customerCA.
+    pub fn kit_of(&self, customer_ca: &Certificate) -> Option<&Self> {
+        self.with_predecessors().find(|kit| kit.has_ca(customer_ca))
+    }
+
+    /// The kit that has made the gateways' passwords of this generation, unless a restore has counted it again.
+    pub fn kit_of_generation(&self, generation: u64) -> &Self {
+        self.with_predecessors().find(|kit| generation > kit.last_former_generation).unwrap_or(self)
     }
 
     /// `cluster-…`.
@@ -206,6 +280,11 @@ impl RecoveryKit {
     }
 }
 
+/// A parser's own message could quote a key.
+fn malformed(path: &Path, part: &str) -> Error {
+    Error::file(path)(format!("cannot parse the recovery kit's {part}: use another copy"))
+}
+
 /// For a process that holds a kit or a token: it is never dumped, wipes what it frees, and is locked in memory if its
 /// limit allows.
 pub fn protect_memory() -> Result {
@@ -220,48 +299,5 @@ pub fn protect_memory() -> Result {
 impl fmt::Debug for RecoveryKit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "RecoveryKit({})", self.cluster_id)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_another_format_is_blamed_on_a_newer_version() {
-        let error = |json: &str| {
-            RecoveryKit::parse(json.as_bytes(), Path::new("kit")).unwrap_err().to_string()
-        };
-        assert!(error(r#"{"format":2}"#).contains("a newer version"));
-        assert!(error(r#"{"format":1}"#).contains("cannot parse the recovery kit's contents"));
-    }
-
-    #[test]
-    fn kit_opens_only_with_its_passphrase_also_after_windows_saved_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("recovery-kit");
-        let passphrase = |text: &'static str| move || Ok(SecretBytes::copied(text.as_bytes()));
-        let kit = RecoveryKit::generate("cluster-abcdefghijk", vec!["hsm1".into()], None).unwrap();
-        kit.save(&path, passphrase("right")().unwrap()).unwrap();
-        let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
-
-        let opened = RecoveryKit::open(&path, passphrase("right")).unwrap();
-        assert_eq!(opened.backup_key().public_key(), kit.backup_key().public_key());
-        assert_eq!(opened.customer_ca().pem(), kit.customer_ca().pem());
-        assert_eq!(
-            opened.gateway_password(GatewayKind::Kms, 2),
-            kit.gateway_password(GatewayKind::Kms, 2)
-        );
-        assert_ne!(
-            opened.gateway_password(GatewayKind::Kms, 3),
-            kit.gateway_password(GatewayKind::Kms, 2)
-        );
-        assert_ne!(
-            kit.gateway_password(GatewayKind::Kmip, 2),
-            kit.gateway_password(GatewayKind::Kms, 2)
-        );
-        let refusal = RecoveryKit::open(&path, passphrase("wrong")).unwrap_err();
-        assert!(refusal.to_string().contains("passphrase of the recovery kit is wrong"));
     }
 }

@@ -74,6 +74,8 @@ fn restore_and_compare(
     let age = backup_age(&backup);
     progress.step(format_args!("{}: {age} old", file.display()));
 
+    let owner = strongroom_pki::Certificate::from_der(&backup.trust_anchor).ok();
+    let kit = kit.map(|kit| owner.and_then(|owner| kit.kit_of(&owner)).unwrap_or(kit));
     let file_key = kit.map(|kit| kit_file_key(kit, file)).transpose()?;
     let transfer =
         |restore| BackupTransfer { restore, file_key: file_key.as_ref(), successor: None };
@@ -129,7 +131,7 @@ fn kit_file_key(kit: &RecoveryKit, file: &Path) -> Result<SecretBytes> {
     let key = open_backup_file_key(file, kit.backup_key()).map_err(Error::file(file))?;
     key.ok_or_else(|| {
         Error::file(file)(
-            "this recovery kit does not open the backup: it is another cluster's, or altered",
+            "this recovery kit does not open the backup: it is another cluster's or a newer kit's, or altered",
         )
     })
 }

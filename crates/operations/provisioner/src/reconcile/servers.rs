@@ -151,9 +151,11 @@ pub fn certify_newest_key(
         }
     }
     progress.step("the cluster's new key signed with the recovery kit");
-    if let Ok(ConnectTarget::Cluster(cluster)) =
+    if let Ok(ConnectTarget::Cluster(mut cluster)) =
         client_config::read(cluster_dir).map(|config| config.target)
     {
+        // The file may still have the former kit's CA, whose clients are never shown this key.
+        cluster.hsm_ca = strongroom_client::config::HsmCa::Inline(kit.customer_ca().pem());
         client_config::wait_until_shown(&pin, &cluster);
     }
     Ok(())
@@ -288,6 +290,8 @@ pub fn write_client_config(
     let still_named = old_servers.iter().filter(|server| servers.contains(server)).count();
     let advice = if old_servers.is_empty() {
         "copy it to each client, and set STRONGROOM_CONFIG to its path".to_owned()
+    } else if status.ownership.as_ref().is_some_and(|it| it.former_identity.is_some()) {
+        "all clients need it before `strongroom kit rotate --finish`".to_owned()
     } else if !old_pins.is_empty() && old_pins != [key] {
         "it pins the cluster's new key, so CLIENTS NEED IT NOW".to_owned()
     } else if still_named == old_servers.len() && still_named * 2 <= servers.len() {
@@ -360,7 +364,7 @@ mod tests {
     use rcgen::{CertificateParams, DnType, KeyPair};
 
     use super::*;
-    use crate::kit::certificates::CallerRole;
+    use crate::kit::callers::CallerRole;
 
     const CLUSTER: &str = "cluster-abcdefghijk";
 

@@ -85,6 +85,9 @@ pub(crate) struct TrustOptions {
     /// The owner's certificate, customerCA, or a client.json that has it [default: the region's]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
+    /// After `kit rotate`: also trust the earlier customerCAs in this file [default: the region's, without --ca]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) former_ca: Option<PathBuf>,
     /// Also trust the audit key with this SHA-256, as `audit status` prints it: for an HSM without an owner
     #[arg(long, value_name = "HEX")]
     pub(crate) key: Vec<String>,
@@ -186,6 +189,13 @@ impl TrustOptions {
         if let Some(ca) = &ca {
             let der = read_ca(ca)?;
             trust = TrustAnchors::under(&der).map_err(Error::file(ca))?;
+            let own =
+                strongroom_provisioner::directory::OwnerDir::new(&region).former_customer_cas();
+            if let Some(file) =
+                self.former_ca.clone().or((self.ca.is_none() && own.exists()).then_some(own))
+            {
+                trust = strongroom_audit_tools::verify::with_former_cas(trust, &file)?;
+            }
         } else if self.key.is_empty() {
             bail!("no trust anchor: give --ca customerCA.crt, or --key");
         }

@@ -1,0 +1,211 @@
+//! `strongroom kit`: check, split and replace a recovery kit.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use strongroom_client::Config;
+use strongroom_crypto::SecretBytes;
+use strongroom_kmip::KmipOwner;
+use strongroom_owner::rotation::{self, KmipAuthority};
+use strongroom_owner::{OwnerPrompts as _, OwnerSecret, OwnerSession, kit_files};
+use strongroom_provisioner::kit::{KitFile, RecoveryKit, protect_memory};
+use strongroom_provisioner::{Error, Result, bail};
+use zeroize::Zeroizing;
+
+use super::arguments::ClusterOptions;
+use super::holders::HolderOptions;
+use super::prompts::{TerminalPrompts, read_secret};
+use super::{print, progress};
+
+#[derive(Subcommand)]
+pub(crate) enum KitCommand {
+    /// Check that a kit or one holder's share opens. It needs no cluster, and no other holder
+    Check(OneFile),
+    /// Give a kit or a share a new passphrase. Copies of the file keep the old one
+    Passphrase {
+        #[command(flatten)]
+        file: OneFile,
+        /// A file whose first line is the new passphrase [default: ask]
+        #[arg(long, value_name = "FILE")]
+        new_passphrase_file: Option<PathBuf>,
+    },
+    /// Write the same kit for new holders. That revokes nothing: see `kit rotate`
+    Split {
+        /// The new file. Each share is written beside it, as FILE.NAME.share
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        #[command(flatten)]
+        options: NewKitOptions,
+    },
+    /// Replace the kit and all secrets of the cluster, while clients keep working
+    ///
+    /// The old kit then adds no server, signs no key and opens no new backup. If it is interrupted, repeat it. Hand out
+    /// the new client files, and then run it with --finish and the new kit.
+    Rotate {
+        /// The new kit's file. Each share is written beside it, as FILE.NAME.share
+        #[arg(long, value_name = "FILE", required_unless_present = "finish")]
+        out: Option<PathBuf>,
+        #[command(flatten)]
+        options: NewKitOptions,
+        /// The second step: stop serving clients that have the old files
+        #[arg(long, conflicts_with_all = ["out", "holder", "no_holders", "new_passphrase_file"])]
+        finish: bool,
+        /// Ask for no confirmation
+        #[arg(long)]
+        yes: bool,
+        /// A file whose first line is the password of `admin`, who unlocks a gateway's user [default: ask, if it is needed]
+        #[arg(long, value_name = "FILE")]
+        admin_password_file: Option<PathBuf>,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct OneFile {
+    /// A recovery kit, or a share
+    file: PathBuf,
+    /// A file whose first line is its passphrase [default: ask]
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+}
+
+#[derive(Args)]
+pub(crate) struct NewKitOptions {
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    #[command(flatten)]
+    holders: HolderOptions,
+    /// Without holders: a file whose first line is the new kit's passphrase [default: ask]
+    #[arg(long, value_name = "FILE", conflicts_with = "holder")]
+    new_passphrase_file: Option<PathBuf>,
+}
+
+pub(crate) fn run(command: KitCommand) -> Result {
+    protect_memory()?;
+    match command {
+        KitCommand::Check(file) => check(&file),
+        KitCommand::Passphrase { file, new_passphrase_file } => {
+            let (contents, old) = file.read()?;
+            let names = ("passphrase", "--new-passphrase-file");
+            let new = || {
+                read_secret(OwnerSecret::Passphrase, true, new_passphrase_file.as_deref(), names)
+            };
+            contents.change_passphrase(&file.file, &old, new)?;
+            print(format_args!(
+                "{} has the new passphrase.\n! Its older copies keep the old one. If that has leaked, run `strongroom kit rotate`.",
+                file.file.display()
+            ));
+            Ok(())
+        }
+        KitCommand::Split { out, options } => split(&out, &options),
+        KitCommand::Rotate { out, options, yes, admin_password_file, .. } => {
+            let (cluster, _lock) = (&options.cluster, options.cluster.lock_for_changes()?);
+            let mut prompts = if out.is_some() { options.prompts() } else { cluster.prompts() };
+            (prompts.claim.yes, prompts.claim.admin_password_file) = (yes, admin_password_file);
+            let Some(out) = out else {
+                return rotation::finish::<KmipCa>(
+                    &cluster.open_session(&prompts)?,
+                    &prompts,
+                    &progress(),
+                );
+            };
+            let dir = cluster.owner_dir()?;
+            rotation::begin::<KmipCa>(&dir, (&cluster.kit.file(&dir), &out), &prompts, &progress())
+        }
+    }
+}
+
+impl OneFile {
+    fn read(&self) -> Result<(KitFile, SecretBytes)> {
+        let contents = KitFile::read(&self.file)?;
+        if let (KitFile::Split(split), None) = (&contents, contents.holder()) {
+            bail!(
+                "{} has no passphrase, and needs {}: name a holder's share",
+                self.file.display(),
+                split.kit.holders
+            );
+        }
+        let name = format!("passphrase of {}", contents.holder().unwrap_or("the recovery kit"));
+        let passphrase = read_secret(
+            OwnerSecret::Passphrase,
+            false,
+            self.passphrase_file.as_deref(),
+            (&name, "--passphrase-file"),
+        )?;
+        Ok((contents, passphrase))
+    }
+}
+
+impl NewKitOptions {
+    fn prompts(&self) -> TerminalPrompts {
+        let mut prompts = self.cluster.prompts().for_second_kit(self.new_passphrase_file.clone());
+        prompts.holders = self.holders.clone();
+        prompts
+    }
+}
+
+fn check(file: &OneFile) -> Result {
+    match file.read()? {
+        (KitFile::Whole(sealed), passphrase) => {
+            let kit = RecoveryKit::from_whole(&file.file, &sealed, &passphrase)?;
+            print(format_args!("The kit {} of {} is intact.", kit.id(), kit.cluster_id()));
+        }
+        (KitFile::Split(share), passphrase) => {
+            let (holder, kit) =
+                (share.open(&passphrase).map_err(Error::file(&file.file))?.holder, &share.kit);
+            print(format_args!(
+                "The share of {holder} is intact. The kit {} of {} needs {}.",
+                kit.kit_id, kit.cluster_id, kit.holders
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn split(out: &Path, options: &NewKitOptions) -> Result {
+    if !options.holders.is_given() || out.exists() {
+        bail!(
+            "name the holders with --holder and --threshold, and a file that does not exist yet with --out"
+        );
+    }
+    let (prompts, dir) = (options.prompts(), options.cluster.owner_dir());
+    let holders = prompts.new_holders(&Default::default())?;
+    let file = match options.cluster.kit.named_file() {
+        Some(file) => file,
+        None => options.cluster.owner_dir()?.kit_file(),
+    };
+    let kit = kit_files::open(&file, OwnerSecret::OriginalPassphrase, &prompts)?;
+    dir.iter().try_for_each(|dir| {
+        strongroom_owner::directory::is_of_former_kit(dir, &kit, &file).map(drop)
+    })?;
+    let kit = kit.held_by(holders);
+    kit_files::save(&kit, out, &prompts, &progress())?;
+    if let Err(e) = dir.and_then(|dir| OwnerSession::new(&dir, kit)?.record_holders()) {
+        print(format_args!(
+            "! The cluster's reports show these holders only after `strongroom renew` with their shares: {e}"
+        ));
+    }
+    print(
+        "! This revokes nothing: the earlier kit and shares work until `strongroom kit rotate`. Destroy all their copies.",
+    );
+    Ok(())
+}
+
+struct KmipCa(KmipOwner);
+
+impl KmipAuthority for KmipCa {
+    fn open(config: Config, pin: Zeroizing<String>) -> Result<Self> {
+        Ok(Self(KmipOwner::open(config, pin)?))
+    }
+
+    fn prepare(&self, rotation_id: &str) -> Result<bool> {
+        self.0.prepare_new_ca(rotation_id).map_err(Error::other)
+    }
+
+    fn activate(&self) -> Result {
+        self.0.activate_new_ca().map_err(Error::other)
+    }
+
+    fn certificates(&self) -> Result<String> {
+        self.0.ca_certificate().map_err(Error::other)
+    }
+}
