@@ -246,6 +246,7 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
             (Vec::new(), state.user(*user).map(|user| user.name.clone()).unwrap_or_default())
         }
         Command::ActivateCluster { .. } => (Vec::new(), "admin".to_owned()),
+        Command::UseKey { handle, .. } if handle.0 == 0 => (Vec::new(), String::new()),
         Command::DestroyObject { handle }
         | Command::SetMeta { handle, .. }
         | Command::SetRules { handle, .. }

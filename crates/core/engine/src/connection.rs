@@ -50,6 +50,8 @@ pub(crate) struct RequestHeader {
     pub(crate) batched: bool,
     /// It has turned out to be a short use of a key.
     pub(crate) short: bool,
+    /// It got a key without its quorum because it looks like a retry, so it may only return the first result.
+    pub(crate) retry_only: bool,
 }
 
 /// One client connection. Belongs to one thread.
@@ -156,8 +158,15 @@ impl Connection {
         let seen = LogIndex(seen_index);
         let needs = needs_index.map_or(seen, |needs| LogIndex(needs).min(seen));
         let batched = pace == i32::from(Pace::Batched);
-        self.header =
-            RequestHeader { sequence, lowest_unanswered, session, seen, batched, short: false };
+        self.header = RequestHeader {
+            sequence,
+            lowest_unanswered,
+            session,
+            seen,
+            batched,
+            short: false,
+            retry_only: false,
+        };
         self.saw = LogIndex(0);
         self.conditions = conditions;
         let taken = self.take_approvals(approvals, access);

@@ -1,12 +1,12 @@
-//! The token keys from which a private key of BIP-32 was derived.
+//! The token keys from which a private key of BIP-32 was derived, or which lay on its path.
 //!
 //! Their quorum and policy bind the key too, and its uses count against their limits. The key lists them in
 //! [`CKA_STRONGROOM_ANCESTORS`], which no template can set. Destroying an ancestor must not set its descendants free: the
 //! vault refuses that while token keys descend from it, and a session key stops working.
 
-use cryptoki_sys::CKR_KEY_FUNCTION_NOT_PERMITTED;
+use cryptoki_sys::{CKO_PRIVATE_KEY, CKR_KEY_FUNCTION_NOT_PERMITTED};
 
-use crate::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
+use crate::attributes::bip32::{CKA_STRONGROOM_ANCESTORS, CKK_BIP32};
 use crate::guard::{AttackGuard, is_enforced};
 use crate::quorum::Service;
 use crate::refusal::prohibited;
@@ -34,19 +34,60 @@ pub(crate) fn ancestors(meta: &ObjectMetadata) -> impl Iterator<Item = Ancestor>
     })
 }
 
+/// The check value of a private key of BIP-32; `None` for other objects.
+pub(crate) fn wallet_check_value(meta: &ObjectMetadata) -> Option<[u8; 3]> {
+    meta.check_value.filter(|_| meta.class == CKO_PRIVATE_KEY && meta.key_type == Some(CKK_BIP32))
+}
+
 impl State {
-    /// Notes in `child` that it descends from `parent` and from the parent's ancestors.
-    pub fn record_ancestors(&self, parent: &Object, child: &mut ObjectMetadata) {
-        let own = Ancestor { handle: parent.handle, was_guarded: false };
+    /// Whether any private token key of BIP-32 could lie below `parent`.
+    #[must_use]
+    pub fn has_other_wallet_keys(&self, parent: &Object) -> bool {
+        self.objects
+            .wallet_keys()
+            .iter()
+            .any(|(_, key)| parent.governing_keys().all(|it| it != *key))
+    }
+
+    /// The private token keys of BIP-32 with this check value, oldest first. Different keys can have the same one.
+    pub fn wallet_keys(&self, check_value: [u8; 3]) -> impl Iterator<Item = &Object> {
+        let range = (check_value, Handle(0))..=(check_value, Handle(u64::MAX));
+        self.objects.wallet_keys().range(range).filter_map(|(_, key)| self.object(*key))
+    }
+
+    /// Notes in `child` that it descends from `parent`, the parent's ancestors, and the token keys `on_path`.
+    ///
+    /// # Errors
+    /// CKR_ACTION_PROHIBITED if a key on the path adds a second quorum: [`State::quorum_key`] would enforce only one.
+    pub fn record_ancestors(
+        &self,
+        parent: &Object,
+        on_path: &[Handle],
+        child: &mut ObjectMetadata,
+    ) -> Result<(), Refusal> {
+        let has_quorum = |key: &Handle| self.access(*key).is_some_and(|it| it.highest_quorum() > 1);
+        let on_path = on_path.iter().copied();
+        if let Some(key) = on_path.clone().rfind(has_quorum)
+            && parent.governing_keys().chain(on_path.clone()).filter(has_quorum).count() > 1
+        {
+            return Err(prohibited(format!(
+                "several keys on this path have a quorum: derive from key {key:#x} instead"
+            )));
+        }
+        let added = [parent.handle]
+            .into_iter()
+            .chain(on_path)
+            .map(|handle| Ancestor { handle, was_guarded: false });
         let entry = |Ancestor { handle, was_guarded }| {
             let is_guarded = was_guarded || self.is_guarded(handle);
             (handle.0 | if is_guarded { WAS_GUARDED_BIT } else { 0 }).to_le_bytes()
         };
-        let all = ancestors(&parent.meta).chain([own]).filter(|it| !it.handle.is_session());
+        let all = ancestors(&parent.meta).chain(added).filter(|it| !it.handle.is_session());
         let list: Vec<u8> = all.flat_map(entry).collect();
         if !list.is_empty() && is_enforced(AttackGuard::Ancestry) {
             child.more.insert(CKA_STRONGROOM_ANCESTORS, list);
         }
+        Ok(())
     }
 
     /// The key whose approvals a use or change of `object` needs, if any: itself or an ancestor.

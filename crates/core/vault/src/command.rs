@@ -366,9 +366,9 @@ pub enum Command {
     },
     /// A use of a key for which approvals are needed: uses the token up, and changes nothing else.
     UseKey {
-        /// The key.
+        /// The key; 0 with `User`.
         handle: Handle,
-        /// `KeyUsage` or `KeyManagement`.
+        /// `KeyUsage` or `KeyManagement`; `User` when an admin replicates from this cluster.
         service: Service,
     },
     /// A new quorum token, of the login that asks.

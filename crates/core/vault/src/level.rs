@@ -54,6 +54,10 @@ pub const TAKES_CALLER_IV: u32 = 2;
 pub const AGREES_ON_DEPARTURES: u32 = 3;
 /// The first level with [`State::ownership`].
 pub const HAS_OWNERSHIP: u32 = 3;
+/// The first level at which an admin can spend a `user` token on either side of a key's replication, and at a user's source.
+pub const REPLICATION_HAS_QUORUM: u32 = 3;
+/// The first level at which `apply` refuses to restart the use count of a permanent policy.
+pub(crate) const KEEPS_PERMANENT_USE_COUNT: u32 = 3;
 /// The first level with [`State::fence_ends`].
 pub(crate) const RECORDS_FENCE_ENDS: u32 = 3;
 /// The first level at which [`State::last_change`] is stored.

@@ -32,7 +32,7 @@ pub const TOKEN_SECONDS_MAX: u32 = 86_400;
 /// A token's purpose. The numbers are in the token's bytes and on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Service {
-    /// Creating or deleting a user, or changing another user's password or MFA.
+    /// Creating or deleting a user, changing another user's password or MFA, or replicating as an admin.
     User = 3,
     /// Quorum values.
     Quorum = 4,

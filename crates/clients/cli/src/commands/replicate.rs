@@ -1,10 +1,12 @@
 //! `key replicate` and `user replicate`: from one cluster to a clone of it. The data is masked: only HSMs open it.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
-use strongroom_wire::message::{ExtractMasked, InsertMasked, MaskingKeysReply};
+use strongroom_wire::message::{Approval, ExtractMasked, InsertMasked, MaskingKeysReply};
 
-use super::{Session, users};
+use super::{Session, tokens, users};
 use crate::error::{Result, bail};
 use crate::grammar::{Command, KeyCommand, UserCommand};
 
@@ -24,24 +26,32 @@ pub(crate) fn run(
             );
         }
     }
-    let what = match command {
-        Command::Key(KeyCommand::Replicate { filter, .. }) => {
-            ExtractMasked { handle: source.find_one(filter)?, ..ExtractMasked::default() }
-        }
-        Command::User(UserCommand::Replicate { user, .. }) => ExtractMasked {
-            user: user.username.clone(),
-            role: user.role.wire().into(),
-            ..ExtractMasked::default()
-        },
+    let (clusters, what) = match command {
+        Command::Key(KeyCommand::Replicate { filter, clusters }) => (
+            clusters,
+            ExtractMasked { handle: source.find_one(filter)?, ..ExtractMasked::default() },
+        ),
+        Command::User(UserCommand::Replicate { user, clusters }) => (
+            clusters,
+            ExtractMasked {
+                user: user.username.clone(),
+                role: user.role.wire().into(),
+                ..ExtractMasked::default()
+            },
+        ),
         _ => bail!("Internal error: expected a replicate command. Please report it"),
     };
+    // Read both files before a token is spent.
+    let read = |path: Option<&Path>| path.map(tokens::read_approval).transpose();
+    let source_approval = read(clusters.approval.as_deref())?;
+    let destination_approval = read(clusters.destination_approval.as_deref())?;
     let name = what.user.clone();
     let keys = destination.masking_keys()?;
     let MaskingKeysReply { fingerprints, cluster_id } = keys;
     let extract = ExtractMasked { cluster_id, fingerprints, ..what };
-    let masked = source.extract_masked(extract)?;
+    let masked = with_approval(source, source_approval, |it| it.extract_masked(extract))?;
     let insert = InsertMasked { masked: masked.masked };
-    match destination.insert_masked(insert)? {
+    match with_approval(destination, destination_approval, |it| it.insert_masked(insert))? {
         Some(handle) => Ok(json!({
             "key": destination.show(handle)?, "message": "Successfully replicated key"
         })),
@@ -49,4 +59,17 @@ pub(crate) fn run(
             "user": users::find(destination, &name)?, "message": "Successfully replicated user"
         })),
     }
+}
+
+fn with_approval<T>(
+    session: &mut Session,
+    approval: Option<Approval>,
+    call: impl FnOnce(&mut Session) -> T,
+) -> T {
+    if let Some(approval) = approval {
+        session.approve_next(approval);
+    }
+    let result = call(session);
+    session.clear_approvals();
+    result
 }

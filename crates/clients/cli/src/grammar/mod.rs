@@ -231,7 +231,7 @@ impl UserCommand {
     }
 }
 
-/// `--source-cluster-id`, `--destination-cluster-id`
+/// `--source-cluster-id`, `--destination-cluster-id`, and each cluster's approval
 #[derive(Args)]
 pub(crate) struct BetweenArgs {
     /// Source cluster ID.
@@ -240,6 +240,12 @@ pub(crate) struct BetweenArgs {
     /// Destination cluster ID.
     #[arg(long, value_name = "DESTINATION_CLUSTER_ID")]
     pub(crate) destination_cluster_id: String,
+    /// File with a signed quorum token of the source cluster, if it needs approval.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) approval: Option<PathBuf>,
+    /// File with a signed quorum token of the destination cluster, if it needs approval.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) destination_approval: Option<PathBuf>,
 }
 
 /// `--username`, `--role`

@@ -54,12 +54,8 @@ impl Connection {
         Some(self.approvals.remove(at))
     }
 
-    /// Uses up the approval that came for a use of a key, before it is used.
+    /// Uses up the approval that came for a use of a key, before it is used. An admin's service has handle 0.
     pub(crate) fn use_approval(&mut self, service: Service, handle: Handle) -> Result<(), Error> {
-        // A change that ran already used it up then.
-        if self.remembered()?.is_some() {
-            return Ok(());
-        }
         let approval = self.approval_for(handle).ok_or_else(|| service.lacking())?;
         let command = Box::new(Command::UseKey { handle, service });
         self.step(self.actor(), Command::Approved { approval, command })?;

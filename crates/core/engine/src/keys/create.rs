@@ -276,10 +276,12 @@ impl Connection {
             metas.iter().map(|meta| meta.flags.contains(AttributeFlags::TOKEN)).collect();
         let tokens = is_token.iter().filter(|token| **token).count();
         let other = || Error::arguments("another request already used this sequence number");
+        let retry_only = self.header.retry_only;
+        let first_run = || if retry_only { Err(other()) } else { Ok(None) };
         let token = match tokens {
             0 => Vec::new(),
             _ => match self.remembered()? {
-                None => return Ok(None),
+                None => return first_run(),
                 Some(Outcome::Created(made)) if made.len() == tokens => made,
                 Some(_) => return Err(other()),
             },
@@ -290,7 +292,7 @@ impl Connection {
             match self.client()?.objects.made_for(sequence) {
                 Some(made) if made.len() + tokens == metas.len() => made,
                 Some(_) => return Err(other()),
-                None if tokens == 0 => return Ok(None),
+                None if tokens == 0 => return first_run(),
                 None => bail!(
                     CKR_FUNCTION_FAILED,
                     "the key pair was created, but its session key was lost when an HSM failed"

@@ -14,10 +14,12 @@ use cryptoki_sys::*;
 use prost::Message;
 use strongroom_crypto::symmetric::{self, AeadKey};
 use strongroom_vault::attributes::bip32::CKA_STRONGROOM_ANCESTORS;
+use strongroom_vault::level::REPLICATION_HAS_QUORUM;
+use strongroom_vault::quorum::Service;
 use strongroom_vault::rules::Rules;
 use strongroom_vault::{
     Action, Command, Handle, KeyPermissions, NewObject, Object, ObjectId, ObjectMetadata, Outcome,
-    PasswordVerifier, Role, Signer, State, User, codec,
+    PasswordVerifier, Refusal, Role, Signer, State, User, codec,
 };
 use strongroom_wire::limits;
 use strongroom_wire::message::{
@@ -130,9 +132,10 @@ impl Connection {
     }
 
     fn extracted(&mut self, request: &ExtractMasked) -> Result<message::Outcome, Error> {
+        let quorum = self.source_quorum(Handle(request.handle))?;
         let (key, user) = match request.handle {
             0 => (None, Some(self.user_body(request)?)),
-            handle => (Some(self.key_body(Handle(handle))?), None),
+            handle => (Some(self.key_body(Handle(handle), &request.cluster_id)?), None),
         };
         let time_ms = (self.engine.clock)();
         let body =
@@ -142,10 +145,53 @@ impl Connection {
         if masked.len() > limits::DATA_BYTES_MAX {
             bail!(CKR_DATA_LEN_RANGE, "the key is too long to be replicated");
         }
+        // Last, so that a failure does not spend the token.
+        if let Some((service, key)) = quorum {
+            self.require_approval(service, "source", "--approval")?;
+            self.use_approval(service, key)?;
+        }
         Ok(message::Outcome::Masked(MaskedReply { masked }))
     }
 
-    fn key_body(&mut self, handle: Handle) -> Result<KeyBody, Error> {
+    /// The quorum that the caller needs to replicate a key, or for handle 0 a user. The destination may be an old copy
+    /// that one person controls, so its quorum values protect nothing.
+    fn source_quorum(&mut self, handle: Handle) -> Result<Option<(Service, Handle)>, Error> {
+        if self.needs_admin_quorum()? {
+            return Ok(Some((Service::User, Handle(0))));
+        }
+        if handle == Handle(0) {
+            return Ok(None);
+        }
+        let service = Service::KeyManagement;
+        let (_, key) = self.look_up(handle, |state, who, object| {
+            Ok(state.quorum_key(service, object).filter(|_| who.role() != Some(Role::Admin)))
+        })?;
+        Ok(key.map(|key| (service, key)))
+    }
+
+    /// Whether the caller is an admin who needs the `user` quorum. Fails if the level is too low to spend its token.
+    fn needs_admin_quorum(&mut self) -> Result<bool, Error> {
+        self.view(|state, who| {
+            let needed =
+                who.role() == Some(Role::Admin) && state.needs_quorum(Service::User, Handle(0));
+            if needed {
+                state.require_level(REPLICATION_HAS_QUORUM)?;
+            }
+            Ok(needed)
+        })
+    }
+
+    /// Refuses a request without an approval, and names the cluster that needs one.
+    fn require_approval(&self, service: Service, side: &str, option: &str) -> Result<(), Error> {
+        if !self.approvals.is_empty() {
+            return Ok(());
+        }
+        let Refusal { ckr, message } = service.lacking();
+        let name = if service.is_of_key() { "key-management" } else { "user" };
+        bail!(ckr, "{message}: pass a signed `{name}` token of the {side} cluster with {option}");
+    }
+
+    fn key_body(&mut self, handle: Handle, destination: &str) -> Result<KeyBody, Error> {
         let VisibleObject::Token(object) = self.object(handle)? else {
             bail!("a session key can't be replicated: use a token key");
         };
@@ -159,6 +205,10 @@ impl Connection {
                     CKR_ACTION_PROHIBITED,
                     "the key has an ancestor's quorum or policy: replicate that key, and derive this one there"
                 );
+            }
+            // The owner could destroy the key and insert it again, with a new count.
+            if destination == state.cluster_id() {
+                state.check_count_may_restart(object.handle)?;
             }
             let access = key_access(state, object.handle);
             // The copy is a first version that does not rotate by itself.
@@ -279,6 +329,9 @@ impl Connection {
             let (manage_quorum, use_quorum) = (given.manage_quorum, given.use_quorum);
             Ok((user(&body.owner)?, KeyPermissions { shared, manage_quorum, use_quorum }))
         })?;
+        if self.needs_admin_quorum()? {
+            self.require_approval(Service::User, "destination", "--destination-approval")?;
+        }
         let blob = self.engine.masking.mask(domain, id, &content)?;
         let object = NewObject { id, owner, meta, blob };
         let rules = Box::new(rules);
@@ -292,6 +345,10 @@ impl Connection {
 
     fn insert_user(&mut self, body: &UserBody) -> Result<(), Error> {
         let role = self.requested_role(body.role)?;
+        self.may(&Action::ManageUsers)?;
+        if self.read_state(|state| state.needs_quorum(Service::User, Handle(0))) {
+            self.require_approval(Service::User, "destination", "--destination-approval")?;
+        }
         let signer = (!body.signer.is_empty()).then(|| Signer {
             public_key: body.signer.clone(),
             mfa: body.mfa,

@@ -90,6 +90,10 @@ impl Connection {
     pub(crate) fn set_key_rules(&mut self, request: SetKeyRules) -> Result<(), Error> {
         let handle = self.token_key(request.handle)?;
         let change = Box::new(change_of(request)?);
+        // Below level 3, `apply` does not check this.
+        if change.uses_max.is_some() || change.rate.is_some() {
+            self.read_state(|state| state.check_count_may_restart(handle))?;
+        }
         self.change(Command::SetRules { handle, change })?;
         Ok(())
     }

@@ -4,13 +4,14 @@ use cryptoki_sys::*;
 use strongroom_crypto::bip32::{self, CKK_BIP32, NodeInfo, TreeCurve, VersionBytes};
 use strongroom_crypto::{Key, MechanismKind};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
-use strongroom_vault::{AttributeFlags, Handle, Object};
+use strongroom_vault::{Action, AttributeFlags, Handle, Object};
 use strongroom_wire::message::{DeriveKeyPair, Mechanism, Outcome};
 
 use crate::audit::uses::KeyOperation;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
 use crate::keys::create::{self, PendingObject};
+use crate::keys::objects::VisibleObject;
 use crate::keys::{extended, template};
 use crate::masking::content::ObjectContent;
 use crate::mechanisms::derive::{DERIVE, inherit};
@@ -47,8 +48,15 @@ impl Connection {
         if let Some(made) = self.made_before(&metas)? {
             return create::pair_reply(&made);
         }
-        metas.into_iter().try_for_each(|meta| self.may_create(meta))?;
         let (key, info) = derive(&base, curve, &request)?;
+        if let [_, private] = &mut drafts[..] {
+            let on_path = match self.read_state(|state| state.has_other_wallet_keys(parent)) {
+                true => self.token_keys_on_path(&base, curve, &request.path, &key)?,
+                false => Vec::new(),
+            };
+            self.read_state(|state| state.record_ancestors(parent, &on_path, &mut private.meta))?;
+        }
+        drafts.iter().try_for_each(|draft| self.may_create(&draft.meta))?;
         let halves =
             [key.public_key().ok_or(Error::Bug("the derived key has no public key"))?, key];
         let objects = pending_objects(drafts, halves, &info, &base)?;
@@ -74,7 +82,7 @@ impl Connection {
     }
 
     fn draft_private_child(
-        &mut self,
+        &self,
         parent: &Object,
         given: &[Attribute],
     ) -> Result<ObjectDraft, Error> {
@@ -87,8 +95,55 @@ impl Connection {
         let mut draft =
             self.draft_half(CreationMethod::GeneratePrivate, CKO_PRIVATE_KEY, &given)?;
         inherit(&mut draft.meta.flags, parent.meta.flags);
-        self.read_state(|state| state.record_ancestors(parent, &mut draft.meta));
         Ok(draft)
+    }
+
+    /// The caller's token keys on the way from `base` down to `child`. Their quorum and policy bind the child, or it
+    /// would escape an account's by being derived from the seed.
+    fn token_keys_on_path(
+        &mut self,
+        base: &ObjectContent,
+        curve: TreeCurve,
+        path: &[u32],
+        child: &Key,
+    ) -> Result<Vec<Handle>, Error> {
+        let mut found = Vec::new();
+        for (key, _) in intermediate_nodes(base, curve, path)? {
+            found.extend(self.token_keys_equal_to(&key, true)?);
+        }
+        found.extend(self.token_keys_equal_to(child, false)?);
+        Ok(found)
+    }
+
+    /// The caller's token keys that hold `key` and have a quorum or a policy. `with_oldest` adds the oldest one, which may
+    /// get a policy later. Listing all would let a program that derives one key at each start grow the list without bound.
+    fn token_keys_equal_to(&mut self, key: &Key, with_oldest: bool) -> Result<Vec<Handle>, Error> {
+        let check_value =
+            key.check_value().ok_or(Error::Bug("the derived key has no check value"))?;
+        let candidates: Vec<(Handle, bool)> = self.view(|state, who| {
+            let owned = state
+                .wallet_keys(check_value)
+                .filter(|it| state.authorise(who, &Action::Own(it)).is_ok());
+            Ok(owned.map(|it| (it.handle, state.is_guarded(it.handle))).collect())
+        })?;
+        let mut found = Vec::new();
+        for (handle, is_guarded) in candidates {
+            if (is_guarded || (with_oldest && found.is_empty())) && self.holds_key(handle, key)? {
+                found.push(handle);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether a token object holds `key`; false if it has been destroyed meanwhile.
+    fn holds_key(&mut self, handle: Handle, key: &Key) -> Result<bool, Error> {
+        let Some(object) = self.read_state(|state| state.object(handle).cloned()) else {
+            return Ok(false);
+        };
+        match VisibleObject::Token(Box::new(object)).content(self) {
+            Err(_) if self.read_state(|state| state.object(handle).is_none()) => Ok(false),
+            content => Ok(bip32::identifier(content?.key()?) == bip32::identifier(key)),
+        }
     }
 }
 
@@ -129,6 +184,27 @@ fn derive(
         )));
     }
     Ok(bip32::descendant(base.key()?, info, path)?)
+}
+
+/// The keys between `base` and the end of `path`, without either. Below a seed, the first is the master key.
+fn intermediate_nodes(
+    base: &ObjectContent,
+    curve: TreeCurve,
+    path: &[u32],
+) -> Result<Vec<(Key, NodeInfo)>, Error> {
+    let mut nodes = Vec::new();
+    let Some((_, steps)) = path.split_last() else { return Ok(nodes) };
+    if let seed @ Key::Secret(_) = base.key()? {
+        nodes.push(bip32::master(seed, curve)?);
+    }
+    for index in steps {
+        let (parent, info) = match nodes.last() {
+            Some((key, info)) => (key, *info),
+            None => (base.key()?, extended::node_info(&base.attributes)?),
+        };
+        nodes.push(bip32::descendant(parent, info, &[*index])?);
+    }
+    Ok(nodes)
 }
 
 /// The public key, and the private key if it has a draft. Both are for the parent's network, unless a template names one.

@@ -310,7 +310,12 @@ impl Connection {
             self.leave_batch()?;
         }
         if let Some(key) = quorum_key {
-            self.use_approval(service, key)?;
+            // The first run of a retried request has spent the approval.
+            if creates_object(purpose) && self.already_done()? {
+                self.header.retry_only = true;
+            } else {
+                self.use_approval(service, key)?;
+            }
         }
         if let Some(terms) = &terms {
             terms.count(&self.engine)?;
@@ -347,6 +352,11 @@ fn service_of(flag: AttributeFlags) -> Service {
     } else {
         Service::KeyUsage
     }
+}
+
+/// Whether the function calls [`Connection::made_before`] before it uses the key.
+fn creates_object(purpose: KeyFunction) -> bool {
+    matches!(purpose.function, CKF_DERIVE | CKF_UNWRAP | CKF_ENCAPSULATE | CKF_DECAPSULATE)
 }
 
 /// Checks that the key suits the mechanism.

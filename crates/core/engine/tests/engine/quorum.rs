@@ -288,3 +288,15 @@ fn auditor_gets_no_key_for_mfa_or_approvals() {
     let change = ChangeMfa { user, role, key, password: Vec::new() };
     assert_eq!(admin.refused(Operation::ChangeMfa(change)), CKR_ACTION_PROHIBITED);
 }
+
+#[test]
+fn reused_sequence_number_does_not_replace_approval() {
+    let hsm = Hsm::active();
+    let mut alice = hsm.alice();
+    let plain = key(&mut alice, 0);
+    let handle = key(&mut alice, 2);
+    let sequence = alice.sequence;
+    for operation in [cmac(handle), wrap(plain, mechanism(CKM_AES_KEY_WRAP_KWP), handle)] {
+        assert_eq!(alice.send(sequence, operation).status, CKR_KEY_FUNCTION_NOT_PERMITTED);
+    }
+}

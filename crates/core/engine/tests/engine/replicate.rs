@@ -2,10 +2,11 @@
 
 use cryptoki_sys::*;
 use strongroom_wire::message::{
-    ExtractMasked, InsertMasked, KeyInfo, MaskingKeys, Operation, Outcome, Role, SetKeyRules,
-    ShareKey,
+    ExtractMasked, InsertMasked, KeyAccess, KeyInfo, MaskingKeys, Operation, Outcome,
+    QuorumService, Role, SetKeyRules, SetQuorumValue, ShareKey,
 };
 
+use crate::quorum::{Signer, approval, token};
 use crate::support::*;
 
 const CLUSTER: &str = "cluster-abcdefg2345";
@@ -174,4 +175,114 @@ fn clusters_without_a_common_masking_key_are_told_so() {
     let refused = extracted(&mut here, &mut there, key(handle)).unwrap_err();
     assert_eq!(refused.status, CKR_KEY_NOT_WRAPPABLE);
     assert!(refused.message.contains("no masking key in common"), "{}", refused.message);
+}
+
+/// Sets the `user` quorum to 2. Returns a function that approves an admin's next request.
+fn require_two_admins(hsm: &Hsm) -> impl Fn(&mut Client) {
+    let (first, second) = (Signer::new(), Signer::new());
+    let mut admin = hsm.admin();
+    admin.done(create_user("second", Role::Admin));
+    first.register(&mut admin);
+    second.register(&mut hsm.logged_in("second", Role::Admin));
+    admin.done(Operation::SetQuorumValue(SetQuorumValue {
+        service: QuorumService::User.into(),
+        value: 2,
+    }));
+    move |admin| {
+        let data = token(admin, QuorumService::User, 0);
+        admin.approvals = vec![approval(data, &[("admin", &first), ("second", &second)])];
+    }
+}
+
+#[test]
+fn admin_needs_user_quorum_of_source() {
+    let (source, clone) = (Hsm::raised(), Hsm::active());
+    let approve = require_two_admins(&source);
+    let handle = source.alice().object(aes(&[]));
+    let (mut here, mut there) = (source.admin(), clone.admin());
+    for what in [key(handle), user("second", Role::Admin)] {
+        let refused = extracted(&mut here, &mut there, what.clone()).unwrap_err();
+        assert!(refused.message.contains("source cluster with --approval"), "{}", refused.message);
+        approve(&mut here);
+        let both = here.approvals.clone();
+        here.approvals[0].signatures.pop();
+        assert!(extracted(&mut here, &mut there, what.clone()).is_err(), "one signature");
+        here.approvals.clone_from(&both);
+        let insert = extracted(&mut here, &mut there, what.clone()).unwrap();
+        there.call(insert).unwrap();
+        here.approvals = both;
+        assert!(extracted(&mut here, &mut there, what).is_err(), "the token is spent");
+    }
+    assert!(extracted(&mut source.alice(), &mut there, key(handle)).is_ok());
+}
+
+#[test]
+fn admin_needs_user_quorum_of_destination() {
+    let (source, clone) = (Hsm::active(), Hsm::raised());
+    let approve = require_two_admins(&clone);
+    let handle = source.alice().object(aes(&[]));
+    let (mut here, mut there) = (source.admin(), clone.admin());
+    here.done(create_user("carol", Role::CryptoUser));
+    for what in [key(handle), user("carol", Role::CryptoUser)] {
+        let insert = extracted(&mut here, &mut there, what).unwrap();
+        let refused = there.call(insert_again(&insert)).unwrap_err();
+        assert!(refused.message.contains("--destination-approval"), "{}", refused.message);
+        approve(&mut there);
+        there.approvals[0].signatures.pop();
+        assert_eq!(there.refused(insert_again(&insert)), CKR_ACTION_PROHIBITED);
+        approve(&mut there);
+        there.call(insert).unwrap();
+    }
+}
+
+#[test]
+fn admin_under_quorum_needs_level_3() {
+    let (guarded, other) = (Hsm::active(), Hsm::active());
+    let _approve = require_two_admins(&guarded);
+    let [ours, theirs] = [&guarded, &other].map(|hsm| hsm.alice().object(aes(&[])));
+    let (mut here, mut there) = (guarded.admin(), other.admin());
+    assert!(extracted(&mut here, &mut there, key(ours)).unwrap_err().message.contains("--raise"));
+    let insert = extracted(&mut there, &mut here, key(theirs)).unwrap();
+    assert!(here.call(insert).unwrap_err().message.contains("--raise"));
+}
+
+#[test]
+fn owner_needs_management_quorum_of_key() {
+    let (source, clone) = (Hsm::active(), Hsm::active());
+    let (mut here, mut there) = (source.alice(), clone.alice());
+    let (hers, his) = (Signer::new(), Signer::new());
+    hers.register(&mut here);
+    his.register(&mut source.bob());
+    here.access =
+        Some(KeyAccess { shared_users: vec!["bob".to_owned()], manage_quorum: 2, use_quorum: 2 });
+    let handle = here.object(aes(&[]));
+    let refused = extracted(&mut here, &mut there, key(handle)).unwrap_err();
+    assert_eq!(refused.status, CKR_KEY_FUNCTION_NOT_PERMITTED);
+    let data = token(&mut here, QuorumService::KeyManagement, handle);
+    here.approvals = vec![approval(data, &[("alice", &hers), ("bob", &his)])];
+    let insert = extracted(&mut here, &mut there, key(handle)).unwrap();
+    there.object(insert);
+}
+
+#[test]
+fn permanent_use_count_does_not_restart() {
+    for hsm in [Hsm::active(), Hsm::raised()] {
+        let mut alice = hsm.alice();
+        let handle = alice.object(aes(&[]));
+        let limit = || {
+            Operation::SetKeyRules(SetKeyRules {
+                handle,
+                uses_max: Some(1),
+                ..SetKeyRules::default()
+            })
+        };
+        let cmac = || sign(handle, mechanism(CKM_AES_CMAC), b"data");
+        alice.done(limit());
+        alice.set(handle, template(&[(CKA_MODIFIABLE, FALSE)])).unwrap();
+        alice.bytes(cmac());
+        assert_eq!(alice.refused(limit()), CKR_ACTION_PROHIBITED);
+        let to_itself = extracted(&mut alice, &mut hsm.alice(), key(handle));
+        assert_eq!(to_itself.unwrap_err().status, CKR_ACTION_PROHIBITED);
+        assert_eq!(alice.refused(cmac()), CKR_KEY_EXHAUSTED);
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::users::{auditor_has_no_key, check_verifier};
 use super::{Reply, bad};
 use crate::codec::{self, RecordKey};
-use crate::level::AUDIT_POLICY_HAS_QUORUM;
+use crate::level::{AUDIT_POLICY_HAS_QUORUM, REPLICATION_HAS_QUORUM};
 use crate::limits::{QUORUM_MAX, QUORUM_TOKENS_MAX};
 use crate::quorum::{
     self, Approval, Service, SignerChange, SignerKey, TOKEN_SECONDS_MAX, Token, is_signed,
@@ -60,6 +60,8 @@ impl State {
             {
                 Service::User
             }
+            // An admin who gives a user a key acts in that user's name.
+            Command::InsertObject { .. } if self.level() >= REPLICATION_HAS_QUORUM => Service::User,
             Command::SetQuorumValue { .. } | Command::SetTokenTimeouts { .. } => Service::Quorum,
             Command::RegisterTrustAnchor { .. }
             | Command::DeregisterTrustAnchor { .. }
@@ -88,6 +90,7 @@ impl State {
             Command::ChangePassword { .. }
             | Command::RotatePassword { .. }
             | Command::ChangeSigner { .. }
+            | Command::InsertObject { .. }
             | Command::SetAuditPolicy { .. }
             | Command::ShareObject { .. }
             | Command::SetMeta { .. }
@@ -137,7 +140,6 @@ impl State {
             | Command::GenerateToken { .. }
             | Command::DeleteTokens { .. }
             | Command::CreateShared { .. }
-            | Command::InsertObject { .. }
             | Command::LeaseUses { .. } => return None,
         };
         admin.then_some((service, Handle(0)))
@@ -216,8 +218,13 @@ impl State {
             || self.access(object.handle).is_some_and(|access| access.shared.contains(&user.id))
     }
 
-    /// Spends the token of a key use, and changes nothing else.
+    /// Spends the token of a key use or a replication, and changes nothing else.
     pub(super) fn use_key(&self, who: &Principal, handle: Handle, service: Service) -> Reply {
+        if (service, handle) == (Service::User, Handle(0)) && self.level() >= REPLICATION_HAS_QUORUM
+        {
+            self.authorise(who, &Action::ManageUsers)?;
+            return Ok(Outcome::Done);
+        }
         let object = self.object(handle).ok_or_else(Refusal::no_such_object)?;
         self.authorise(who, &Action::See(object))?;
         match (service, who.role()) {

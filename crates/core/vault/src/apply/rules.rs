@@ -7,6 +7,7 @@ use cryptoki_sys::CKO_PUBLIC_KEY;
 use super::{Reply, bad};
 use crate::attributes;
 use crate::codec::{self, RecordKey};
+use crate::level::KEEPS_PERMANENT_USE_COUNT;
 use crate::limits::{LEASES_MAX, VERSIONS_MAX};
 use crate::refusal::{failed, prohibited};
 use crate::rules::{KeyPolicy, KeyVersion, Rules, RulesChange, UseLease, UseLedger, is_key};
@@ -34,13 +35,13 @@ impl State {
         if let Some(what) = new.over_limit() {
             return Err(bad(what));
         }
-        let flags = object.meta.flags;
-        let fixed =
-            flags.contains(AttributeFlags::TRUSTED) || !flags.contains(AttributeFlags::MODIFIABLE);
-        if fixed && new.policy != old.policy {
+        if has_permanent_policy(object) && new.policy != old.policy {
             return Err(prohibited(format!(
                 "cannot change the policy of key {handle:#x}: CKA_MODIFIABLE is false or CKA_TRUSTED is true"
             )));
+        }
+        if counts_anew && self.level() >= KEEPS_PERMANENT_USE_COUNT {
+            self.check_count_may_restart(handle)?;
         }
         if new.rotate_every_s != 0 && old.rotate_every_s != new.rotate_every_s {
             self.may_rotate(object)?;
@@ -53,6 +54,19 @@ impl State {
             self.open_ledger(handle);
         }
         Ok(Outcome::Done)
+    }
+
+    /// Checks that a key's uses may be counted from zero again.
+    ///
+    /// # Errors
+    /// CKR_ACTION_PROHIBITED if a permanent policy limits them.
+    pub fn check_count_may_restart(&self, handle: Handle) -> Result<(), Refusal> {
+        if self.ledger(handle).is_some() && self.object(handle).is_some_and(has_permanent_policy) {
+            return Err(prohibited(format!(
+                "cannot reset the use limit of key {handle:#x}: CKA_MODIFIABLE is false or CKA_TRUSTED is true. Use a new key"
+            )));
+        }
+        Ok(())
     }
 
     /// Whether a key can have a new version at all.
@@ -262,4 +276,9 @@ impl State {
             self.changes.delete(RecordKey::Ledger(handle));
         }
     }
+}
+
+fn has_permanent_policy(object: &Object) -> bool {
+    let flags = object.meta.flags;
+    flags.contains(AttributeFlags::TRUSTED) || !flags.contains(AttributeFlags::MODIFIABLE)
 }

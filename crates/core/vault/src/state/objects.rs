@@ -10,7 +10,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use cryptoki_sys::{CKA_CLASS, CKA_ID, CKA_KEY_TYPE, CKA_LABEL, CKA_UNIQUE_ID};
 
-use crate::ancestry::{Ancestor, ancestors};
+use crate::ancestry::{Ancestor, ancestors, wallet_check_value};
 use crate::attributes::{self, Attribute};
 use crate::{Handle, Object, ObjectMetadata, UserId};
 
@@ -28,6 +28,8 @@ pub(crate) struct ObjectTable {
     classes: BTreeMap<u64, usize>,
     /// How many objects name each ancestor.
     descendants: BTreeMap<Ancestor, usize>,
+    /// Private keys of BIP-32, by check value.
+    wallet_keys: BTreeSet<([u8; 3], Handle)>,
     /// Objects that are loaded but not yet inserted, already boxed.
     #[expect(clippy::vec_box)]
     loading: Vec<Box<Object>>,
@@ -95,6 +97,11 @@ impl ObjectTable {
         *self.owned.entry(object.owner).or_default() += 1;
         *self.classes.entry(object.meta.class).or_default() += 1;
         ancestors(&object.meta).for_each(|it| *self.descendants.entry(it).or_default() += 1);
+        self.wallet_keys.extend(wallet_check_value(&object.meta).map(|it| (it, object.handle)));
+    }
+
+    pub(crate) fn wallet_keys(&self) -> &BTreeSet<([u8; 3], Handle)> {
+        &self.wallet_keys
     }
 
     pub(crate) fn has_descendants(&self, ancestor: Ancestor) -> bool {
@@ -117,6 +124,7 @@ impl ObjectTable {
         self.owned = BTreeMap::new();
         self.classes = BTreeMap::new();
         self.descendants = BTreeMap::new();
+        self.wallet_keys = BTreeSet::new();
         for object in &objects {
             index.extend(keys(&object.meta).map(|key| (key, object.handle)));
             self.add_to_counts(object);
@@ -134,6 +142,9 @@ impl ObjectTable {
         decrement(&mut self.owned, object.owner);
         decrement(&mut self.classes, object.meta.class);
         ancestors(&object.meta).for_each(|it| decrement(&mut self.descendants, it));
+        if let Some(check_value) = wallet_check_value(&object.meta) {
+            self.wallet_keys.remove(&(check_value, handle));
+        }
         Some(object)
     }
 

@@ -127,7 +127,8 @@ impl State {
     }
 
     /// Whether this key has a quorum or a policy.
-    pub(crate) fn is_guarded(&self, key: Handle) -> bool {
+    #[must_use]
+    pub fn is_guarded(&self, key: Handle) -> bool {
         let is_limited = |rules: &Rules| rules.policy != KeyPolicy::default();
         [Service::KeyUsage, Service::KeyManagement].iter().any(|by| self.needs_quorum(*by, key))
             || self.rules(key).is_some_and(is_limited)

@@ -217,6 +217,90 @@ fn each_use_of_a_descendant_needs_the_seeds_quorum() {
     });
 }
 
+fn from_seed(handle: u64, path: &[u32], private: &[(u64, &[u8])]) -> Operation {
+    Operation::DeriveKeyPair(DeriveKeyPair {
+        handle,
+        mechanism: CKM_BIP32_MASTER_DERIVE,
+        path: path.to_vec(),
+        is_absolute: true,
+        public_template: Some(template(&[])),
+        private_template: Some(template(private)),
+    })
+}
+
+fn quorum_with_bob() -> KeyAccess {
+    KeyAccess { shared_users: vec!["bob".to_owned()], manage_quorum: 2, use_quorum: 2 }
+}
+
+#[test]
+fn account_policy_binds_keys_derived_from_above() {
+    let hsm = Hsm::raised();
+    let mut alice = hsm.alice();
+    let root = seed(&mut alice, &[]);
+    let (_, account) = alice.pair(from_seed(root, &[1, 2], STORED));
+    let (_, earlier) = alice.pair(from_seed(root, &[1, 2, 3], STORED));
+    let mechanisms = Some(MechanismList { kinds: vec![CKM_STRONGROOM_SCHNORR] });
+    set_rules(&mut alice, account, SetKeyRules { mechanisms, ..Default::default() });
+
+    let hsm = hsm.restart();
+    let (mut alice, mut bob) = (hsm.alice(), hsm.bob());
+    let copied = alice.object(copy(root, &[(CKA_TOKEN, FALSE)]));
+    let master = derive(&mut alice, root, &[], DERIVES_AND_SIGNS).unwrap();
+    for key in [
+        earlier,
+        alice.pair(from_seed(root, &[1, 2], DERIVES_AND_SIGNS)).1,
+        alice.pair(from_seed(copied, &[1, 2, 0, 5], DERIVES_AND_SIGNS)).1,
+        derive(&mut alice, master, &[1, 2, 4], DERIVES_AND_SIGNS).unwrap(),
+    ] {
+        assert_eq!(alice.refused(ecdsa(key)), CKR_MECHANISM_INVALID);
+        alice.bytes(sign(key, mechanism(CKM_STRONGROOM_SCHNORR), b"data"));
+    }
+    let (_, sibling) = alice.pair(from_seed(root, &[1, 3, 0], DERIVES_AND_SIGNS));
+    alice.bytes(ecdsa(sibling));
+    let same_seed = seed(&mut bob, &[]);
+    let (_, his) = bob.pair(from_seed(same_seed, &[1, 2, 3], DERIVES_AND_SIGNS));
+    bob.bytes(ecdsa(his));
+}
+
+#[test]
+fn account_quorum_binds_keys_derived_from_above() {
+    let hsm = Hsm::raised();
+    let mut alice = hsm.alice();
+    let seed = seed(&mut alice, &[]);
+    let with_quorum = |alice: &mut Client, path: &[u32]| {
+        let Operation::DeriveKeyPair(request) = from_seed(seed, path, STORED) else {
+            unreachable!()
+        };
+        let public_template = Some(template(&[(CKA_TOKEN, TRUE)]));
+        alice.access = Some(quorum_with_bob());
+        alice.pair(Operation::DeriveKeyPair(DeriveKeyPair { public_template, ..request }));
+    };
+    with_quorum(&mut alice, &[1, 2]);
+    let (_, child) = alice.pair(from_seed(seed, &[1, 2, 3], DERIVES_AND_SIGNS));
+    assert_eq!(alice.refused(ecdsa(child)), CKR_KEY_FUNCTION_NOT_PERMITTED);
+    // A new quorum above the account must not take its place.
+    with_quorum(&mut alice, &[1]);
+    assert_eq!(alice.refused(from_seed(seed, &[1, 2, 3], STORED)), CKR_ACTION_PROHIBITED);
+}
+
+#[test]
+fn retry_of_approved_derivation_creates_no_other_key() {
+    let hsm = Hsm::raised();
+    let mut alice = hsm.alice();
+    let (hers, his) = (Signer::new(), Signer::new());
+    hers.register(&mut alice);
+    his.register(&mut hsm.bob());
+    alice.access = Some(quorum_with_bob());
+    let seed = seed(&mut alice, &[]);
+    let unapproved = alice.send(alice.sequence, from_seed(seed, &[1], DERIVES_AND_SIGNS));
+    assert_eq!(unapproved.status, CKR_ARGUMENTS_BAD);
+
+    let data = token(&mut alice, QuorumService::KeyUsage, seed);
+    alice.approvals = vec![approval(data, &[("alice", &hers), ("bob", &his)])];
+    let first = alice.call(from_seed(seed, &[1], STORED)).unwrap();
+    assert_eq!(alice.send(alice.sequence, from_seed(seed, &[1], STORED)).outcome, first);
+}
+
 #[test]
 fn destroying_the_seed_does_not_lift_its_policy() {
     for (template, refusal) in
