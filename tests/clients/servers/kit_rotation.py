@@ -91,13 +91,16 @@ with case("gateways_credential_works_without_the_kit_until_it_is_revoked"):
         shutil.copy(f"old/operator.{extension}", f"old/gateways.{extension}")
     refused("role gateways", "kms", "access-key", "list", "--dir", "old")
     pins = gateway_pins() if os.geteuid() == 0 else None
-    strongroom("credential", "revoke", "gina", "--dir", "prod", *KIT)
+    # In another copy, so that the directory which rotates has an outdated generation.
+    strongroom("credential", "revoke", "gina", "--dir", shutil.copytree("prod", "other"), *KIT)
     refused("is revoked", "kms", "access-key", "list", "--dir", "gina")
     assert pins is None or len(pins | gateway_pins()) == 4
     use_kms("old/kms-ca.crt")
 
 with case("shared_certificates_are_revoked_and_a_rebuilt_directory_has_valid_ones"):
-    strongroom("credential", "revoke", "shared", "--dir", "prod", *KIT)
+    strongroom("credential", "revoke", "shared", "--dir", "other", *KIT)
+    for file in Path("other").glob("operator.*"):
+        shutil.copy(file, "prod")
     refused("is revoked", "status", "--dir", "old")
     strongroom("status", "--dir", "rebuilt", "--kit", "prod/recovery-kit", *KIT)
     strongroom("backup", "create", "--dir", "rebuilt")
@@ -128,6 +131,8 @@ with case("killed_rotation_is_repeated_and_serves_both_sets_of_files"):
 
 with case("finish_ends_the_old_trust"):
     refused("--yes", *FINISH)
+    shutil.copy("kit2", "same-kit")
+    refused("did not make it from", *ROTATE, "--kit", "same-kit")
     kill_until_done([*FINISH, "--yes"], lambda: use_hsm("prod"))
     use_hsm("prod", FOUNDER)
     use_kms("prod/kms-ca.crt")
@@ -137,6 +142,7 @@ with case("finish_ends_the_old_trust"):
     assert "VERIFY_FAILED" in error_of(use_kms, "old/kms-ca.crt") and "VERIFY_FAILED" in error_of(use_kmip, "app/ca.crt")
     refused("is finished", *ROTATE)
     strongroom("renew", "--dir", "rebuilt", *NEW_KIT)
+    assert Path("rebuilt/kmip-ca.crt").read_text() == Path("prod/kmip-ca.crt").read_text()
     strongroom("leave", servers.pop(), "--dir", "rebuilt")
 
 with case("revocation_survives_a_restore"):

@@ -8,12 +8,13 @@ use strongroom_pki::Certificate;
 use strongroom_provisioner::admin::state_text;
 use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{
-    ClusterDescription, GatewayDescription, OwnerDir, ServerLocation, create_private_dir,
+    ClusterDescription, GatewayKind, OwnerDir, ServerLocation, create_private_dir,
 };
 use strongroom_provisioner::driver::server_protocol::ServerRequest;
 use strongroom_provisioner::driver::{self, ServerClient, ServerConnection, ServerIdentity};
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::kit::callers::{Caller, CallerRole};
+use strongroom_provisioner::message_kinds::ServerFailure;
 use strongroom_provisioner::reconcile::mismatches;
 use strongroom_provisioner::reconcile::servers;
 use strongroom_provisioner::{Error, Progress, Result, bail};
@@ -139,6 +140,14 @@ pub fn refresh(owner_dir: &OwnerDir) -> Result<RefreshOutcome> {
     let locations: Vec<_> = joined.map(|server| server.location.clone()).collect();
     let mut description = found.clone();
     let statuses = own_statuses(owner_dir, &mut description, &locations);
+    let is_refusal =
+        |it: &&Error| matches!(it, Error::Server { kind: ServerFailure::CallerRevoked, .. });
+    if statuses.iter().all(Result::is_err)
+        && let Some(refusal) = statuses.iter().filter_map(|it| it.as_ref().err()).find(is_refusal)
+    {
+        // Otherwise commands would suggest the cures for lost servers.
+        bail!("{refusal}");
+    }
     let Some(members) = majority_members(&statuses) else {
         let mut responses = statuses.iter().flatten();
         let problem =
@@ -192,16 +201,16 @@ pub fn rebuild(session: &OwnerSession, named: &[ServerLocation], progress: &Prog
         .filter_map(|server| server.call(&ServerRequest::Describe).ok())
         .collect();
     description.fips = infos.iter().any(|info| info.fips);
-    let mut gateways: Vec<_> = infos.into_iter().flat_map(|info| info.gateways).collect();
-    // The newest of each kind counts.
-    gateways.sort_by_key(|gateway| gateway.generation);
-    for it in gateways {
-        *description.gateways(it.kind) = Some(GatewayDescription {
-            generation: it.generation,
-            names: it.names.into_iter().skip(1).collect(),
-        });
+    for kind in GatewayKind::ALL {
+        *description.gateways(kind) = crate::gateways::newest(&infos, kind);
     }
     write_certificates(session, false)?;
+    let is_rotating =
+        |it: &StatusReply| it.ownership.as_ref().is_some_and(|it| it.former_identity.is_some());
+    if statuses.iter().flatten().any(|it| is_rotating(it) && !it.leader.is_empty()) {
+        // The laptop may have been lost in `kit rotate`, before the new kit has signed anything.
+        servers::certify_newest_key(owner_dir, &description, kit, progress)?;
+    }
     if let Err(e) = servers::write_client_config(owner_dir, &description, progress) {
         // `recover` needs the directory exactly when there is no majority.
         let Error::NoLeader(_) = e else { return Err(e) };

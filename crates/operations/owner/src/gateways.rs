@@ -7,11 +7,13 @@ use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::{Call as _, Client, Config};
 use strongroom_files::pem;
 use strongroom_pki::{Certificate, calendar};
-use strongroom_provisioner::directory::{ClusterDescription, GatewayKind, Login, OwnerDir};
-use strongroom_provisioner::driver::server_protocol::{
-    GatewayCredentials, GatewayInfo, ServerReply, ServerRequest,
+use strongroom_provisioner::directory::{
+    ClusterDescription, GatewayDescription, GatewayKind, Login, OwnerDir,
 };
-use strongroom_provisioner::driver::{Driver as _, ServerClient};
+use strongroom_provisioner::driver::server_protocol::{
+    GatewayCredentials, GatewayInfo, ServerInfo, ServerReply, ServerRequest,
+};
+use strongroom_provisioner::driver::{self, Driver as _, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::message_kinds::failed_gateway;
 use strongroom_provisioner::reconcile::{client_config, members, users};
@@ -178,6 +180,27 @@ pub fn restart_failed(session: &OwnerSession, progress: &Progress) -> Result {
     wait_for_gateways(owner_dir, &description)
 }
 
+/// The gateways of this kind as the server with their newest password has them.
+fn newest_on_servers(
+    owner_dir: &OwnerDir,
+    description: &ClusterDescription,
+    kind: GatewayKind,
+) -> Option<GatewayDescription> {
+    let servers: Vec<_> = ServerClient::all(owner_dir, description).collect();
+    let infos = driver::in_parallel(&servers, |server| server.call(&ServerRequest::Describe));
+    newest(&infos.into_iter().flatten().collect::<Vec<_>>(), kind)
+}
+
+/// The same from the servers' responses.
+pub(crate) fn newest(infos: &[ServerInfo], kind: GatewayKind) -> Option<GatewayDescription> {
+    let of_kind = infos.iter().flat_map(|info| &info.gateways).filter(|it| it.kind == kind);
+    let GatewayInfo { generation, names, .. } = of_kind.max_by_key(|it| it.generation)?;
+    Some(GatewayDescription {
+        generation: *generation,
+        names: names.iter().skip(1).cloned().collect(),
+    })
+}
+
 fn reconcile_kind(
     session: &OwnerSession,
     description: &mut ClusterDescription,
@@ -187,12 +210,19 @@ fn reconcile_kind(
     progress: &Progress,
 ) -> Result {
     let owner_dir = &session.dir;
+    // Another copy of the directory may have added these gateways, or changed their password.
+    let running = newest_on_servers(owner_dir, description, kind);
+    if description.gateways(kind).is_none() && running.is_some() {
+        description.gateways(kind).clone_from(&running);
+        owner_dir.save_description(description)?;
+    }
     let Some(mut gateways) = description.gateways(kind).clone() else { return Ok(()) };
+    let known = gateways.generation.max(running.map_or(0, |it| it.generation));
     let kit = &session.kit;
     let generation =
         password_generation(&members::connect_to_leader(owner_dir, &description.hsms)?.1);
     // Also without a new generation: the user may be locked, or an admin may have changed the password.
-    let is_reset = set_password(owner_dir, kit, kind, gateways.generation, generation, prompts)?;
+    let is_reset = set_password(owner_dir, kit, kind, known, generation, prompts)?;
     if is_reset && gateways.generation > 0 {
         progress.step(format_args!("{} is unlocked, and has the gateways' password", kind.user()));
     }

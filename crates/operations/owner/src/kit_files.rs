@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use strongroom_provisioner::kit::{
-    KitFile, RecoveryKit, SplitFile, SplitKit, protect_memory, share_path,
+    KitFile, OpenedShare, RecoveryKit, SplitFile, SplitKit, protect_memory, share_path,
 };
 use strongroom_provisioner::{Error, Progress, Result, bail, usage};
 
 use crate::{OwnerPrompts, OwnerSecret, ShareSource};
 
-/// Opens the kit in `file`, which may be a share. It asks for no passphrase unless the files are enough.
+/// Opens the kit in `file`, which may be a share.
 pub fn open(file: &Path, secret: OwnerSecret, prompts: &dyn OwnerPrompts) -> Result<RecoveryKit> {
     if !file.exists() {
         return Err(missing(file));
@@ -32,34 +32,17 @@ pub fn open(file: &Path, secret: OwnerSecret, prompts: &dyn OwnerPrompts) -> Res
             passphrase_file: prompts.secret_file(secret).map(Path::to_owned),
         });
     }
-    let open = |(source, share): (ShareSource, SplitFile)| {
-        share
-            .open(&prompts.share_passphrase(&share.holder, &source)?)
-            .map_err(Error::file(&source.file))
-    };
-    let shares: Vec<_> = collect_shares(file, &split.kit, sources, prompts)?
-        .into_iter()
-        .map(open)
-        .collect::<Result<_>>()?;
-    RecoveryKit::from_shares(file, &split.kit, &shares)
+    RecoveryKit::from_shares(file, &split.kit, &open_shares(file, &split.kit, sources, prompts)?)
 }
 
-/// The files of as many different holders as the kit needs.
-fn collect_shares(
+/// The shares of as many different holders as the kit needs. On a terminal, a holder's mistake does not end the ceremony.
+fn open_shares(
     file: &Path,
     kit: &SplitKit,
     given: Vec<ShareSource>,
     prompts: &dyn OwnerPrompts,
-) -> Result<Vec<(ShareSource, SplitFile)>> {
-    let (mut given, mut found) = (given.into_iter(), Vec::<(ShareSource, SplitFile)>::new());
-    while found.len() < kit.holders.threshold as usize {
-        let Some(source) = given.next().or_else(|| prompts.another_share(&kit.holders)) else {
-            bail!(
-                "the recovery kit needs {}, and has {}: add --share FILE for each",
-                kit.holders,
-                found.len()
-            );
-        };
+) -> Result<Vec<OpenedShare>> {
+    let add = |found: &mut Vec<OpenedShare>, source: ShareSource| -> Result {
         let share = read_share(&source.file)?;
         if share.kit != *kit {
             bail!(
@@ -68,15 +51,33 @@ fn collect_shares(
                 file.display()
             );
         }
-        if found.iter().all(|(_, other)| other.holder != share.holder) {
-            found.push((source, share));
+        if found.iter().all(|other| other.holder != share.holder) {
+            found.push(
+                share
+                    .open(&prompts.share_passphrase(&share.holder, &source)?)
+                    .map_err(Error::file(&source.file))?,
+            );
+        }
+        Ok(())
+    };
+    let (mut given, mut found, mut mistake) = (given.into_iter(), Vec::new(), None);
+    while found.len() < kit.holders.threshold as usize {
+        let state = format!("the recovery kit needs {}, and has {}", kit.holders, found.len());
+        if let Some(source) = given.next() {
+            add(&mut found, source)?;
+        } else if let Some(source) =
+            prompts.another_share(&mistake.map_or(state.clone(), |e| format!("{e}\n{state}")))
+        {
+            mistake = add(&mut found, source).err();
+        } else {
+            bail!("{state}: add --share FILE for each");
         }
     }
     Ok(found)
 }
 
 /// Reads a holder's file.
-pub fn read_share(file: &Path) -> Result<SplitFile> {
+fn read_share(file: &Path) -> Result<SplitFile> {
     match KitFile::read(file)? {
         KitFile::Split(share) if !share.holder.is_empty() => Ok(share),
         _ => bail!("{} is a recovery kit, and not a holder's share", file.display()),

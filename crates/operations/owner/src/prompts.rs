@@ -41,8 +41,8 @@ pub trait OwnerPrompts {
     /// The shares that were named for the kit in `file`. `secret` says which of a command's two kits that is.
     fn shares(&self, secret: OwnerSecret, file: &Path) -> Vec<ShareSource>;
 
-    /// Asks for one more share's file; `None` if there is no more.
-    fn another_share(&self, holders: &KitHolders) -> Option<ShareSource>;
+    /// Shows `state`, and asks for one more share's file; `None` if there is no more.
+    fn another_share(&self, state: &str) -> Option<ShareSource>;
 
     /// The passphrase of a holder's share.
     fn share_passphrase(&self, holder: &str, share: &ShareSource) -> Result<SecretBytes>;

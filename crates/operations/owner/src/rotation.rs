@@ -1,6 +1,6 @@
 //! `strongroom kit rotate`: the cluster gets a new recovery kit while it serves.
 //!
-//! 1. The new kit is stored and read back. It contains the old one, so a repeated command needs no other.
+//! 1. The new kit is stored and read back. It contains the old one.
 //! 2. One entry, which the old kit signs, names the new kit and begins a new generation of the cluster's secrets. Each
 //!    server follows by itself. Until [`finish`], clients of the old kit are shown the old certificate.
 //! 3. The rest is what follows the loss of a server, and each of its steps can be repeated.
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_client::Config;
 use strongroom_provisioner::admin::ownership_of;
-use strongroom_provisioner::directory::{GatewayKind, HsmDescription, OwnerDir};
+use strongroom_provisioner::directory::{GatewayKind, HsmDescription, OwnerDir, shell_quote};
 use strongroom_provisioner::driver::{self, ServerClient};
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::reconcile::members::connect_to_leader;
@@ -70,7 +70,9 @@ pub fn begin<K: KmipAuthority>(
         std::thread::sleep(POLL_INTERVAL);
     }
     if statuses()?.iter().all(Result::is_err) {
-        committed.map_err(|e| usage!("{e}\nKeep both kits, and repeat this command."))?;
+        committed.map_err(|e| {
+            usage!("{e}\nKeep both kits until you know which one the cluster obeys.")
+        })?;
     }
     if ownership_of(&leader_status(&session.dir)?)?.former_identity.is_none() {
         bail!(
@@ -78,7 +80,10 @@ pub fn begin<K: KmipAuthority>(
             new_file.display()
         );
     }
-    complete::<K>(&session, prompts, progress)
+    complete::<K>(&session, prompts, progress)?;
+    let (option, kit) = (owner_dir.dir_option(), shell_quote(&new_file.to_string_lossy()));
+    progress.line(format_args!("  strongroom kit rotate --finish{option} --kit {kit}"));
+    Ok(())
 }
 
 fn create(
@@ -108,15 +113,15 @@ fn reopen(
     let name = new_file.display();
     let failed = |problem: &dyn std::fmt::Display| {
         usage!(
-            "{name} exists, but this command cannot go on with it: {problem}. For a new rotation, choose another --out"
+            "{name} exists, but this command cannot go on with it: {problem}. To go on, put its shares back beside it; for a new rotation, choose another --out"
         )
     };
-    if old_file == new_file {
-        return Err(failed(&"it is also the kit to replace"));
-    }
     let kit =
         kit_files::open(new_file, OwnerSecret::Passphrase, prompts).map_err(|e| failed(&e))?;
-    kit.predecessor().ok_or_else(|| failed(&"`kit rotate` did not make it"))?;
+    let old = kit_files::open(old_file, OwnerSecret::OriginalPassphrase, prompts)?;
+    if kit.predecessor().map(RecoveryKit::id) != Some(old.id()) {
+        return Err(failed(&format!("`kit rotate` did not make it from {}", old_file.display())));
+    }
     if *kit.holders() != prompts.new_holders(kit.holders())? {
         return Err(failed(&format!("it needs {}", kit.holders())));
     }
@@ -179,7 +184,7 @@ fn commit(owner_dir: &OwnerDir, kit: &RecoveryKit, progress: &Progress) -> Resul
         ));
     }
     leader.set_ownership(old, ownership, format!("rotate-kit {}", kit.id()))?;
-    progress.step("the cluster now obeys only the new kit");
+    progress.step("the cluster has taken the new kit");
     Ok(())
 }
 
@@ -201,14 +206,15 @@ fn complete<K: KmipAuthority>(
     }
     backups::create(owner_dir, |failure| progress.step(format_args!("! {failure}")))?;
     progress.step("a backup for the new kit is stored");
+    let servers: Vec<_> = leader_status(owner_dir)?.members.into_iter().map(|it| it.name).collect();
     let files: Vec<_> = files.iter().map(|it| it.display().to_string()).collect();
     progress.line(format_args!(
         "Keep the new kit offline: it opens earlier backups too, and the old one opens no new backup.\n\nNext:\n  \
+         Check that all its servers are yours: {}.\n  \
          Give clients the new {}. Until then they work with their old files.\n  \
-         Libraries of version 0.3.0 must keep the old client.json until the last step, so upgrade them first.\n  \
-         strongroom kit rotate --finish{}     # with the new kit",
+         Libraries of version 0.3.0 must keep the old client.json until the last step, so upgrade them first.",
+        servers.join(", "),
         files.join(", "),
-        owner_dir.dir_option()
     ));
     Ok(())
 }
@@ -250,7 +256,7 @@ pub fn finish<K: KmipAuthority>(
         for status in driver::statuses(owner_dir, &owner_dir.description()?.hsms).iter().flatten() {
             status
                 .problems_of(ProblemKind::KitRotationPending)
-                .for_each(|it| progress.line(it.message));
+                .for_each(|it| progress.line(it.message.split(": ").next().unwrap_or_default()));
         }
         prompts
             .confirm("Clients that lack the new files will fail to connect. Do all have them?")?;
@@ -266,6 +272,16 @@ pub fn finish<K: KmipAuthority>(
     }
     gateways::restart_all(session)?;
     progress.line("The rotation is finished.");
+    Ok(())
+}
+
+/// Brings the directory's file with the KMIP CAs up to date, if the cluster has ever had a new kit.
+pub fn refresh_kmip_ca<K: KmipAuthority>(session: &OwnerSession) -> Result {
+    if session.kit.predecessor().is_some()
+        && let Some(kmip) = open_kmip::<K>(session)?
+    {
+        write_kmip_ca(&session.dir, &kmip)?;
+    }
     Ok(())
 }
 

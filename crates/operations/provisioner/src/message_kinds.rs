@@ -13,6 +13,13 @@ pub const HSM_START_FAILURE: &str = "its HSM does not start";
 /// Ends a server's message about a gateway that new credentials and a restart repair.
 pub const RENEW_CURE: &str = "run `strongroom renew`";
 
+/// Ends a server's refusal of a revoked credential.
+pub(crate) const REVOKED: &str =
+    "is revoked: the owner issues a new one with `strongroom credential add`";
+/// The problem of a server whose certificate is from another kit of its cluster.
+pub(crate) const OTHER_KIT: &str = "it is of this cluster, but under another recovery kit. After `strongroom kit rotate`, use \
+    the new kit or a credential from it. If that command was interrupted, repeat it; of two at once, only one's kit counts";
+
 /// Why an HSM has not carried out a request on port 2224.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum AdminFailure {
@@ -41,13 +48,21 @@ impl AdminFailure {
 pub enum ServerFailure {
     /// It fails to start its HSM.
     HsmStart,
+    /// The caller's credential or kit is no longer valid.
+    CallerRevoked,
     /// Any other refusal or failure.
     Other,
 }
 
 impl ServerFailure {
     pub(crate) fn of(refusal: &str) -> Self {
-        if refusal.starts_with(HSM_START_FAILURE) { Self::HsmStart } else { Self::Other }
+        if refusal.starts_with(HSM_START_FAILURE) {
+            Self::HsmStart
+        } else if refusal.ends_with(REVOKED) || refusal == OTHER_KIT {
+            Self::CallerRevoked
+        } else {
+            Self::Other
+        }
     }
 }
 

@@ -195,7 +195,9 @@ fn serve_request(
             replied.and_then(|()| io::copy(&mut file, &mut stream)).and_then(|_| stream.flush())
         }
         FollowUp::Hold(_turn) => {
-            replied.and_then(|()| io::copy(&mut stream, &mut io::sink())).map(drop)
+            replied?;
+            while stream.read(&mut [0])? > 0 && peer.check(server, CallerRole::Operator).is_ok() {}
+            Ok(())
         }
         FollowUp::Restart => {
             server.shut_down(ShutdownReason::Restart);

@@ -73,7 +73,11 @@ pub(crate) fn handle<'a>(
             hsm_process::stop(server);
             hsm_process::ensure_running(server, true)?;
         }
-        ServerRequest::Erase { force } => erase(server, claimed, force)?,
+        ServerRequest::Erase { force } => {
+            let caller = peer.check(server, CallerRole::Operator)?;
+            erase(server, claimed, force)?;
+            tracing::warn!("{} is erased at the request of {caller}", hsm.hsm_id);
+        }
         ServerRequest::CheckSeal => {
             crate::check::check_new_seal(&server.settings, claimed.claim())?
         }
@@ -187,7 +191,6 @@ fn erase(server: &ServerSupervisor, claimed: &ClaimedServer, force: bool) -> Res
     gateway::remove(server);
     process.stop();
     server.driver(&hsm).erase()?;
-    tracing::warn!("{} is erased at the owner's request", hsm.hsm_id);
     *lock(&server.ownership) = ClaimState::reset(&server.settings)?;
     *lock(&server.advertised) = None;
     *lock(&server.health) = ServerHealth::default();

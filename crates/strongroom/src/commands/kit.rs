@@ -7,7 +7,7 @@ use strongroom_client::Config;
 use strongroom_crypto::SecretBytes;
 use strongroom_kmip::KmipOwner;
 use strongroom_owner::rotation::{self, KmipAuthority};
-use strongroom_owner::{OwnerPrompts as _, OwnerSecret, OwnerSession, kit_files};
+use strongroom_owner::{OwnerPrompts as _, OwnerSecret, OwnerSession, directory, kit_files};
 use strongroom_provisioner::kit::{KitFile, RecoveryKit, protect_memory};
 use strongroom_provisioner::{Error, Result, bail};
 use zeroize::Zeroizing;
@@ -174,12 +174,17 @@ fn split(out: &Path, options: &NewKitOptions) -> Result {
         None => options.cluster.owner_dir()?.kit_file(),
     };
     let kit = kit_files::open(&file, OwnerSecret::OriginalPassphrase, &prompts)?;
-    dir.iter().try_for_each(|dir| {
-        strongroom_owner::directory::is_of_former_kit(dir, &kit, &file).map(drop)
-    })?;
+    if let Ok(dir) = &dir {
+        // Both refuse a kit that was replaced.
+        directory::is_of_former_kit(dir, &kit, &file)?;
+        directory::refresh(&dir.as_owner(&kit)?)?;
+    }
     let kit = kit.held_by(holders);
     kit_files::save(&kit, out, &prompts, &progress())?;
-    if let Err(e) = dir.and_then(|dir| OwnerSession::new(&dir, kit)?.record_holders()) {
+    let record = |session: OwnerSession| {
+        session.record_command("split-kit").and_then(|()| session.record_holders())
+    };
+    if let Err(e) = dir.and_then(|dir| record(OwnerSession::new(&dir, kit)?)) {
         print(format_args!(
             "! The cluster's reports show these holders only after `strongroom renew` with their shares: {e}"
         ));
@@ -190,7 +195,7 @@ fn split(out: &Path, options: &NewKitOptions) -> Result {
     Ok(())
 }
 
-struct KmipCa(KmipOwner);
+pub(super) struct KmipCa(KmipOwner);
 
 impl KmipAuthority for KmipCa {
     fn open(config: Config, pin: Zeroizing<String>) -> Result<Self> {

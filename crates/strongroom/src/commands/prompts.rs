@@ -163,10 +163,21 @@ impl OwnerPrompts for TerminalPrompts {
         if is_own { self.holders.shares(file) } else { self.shares.clone() }
     }
 
-    fn another_share(&self, holders: &KitHolders) -> Option<ShareSource> {
-        let file =
-            ask_line(&format!("The recovery kit needs {holders}. The file of the next share: "))?;
-        (!file.is_empty()).then(|| ShareSource { file: file.into(), passphrase_file: None })
+    fn another_share(&self, state: &str) -> Option<ShareSource> {
+        let mut state = state;
+        loop {
+            let name =
+                ask_line(&format!("{state}.\nThe next share's FILE NAME, or nothing to stop: "))
+                    .filter(|it| !it.is_empty())?;
+            let in_home =
+                name.strip_prefix("~/").and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+            let file = in_home.unwrap_or_else(|| name.into());
+            if file.exists() {
+                return Some(ShareSource { file, passphrase_file: None });
+            }
+            // Not repeated, because it may be a passphrase.
+            state = "there is no such file";
+        }
     }
 
     fn share_passphrase(&self, holder: &str, share: &ShareSource) -> Result<SecretBytes> {

@@ -51,6 +51,7 @@ pub(crate) fn run(options: &RenewOptions) -> Result {
                 reclaim::run(session, options.above, &progress)?;
             }
             members::renew(session, &prompts, &progress)?;
+            strongroom_owner::rotation::refresh_kmip_ca::<super::kit::KmipCa>(session)?;
             return gateways::restart_failed(session, &progress);
         }
         (Some(_), true) => bail!(

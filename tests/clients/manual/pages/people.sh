@@ -74,7 +74,7 @@ for command in renew 'add hsm7.example --token-file token --yes' 'unlock admin -
     fails 'another recovery kit' strongroom $command --dir taken $OLD
 done
 fails 'another recovery kit' strongroom status --dir olga
-fails 'does not open' strongroom backup drill new.backup --dir taken $OLD
+fails 'newest kit' strongroom restore new.backup hsm7.example --dir stolen --token-file token --yes $OLD
 fails 'not from the same' strongroom renew --dir prod --share carol.share=carol.pass --share kit2.bob.share=bob.pass
 STRONGROOM_CONFIG=$HOME/taken/client.json fails 'kit rotate' key list
 for backup in old new; do strongroom backup drill $backup.backup --dir prod $NEW; done

@@ -72,6 +72,10 @@ impl AdminService {
                 );
             }
             AdminOperation::AddHsm(request) => {
+                if hsm.is_supervised() {
+                    // Or an HSM that lags could check the endorsement against a former customerCA.
+                    member()?.node.read_barrier()?;
+                }
                 reply.added = Some(admit(hsm, &*member()?, &request)?)
             }
             AdminOperation::UpdateAddress(moved) => update_address(hsm, &*member()?, &moved)?,

@@ -20,6 +20,7 @@ use crate::directory::{ClusterDir, OwnerDir, ServerLocation};
 use crate::kit::RecoveryKit;
 use crate::kit::callers::CallerRole;
 use crate::kit::certificates::claimed_hsm_id;
+use crate::message_kinds::OTHER_KIT;
 use crate::{Error, Result, usage};
 
 /// TCP repeats a lost first packet after a second.
@@ -79,11 +80,7 @@ impl ServerConnection {
             (ServerGreeting::Ready, Some(hsm_id)) => ServerIdentity::Claimed(hsm_id),
             (ServerGreeting::Refused(problem), Some(_)) => return Err(refused(problem)),
             (_, None) if has_other_kit(&certificate, &customer_ca) => {
-                return Err(refused(
-                    "it is of this cluster, but under another recovery kit. After `strongroom kit rotate`, use the new kit or \
-                     a credential from it; if that command was interrupted, repeat it"
-                        .to_owned(),
-                ));
+                return Err(refused(OTHER_KIT.to_owned()));
             }
             (_, None) => {
                 return Err(refused(
@@ -210,7 +207,7 @@ fn identity(cluster_dir: &ClusterDir) -> Result<CallerIdentity> {
 /// For a message alone: the names of a cluster's CAs all end with its id.
 fn has_other_kit(server: &Certificate, customer_ca: &Certificate) -> bool {
     let cluster_id = customer_ca.common_name().and_then(|name| name.rsplit(' ').next());
-    server.issuer != customer_ca.subject
+    server.common_name().is_some_and(|name| name.starts_with("Strongroom server "))
         && cluster_id.is_some_and(|id| server.issuer.ends_with(id.as_bytes()))
 }
 

@@ -12,6 +12,7 @@ use strongroom_wire::ownership::{NamedCredential, Ownership};
 
 use super::RecoveryKit;
 use super::certificates::{IssuedIdentity, leaf};
+use crate::message_kinds::REVOKED;
 use crate::{Error, Result, bail};
 
 /// Stands for the certificates without a person's name.
@@ -115,9 +116,7 @@ impl Caller {
             (_, None) => caller.shared_id == ownership.shared_id,
         };
         if !is_valid {
-            return Err(format!(
-                "the credential {caller} is revoked: the owner issues a new one with `strongroom credential add`"
-            ));
+            return Err(format!("the credential {caller} {REVOKED}"));
         }
         Ok(caller)
     }

@@ -71,8 +71,7 @@ impl KitFile {
     }
 
     fn write(&self, path: &Path) -> Result {
-        // The temporary file of `write_atomically` has a name that people also give to a new kit.
-        let temporary = path.with_added_extension("new");
+        // `write_atomically` uses FILE.new, a name that people also give to a new kit.
         let staged = path.with_added_extension(format!("{}~", std::process::id()));
         let text = match self {
             Self::Whole(sealed) => pem::encode("STRONGROOM RECOVERY KIT", sealed),
@@ -81,11 +80,8 @@ impl KitFile {
             }
             Self::Split(file) => pem::encode("STRONGROOM KIT SHARE", &file.to_bytes()),
         };
-        if !temporary.exists() {
-            return Ok(write_atomically(path, text.as_bytes())?);
-        }
         write_atomically(&staged, text.as_bytes())?;
-        std::fs::rename(&staged, path).map_err(Error::file(path))
+        rename_durably(&staged, path)
     }
 }
 
@@ -140,9 +136,7 @@ impl RecoveryKit {
         }
         let stored = Self::from_shares(path, &kit, &read_back)?;
         KitFile::Split(kit.file_without_share()).write(&marker)?;
-        std::fs::rename(&marker, path).map_err(Error::file(path))?;
-        // Once more, to make the rename durable.
-        KitFile::Split(kit.file_without_share()).write(path).map(|()| stored)
+        rename_durably(&marker, path).map(|()| stored)
     }
 
     /// Opens a [`KitFile::Whole`] that was read from `path`.
@@ -170,6 +164,11 @@ impl RecoveryKit {
     pub fn is_in_file(path: &Path) -> bool {
         path.is_file() && KitFile::read(path).is_ok()
     }
+}
+
+fn rename_durably(from: &Path, to: &Path) -> Result {
+    let sync_dir = |()| std::fs::File::open(to.with_file_name("."))?.sync_all();
+    std::fs::rename(from, to).and_then(sync_dir).map_err(Error::file(to))
 }
 
 fn overwritten(path: &Path) -> Error {
