@@ -89,7 +89,7 @@ fn owner() -> &'static TestOwner {
     OWNER.get_or_init(|| {
         let kit = RecoveryKit::generate(fixed::CLUSTER_ID, Vec::new(), None).expect("a kit");
         let viewer = kit
-            .issue_caller(&Caller { role: CallerRole::Viewer, name: None, shared_id: 0 })
+            .issue_caller(&Caller::shared(CallerRole::Viewer, 0))
             .expect("a certificate")
             .certificate;
         TestOwner {

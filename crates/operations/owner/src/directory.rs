@@ -92,7 +92,7 @@ pub(crate) fn write_certificates(session: &OwnerSession, renew: bool) -> Result 
         let stored_id = stored.map(|(caller, _)| caller.shared_id);
         let shared_id = shared_id.or(stored_id).unwrap_or_default();
         if renew || stored_id != Some(shared_id) {
-            write_caller(owner_dir, kit, &Caller { role, name: None, shared_id })?;
+            write_caller(owner_dir, kit, &Caller::shared(role, shared_id))?;
         }
     }
     write_authorities(owner_dir, kit)

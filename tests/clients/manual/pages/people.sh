@@ -4,8 +4,8 @@ for name in alice bob carol dave erin; do
     means "--holder $name" "--holder $name=$name.pass"
     for kit in '' kit2.; do means "--share $kit$name.share" "--share $kit$name.share=$name.pass"; done
 done
-OLD='--share carol.share=carol.pass --share bob.share=bob.pass'
-NEW='--share kit2.dave.share=dave.pass --share kit2.bob.share=bob.pass'
+OLD=(--share carol.share=carol.pass --share bob.share=bob.pass)
+NEW=(--share kit2.dave.share=dave.pass --share kit2.bob.share=bob.pass)
 signs_on() { await "(( \$(grep -c ^made application.log) > $(wc -l < application.log) + 3 ))"; }
 @ strongroom init
 run_with --admin-password-file password --user-password-file password
@@ -34,7 +34,7 @@ run_with --yes
 key list | grep payroll
 cp prod/client.json application.json
 STRONGROOM_CONFIG=$HOME/application.json STRONGROOM_PKCS11=$ROOT/target/release/libstrongroom_pkcs11.so \
-    python3 $ROOT/tests/clients/servers/application.py 0 $CLOUDHSM_PIN > application.log 2>&1 &
+    python3 "$ROOT"/tests/clients/servers/application.py 0 "$CLOUDHSM_PIN" > application.log 2>&1 &
 application=$!
 await 'grep ^made application.log'
 cp -a prod taken
@@ -68,30 +68,31 @@ test -z "$(grep -v ^made application.log)"
 # What Carol and Olga still have, with the help of one more holder.
 start_server 7
 strongroom backup fetch --dir prod --out new.backup
-fails 'has replaced the kit' strongroom renew --dir prod $OLD
+fails 'has replaced the kit' strongroom renew --dir prod "${OLD[@]}"
 for command in renew 'add hsm7.example --token-file token --yes' 'unlock admin --reset-password --new-password-file password' \
     'credential add carol --role operator --out carol' 'kit rotate --out thief --no-holders --new-passphrase-file passphrase'; do
-    fails 'another recovery kit' strongroom $command --dir taken $OLD
+    read -ra words <<< "$command"
+    fails 'another recovery kit' strongroom "${words[@]}" --dir taken "${OLD[@]}"
 done
 fails 'another recovery kit' strongroom status --dir olga
-fails 'newest kit' strongroom restore new.backup hsm7.example --dir stolen --token-file token --yes $OLD
+fails 'newest kit' strongroom restore new.backup hsm7.example --dir stolen --token-file token --yes "${OLD[@]}"
 fails 'not from the same' strongroom renew --dir prod --share carol.share=carol.pass --share kit2.bob.share=bob.pass
 STRONGROOM_CONFIG=$HOME/taken/client.json fails 'kit rotate' key list
-for backup in old new; do strongroom backup drill $backup.backup --dir prod $NEW; done
+for backup in old new; do strongroom backup drill $backup.backup --dir prod "${NEW[@]}"; done
 @ audit export
-strongroom credential add vera --role viewer --out vera --dir prod $NEW
+strongroom credential add vera --role viewer --out vera --dir prod "${NEW[@]}"
 export CLOUDHSM_ROLE=admin CLOUDHSM_PIN=admin:test-password
 run
 strongroom audit verify --dir prod prod/audit/*.audit
 strongroom audit export --archive archive --dir prod
 strongroom report archive --dir prod --json > report.json
-for words in '2 of 3 holders: alice, bob, dave' 'vera has a named credential' owner:alice+bob; do grep -qF "$words" report.json; done
+for text in '2 of 3 holders: alice, bob, dave' 'vera has a named credential' owner:alice+bob; do grep -qF "$text" report.json; done
 @ audit query
 run | grep server-create-backup
 @ --reset-password
 echo 'new-password ' > new-password
 fails 'ends with a blank' run_with --new-password-file new-password
 echo new-password > new-password
-fails 'only admins' strongroom unlock crypto_user --reset-password --new-password-file new-password --dir prod $NEW
+fails 'only admins' strongroom unlock crypto_user --reset-password --new-password-file new-password --dir prod "${NEW[@]}"
 run_with --new-password-file new-password
 CLOUDHSM_PIN=admin:new-password cloudhsm-cli user create --username after --role crypto-user --password test-password

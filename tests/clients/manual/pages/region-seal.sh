@@ -95,10 +95,10 @@ key list --cluster-id "$CLONE" | grep payroll
 # swtpm stands in for the machine's TPM, and this script for systemd.
 for port in 2321 2331; do
     mkdir tpm$port
-    swtpm socket --tpm2 --tpmstate dir=$HOME/tpm$port --server type=tcp,port=$port --ctrl type=tcp,port=$((port + 1)) \
+    swtpm socket --tpm2 --tpmstate dir="$HOME"/tpm$port --server type=tcp,port=$port --ctrl type=tcp,port=$((port + 1)) \
         --flags not-need-init,startup-clear --daemon
 done
-systemd-creds() { command systemd-creds --tpm2-device=swtpm:host=127.0.0.1,port=${TPM:-2321} "$@"; }
+systemd-creds() { command systemd-creds --tpm2-device=swtpm:host=127.0.0.1,port="${TPM:-2321}" "$@"; }
 means host+tpm2 tpm2
 means 'systemctl daemon-reload' ''
 means ' /etc/' ' etc/'
@@ -106,7 +106,7 @@ run
 mkdir credentials
 load() { systemd-creds decrypt {etc/credstore.encrypted,credentials}/strongroom-passphrase; }
 TPM=2331 fails TPM load
-for start in first second; do
+for _ in first second; do
     load
     CREDENTIALS_DIRECTORY=$HOME/credentials strongroom hsm --local --foreground --idle-seconds 1 --dir sealed --seal passphrase
     rm credentials/*

@@ -73,6 +73,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// One without a name.
+    pub fn shared(role: CallerRole, shared_id: u64) -> Self {
+        Self { role, name: None, shared_id }
+    }
+
     /// Reads a certificate without verifying it.
     pub fn of(certificate: &Certificate) -> Option<Self> {
         let claim = |prefix| certificate.uris.iter().find_map(|uri| uri.strip_prefix(prefix));

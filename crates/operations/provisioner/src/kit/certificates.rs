@@ -182,6 +182,7 @@ fn failed(problem: impl std::fmt::Display) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kit::callers::{Caller, CallerRole};
 
     fn kit() -> RecoveryKit {
         RecoveryKit::generate("cluster-abcdefghijk", Vec::new(), None).unwrap()
@@ -195,13 +196,26 @@ mod tests {
     fn role_needs_an_unexpired_caller_certificate_of_this_kit() {
         let (kit, other, now) = (kit(), kit(), calendar::now());
         let role = |certificate: &Certificate, now| {
-            CallerRole::of(certificate.der(), &kit.customer_ca().certificate, now).ok()
+            Caller::verify(
+                certificate.der(),
+                &kit.customer_ca().certificate,
+                &Default::default(),
+                now,
+            )
+            .ok()
+            .map(|it| it.role)
         };
-        let operator = parse(&kit.issue_caller(CallerRole::Operator).unwrap().certificate);
+        let operator =
+            parse(&kit.issue_caller(&Caller::shared(CallerRole::Operator, 0)).unwrap().certificate);
         assert_eq!(role(&operator, now), Some(CallerRole::Operator));
         assert_eq!(role(&operator, now + 401 * calendar::DAY_SECONDS), None);
         assert_eq!(
-            role(&parse(&other.issue_caller(CallerRole::Owner).unwrap().certificate), now),
+            role(
+                &parse(
+                    &other.issue_caller(&Caller::shared(CallerRole::Owner, 0)).unwrap().certificate
+                ),
+                now
+            ),
             None
         );
         assert_eq!(role(&parse(&kit.sign_server(&operator, "hsm-1").unwrap()), now), None);
@@ -210,7 +224,8 @@ mod tests {
     #[test]
     fn only_a_server_certificate_of_this_kit_names_an_hsm() {
         let (kit, other) = (kit(), kit());
-        let viewer = parse(&kit.issue_caller(CallerRole::Viewer).unwrap().certificate);
+        let viewer =
+            parse(&kit.issue_caller(&Caller::shared(CallerRole::Viewer, 0)).unwrap().certificate);
         let id = |certificate| claimed_hsm_id(&certificate, &kit.customer_ca().certificate);
         assert_eq!(
             id(parse(&kit.sign_server(&viewer, "hsm-1").unwrap())).as_deref(),

@@ -364,7 +364,7 @@ mod tests {
     use rcgen::{CertificateParams, DnType, KeyPair};
 
     use super::*;
-    use crate::kit::callers::CallerRole;
+    use crate::kit::callers::{Caller, CallerRole};
 
     const CLUSTER: &str = "cluster-abcdefghijk";
 
@@ -392,7 +392,7 @@ mod tests {
             };
             verify_backup(&contents, &kit.customer_ca().certificate, CLUSTER).is_ok()
         };
-        let viewer = kit.issue_caller(CallerRole::Viewer).unwrap().certificate;
+        let viewer = kit.issue_caller(&Caller::shared(CallerRole::Viewer, 0)).unwrap().certificate;
         let [own, forged] =
             [&kit, &stranger].map(|kit| kit.sign_cluster(&request(CLUSTER), 0).unwrap());
         assert!(verifies(own.clone(), &kit));
