@@ -144,7 +144,7 @@ impl CredentialProvider {
         let (credentials, expiry) = role.fetch(http).map_err(|e| {
             let unreadable = unreadable.map(|problem| format!("{problem}; ")).unwrap_or_default();
             io::Error::other(format!(
-                "{unreadable}{e}; set an access key in the configuration, the environment or ~/.aws/credentials, or give \
+                "{unreadable}{e}; set an access key in a control plane's region file, the environment or ~/.aws/credentials, or give \
                  the machine an IAM role"
             ))
         })?;

@@ -52,18 +52,22 @@ pub(super) fn decode(text: &str) -> Result<Vec<u8>, String> {
         }
         None => letters.split(END).next().unwrap_or_default(),
     };
+    let has_both_cases = body.contains(char::is_lowercase) && body.contains(char::is_uppercase);
+    if !has_both_cases
+        && MAGICS
+            .iter()
+            .any(|magic| body.to_ascii_uppercase().contains(&magic.to_ascii_uppercase()))
+    {
+        return Err("its letters were changed to upper or lower case".into());
+    }
     if !MAGICS.iter().any(|magic| body.starts_with(magic)) {
-        let has_other_case = |magic: &&str| {
-            !body.contains(magic) && body.to_ascii_uppercase().contains(&magic.to_ascii_uppercase())
-        };
-        return Err(match MAGICS.iter().any(has_other_case) {
-            true => "its letters were changed to upper or lower case".into(),
-            false if letters.contains(END) => "its beginning is missing or changed".into(),
+        return Err(match letters.contains(END) {
+            true => "its beginning is missing or changed".into(),
             false => "it has no line -----BEGIN STRONGROOM RECOVERY KIT-----".into(),
         });
     }
     // By chance, that happens to one kit in 10^20.
-    if let Some(lost) = ['+', '/'].into_iter().find(|it| body.len() > 3000 && !body.contains(*it)) {
+    if let Some(lost) = ['+', '/'].into_iter().find(|it| body.len() > 2500 && !body.contains(*it)) {
         return Err(format!("each {lost} in it was removed or replaced, as a web form does"));
     }
     STANDARD_NO_PAD.decode(body).map_err(|_| "characters were added to it or lost".into())
