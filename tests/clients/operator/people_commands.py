@@ -23,6 +23,9 @@ def rotate_kit(cluster, random):
     def after(result):
         if not repeat_if_interrupted(cluster, command, result):
             return
+        # This finishes the rotation, so a further attempt begins another.
+        new_kit = arguments[3]
+        arguments[3] += "-next"
         for kit in ["recovery-kit", f"{cluster.directory}/recovery-kit"]:
             shutil.copy(new_kit, kit)
         shutil.copy(f"{cluster.directory}/kms-ca.crt", "kms-ca.crt")
@@ -36,8 +39,7 @@ def rotate_kit(cluster, random):
         strongroom("backup", "create", "--dir", cluster.directory)
         cluster.fetch_backup(begin)
 
-    new_kit = f"kit-{random.getrandbits(32):x}"
-    arguments = ["kit", "rotate", "--out", new_kit, "--new-passphrase-file", "passphrase"]
+    arguments = ["kit", "rotate", "--out", f"kit-{random.getrandbits(32):x}", "--new-passphrase-file", "passphrase"]
     command = Command(arguments, after=after, runs_alone=True)
     return command if is_possible(cluster) else None
 

@@ -103,7 +103,7 @@ class ServerCluster(Deployment):
         return down or [failure for hsm in self.members for failure in self.gateways.failures(hsm.name)]
 
     def complete(self, arguments):
-        return [*arguments, *answers(*arguments[:2 if arguments[0] == "backup" else 1])]
+        return [*arguments, *answers(*arguments[:2 if arguments[0] in ("backup", "kit", "credential") else 1])]
 
     def give_up(self, hsms, random):
         """After `recover`. As recovery.md says, the others stay switched off."""

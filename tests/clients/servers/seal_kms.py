@@ -93,6 +93,7 @@ with case("own_gateway_is_refused"):
 with case("another_cluster_seals_and_its_stored_access_key_is_reported"):
     restart(first, provider_seal, "--previous-seal", moto_seal)
     waits("this disk has what opens it")
+    refused("this disk has what opens it", "replace", first, "--dir", "prod", *OWNER, "--yes")
     strongroom("server", "reseal", "--dir", first.dir, "--no-restart", "--seal", provider_seal, "--weaken")
     assert_healthy("prod", servers)
     assert protections("prod") == ["kms", "kms", "kms-stored-key"] and access_key_id in problems("prod", "seal-access-key")[0]

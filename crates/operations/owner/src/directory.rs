@@ -163,7 +163,8 @@ pub fn refresh(owner_dir: &OwnerDir) -> Result<RefreshOutcome> {
 
 /// Updates the description from the servers that the owner names, if its own can't confirm the members.
 fn refresh_from(owner_dir: &OwnerDir, named: &[ServerLocation]) -> Result<ClusterDescription> {
-    let is_confirmed = matches!(refresh(owner_dir)?, RefreshOutcome::Confirmed);
+    // The stored credential may be revoked. The kit replaces it later.
+    let is_confirmed = matches!(refresh(owner_dir), Ok(RefreshOutcome::Confirmed));
     let mut description = owner_dir.description()?;
     if !is_confirmed
         && let Some(members) = majority_members(&own_statuses(owner_dir, &mut description, named))

@@ -118,7 +118,8 @@ fn reopen(
     };
     let kit =
         kit_files::open(new_file, OwnerSecret::Passphrase, prompts).map_err(|e| failed(&e))?;
-    let old = kit_files::open(old_file, OwnerSecret::OriginalPassphrase, prompts)?;
+    let old = kit_files::open(old_file, OwnerSecret::OriginalPassphrase, prompts)
+        .map_err(|e| usage!("{e}\nIf the cluster has taken the new kit already, `strongroom renew` with that one goes on."))?;
     if kit.predecessor().map(RecoveryKit::id) != Some(old.id()) {
         return Err(failed(&format!("`kit rotate` did not make it from {}", old_file.display())));
     }

@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use strongroom_hsm::{PassphraseSource, SealConfig};
+use strongroom_hsm::{DiskProtection, PassphraseSource, SealConfig};
 use strongroom_provisioner::directory::HostDir;
 use strongroom_provisioner::driver::server_protocol::ServerClaim;
 use strongroom_provisioner::driver::supervisor::{check_seal, try_seal_once};
@@ -50,12 +50,16 @@ pub fn check(settings: &ServerSettings, progress: &Progress) -> Result {
 /// Checks that a new HSM could take the place of this one, under a seal that is no weaker.
 pub(crate) fn check_new_seal(settings: &ServerSettings, claim: &ServerClaim) -> Result {
     let (config, dir) = (seal_config(settings, &claim.cluster_id), settings.hsm_dir(claim));
+    let try_new_key = || Ok(strongroom_hsm::check_seal(&config, &settings.dir)?);
+    let protection = try_seal_once(&HostDir::at(&settings.dir), &settings.seal, try_new_key)?;
     // A damaged file is a reason to replace the HSM.
-    if let Ok(Some(header)) = strongroom_hsm::present_seal(&dir) {
-        config.check_weakening(&dir, &header, false)?;
-    }
-    let try_new_key = || Ok(strongroom_hsm::check_seal(&config, &settings.dir).map(drop)?);
-    try_seal_once(&HostDir::at(&settings.dir), &settings.seal, try_new_key)
+    let Ok(Some(header)) = strongroom_hsm::present_seal(&dir) else { return Ok(()) };
+    let leaves_provider = !header.wrapped.is_empty() && !config.wanted.matches(&header);
+    Ok(config.check_weakening(
+        &dir,
+        &header,
+        leaves_provider && !DiskProtection::is_effective(protection.name()),
+    )?)
 }
 
 fn seal_config(settings: &ServerSettings, cluster_id: &str) -> SealConfig {

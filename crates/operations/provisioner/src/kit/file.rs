@@ -10,6 +10,7 @@ use super::split::{self, OpenedShare, SplitFile, SplitKit};
 use super::{RecoveryKit, armor, passphrase};
 use crate::{Error, Result, bail};
 
+const WHOLE_LABEL: &str = "STRONGROOM RECOVERY KIT";
 const WHOLE_KIT: &str = "the recovery kit";
 
 /// A file before it is decrypted.
@@ -30,6 +31,13 @@ impl KitFile {
 
     /// Parses its contents.
     pub fn parse(file: &[u8]) -> Result<Self, String> {
+        // As version 0.3.0 reads it, which skips another kit in a comment. `armor` names the loss of plus signs.
+        if let Ok(sealed) = pem::one(file, &[WHOLE_LABEL])
+            && sealed.starts_with(b"SRSEAL")
+            && file.contains(&b'+')
+        {
+            return Ok(Self::Whole(sealed.to_vec()));
+        }
         // Notes around it may be in any encoding.
         let text = text::decode(file)
             .unwrap_or_else(|_| String::from_utf8_lossy(file).into_owned().into());
@@ -74,7 +82,7 @@ impl KitFile {
         // `write_atomically` uses FILE.new, a name that people also give to a new kit.
         let staged = path.with_added_extension(format!("{}~", std::process::id()));
         let text = match self {
-            Self::Whole(sealed) => pem::encode("STRONGROOM RECOVERY KIT", sealed),
+            Self::Whole(sealed) => pem::encode(WHOLE_LABEL, sealed),
             Self::Split(file) if file.holder.is_empty() => {
                 pem::encode("STRONGROOM SPLIT KIT", &file.to_bytes())
             }
@@ -198,6 +206,12 @@ mod tests {
             (dir.path().join("kit"), first.gateway_password(GatewayKind::Kms, 2));
         let kit = first.into_successor(vec![], 2).unwrap();
         kit.save(&path, &[secret("right")]).unwrap();
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(
+            KitFile::parse(text.replace('+', " ").as_bytes())
+                .is_err_and(|it| it.contains("each +"))
+        );
+        std::fs::write(&path, format!("Copy from BEGIN STRONGROOM on.\n{text}")).unwrap();
         let KitFile::Whole(sealed) = KitFile::read(&path).unwrap() else { panic!() };
         assert!(
             RecoveryKit::from_whole(&path, &sealed, &secret("wrong"))
