@@ -10,8 +10,7 @@ use strongroom_provisioner::certificates::parse_certificate;
 use strongroom_provisioner::directory::{
     ClusterDescription, GatewayKind, OwnerDir, ServerLocation, create_private_dir,
 };
-use strongroom_provisioner::driver::server_protocol::ServerRequest;
-use strongroom_provisioner::driver::{self, ServerClient, ServerConnection, ServerIdentity};
+use strongroom_provisioner::driver::{self, ServerConnection, ServerIdentity};
 use strongroom_provisioner::kit::RecoveryKit;
 use strongroom_provisioner::kit::callers::{Caller, CallerRole};
 use strongroom_provisioner::message_kinds::ServerFailure;
@@ -22,7 +21,7 @@ use strongroom_seal::write_atomically;
 use strongroom_wire::admin::{HsmState, MemberStatus, StatusReply};
 use zeroize::Zeroizing;
 
-use crate::{OwnerPrompts, OwnerSecret, OwnerSession, claim, kit_files, options};
+use crate::{OwnerPrompts, OwnerSecret, OwnerSession, claim, gateways, kit_files, options};
 
 /// Opens the recovery kit of this directory.
 pub fn open_kit(
@@ -198,12 +197,10 @@ pub fn rebuild(session: &OwnerSession, named: &[ServerLocation], progress: &Prog
     };
     let mut description = ClusterDescription::new(kit.cluster_id(), false);
     adopt_members(&mut description, &members, &locations);
-    let infos: Vec<_> = ServerClient::all(owner_dir, &description)
-        .filter_map(|server| server.call(&ServerRequest::Describe).ok())
-        .collect();
+    let infos = gateways::describe_servers(owner_dir, &description);
     description.fips = infos.iter().any(|info| info.fips);
     for kind in GatewayKind::ALL {
-        *description.gateways(kind) = crate::gateways::newest(&infos, kind);
+        *description.gateways(kind) = gateways::newest(&infos, kind);
     }
     write_certificates(session, false)?;
     let is_rotating =

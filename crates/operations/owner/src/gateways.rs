@@ -145,8 +145,9 @@ pub(crate) fn reconcile(
     prompts: &dyn OwnerPrompts,
     progress: &Progress,
 ) -> Result {
-    reconcile_kind(session, description, GatewayKind::Kms, account, prompts, progress)?;
-    reconcile_kind(session, description, GatewayKind::Kmip, None, prompts, progress)
+    let infos = describe_servers(&session.dir, description);
+    reconcile_kind(session, description, &infos, GatewayKind::Kms, account, prompts, progress)?;
+    reconcile_kind(session, description, &infos, GatewayKind::Kmip, None, prompts, progress)
 }
 
 /// After `renew` has checked the passwords: restarts each gateway that its server reports as failed, and waits until all answer.
@@ -180,18 +181,17 @@ pub fn restart_failed(session: &OwnerSession, progress: &Progress) -> Result {
     wait_for_gateways(owner_dir, &description)
 }
 
-/// The gateways of this kind as the server with their newest password has them.
-fn newest_on_servers(
+/// The state of each server that responds.
+pub(crate) fn describe_servers(
     owner_dir: &OwnerDir,
     description: &ClusterDescription,
-    kind: GatewayKind,
-) -> Option<GatewayDescription> {
+) -> Vec<ServerInfo> {
     let servers: Vec<_> = ServerClient::all(owner_dir, description).collect();
     let infos = driver::in_parallel(&servers, |server| server.call(&ServerRequest::Describe));
-    newest(&infos.into_iter().flatten().collect::<Vec<_>>(), kind)
+    infos.into_iter().flatten().collect()
 }
 
-/// The same from the servers' responses.
+/// The gateways of this kind as the server with their newest password has them.
 pub(crate) fn newest(infos: &[ServerInfo], kind: GatewayKind) -> Option<GatewayDescription> {
     let of_kind = infos.iter().flat_map(|info| &info.gateways).filter(|it| it.kind == kind);
     let GatewayInfo { generation, names, .. } = of_kind.max_by_key(|it| it.generation)?;
@@ -204,6 +204,7 @@ pub(crate) fn newest(infos: &[ServerInfo], kind: GatewayKind) -> Option<GatewayD
 fn reconcile_kind(
     session: &OwnerSession,
     description: &mut ClusterDescription,
+    infos: &[ServerInfo],
     kind: GatewayKind,
     account: Option<&KmsAccountSettings>,
     prompts: &dyn OwnerPrompts,
@@ -211,7 +212,7 @@ fn reconcile_kind(
 ) -> Result {
     let owner_dir = &session.dir;
     // Another copy of the directory may have added these gateways, or changed their password.
-    let running = newest_on_servers(owner_dir, description, kind);
+    let running = newest(infos, kind);
     if description.gateways(kind).is_none() && running.is_some() {
         description.gateways(kind).clone_from(&running);
         owner_dir.save_description(description)?;
