@@ -119,7 +119,12 @@ pub(super) fn answers_seeds() -> Vec<Vec<u8>> {
             ..HelloReply::default()
         })))
     };
-    let ticket = LoginReply { ticket: vec![9; 96], user_id: 3, role: Role::CryptoUser.into() };
+    let ticket = LoginReply {
+        user: String::new(),
+        ticket: vec![9; 96],
+        user_id: 3,
+        role: Role::CryptoUser.into(),
+    };
     let refused = |status| Reply { status, message: "refused".into(), ..reply(None) };
     let day = [
         hello(),

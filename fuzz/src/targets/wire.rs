@@ -97,7 +97,12 @@ pub(super) fn reply_seeds() -> Vec<Vec<u8>> {
     data.data = vec![1; 32];
     let outcomes = [
         Outcome::Hello(HelloReply { hsm_id: "hsm-2345672345a".into(), ..HelloReply::default() }),
-        Outcome::Login(LoginReply { ticket: vec![9; 96], user_id: 3, role: 3 }),
+        Outcome::Login(LoginReply {
+            user: String::new(),
+            ticket: vec![9; 96],
+            user_id: 3,
+            role: 3,
+        }),
         Outcome::Signature(data),
         Outcome::Found(FoundReply {
             handles: vec![1, 2, u64::MAX],

@@ -41,7 +41,9 @@ mod system;
 mod transport;
 pub mod trust;
 
-pub use client::{CallOptions, Client, ClientOptions, HsmIdentity, Session, StoredPin, key_value};
+pub use client::{
+    CallOptions, Client, ClientOptions, HsmIdentity, Session, StoredPin, WorkloadUser, key_value,
+};
 #[cfg(unix)]
 pub use client::{Pipeline, PipelineReply};
 pub use config::{Config, named_keys};

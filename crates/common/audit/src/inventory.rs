@@ -72,6 +72,14 @@ pub struct ClusterInventory {
     #[prost(message, optional, tag = "14")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owners: Option<OwnerInventory>,
+    /// The tokens' subjects and the keys that are bound to users.
+    #[prost(message, repeated, tag = "15")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bindings: Vec<BindingEntry>,
+    /// The issuers that bindings name.
+    #[prost(message, repeated, tag = "16")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<IssuerEntry>,
 }
 
 /// Who can own and operate a cluster of servers.
@@ -140,6 +148,10 @@ pub struct UserEntry {
     /// The user has registered a key for quorum approvals.
     #[prost(bool, tag = "6")]
     pub approver: bool,
+    /// Whether an admin has deleted the password.
+    #[prost(bool, tag = "7")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub password_disabled: bool,
 }
 
 /// A token key, without any part of its value.
@@ -187,4 +199,47 @@ pub struct KeyEntry {
     /// When it stops protecting new data; 0 for never.
     #[prost(uint64, tag = "14")]
     pub expires_ms: u64,
+}
+
+/// A token's subject or a key that is bound to a user.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct BindingEntry {
+    /// Its number.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The user's name.
+    #[prost(string, tag = "2")]
+    pub user: String,
+    /// The issuer's name; empty for a key.
+    #[prost(string, tag = "3")]
+    pub issuer: String,
+    /// The `sub` claim, or `sha256:` and a key's hash.
+    #[prost(string, tag = "4")]
+    pub subject: String,
+    /// 0 for none.
+    #[prost(uint64, tag = "5")]
+    pub max_age_seconds: u64,
+    /// Empty if the binding is for logins.
+    #[prost(string, tag = "6")]
+    pub kms_role: String,
+    /// For a gateway's key: its server's HSM.
+    #[prost(string, tag = "7")]
+    pub hsm_id: String,
+}
+
+/// A trusted issuer of tokens.
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub struct IssuerEntry {
+    /// What bindings call it.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The `iss` claim.
+    #[prost(string, tag = "2")]
+    pub url: String,
+    /// The `aud` claim in effect.
+    #[prost(string, tag = "3")]
+    pub audience: String,
+    /// Empty if an admin gave the keys.
+    #[prost(string, tag = "4")]
+    pub jwks_url: String,
 }

@@ -124,6 +124,17 @@ fn of_change(change: &ChangeRecord) -> Value {
     put("target_hsms", !change.target_hsms.is_empty(), json!(change.target_hsms));
     put("peer", !change.peer.is_empty(), json!(change.peer));
     put("approvers", !change.approvers.is_empty(), json!(change.approvers));
+    if let Some(workload) = &change.workload {
+        for (name, text) in [
+            ("issuer_name", &workload.issuer_name),
+            ("issuer", &workload.issuer),
+            ("subject", &workload.subject),
+            ("kms_role", &workload.kms_role),
+            ("detail", &workload.detail),
+        ] {
+            put(name, !text.is_empty(), json!(text));
+        }
+    }
     put("previous_password", change.previous_password, json!(true));
     put(
         "keep_previous_seconds",

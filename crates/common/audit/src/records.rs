@@ -82,6 +82,29 @@ pub struct ChangeRecord {
     /// For `rotate-password`: how long the replaced password stays valid.
     #[prost(uint64, optional, tag = "32")]
     pub keep_previous_seconds: Option<u64>,
+    /// For a login without a password, and a change of an issuer or a binding.
+    #[prost(message, optional, boxed, tag = "33")]
+    pub workload: Option<Box<WorkloadRecord>>,
+}
+
+/// The identity behind a login without a password. It never has the token.
+#[derive(Clone, PartialEq, Message)]
+pub struct WorkloadRecord {
+    /// The issuer's name in the cluster; empty for a key.
+    #[prost(string, tag = "1")]
+    pub issuer_name: String,
+    /// The `iss` claim.
+    #[prost(string, tag = "2")]
+    pub issuer: String,
+    /// The `sub` claim, or `sha256:` and a key's hash.
+    #[prost(string, tag = "3")]
+    pub subject: String,
+    /// The KMS role, if the binding is for one.
+    #[prost(string, tag = "4")]
+    pub kms_role: String,
+    /// The cause of a refusal, or the settings of a change.
+    #[prost(string, tag = "5")]
+    pub detail: String,
 }
 
 /// The head of an HSM's chain, from its signed checkpoint.

@@ -49,10 +49,14 @@ impl HttpSettings {
                 pem::certificates(bytes, BUNDLE_CERTIFICATES_MAX)
             })
             .map_err(|e| io::Error::other(format!("AWS_CA_BUNDLE {file}: {e}")))?;
-            settings.roots =
-                certificates.iter().map(|der| Certificate::from_der(der).to_owned()).into();
+            settings.trust_only(&certificates);
         }
         Ok(settings)
+    }
+
+    /// Verifies servers under these certificates (DER), in place of the system's.
+    pub fn trust_only(&mut self, certificates: &[Vec<u8>]) {
+        self.roots = certificates.iter().map(|der| Certificate::from_der(der).to_owned()).into();
     }
 
     /// An agent for requests to the server of `url`. `timeout` limits a whole request.

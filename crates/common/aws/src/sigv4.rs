@@ -17,6 +17,8 @@ use crate::timestamp::parse_basic;
 pub use secret::SecretAccessKey;
 pub use signer::{SignedRequest, Signer};
 
+/// The header with the session token of temporary credentials.
+pub const SESSION_TOKEN_HEADER: &str = "x-amz-security-token";
 /// How far a request's time may be from ours, before and after.
 const WINDOW_SECONDS: u64 = 300;
 /// The first word of the Authorization header.
@@ -65,6 +67,21 @@ pub fn verify<'a>(
     now: u64,
     secret_of: impl FnOnce(&str) -> Option<&'a SecretAccessKey>,
 ) -> Result<String, ApiError> {
+    let is_permanent = request.header(SESSION_TOKEN_HEADER).is_none();
+    verify_temporary(request, region, service, now, |id| is_permanent.then(|| secret_of(id))?)
+}
+
+/// Like [`verify`], but the request may have a session token, which `secret_of` must check.
+///
+/// # Errors
+/// AWS's refusal.
+pub fn verify_temporary<'a>(
+    request: &'a Request<'_>,
+    region: &str,
+    service: &str,
+    now: u64,
+    secret_of: impl FnOnce(&str) -> Option<&'a SecretAccessKey>,
+) -> Result<String, ApiError> {
     let query_signed = request.query.split('&').any(|part| {
         let name = part.split('=').next().unwrap_or_default();
         name.eq_ignore_ascii_case("X-Amz-Signature") || name.eq_ignore_ascii_case("X-Amz-Algorithm")
@@ -95,9 +112,6 @@ pub fn verify<'a>(
         parse_basic(date).ok_or_else(|| incomplete("Date must be in ISO-8601 'basic format'."))?;
     let scope = authorization.scope(region, service, date)?;
     check_signed_headers(request, &authorization.signed_headers)?;
-    if request.header("x-amz-security-token").is_some() {
-        return Err(ApiError::new(ErrorCode::UnrecognizedClient, NO_SUCH_KEY));
-    }
     check_window(date, time, now)?;
     if let Some(claimed) = request.text("x-amz-content-sha256")
         && claimed != sha256_hex(request.body)

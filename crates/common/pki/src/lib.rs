@@ -31,4 +31,6 @@ pub use ecdsa::{ecdsa_from_der, ecdsa_to_der};
 pub use hsm_name::HsmName;
 pub use reference::KeyReference;
 pub use request::{CertificateRequest, NamePart, name_parts};
-pub use signature::{ALLOWED, SignatureError, check_key, p256_point, verify_message};
+pub use signature::{
+    ALLOWED, SignatureError, check_key, is_compressed, p256_point, rsa_numbers, verify_message,
+};

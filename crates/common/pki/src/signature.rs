@@ -94,6 +94,20 @@ pub fn p256_point(info: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// The modulus and exponent in a SubjectPublicKeyInfo, if it is an allowed RSA key.
+#[must_use]
+pub fn rsa_numbers(info: &[u8]) -> Option<(&[u8], &[u8])> {
+    let Ok(Key::Rsa(raw)) = Key::parse(info) else { return None };
+    let key = RsaPublicKey::from_der(raw).ok()?;
+    Some((key.modulus.as_bytes(), key.public_exponent.as_bytes()))
+}
+
+/// Whether a SubjectPublicKeyInfo has a compressed point.
+#[must_use]
+pub fn is_compressed(info: &[u8]) -> bool {
+    matches!(Key::parse(info), Ok(Key::P256(point) | Key::P384(point) | Key::P521(point)) if point.first() != Some(&4))
+}
+
 /// Checks a signature with an issuer's SubjectPublicKeyInfo.
 ///
 /// # Errors

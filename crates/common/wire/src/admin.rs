@@ -15,7 +15,9 @@ use crate::message::ClusterCsr;
 pub use crate::overrides::{ConfirmClock, LockedAdmin, UnlockAdmin};
 use crate::ownership::{CatchUp, RecordCaller, ResetAdminPassword, SetOwnership};
 pub use crate::status::{HsmState, MemberStatus, StatusReply};
-use crate::supervision::{Activate, OpenGatewayPassword, OwnAuditLog};
+use crate::supervision::{
+    Activate, DueIssuers, FetchedIssuerKeys, IssuerSource, OpenGatewayPassword, OwnAuditLog,
+};
 
 /// One request to the administration port.
 #[derive(Clone, PartialEq, Message)]
@@ -26,7 +28,7 @@ pub struct AdminRequest {
     /// The operation.
     #[prost(
         oneof = "AdminOperation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 130, 131, 132, 133, 134, 170, 171, 172"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 130, 131, 132, 133, 134, 170, 171, 172"
     )]
     pub operation: Option<AdminOperation>,
 }
@@ -97,6 +99,12 @@ pub enum AdminOperation {
     /// To a server's HSM: add a caller's request to the audit log.
     #[prost(message, tag = "40")]
     RecordCaller(RecordCaller),
+    /// To a server's HSM: which issuers' keys are due?
+    #[prost(message, tag = "41")]
+    DueIssuers(DueIssuers),
+    /// To a server's HSM: an issuer's keys.
+    #[prost(message, tag = "42")]
+    FetchedIssuerKeys(FetchedIssuerKeys),
     /// To a server's HSM: set the first admin's password.
     #[prost(message, tag = "33")]
     Activate(Activate),
@@ -475,6 +483,9 @@ pub struct LatencyCount {
 /// The answer to one [`AdminRequest`].
 #[derive(Clone, PartialEq, Message)]
 pub struct AdminReply {
+    /// Answer to [`DueIssuers`].
+    #[prost(message, repeated, tag = "41")]
+    pub due_issuers: Vec<IssuerSource>,
     /// Empty on success; otherwise what went wrong and what to do.
     #[prost(string, tag = "1")]
     pub error: String,

@@ -139,6 +139,8 @@ pub enum ProblemKind {
     SealAccessKey = 51,
     /// The cluster has a new recovery kit, and still serves clients of the old one.
     KitRotationPending = 52,
+    /// A server cannot fetch the keys of an issuer of tokens.
+    IssuerKeys = 53,
 }
 
 impl Problem {
@@ -238,6 +240,7 @@ impl ProblemKind {
             Self::FileSeal => "file-seal",
             Self::FormerFileSeal => "former-file-seal",
             Self::KitRotationPending => "kit-rotation-pending",
+            Self::IssuerKeys => "issuer-keys",
             Self::SealAccessKey => "seal-access-key",
             Self::AutomaticJoin => "automatic-join",
             Self::RegionOpensBackups => "region-opens-backups",

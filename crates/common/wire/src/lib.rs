@@ -87,3 +87,9 @@ pub fn attach_statement(channel_binding: &[u8; 32], client_id: &[u8; 16]) -> Vec
 pub fn child_statement(client_id: &[u8; 16], child_public_key: &[u8]) -> Vec<u8> {
     [b"strongroom child 1\0".as_slice(), client_id, child_public_key].concat()
 }
+
+/// The bytes that a bound key signs to log in. They are good for one connection, and for one login's key.
+#[must_use]
+pub fn key_login_statement(channel_binding: &[u8; 32], client_public_key: &[u8]) -> Vec<u8> {
+    [b"strongroom key login 1\0".as_slice(), channel_binding, client_public_key].concat()
+}

@@ -142,3 +142,7 @@ pub const TRUST_ANCHOR_BYTES_MAX: usize = 6_980;
 
 /// Session objects that one request may name as destroyed.
 pub const DEFERRED_DESTRUCTIONS_MAX: usize = 64;
+/// A token for a login, in bytes.
+pub const LOGIN_TOKEN_BYTES_MAX: usize = 16 * 1024;
+/// A file with an issuer's keys, in bytes.
+pub const ISSUER_KEYS_BYTES_MAX: usize = 256 * 1024;

@@ -46,3 +46,41 @@ pub struct GatewayStatus {
     #[prost(bool, tag = "2")]
     pub is_up: bool,
 }
+
+/// Asks which issuers' keys the server should fetch now.
+#[derive(Clone, PartialEq, Message)]
+pub struct DueIssuers {}
+
+/// Where an issuer's keys come from.
+#[derive(Clone, PartialEq, Message)]
+pub struct IssuerSource {
+    /// The issuer's number.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The entry that last changed the issuer.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// As in [`crate::message::SetIssuer`].
+    #[prost(string, tag = "3")]
+    pub jwks_url: String,
+    /// As in [`crate::message::SetIssuer`].
+    #[prost(string, tag = "4")]
+    pub jwks_ca: String,
+}
+
+/// The result of a fetch.
+#[derive(Clone, PartialEq, Message)]
+pub struct FetchedIssuerKeys {
+    /// From the [`IssuerSource`].
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// From the [`IssuerSource`].
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// The response's body.
+    #[prost(bytes = "vec", tag = "3")]
+    pub document: Vec<u8>,
+    /// Why there is none.
+    #[prost(string, tag = "4")]
+    pub error: String,
+}

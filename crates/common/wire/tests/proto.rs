@@ -18,6 +18,7 @@ const SOURCES: &[&str] = &[
     "message/replicate.rs",
     "message/rules.rs",
     "message/security_domain.rs",
+    "message/workload.rs",
     "message/records.rs",
     "message/salted.rs",
     "message/template.rs",

@@ -23,7 +23,7 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
     };
     let (classes, generated) = made(&entry.command);
     let (handles, target_user) = targets(state, &entry.command);
-    ChangeRecord {
+    let mut record = ChangeRecord {
         index: index.0,
         time_ms: entry.time_ms,
         actor: actor.into(),
@@ -44,7 +44,9 @@ pub(crate) fn before(state: &State, index: LogIndex, entry: &Entry) -> ChangeRec
         previous_password: proves_previous_password(state, &entry.command),
         keep_previous_seconds: keep_previous_seconds(&entry.command),
         ..ChangeRecord::default()
-    }
+    };
+    crate::trust_records::complete(&mut record, state, &entry.command);
+    record
 }
 
 /// Classes of the objects that a command makes, and whether they are keys that were made in the HSM.
@@ -158,8 +160,11 @@ fn name(command: &Command) -> &'static str {
         Command::DeleteUser { .. } => "delete-user",
         Command::ChangePassword { .. } => "change-password",
         Command::ChargeLogin { .. } => "charge-login",
-        Command::OpenLogin { .. } => "open-login",
-        Command::AdoptLogin { .. } => "adopt-login",
+        Command::ChangeTrust { change } => crate::trust_records::name(change),
+        Command::OpenLogin { .. } | Command::OpenWorkloadLogin { adopted: None, .. } => {
+            "open-login"
+        }
+        Command::AdoptLogin { .. } | Command::OpenWorkloadLogin { .. } => "adopt-login",
         Command::SeeLogins { .. } => "see-logins",
         Command::RefundLogin { .. } | Command::RefundCharge { .. } => "refund-login",
         Command::ConfirmCharge { .. } => "confirm-charge",
@@ -261,6 +266,8 @@ fn targets(state: &State, command: &Command) -> (Vec<u64>, String) {
         | Command::InitPin { .. }
         | Command::CloseLogins { .. }
         | Command::SeeLogins { .. }
+        | Command::ChangeTrust { .. }
+        | Command::OpenWorkloadLogin { .. }
         | Command::CreateObjects { .. }
         | Command::CreateShared { .. }
         | Command::InsertObject { .. }

@@ -55,6 +55,7 @@ mod startup_check;
 mod state_machine;
 mod storage;
 mod transport;
+mod trust_records;
 mod voter_selection;
 
 pub use departure::{DEPARTURE_TIMEOUT, RemainingMember, RemovalObstacle, check_remaining};

@@ -9,11 +9,13 @@ use cryptoki_sys::*;
 use strongroom_audit::records::{ActorKind, ChangeRecord};
 use strongroom_vault::limits::TRANSACTION_RECORDS_MAX;
 use strongroom_vault::quorum::Approval;
+use strongroom_vault::trust::TrustChange;
 use strongroom_vault::{
     Actor, Command, Entry, LogIndex, Personality, Principal, ReplicationError, Role, State,
 };
 use strongroom_wire::message::{
-    KeyAccess, Operation, Outcome, Pace, RecordVersion, Reply, Request, Retry, SessionObject,
+    KeyAccess, LoginRenewal, Operation, Outcome, Pace, RecordVersion, Reply, Request, Retry,
+    SessionObject,
 };
 
 use crate::audit::uses::{KeyOperation, KeyUse, UseBuffer};
@@ -23,6 +25,7 @@ use crate::engine::Engine;
 use crate::error::{Error, bail};
 use crate::masking::cache::AuthorizationCache;
 use crate::sessions::clients::{ClientContext, LoginContext};
+use crate::workload::login::LoginAgeLimit;
 use strongroom_wire::limits::DEFERRED_DESTRUCTIONS_MAX;
 
 /// A connection's transport.
@@ -52,6 +55,8 @@ pub(crate) struct RequestHeader {
     pub(crate) short: bool,
     /// It got a key without its quorum because it looks like a retry, so it may only return the first result.
     pub(crate) retry_only: bool,
+    /// Whether its login must be renewed.
+    pub(crate) renewal: LoginRenewal,
 }
 
 /// One client connection. Belongs to one thread.
@@ -67,6 +72,8 @@ pub struct Connection {
     pub(crate) login: Option<Arc<LoginContext>>,
     /// The ticket that the connection attached with.
     pub(crate) claim: Option<LoginClaim>,
+    /// For a login by token or key.
+    pub(crate) age_limit: Option<LoginAgeLimit>,
     uses: Arc<UseBuffer>,
     pub(crate) authorizations: AuthorizationCache,
     /// The actor that `authorizations`'s authorisations are for.
@@ -106,6 +113,7 @@ impl Connection {
             client: None,
             login: None,
             claim: None,
+            age_limit: None,
             uses,
             authorizations: AuthorizationCache::default(),
             hot_actor: Actor::Anonymous,
@@ -166,6 +174,7 @@ impl Connection {
             batched,
             short: false,
             retry_only: false,
+            renewal: LoginRenewal::NotDue,
         };
         self.saw = LogIndex(0);
         self.conditions = conditions;
@@ -210,6 +219,7 @@ impl Connection {
             session_objects,
             destroyable: std::mem::take(&mut self.destroyable),
             short: self.header.short,
+            renewal: self.header.renewal.into(),
         }
     }
 
@@ -256,6 +266,7 @@ impl Connection {
             Operation::ClusterInfo(_) => Ok(Some(self.cluster_info())),
             Operation::Attach(attach) => self.attach(&attach).map(|()| None),
             Operation::Login(login) => self.log_in(&login).map(Some),
+            Operation::WorkloadLogin(login) => self.log_in_workload(&login).map(Some),
             Operation::HsmInfo(_) => self.hsm_info().map(Some),
             Operation::ListUsers(_) => self.list_users().map(Some),
             Operation::TokenInfo(_) => self.token_info().map(Some),
@@ -272,6 +283,7 @@ impl Connection {
     }
 
     fn run_attached(&mut self, operation: Operation) -> Result<Option<Outcome>, Error> {
+        self.check_login_age(&operation)?;
         // The vault refuses an auditor too, but a search would just find nothing.
         let is_auditor = self.claim.as_ref().is_some_and(|claim| claim.role == Role::Auditor);
         if is_auditor && self.login().is_some() && !is_open_to_auditors(&operation) {
@@ -324,6 +336,19 @@ impl Connection {
             Operation::DeleteUser(m) => self.delete_user(&m).map(|()| None),
             Operation::ChangePassword(m) => self.once(|this| this.change_password(&m)),
             Operation::RotatePassword(m) => self.once(|this| this.rotate_password(&m)),
+            Operation::RenewLogin(m) => self.renew_login(&m).map(|()| None),
+            Operation::AssumeKmsRole(m) => self.assume_kms_role(&m).map(Some),
+            Operation::LoginTrust(_) => self.login_trust().map(Some),
+            Operation::SetIssuer(m) => self.once(|this| this.set_issuer(m)),
+            Operation::RemoveIssuer(m) => {
+                self.once(|this| this.change_trust(TrustChange::RemoveIssuer(m.name)))
+            }
+            Operation::AddBinding(m) => self.add_binding(m).map(Some),
+            Operation::RemoveBinding(m) => {
+                self.once(|this| this.change_trust(TrustChange::RemoveBinding(m.id)))
+            }
+            Operation::DisablePassword(m) => self.once(|this| this.disable_password(&m)),
+            Operation::EnrolGatewayKey(m) => self.once(|this| this.enrol_gateway_key(m)),
             Operation::ActivateCluster(m) => self.activate_cluster(&m).map(|()| None),
             Operation::InitToken(m) => self.init_token(&m).map(|()| None),
             Operation::InitPin(m) => self.init_pin(&m).map(|()| None),
@@ -370,6 +395,7 @@ impl Connection {
             | Operation::Hello(_)
             | Operation::Attach(_)
             | Operation::Login(_)
+            | Operation::WorkloadLogin(_)
             | Operation::HsmInfo(_)
             | Operation::ListUsers(_)
             | Operation::TokenInfo(_)
@@ -613,6 +639,8 @@ fn is_answered_with_a_full_log(operation: &Operation) -> bool {
         operation,
         Operation::Attach(_)
             | Operation::Login(_)
+            | Operation::WorkloadLogin(_)
+            | Operation::RenewLogin(_)
             | Operation::ListUsers(_)
             | Operation::TokenInfo(_)
             | Operation::AuditStatus(_)
@@ -629,6 +657,8 @@ fn is_open_to_auditors(operation: &Operation) -> bool {
             | Operation::ReadAudit(_)
             | Operation::ChangePassword(_)
             | Operation::RotatePassword(_)
+            | Operation::RenewLogin(_)
+            | Operation::LoginTrust(_)
             | Operation::CloseSession(_)
             | Operation::Logout(_)
     )

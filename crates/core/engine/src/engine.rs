@@ -29,6 +29,8 @@ use crate::masking::secrets::EpochSecrets;
 use crate::options::{Clock, Options};
 use crate::sessions::clients::ClientTable;
 use crate::sessions::masked_objects::SessionObjectSealer;
+use crate::workload::fetches::IssuerKeyFetches;
+use crate::workload::verification::RefusalLimiter;
 
 /// How often absent clients and logins are looked for, in milliseconds.
 pub(crate) const ABSENCE_CHECK_MS: u64 = 60_000;
@@ -61,6 +63,8 @@ pub struct Engine {
     pub(crate) host: Arc<dyn EngineEnvironment>,
     pub(crate) barriers: ReadBarriers,
     pub(crate) partition_logins: PartitionLogins,
+    pub(crate) key_fetches: IssuerKeyFetches,
+    pub(crate) refusals: RefusalLimiter,
     /// Charges of attempts with a previous password that this HSM has yet to give back.
     pub(crate) failed_refunds: Mutex<Vec<(UserId, LogIndex)>>,
     pub(crate) remasking: RemaskTask,
@@ -114,6 +118,8 @@ impl Engine {
             host,
             barriers: ReadBarriers::default(),
             partition_logins: PartitionLogins::new(local_counters),
+            key_fetches: IssuerKeyFetches::new(),
+            refusals: RefusalLimiter::default(),
             failed_refunds: Mutex::default(),
             remasking: RemaskTask::default(),
             draining: AtomicBool::new(false),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use prost::Message;
 use strongroom_crypto::{Key, SecretBytes};
 use strongroom_vault::attributes::Attribute;
+use strongroom_vault::trust::IssuerKey;
 use strongroom_vault::{
     ClientId, Handle, LoginId, Object, ObjectId, ObjectMetadata, PasswordVerifier, Role, UserId,
 };
@@ -18,6 +19,7 @@ use crate::masking::mask::{self, MaskedPayload, ObjectMasker};
 use crate::masking::secrets::{EngineSecrets, EpochSecrets};
 use crate::sessions::masked_objects::{self, SessionObjectOwner, SessionObjectSealer};
 use crate::sessions::objects::{ClientCopy, SessionObject};
+use crate::workload::{jwt::ParsedToken, key_set};
 
 const DOMAIN: [u8; 16] = [1; 16];
 const SESSION_HANDLE: u64 = Handle::SESSION_BIT | 5;
@@ -125,4 +127,25 @@ pub fn octet_string(content: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn verifier_cost(verifier: &[u8]) -> Option<u64> {
     ParsedVerifier::parse(&PasswordVerifier(verifier.to_vec())).ok().map(|stored| stored.cost())
+}
+
+/// The keys in an issuer's file.
+#[must_use]
+pub fn issuer_keys(file: &[u8]) -> Option<Vec<IssuerKey>> {
+    key_set::parse(file).ok()
+}
+
+/// If a token is well-formed: whether one of the keys has signed it, and whether its claims hold.
+#[must_use]
+pub fn check_token(
+    token: &[u8],
+    keys: &[IssuerKey],
+    audience: &str,
+    now_ms: u64,
+) -> Option<[bool; 2]> {
+    let token = ParsedToken::parse(token).ok()?;
+    Some([
+        keys.iter().any(|key| token.is_signed_by(key)),
+        token.claims.check(audience, now_ms).is_ok(),
+    ])
 }

@@ -42,6 +42,7 @@ mod mechanisms;
 mod options;
 mod sessions;
 mod supervisor;
+mod workload;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -524,6 +524,20 @@ pub enum Command {
         /// Of the new password.
         verifier: PasswordVerifier,
     },
+    /// Changes the issuers or bindings.
+    ChangeTrust {
+        /// The change.
+        change: Box<crate::trust::TrustChange>,
+    },
+    /// Opens a login by token or key, which the proposer has verified.
+    OpenWorkloadLogin {
+        /// What it has verified.
+        verified: crate::trust::VerifiedBinding,
+        /// The client's Ed25519 public key.
+        client_key: [u8; 32],
+        /// The login's number, if it began on an HSM that was cut off (`System`).
+        adopted: Option<LoginId>,
+    },
     /// Clears an admin's failed logins; the proposer has checked the owner's signature (`System`).
     UnlockAdmin {
         /// The admin.

@@ -36,6 +36,12 @@ pub enum AttackGuard {
     Ancestry,
     /// HKDF does not compute an unreadable seed's master key.
     SeedSecrecy,
+    /// An expired token opens no login.
+    TokenExpiry,
+    /// A login is renewed within its binding's maximum age.
+    LoginMaxAge,
+    /// A login ends with its binding.
+    BindingRemoval,
 }
 
 thread_local! {

@@ -49,6 +49,7 @@ impl Command {
             | Self::ChargeLogin { .. }
             | Self::OpenLogin { .. }
             | Self::AdoptLogin { .. }
+            | Self::OpenWorkloadLogin { .. }
             | Self::SeeLogins { .. }
             | Self::RefundLogin { .. }
             | Self::CloseLogins { .. }
@@ -85,6 +86,7 @@ impl Command {
             | Self::InitToken { .. }
             | Self::InitPin { .. }
             | Self::CreateUser { .. }
+            | Self::ChangeTrust { .. }
             | Self::DeleteUser { .. }
             | Self::ChangePassword { .. }
             | Self::RotatePassword { .. }

@@ -15,7 +15,7 @@ use crate::{Member, Refusal, State};
 /// | 0 | version 0.1.0 |
 /// | 1 | the token keeps its serial number when its first HSM is gone; the audit policy needs the cluster's quorum; users' records |
 /// | 2 | running time, and corrections of the clock; a recovery skips handles and restarts waiting periods; the owner unlocks an admin; a record disables its keys; reworded refusals; members' names; rotation of passwords; auditors; long generic secrets and X25519 keys of type CKK_EC_EDWARDS in personality `token`; open charges of logins; Brainpool and BIP-32 keys, CKA_DERIVE_TEMPLATE; records' keys that take a caller's IV |
-/// | 3 | the cluster releases a member before it is removed; a restore begins a lineage; a recovery records where it branched off; the index of the last change; the owner's settings, a new customerCA, and the reset of an admin's password; an admin's replication needs the `user` quorum; a permanent policy keeps its use count |
+/// | 3 | the cluster releases a member before it is removed; a restore begins a lineage; a recovery records where it branched off; the index of the last change; the owner's settings, a new customerCA, and the reset of an admin's password; an admin's replication needs the `user` quorum; a permanent policy keeps its use count; logins by token or key |
 pub const LEVEL: u32 = 3;
 
 /// The first level at which the state holds the token's serial number.
@@ -58,6 +58,8 @@ pub const HAS_OWNERSHIP: u32 = 3;
 pub const REPLICATION_HAS_QUORUM: u32 = 3;
 /// The first level at which `apply` refuses to restart the use count of a permanent policy.
 pub(crate) const KEEPS_PERMANENT_USE_COUNT: u32 = 3;
+/// The first level with [`crate::trust`].
+pub const HAS_WORKLOAD_LOGINS: u32 = 3;
 /// The first level with [`State::fence_ends`].
 pub(crate) const RECORDS_FENCE_ENDS: u32 = 3;
 /// The first level at which [`State::last_change`] is stored.

@@ -11,7 +11,7 @@
 //!
 //! - `command`, `refusal`: the log's entries and their results.
 //! - `state`: the [`State`] and its tables. Their rows are in `user`, `object`, `access`, `member`, [`quorum`],
-//!   [`rules`], [`user_records`], `audit`, `quota` and `security_domain`.
+//!   [`rules`], [`user_records`], [`trust`], `audit`, `quota` and `security_domain`.
 //! - `authorise`: who may do what. It runs when a change is proposed, and again when it is applied.
 //! - `apply`: the only way in which the state changes.
 //! - [`attributes`]: the one table of attributes, and the rules of templates.
@@ -50,6 +50,7 @@ mod security_domain;
 mod state;
 #[cfg(test)]
 mod testing;
+pub mod trust;
 mod user;
 pub mod user_records;
 pub mod wait;

@@ -33,6 +33,24 @@ pub const USERS_MAX: usize = 1024;
 pub const LOGINS_MAX: usize = 65_536;
 /// Logins that one entry says to be in use.
 pub const SEEN_LOGINS_MAX: usize = 1024;
+/// Trusted issuers of tokens.
+pub const ISSUERS_MAX: usize = 32;
+/// An issuer's name, in characters.
+pub const ISSUER_NAME_CHARS_MAX: usize = 32;
+/// One issuer's keys.
+pub const ISSUER_KEYS_MAX: usize = 32;
+/// An issuer's record, with its keys and CA, in bytes.
+pub const ISSUER_BYTES_MAX: usize = 64 * 1024;
+/// An issuer, audience or subject, in bytes: OpenID Connect's limit for a subject.
+pub const CLAIM_BYTES_MAX: usize = 255;
+/// Bindings. With all users and issuers, they fit into one audit record.
+pub const BINDINGS_MAX: usize = 1000;
+/// A bound key's SubjectPublicKeyInfo, in bytes.
+pub const LOGIN_KEY_BYTES_MAX: usize = 2048;
+/// A KMS role's name, in characters, as in IAM.
+pub const KMS_ROLE_CHARS_MAX: usize = 64;
+/// A binding's maximum age, if it has one.
+pub const LOGIN_MAX_AGE_SECONDS: std::ops::RangeInclusive<u64> = 2..=366 * 24 * 3600;
 /// Token objects of a cluster.
 pub const OBJECTS_MAX: usize = 1_000_000;
 /// Token objects made by one entry (a key pair is two).

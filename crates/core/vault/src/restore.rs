@@ -1,6 +1,6 @@
 //! Selects the state that survives a restore, and compares a backup with the present.
 //!
-//! Users, keys, handles, quorum values and policies survive. Logins, members and remembered replies don't.
+//! Users, keys, handles, quorum values and policies survive. Logins, members, their gateways' keys and remembered replies don't.
 
 use crate::apply::EntryChanges;
 use crate::codec::RecordKey;
@@ -83,6 +83,7 @@ impl State {
         // Programs know the token by it, whatever HSMs it is on.
         let serial_number = self.serial_number().map(str::to_owned);
         self.logins.clear();
+        self.trust.bindings.retain(|_, binding| binding.node == 0);
         self.quorum.tokens.clear();
         self.replies = ReplyCache::default();
         self.audit = AuditState { policy: self.audit.policy, ..AuditState::default() };
@@ -165,6 +166,7 @@ impl State {
         for id in records.map(|record| record.id).collect::<Vec<_>>() {
             self.remove_user_record(id);
         }
+        self.remove_bindings(|binding| binding.user == user.id.0);
         let (verifier, epoch) = (Some(reset.verifier), user.epoch + 1);
         self.users.put(User { verifier, epoch, previous: None, ..user.without_failures() });
     }
@@ -202,7 +204,13 @@ impl State {
     /// the security domain.
     #[must_use]
     pub fn lasting_digest(&self) -> [u8; 32] {
-        digest_of(self.records().filter(|(key, _)| RecordKey::is_lasting(key)))
+        let of_members = self.bindings().filter(|binding| binding.node != 0);
+        let of_members: Vec<_> =
+            of_members.map(|it| RecordKey::Binding(it.id).to_bytes()).collect();
+        digest_of(
+            self.records()
+                .filter(|(key, _)| RecordKey::is_lasting(key) && !of_members.contains(key)),
+        )
     }
 
     /// The differences that restoring `old` would make.

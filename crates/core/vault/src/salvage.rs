@@ -137,7 +137,13 @@ impl State {
             .chain((0..self.quorum.record.unwrap_or_default().next_token).map(RecordKey::Token))
             .chain((Handle::FIRST.0..self.progress.next_handle.0).map(Handle).flat_map(of_object))
             .chain(of_clients)
-            .chain((0..=self.applied().0).rev().map(LoginId).map(RecordKey::Login))
+            .chain((0..=self.applied().0).rev().flat_map(|index| {
+                [
+                    RecordKey::Login(LoginId(index)),
+                    RecordKey::Binding(index),
+                    RecordKey::Issuer(index),
+                ]
+            }))
     }
 
     /// Notes what the loss of one record costs.
@@ -170,6 +176,13 @@ impl State {
             }
             RecordKey::Progress => _ = lost.others.insert("the counters: new handles skip ahead"),
             RecordKey::Login(_) => _ = lost.others.insert("an open login"),
+            RecordKey::Issuer(id) => {
+                self.trust.bindings.retain(|_, binding| binding.issuer != id);
+                lost.others.insert("an issuer of tokens, with its bindings");
+            }
+            RecordKey::Binding(_) => {
+                _ = lost.others.insert("a binding of a token's subject or a key")
+            }
             RecordKey::Token(_) => _ = lost.others.insert("an unused quorum token"),
             RecordKey::Waiting(_) => _ = lost.others.insert("a request to join"),
             RecordKey::Sealed(..) => {
@@ -196,6 +209,7 @@ impl State {
             losses.push(SalvageLoss::of(format!("user {name}: {why}")));
             self.users.remove(id);
             self.logins.retain(|_, login| login.user != id);
+            self.trust.bindings.retain(|_, binding| binding.user != id.0);
             // They may carry the user's approval.
             self.members.waiting.clear();
             // Quorum values stay, even if the remaining users can't reach them.

@@ -2,6 +2,7 @@
 
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
+use crate::trust::VerifiedBinding;
 use crate::{LogIndex, LoginId, UserId};
 
 /// A user's role.
@@ -49,7 +50,7 @@ pub struct User {
     pub name: String,
     /// Role.
     pub role: Role,
-    /// `None` until a password is set (the unactivated admin, the appliance user).
+    /// `None` until a password is set (the unactivated admin, the appliance user), and after an admin has disabled it.
     pub verifier: Option<PasswordVerifier>,
     /// Logins charged and not refunded since the last good one.
     pub failures: u32,
@@ -93,6 +94,12 @@ impl User {
     pub fn settled_failures(&self, now_ms: u64) -> u32 {
         let open = self.open_charges.iter().filter(|charge| charge.time_left_ms(now_ms) > 0);
         self.failures.saturating_sub(u32::try_from(open.count()).unwrap_or(u32::MAX))
+    }
+
+    /// Whether an admin has disabled the password.
+    #[must_use]
+    pub fn is_password_disabled(&self) -> bool {
+        self.verifier.is_none() && matches!(self.role, Role::CryptoUser | Role::Auditor)
     }
 
     /// Whether a login needs a signature beside the password.
@@ -169,6 +176,16 @@ pub struct Login {
     pub client_key: [u8; 32],
     /// When an HSM last said that its client is there, in applied time.
     pub seen_ms: u64,
+    /// For a login by token or key. It ends with its binding, and `epoch` does not count.
+    pub verified: Option<VerifiedBinding>,
+}
+
+impl Login {
+    /// The id of its binding; `None` for a login by password.
+    #[must_use]
+    pub fn binding(&self) -> Option<u64> {
+        self.verified.map(|verified| verified.binding)
+    }
 }
 
 impl LoginCharge {

@@ -19,11 +19,13 @@ use strongroom_provisioner::message_kinds::failed_gateway;
 use strongroom_provisioner::reconcile::{client_config, members, users};
 use strongroom_provisioner::service_health::wait_for_gateways;
 use strongroom_provisioner::{Error, Progress, Result, usage};
+use strongroom_vault::level::HAS_WORKLOAD_LOGINS;
 use strongroom_wire::admin::StatusReply;
 use strongroom_wire::message::{ChangePassword, Role, RotatePassword};
 use strongroom_wire::supervision::GATEWAY_PASSWORD_INFO;
 use zeroize::Zeroizing;
 
+use crate::gateway_keys::KeyEnrolment;
 use crate::{OwnerPrompts, OwnerSecret, OwnerSession, PROGRAM};
 
 /// The old password works this long at most, while the gateways restart one by one.
@@ -130,9 +132,7 @@ pub(crate) fn restart_all(session: &OwnerSession) -> Result {
     for server in ServerClient::all(&session.dir, &description) {
         let gateways =
             server.call(&ServerRequest::Describe).map(|it| it.gateways).unwrap_or_default();
-        gateways.into_iter().try_for_each(|it| {
-            configure(&server, &session.kit, it.kind, it.generation, it.names)
-        })?;
+        gateways.into_iter().try_for_each(|it| configure(&server, &session.kit, it))?;
     }
     Ok(())
 }
@@ -166,10 +166,9 @@ pub fn restart_failed(session: &OwnerSession, progress: &Progress) -> Result {
         let has_failed = |gateway: &GatewayInfo| {
             status.problems.iter().any(|it| failed_gateway(it) == Some(gateway.kind))
         };
-        for GatewayInfo { kind, generation, names, .. } in
-            info.gateways.into_iter().filter(has_failed)
-        {
-            match configure(&server, kit, kind, generation, names) {
+        for gateway in info.gateways.into_iter().filter(has_failed) {
+            let kind = gateway.kind;
+            match configure(&server, kit, gateway) {
                 Ok(()) => {
                     progress.step(format_args!("{} restarted {}", server.location(), kind.title()))
                 }
@@ -220,8 +219,8 @@ fn reconcile_kind(
     let Some(mut gateways) = description.gateways(kind).clone() else { return Ok(()) };
     let known = gateways.generation.max(running.map_or(0, |it| it.generation));
     let kit = &session.kit;
-    let generation =
-        password_generation(&members::connect_to_leader(owner_dir, &description.hsms)?.1);
+    let (_, status) = members::connect_to_leader(owner_dir, &description.hsms)?;
+    let generation = password_generation(&status);
     // Also without a new generation: the user may be locked, or an admin may have changed the password.
     let is_reset = set_password(owner_dir, kit, kind, known, generation, prompts)?;
     if is_reset && gateways.generation > 0 {
@@ -234,9 +233,21 @@ fn reconcile_kind(
             &account.new_account(),
         )?;
     }
+    let takes_keys = status.level >= HAS_WORKLOAD_LOGINS;
+    let enrolment =
+        takes_keys.then(|| KeyEnrolment::begin(session, kind, generation)).transpose()?;
     for server in ServerClient::all(owner_dir, description) {
         // A server that is down is reported elsewhere, and `status` shows its outdated password when it is back.
         let Ok(info) = server.call(&ServerRequest::Describe) else { continue };
+        let mut has_key = info.gateways.iter().any(|it| it.kind == kind && it.has_key);
+        let mut is_new_key = false;
+        // So is an HSM that is down, or no member yet.
+        if let Some(enrolment) = enrolment.as_ref().filter(|_| !info.is_version_0_3())
+            && let Ok(hsm) = server.connect().and_then(|mut hsm| hsm.status())
+            && status.members.iter().any(|member| member.hsm_id == hsm.hsm_id)
+        {
+            (has_key, is_new_key) = (true, enrolment.enrol(&server, hsm.hsm_id)?);
+        }
         let own = [&server.location().name].into_iter();
         let names: Vec<_> = own.chain(&gateways.names).cloned().collect();
         let renew_by = calendar::now() + RENEW_BEFORE_DAYS * calendar::DAY_SECONDS;
@@ -244,11 +255,19 @@ fn reconcile_kind(
             it.kind == kind
                 && it.generation == generation
                 && it.names == names
+                && it.has_key == has_key
                 && it.expires.is_none_or(|expires| expires >= renew_by)
         };
         // A gateway that was refused does not log in again, and a server of version 0.3.0 does not notice.
-        if !info.gateways.iter().any(is_current) || (is_reset && info.is_version_0_3()) {
-            configure(&server, kit, kind, generation, names)?;
+        if is_new_key
+            || !info.gateways.iter().any(is_current)
+            || (is_reset && info.is_version_0_3())
+        {
+            configure(
+                &server,
+                kit,
+                GatewayInfo { kind, generation, names, has_key, via: None, expires: None },
+            )?;
             let service = if kind == GatewayKind::Kms { "the KMS API" } else { "KMIP" };
             progress.step(format_args!("{} serves {service}", server.location()));
         }
@@ -264,17 +283,9 @@ fn reconcile_kind(
     Ok(())
 }
 
-fn configure(
-    server: &ServerClient<'_>,
-    kit: &RecoveryKit,
-    kind: GatewayKind,
-    generation: u64,
-    names: Vec<String>,
-) -> Result {
-    let (mut info, mut tls) = (
-        GatewayInfo { kind, generation, names, via: server.location().via.clone(), expires: None },
-        None,
-    );
+fn configure(server: &ServerClient<'_>, kit: &RecoveryKit, info: GatewayInfo) -> Result {
+    let mut info = GatewayInfo { via: server.location().via.clone(), expires: None, ..info };
+    let (kind, generation, mut tls) = (info.kind, info.generation, None);
     let mut hsm = server.connect()?;
     if kind == GatewayKind::Kms {
         let mut identity =

@@ -21,6 +21,7 @@ pub mod backups;
 mod claim;
 pub mod credentials;
 pub mod directory;
+mod gateway_keys;
 pub mod gateways;
 pub mod init;
 pub mod kit_files;

@@ -10,8 +10,9 @@ use strongroom_wire::admin::StatusReply;
 use strongroom_wire::health::ProblemKind;
 use strongroom_wire::message::Role;
 
-use crate::directory::{ClusterDescription, ClusterDir, GatewayKind};
-use crate::driver::OperatorCommands;
+use crate::directory::{ClusterDescription, ClusterDir, GatewayKind, OwnerDir};
+use crate::driver::server_protocol::ServerRequest;
+use crate::driver::{OperatorCommands, ServerClient};
 use crate::message_kinds::{LockedUsers, RENEW_CURE, with_gateway_cure};
 use crate::reconcile::client_config;
 use crate::{Error, Result, driver};
@@ -47,19 +48,40 @@ pub fn list_locked_crypto_users(cluster_dir: &ClusterDir) -> Result<Vec<String>>
 
 /// Describes the lock-out of a gateway's user, with its cure.
 pub fn gateway_lock_out(cluster_dir: &ClusterDir, kind: GatewayKind) -> String {
+    let effect = if logs_in_by_key(cluster_dir, kind) {
+        format!(
+            "`strongroom {}` cannot manage the gateways, which go on with their keys",
+            kind.command()
+        )
+    } else {
+        format!("{} stays down after its next restart", kind.title())
+    };
     format!(
-        "failed logins have locked {}, so {} stays down after its next restart: stop the program that sends wrong \
-         passwords, and run {}",
+        "failed logins have locked {}, so {effect}: stop the program that sends wrong passwords, and run {}",
         kind.user(),
-        kind.title(),
         OperatorCommands::of(cluster_dir).unlock_gateway()
     )
+}
+
+/// Whether this gateway has an enrolled key on all servers that respond.
+fn logs_in_by_key(cluster_dir: &ClusterDir, kind: GatewayKind) -> bool {
+    let Ok(description) = cluster_dir.description() else { return false };
+    let owner_dir = OwnerDir::new(cluster_dir);
+    let servers: Vec<_> = ServerClient::all(&owner_dir, &description).collect();
+    let infos = driver::in_parallel(&servers, |server| server.call(&ServerRequest::Describe));
+    let gateways: Vec<_> = infos
+        .into_iter()
+        .flatten()
+        .flat_map(|it| it.gateways)
+        .filter(|it| it.kind == kind)
+        .collect();
+    !gateways.is_empty() && gateways.iter().all(|it| it.has_key)
 }
 
 /// Waits until no server that responds reports a failed gateway.
 ///
 /// # Errors
-/// The failures that remain. At once if a gateway's user is locked, because a restart would stop that gateway for good.
+/// The failures that remain. At once if a gateway needs a password that is locked, because a restart would stop it for good.
 pub fn wait_for_gateways(cluster_dir: &ClusterDir, description: &ClusterDescription) -> Result {
     if description.gateway_kinds().next().is_none() {
         return Ok(());
@@ -70,8 +92,9 @@ pub fn wait_for_gateways(cluster_dir: &ClusterDir, description: &ClusterDescript
         let newest = statuses.iter().flatten().max_by_key(|status| status.applied);
         let locked =
             newest.map(|status| locked_crypto_users(cluster_dir, status)).unwrap_or_default();
-        let locked =
-            description.gateway_kinds().filter(|kind| locked.iter().any(|it| it == kind.user()));
+        let locked = description.gateway_kinds().filter(|kind| {
+            locked.iter().any(|it| it == kind.user()) && !logs_in_by_key(cluster_dir, *kind)
+        });
         Error::if_any(locked.map(|kind| gateway_lock_out(cluster_dir, kind)).collect())?;
         let problems = statuses
             .iter()

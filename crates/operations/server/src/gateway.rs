@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! gateway.json     its PIN, sealed to the HSM: a copy of this disk is no better than the HSM's seal allows
+//! login-key.json   the key that it logs in with, sealed likewise
 //! tls.crt, .key    the KMS gateway's certificate, under the recovery kit's KMS CA
 //! client.json      its HSMs
 //! ```
@@ -29,7 +30,7 @@ use crate::child::SupervisedChild;
 use crate::claim::ClaimedServer;
 use crate::health::ServerTask;
 use crate::supervisor::ServerSupervisor;
-use crate::{addresses, gateway_health, lock};
+use crate::{addresses, gateway_health, gateway_key, lock};
 
 /// `gateway.json`.
 #[derive(Serialize, Deserialize)]
@@ -55,6 +56,17 @@ pub(crate) fn pin(
     let record = record.ok_or_else(|| Error::Usage(format!("it does not run {}", kind.title())))?;
     Ok(String::from_utf8_lossy(&server.connect(claimed)?.open_gateway_password(record.sealed_pin)?)
         .into_owned())
+}
+
+/// The public half of the gateway's login key.
+pub(crate) fn public_key(
+    server: &ServerSupervisor,
+    claimed: &ClaimedServer,
+    kind: GatewayKind,
+) -> Result<Vec<u8>> {
+    // Two commands at once must get the same key.
+    let _process = lock(&server.gateway_processes[kind as usize]);
+    gateway_key::ensure(&dir(server, kind).path(), &mut server.connect(claimed)?)
 }
 
 /// When the KMS gateway's certificate expires.
@@ -142,7 +154,8 @@ pub(crate) fn remove(server: &ServerSupervisor) {
     for kind in GatewayKind::ALL {
         let mut process = lock(&server.gateway_processes[kind as usize]);
         process.stop();
-        for file in [record_file(server, kind), dir(server, kind).tls_files().key] {
+        let dir = dir(server, kind);
+        for file in [dir.state_file(), dir.tls_files().key, dir.path().join(gateway_key::FILE)] {
             let _ = std::fs::remove_file(file);
         }
     }
@@ -169,14 +182,24 @@ fn spawn(server: &ServerSupervisor, claimed: &ClaimedServer, kind: GatewayKind) 
         orphan.stop(kind.title()).or_else(|_| orphan.kill())?;
     }
     let mut hsm = server.connect(claimed)?;
-    let pin = hsm.open_gateway_password(record.sealed_pin)?;
+    let has_key = record.info.has_key;
+    let pin = if has_key {
+        gateway_key::open(&dir.path(), &mut hsm)?
+    } else {
+        hsm.open_gateway_password(record.sealed_pin)?
+    };
     let config =
         write_client_config(server, claimed, &hsm.status()?, dir.path().join("client.json"))?;
     let login = GatewayLogin::Environment { config: &config, pin: &pin };
     let start = || dir.spawn(listeners(server, record.info), login, LogDestination::Inherited);
-    dir.password().try_once(start).map_err(|error| {
+    // A refused key locks nobody, so it is tried again.
+    let started = if has_key { start() } else { dir.password().try_once(start) };
+    started.map_err(|error| {
         match error {
             Error::SecretRefused { .. } => Error::Failed("its password is outdated".to_owned()),
+            Error::Hsm(strongroom_hsm::Error::PinRefused(_)) => {
+                Error::Failed("its key is not enrolled".to_owned())
+            }
             // Its own text is about an HSM.
             Error::Hsm(strongroom_hsm::Error::Start(problem)) => Error::Failed(problem),
             error => error,

@@ -16,7 +16,7 @@ use strongroom_wire::PORT_SUPERVISOR;
 use crate::backups::{self, BackupSchedule, ClusterBackups};
 use crate::destination_check::DestinationCheck;
 use crate::supervisor::{ServerSupervisor, ShutdownReason};
-use crate::{ServerSettings, gateway, hsm_process, listener, monitoring};
+use crate::{ServerSettings, gateway, hsm_process, issuer_keys, listener, monitoring};
 
 /// How often a child that has ended is noticed.
 const PROCESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,6 +26,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 const LAST_BACKUP_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often names are resolved: well within the 10 s for which clients retry.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(2);
+/// A login with a new key of its issuer waits for the fetch.
+const ISSUER_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs a server until `wait_for_signal` returns.
 ///
@@ -103,13 +105,17 @@ fn start_tasks(server: &Arc<ServerSupervisor>) -> Result {
     repeat(server, "sample", SAMPLE_INTERVAL, move |server| {
         hsm_process::take_sample(server, &mut connection)
     })?;
+    let mut connection = None;
+    repeat(server, "issuers", ISSUER_INTERVAL, move |server| {
+        issuer_keys::start_due(server, &mut connection)
+    })?;
     repeat(server, "addresses", RESOLVE_INTERVAL, |server| {
         if let Err(e) = hsm_process::follow_addresses(server) {
             tracing::warn!("cannot follow a change of addresses; will retry: {e}");
         }
     })?;
     if server.settings.peers.is_some() {
-        repeat(server, "peers", RESOLVE_INTERVAL, monitoring::check_peers)?;
+        repeat(server, "peers", RESOLVE_INTERVAL, |server| monitoring::check_peers(server))?;
     }
     for mut check in DestinationCheck::both(&server.settings) {
         repeat(server, "destination", SAMPLE_INTERVAL, move |server| check.run_if_due(server))?;
@@ -123,7 +129,7 @@ fn repeat(
     server: &Arc<ServerSupervisor>,
     name: &str,
     interval: Duration,
-    mut task: impl FnMut(&ServerSupervisor) + Send + 'static,
+    mut task: impl FnMut(&Arc<ServerSupervisor>) + Send + 'static,
 ) -> Result {
     spawn(server, name, move |server| {
         while !server.is_shutting_down() {
@@ -133,7 +139,7 @@ fn repeat(
     })
 }
 
-fn spawn(
+pub(crate) fn spawn(
     server: &Arc<ServerSupervisor>,
     name: &str,
     work: impl FnOnce(Arc<ServerSupervisor>) + Send + 'static,

@@ -100,6 +100,8 @@ fn requirement(operation: &AdminOperation) -> Option<(CallerRole, Option<String>
         Op::OwnAuditLog(_)
         | Op::OpenGatewayPassword(_)
         | Op::RecordCaller(_)
+        | Op::DueIssuers(_)
+        | Op::FetchedIssuerKeys(_)
         | Op::ManagementLog(_)
         | Op::MakeBackup(_)
         | Op::NextBackupPart(_)

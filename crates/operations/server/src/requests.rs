@@ -50,6 +50,12 @@ pub(crate) fn handle<'a>(
         ServerRequest::GatewayPin(kind, _) => {
             return Ok((ServerReply::Pin(gateway::pin(server, claimed, kind)?), follow_up));
         }
+        ServerRequest::GatewayKey(kind) => {
+            return Ok((
+                ServerReply::PublicKey(gateway::public_key(server, claimed, kind)?),
+                follow_up,
+            ));
+        }
         ServerRequest::Start { founds } => start(server, claimed, peer, founds)?,
         ServerRequest::Restart => {
             // Otherwise the server would end for good.
@@ -155,6 +161,7 @@ fn requirement(request: &ServerRequest) -> (CallerRole, Option<String>) {
         ServerRequest::RecordDrill => (Owner, "drill".to_owned()),
         ServerRequest::DismissBackups(_) => (Owner, "dismiss-backups".to_owned()),
         ServerRequest::SetGateway(it) => (Owner, format!("set-gateway {}", it.info.kind.command())),
+        ServerRequest::GatewayKey(_) => return (Owner, None),
         ServerRequest::RecordCommand(command) => (Owner, command.clone()),
     };
     (role, Some(action))

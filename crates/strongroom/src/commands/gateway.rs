@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use strongroom_client::Config;
-use strongroom_client::pkcs11::CKR_PIN_INCORRECT;
+use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_files::text;
 use strongroom_gateway::{EventFiles, GatewayHealth, HealthCheck, HealthListener};
 use strongroom_hsm::ParentLink;
@@ -84,18 +84,28 @@ impl GatewayProcess {
         open: fn(Config, Zeroizing<String>) -> std::result::Result<T, strongroom_client::Error>,
     ) -> Result<T> {
         let Some(target) = &self.target else {
-            let pin = given_pin(self.kind)?.ok_or_else(|| {
+            let config = Config::load();
+            let has_credential = config.as_ref().is_ok_and(|it| it.login.is_some());
+            let pin = given_pin(self.kind)?.or(has_credential.then(Zeroizing::default)).ok_or_else(|| {
                 usage!(
                     "set {}=user:password for the crypto user who owns the {} keys. For a region of `up`, `eval \"$(strongroom env)\"` does that",
                     self.kind.pin_variable(), self.kind.command().to_uppercase()
                 )
             })?;
-            return open(Config::load()?, pin).map_err(|e| {
+            return open(config?, pin).map_err(|e| {
                 if e.ckr() == CKR_PIN_INCORRECT { Error::GatewayPin(e) } else { e.into() }
             });
         };
         let cluster_dir = target.dir();
-        let open = |pin| Ok(open(client_config::read(cluster_dir)?, pin)?);
+        let open = |pin| match open(client_config::read(cluster_dir)?, pin) {
+            Err(e) if e.ckr() == CKR_PIN_LOCKED && !matches!(target, Target::Region(_)) => {
+                Err(usage!(
+                    "the password of {} is locked after too many failed logins: run `strongroom renew`",
+                    self.kind.user()
+                ))
+            }
+            opened => Ok(opened?),
+        };
         // For the audit log. No argument is a secret.
         let words: Vec<_> =
             std::env::args_os().skip(2).map(|it| it.to_string_lossy().into_owned()).collect();

@@ -213,8 +213,22 @@ impl ClientState {
         if connection.attached == Some(self.logins.generation()) {
             return Ok(());
         }
+        self.attach_current(connection)
+    }
+
+    /// Attaches under the client's login. If that is by token or key and has ended, logs in again.
+    fn attach_current(&self, connection: &mut Connection) -> Result<(), RequestFailure> {
         let (generation, login) = self.logins.current();
-        self.attach(connection, generation, login.as_deref())
+        let attached = self.attach(connection, generation, login.as_deref());
+        if let Err(RequestFailure::Final(Error::Hsm { status: CKR_USER_NOT_LOGGED_IN, .. })) =
+            attached
+            && let Some(user) = login.and_then(|login| login.workload_user)
+        {
+            self.repeat_login(connection, generation, user)?;
+            let (generation, login) = self.logins.current();
+            return self.attach(connection, generation, login.as_deref());
+        }
+        attached
     }
 
     fn attach(
@@ -226,7 +240,9 @@ impl ClientState {
         let attach = login::attach(&self.client_id, &connection.binding, login);
         let reply = self.ask(connection, 0, Operation::Attach(attach))?;
         check_retry(&reply)?;
-        if reply.status == CKR_USER_NOT_LOGGED_IN && login.is_some() {
+        if reply.status == CKR_USER_NOT_LOGGED_IN
+            && login.is_some_and(|it| it.workload_user.is_none())
+        {
             tracing::warn!("the login is no longer valid at the HSM: log in again");
             self.logins.end(generation);
             self.objects.clear();
@@ -260,23 +276,37 @@ impl ClientState {
         if needs_objects && self.objects.is_behind(&connection.target.objects) {
             self.sync_objects(connection)?;
         }
-        let mut reply = self.exchange(connection, request)?;
+        let mut reply = self.exchange_logged_in(connection, request)?;
         let missing = [CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID].contains(&reply.status);
         if missing && needs_objects {
             // The HSM may have been restarted behind connections that were idle.
             connection.target.objects.invalidate();
             if self.objects.is_behind(&connection.target.objects) {
                 self.sync_objects(connection)?;
-                reply = self.exchange(connection, request)?;
+                reply = self.exchange_logged_in(connection, request)?;
             }
-        }
-        if reply.status == CKR_USER_NOT_LOGGED_IN && connection.with_ticket {
-            self.check_login(connection);
         }
         check_retry(&reply)?;
         self.keep_objects(connection, request, &mut reply);
         // We have the answer. If the connection fails now, the next request notices.
         let _ = self.follow_topology(connection, reply.topology);
+        Ok(reply)
+    }
+
+    /// Exchanges a request, and again if its login had to be renewed or repeated.
+    fn exchange_logged_in(
+        &self,
+        connection: &mut Connection,
+        request: &mut Request,
+    ) -> Result<Reply, RequestFailure> {
+        let reply = self.exchange(connection, request)?;
+        if self.follow_renewal(connection, &reply)?
+            || (reply.status == CKR_USER_NOT_LOGGED_IN
+                && connection.with_ticket
+                && self.check_login(connection)?)
+        {
+            return self.exchange(connection, request);
+        }
         Ok(reply)
     }
 
@@ -331,7 +361,7 @@ impl ClientState {
     }
 
     /// Sends an internal request, before or after the application's.
-    fn ask(
+    pub(super) fn ask(
         &self,
         connection: &mut Connection,
         session: u64,
@@ -344,12 +374,16 @@ impl ClientState {
     }
 
     /// CKR_USER_NOT_LOGGED_IN may also mean that the login lacks a right. Attaching again shows whether the login has
-    /// ended.
-    fn check_login(&self, connection: &mut Connection) {
-        if let (generation, Some(login)) = self.logins.current() {
+    /// ended. Returns whether the connection has a new login by token or key.
+    fn check_login(&self, connection: &mut Connection) -> Result<bool, RequestFailure> {
+        let (_, Some(login)) = self.logins.current() else { return Ok(false) };
+        let before = connection.attached;
+        let attached = self.attach_current(connection);
+        if login.workload_user.is_none() {
             // The login's state records the result. The next request notices a lost connection.
-            let _ = self.attach(connection, generation, Some(&login));
+            return Ok(false);
         }
+        attached.map(|()| connection.attached != before)
     }
 
     /// Asks for the topology if an HSM knows a newer one.

@@ -24,12 +24,15 @@ impl Client {
     }
 
     /// As [`Client::login`] for a crypto user, by a PIN: `user:password` in personality `cloudhsm`, else
-    /// the one user's password.
+    /// the one user's password. If the configuration has a token or key, it uses that and ignores the PIN.
     ///
     /// # Errors
     /// CKR_PIN_INCORRECT, without an attempt, if the PIN is malformed; else as [`Client::login`].
     pub fn login_with_pin(&self, pin: &[u8]) -> Result<(), Error> {
         let role = Role::CryptoUser;
+        if self.config().login.is_some() {
+            return self.login_workload(role).map(drop);
+        }
         let (user, password) = match self.info().personality {
             Personality::CloudHsm => pin::user_and_password(pin).ok_or_else(|| {
                 Error::caller(CKR_PIN_INCORRECT, "invalid PIN: expected the form user:password")
@@ -72,18 +75,7 @@ impl Client {
         pin::check_possible(self.info().personality, password)?;
         let inner = &*self.0;
         let _guard = lock(&inner.login_lock);
-        match inner.logins.role() {
-            // PKCS#11 2.40, section 5.6: "CKR_USER_ALREADY_LOGGED_IN", "CKR_USER_ANOTHER_ALREADY_
-            // LOGGED_IN" for another role.
-            Some(present) if present == role => {
-                return Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in").into());
-            }
-            Some(_) => {
-                let message = "another user is logged in: log out first";
-                return Err(Error::caller(CKR_USER_ANOTHER_ALREADY_LOGGED_IN, message).into());
-            }
-            None => {}
-        }
+        inner.check_logged_out(role)?;
         let key = LoginSigningKey::generate()?;
         let factor = factor(&key)?;
         let prove = |only_in_touch| {
@@ -161,11 +153,13 @@ impl Client {
     pub fn logout(&self) -> Result<(), Error> {
         let inner = &*self.0;
         let _guard = lock(&inner.login_lock);
-        let (generation, Some(_)) = inner.logins.current() else {
+        if inner.logins.role().is_none() {
             return Err(Error::caller(CKR_USER_NOT_LOGGED_IN, "nobody is logged in"));
-        };
+        }
         let result = self.call(0, Operation::Logout(Logout {}));
-        inner.logins.end(generation);
+        // A request may have repeated a login by token or key meanwhile, and none must do so now.
+        let _no_repeat = lock(&inner.repeat_lock);
+        inner.logins.end(inner.logins.generation());
         inner.objects.clear();
         match result {
             // It had ended at the HSM already.
@@ -204,8 +198,22 @@ impl Client {
 }
 
 impl ClientState {
+    /// PKCS#11 2.40, section 5.6: "CKR_USER_ALREADY_LOGGED_IN", or "CKR_USER_ANOTHER_ALREADY_LOGGED_IN" for another role.
+    pub(super) fn check_logged_out(&self, role: Role) -> Result<(), Error> {
+        match self.logins.role() {
+            Some(present) if [present, Role::Unspecified].contains(&role) => {
+                Err(Error::caller(CKR_USER_ALREADY_LOGGED_IN, "already logged in"))
+            }
+            Some(_) => Err(Error::caller(
+                CKR_USER_ANOTHER_ALREADY_LOGGED_IN,
+                "another user is logged in: log out first",
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Puts all connections under a login, this thread's at once.
-    fn adopt_login(&self, login: Login) -> Result<(), Error> {
+    pub(super) fn adopt_login(&self, login: Login) -> Result<(), Error> {
         self.logins.begin(login);
         let generation = self.logins.generation();
         self.with_retries(self.config.retry_timeout, true, |_| Ok(()))
@@ -238,7 +246,9 @@ impl StoredPin {
             return Err(rejection.clone());
         }
         client.login_with_pin(&pin).inspect_err(|error| {
-            if [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&error.ckr()) {
+            if client.config().login.is_none()
+                && [CKR_PIN_INCORRECT, CKR_PIN_LOCKED].contains(&error.ckr())
+            {
                 self.rejection.get_or_init(|| error.clone());
                 *pin = Zeroizing::default();
             }

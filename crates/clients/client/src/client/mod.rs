@@ -6,6 +6,7 @@
 //!
 //! - `session`: the typed operations of a session.
 //! - `login`: login, logout and re-login.
+//! - `workload`: logins by token or key, and their renewal.
 //! - `dispatch`, `pending`: sending one request, waiting for it, and failover.
 //! - `connect`: new connections, pings and probes.
 //! - `pipeline`: many requests of one thread, without waiting for each.
@@ -20,6 +21,7 @@ mod pending;
 #[cfg(unix)]
 mod pipeline;
 mod session;
+mod workload;
 
 use std::{
     path::PathBuf,
@@ -36,7 +38,7 @@ use strongroom_wire::message::{
 
 #[cfg(unix)]
 pub use self::pipeline::{Pipeline, PipelineReply};
-pub use self::{key_value::key_value, login::StoredPin, session::Session};
+pub use self::{key_value::key_value, login::StoredPin, session::Session, workload::WorkloadUser};
 use crate::{
     Config, Error,
     config::personality_name,
@@ -137,6 +139,10 @@ pub(crate) struct ClientState {
     login_lock: Mutex<()>,
     /// One [`Client::ensure_login`] at a time. Taken before the lock above.
     pub(crate) relogin_lock: Mutex<()>,
+    /// Lets one thread repeat a login by token or key. Taken after the locks above.
+    repeat_lock: Mutex<()>,
+    /// Held by the one thread that renews the login early.
+    renewal: Mutex<workload::RenewalBackoff>,
 }
 
 impl Client {
@@ -183,6 +189,8 @@ impl Client {
             info: Mutex::new(None),
             login_lock: Mutex::new(()),
             relogin_lock: Mutex::new(()),
+            repeat_lock: Mutex::new(()),
+            renewal: Mutex::default(),
             config,
         };
         let timeout = inner.config.retry_timeout.min(FIRST_CONNECT_TIMEOUT);

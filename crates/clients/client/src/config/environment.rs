@@ -33,6 +33,10 @@ pub struct Environment {
     pub cluster: Option<String>,
     /// `STRONGROOM_SLOTS`: how many local HSMs a PKCS#11 program sees.
     pub slots: Option<String>,
+    /// `STRONGROOM_LOGIN_TOKEN_FILE`.
+    pub login_token_file: Option<PathBuf>,
+    /// `STRONGROOM_LOGIN_KEY_FILE`.
+    pub login_key_file: Option<PathBuf>,
     /// `SOFTHSM2_CONF`.
     pub softhsm2_conf: Option<PathBuf>,
     /// `XDG_CONFIG_HOME`, else `$HOME/.config`.
@@ -59,6 +63,8 @@ impl Environment {
             zone: text_variable("STRONGROOM_ZONE"),
             cluster: text_variable("STRONGROOM_CLUSTER"),
             slots: text_variable("STRONGROOM_SLOTS"),
+            login_token_file: path_variable("STRONGROOM_LOGIN_TOKEN_FILE"),
+            login_key_file: path_variable("STRONGROOM_LOGIN_KEY_FILE"),
             softhsm2_conf: path_variable("SOFTHSM2_CONF"),
             config_home: path_variable("XDG_CONFIG_HOME").or(config_home),
             data_home: path_variable("XDG_DATA_HOME").or(data_home),
@@ -110,7 +116,30 @@ impl Config {
                     .into(),
             ));
         }
+        config.apply_login_variables(environment)?;
         Ok(config)
+    }
+
+    /// Takes the token or key that the environment names, in place of the file's.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if it names both, or if the configuration has no cluster.
+    pub fn apply_login_variables(&mut self, environment: &Environment) -> Result<(), Error> {
+        let names = "STRONGROOM_LOGIN_TOKEN_FILE and STRONGROOM_LOGIN_KEY_FILE";
+        let (token, key) =
+            (environment.login_token_file.clone(), environment.login_key_file.clone());
+        let Some(credential) =
+            super::credential::choose(token, key, names).map_err(Error::Config)?
+        else {
+            return Ok(());
+        };
+        if !matches!(self.target, ConnectTarget::Cluster(_)) {
+            return Err(Error::Config(format!(
+                "{names} need a cluster: set STRONGROOM_CONFIG to its client.json"
+            )));
+        }
+        self.login = Some(credential);
+        Ok(())
     }
 
     /// As [`Config::load_slots`], of a given environment.

@@ -38,6 +38,8 @@ const KNOWN: &[(&str, &[&str])] = &[
             "lineage_id",
             "client_cert_hsm_tls_file",
             "client_key_hsm_tls_file",
+            "login_token_file",
+            "login_key_file",
         ],
     ),
     ("servers", &["hostname", "port", "enable"]),
@@ -75,7 +77,10 @@ fn walk(value: &Value, name: &str, path: &str, warnings: &mut Vec<String>) -> Re
         let path = json::child(path, name);
         if known.contains(&name.as_str()) {
             walk(member, name, &path, warnings)?;
-        } else if let Some(pin) = json::resembled(name, &["cluster_key", "cluster_key_sequence"]) {
+        } else if let Some(pin) = json::resembled(
+            name,
+            &["cluster_key", "cluster_key_sequence", "login_token_file", "login_key_file"],
+        ) {
             return Err(format!("{path}: has no effect here: move \"{pin}\" next to \"servers\""));
         }
     }

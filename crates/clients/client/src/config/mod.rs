@@ -31,10 +31,12 @@
 //! - `environment`: finds and reads the file.
 //! - `parse`, `members`: from JSON to a [`Config`], and warnings about unknown members.
 //! - `hsm_ca`: the customer's CA, from a file or from the configuration itself.
+//! - `credential`: the token or key for a login without a password.
 //! - `document`, `replace`: editing the file.
 //! - `file_cache`: keeps files for a server that later drops its privileges.
 //! - [`named_keys`]: files beside the configuration that name keys.
 
+mod credential;
 mod document;
 mod environment;
 pub(crate) mod file_cache;
@@ -53,6 +55,7 @@ use std::{
 
 use strongroom_wire::message::Personality;
 
+pub use credential::WorkloadCredential;
 pub(crate) use document::personality_name;
 pub use document::{ClusterFlag, ConfigDocument};
 pub use environment::Environment;
@@ -100,6 +103,8 @@ pub struct Config {
     pub source: Option<PathBuf>,
     /// The cluster or local HSM to connect to.
     pub target: ConnectTarget,
+    /// If set, the program logs in with this, and a crypto user's PIN is ignored.
+    pub login: Option<WorkloadCredential>,
     /// The personality that the HSM must have; `None` takes the HSM's own.
     pub personality: Option<Personality>,
     /// CloudHSM's options.
@@ -300,6 +305,7 @@ impl Config {
         Self {
             source: None,
             target,
+            login: None,
             personality: None,
             options: HsmOptions::default(),
             logging: LogConfig::default(),

@@ -11,7 +11,7 @@ use strongroom_wire::{PORT_CLIENTS, message::Personality};
 use super::{
     ANSWER_TIMEOUT_DEFAULT, ClientCertificate, ClusterConfig, Config, ConnectTarget, HsmCa,
     HsmOptions, LOG_LEVELS, LOG_ROTATIONS, LogConfig, PING_TIMEOUT_DEFAULT, RETRY_MODES,
-    RETRY_TIMEOUT_DEFAULT, SLOTS_MAX, ServerAddress,
+    RETRY_TIMEOUT_DEFAULT, SLOTS_MAX, ServerAddress, WorkloadCredential,
 };
 use crate::Error;
 
@@ -44,12 +44,13 @@ impl Config {
         let ignored =
             super::members::ignored(text, &value).map_err(|e| Error::Config(in_file(e)))?;
         let personality = root.get("personality").map(|node| node.personality()).transpose()?;
-        let (target, options) = target(&root, wanted)?;
+        let (target, options, login) = target(&root, wanted)?;
         // The older name counts only if `retry_timeout_ms` is absent.
         let retry_timeout = milliseconds(&root, "patience_ms", RETRY_TIMEOUT_DEFAULT)?;
         Ok(Self {
             source: Some(path.to_owned()),
             target,
+            login,
             personality,
             options,
             logging: logging(&root)?,
@@ -90,7 +91,10 @@ pub(super) fn personality(name: &str) -> Option<Personality> {
     }
 }
 
-fn target(root: &JsonNode, wanted: Option<&str>) -> Result<(ConnectTarget, HsmOptions), Error> {
+fn target(
+    root: &JsonNode,
+    wanted: Option<&str>,
+) -> Result<(ConnectTarget, HsmOptions, Option<WorkloadCredential>), Error> {
     match (root.get("clusters"), root.get("local")) {
         (Some(_), Some(local)) => Err(local.error("cannot be combined with \"clusters\"")),
         (Some(clusters), None) => {
@@ -105,11 +109,16 @@ fn target(root: &JsonNode, wanted: Option<&str>) -> Result<(ConnectTarget, HsmOp
                 several => one_of_several(&clusters, several, wanted)?,
             };
             let options = options(&cluster)?;
-            Ok((ConnectTarget::Cluster(one_cluster(root, &cluster)?), options))
+            Ok((
+                ConnectTarget::Cluster(one_cluster(root, &cluster)?),
+                options,
+                credential(&cluster)?,
+            ))
         }
         (None, Some(local)) => Ok((
             ConnectTarget::Local { dir: local.required("dir")?.path()? },
             HsmOptions::default(),
+            None,
         )),
         (None, None) => Err(Error::Config(format!(
             "{}: has neither \"clusters\" nor \"local\": run `configure-pkcs11 -a <HSM address>`, \
@@ -203,6 +212,16 @@ fn client_certificate(cluster: &JsonNode) -> Result<Option<ClientCertificate>, E
             Err(node.error(&format!("mTLS needs both {CERTIFICATE} and {KEY}")))
         }
     }
+}
+
+fn credential(cluster: &JsonNode) -> Result<Option<WorkloadCredential>, Error> {
+    let file = |key| cluster.get(key).map(|node| node.path()).transpose();
+    super::credential::choose(
+        file("login_token_file")?,
+        file("login_key_file")?,
+        "login_token_file and login_key_file",
+    )
+    .map_err(|problem| cluster.error(&problem))
 }
 
 fn options(cluster: &JsonNode) -> Result<HsmOptions, Error> {

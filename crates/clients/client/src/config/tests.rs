@@ -191,6 +191,8 @@ fn the_first_place_that_has_a_configuration_counts() {
     };
 
     let mut environment = Environment {
+        login_key_file: None,
+        login_token_file: None,
         softhsm2_conf: None,
         config: Some(named),
         dir: Some(folder.0.join("region")),

@@ -136,6 +136,13 @@ operations! {
         delete_user(DeleteUser) -> ();
         change_password(ChangePassword) -> ();
         rotate_password(RotatePassword) -> ();
+        disable_password(DisablePassword) -> ();
+        set_issuer(SetIssuer) -> ();
+        remove_issuer(RemoveIssuer) -> ();
+        add_binding(AddBinding) -> Box<BindingInfo>;
+        remove_binding(RemoveBinding) -> ();
+        enrol_gateway_key(EnrolGatewayKey) -> ();
+        assume_kms_role(AssumeKmsRole) -> Box<BindingInfo>;
         change_mfa(ChangeMfa) -> ();
         mfa_challenge(MfaChallenge) -> QuorumTokenReply;
         register_quorum_key(RegisterQuorumKey) -> ();
@@ -165,6 +172,7 @@ operations! {
         hsm_info(HsmInfo) -> HsmInfoReply;
         token_info(TokenInfo) -> TokenInfoReply;
         list_mechanisms(ListMechanisms) -> MechanismsReply;
+        login_trust(LoginTrust) -> LoginTrustReply;
         list_users(ListUsers) -> UsersReply;
         list_quorum_tokens(ListQuorumTokens) -> QuorumTokensReply;
         quorum_values(QuorumValues) -> QuorumValuesReply;
@@ -176,7 +184,7 @@ operations! {
         security_domain(SecurityDomain) -> SecurityDomainReply;
     }
     // The first has its method above. The client sends the others itself.
-    other { GetAttributes Ping Hello Attach Login Logout ChildTicket RestoreObjects }
+    other { GetAttributes Ping Hello Attach Login  WorkloadLogin  RenewLogin Logout ChildTicket RestoreObjects }
 }
 
 #[cfg(test)]

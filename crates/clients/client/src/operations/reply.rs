@@ -58,6 +58,8 @@ macro_rules! replies {
 
 replies! {
     u64: Object(reply) => reply.handle;
+    LoginTrustReply: LoginTrust(reply) => reply;
+    Box<BindingInfo>: Binding(reply) => reply;
     Vec<u8>: Signature(mut reply) => take(&mut reply.data), Data(mut reply) => take(&mut reply.data);
     Wiped: Signature(mut reply) => take(&mut reply.data).into(), Data(mut reply) => take(&mut reply.data).into();
     NewKey: Object(reply) => Self::Single(reply.handle), Pair(reply) => Self::Pair(reply);

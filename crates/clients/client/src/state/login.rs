@@ -12,7 +12,7 @@ use aws_lc_rs::encoding::AsBigEndian as _;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use strongroom_wire::{
     attach_statement, child_statement,
-    message::{Attach, ChildTicket, Role},
+    message::{Attach, ChildTicket, LoginReply, Role},
 };
 use zeroize::Zeroizing;
 
@@ -44,11 +44,17 @@ pub(crate) struct Login {
     role: Role,
     ticket: Zeroizing<Vec<u8>>,
     key: LoginSigningKey,
+    /// The user's number, if this client can repeat the login with its token or key.
+    pub(crate) workload_user: Option<u32>,
 }
 
 impl Login {
     pub(crate) fn new(role: Role, ticket: Vec<u8>, key: LoginSigningKey) -> Self {
-        Self { role, ticket: Zeroizing::new(ticket), key }
+        Self { role, ticket: Zeroizing::new(ticket), key, workload_user: None }
+    }
+
+    pub(crate) fn of_workload(reply: LoginReply, key: LoginSigningKey) -> Self {
+        Self { workload_user: Some(reply.user_id), ..Self::new(reply.role(), reply.ticket, key) }
     }
 
     /// Asks for a ticket under this login that only `client_id` can use, with `key`.
@@ -111,6 +117,14 @@ impl LoginState {
 
     pub(crate) fn begin(&self, login: Login) {
         self.set(&mut lock(&self.current), Some(Arc::new(login)));
+    }
+
+    /// Replaces the login of `generation`; a later login or logout stays.
+    pub(crate) fn replace(&self, generation: LoginGeneration, login: Login) {
+        let mut current = lock(&self.current);
+        if self.generation() == generation {
+            self.set(&mut current, Some(Arc::new(login)));
+        }
     }
 
     /// Ends the login of `generation`; a later one stays.

@@ -101,6 +101,9 @@ impl Config {
         if let Ok(ca) = cluster.hsm_ca.certificate() {
             MinimumSequence::new(cluster, &ca);
         }
+        if let Some(path) = self.login.as_ref().and_then(|it| it.path()) {
+            let _ = read_secret(path);
+        }
         if let Some(own) = &cluster.client_certificate {
             let _ = read_secret(&own.certificate_file);
             let _ = read_secret(&own.key_file);

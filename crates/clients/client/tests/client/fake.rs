@@ -457,7 +457,7 @@ impl Shared {
         // Not by a count: a thread may still attach with a ticket from before `end_logins`.
         let ticket = [b"ticket ", public_key].concat();
         tickets.insert(ticket.clone(), public_key.to_vec());
-        Outcome::Login(LoginReply { ticket, user_id: 3, role: 3 })
+        Outcome::Login(LoginReply { user: String::new(), ticket, user_id: 3, role: 3 })
     }
 
     /// Whether the connection is attached with a ticket.

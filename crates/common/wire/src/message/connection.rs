@@ -112,6 +112,9 @@ pub struct LoginReply {
     /// Role logged in under.
     #[prost(enumeration = "Role", tag = "3")]
     pub role: i32,
+    /// The user's name. Empty up to version 0.3.0.
+    #[prost(string, tag = "4")]
+    pub user: String,
 }
 
 /// Tie this connection to a client.

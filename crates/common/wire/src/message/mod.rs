@@ -22,6 +22,7 @@ mod salted;
 mod security_domain;
 mod template;
 mod user;
+mod workload;
 
 pub use audit::*;
 pub use batch::*;
@@ -37,6 +38,7 @@ pub use salted::*;
 pub use security_domain::*;
 pub use template::*;
 pub use user::*;
+pub use workload::*;
 
 /// Messages that hold secrets: wiped when dropped, and shown without content.
 macro_rules! secret_messages {
@@ -100,7 +102,7 @@ pub struct Request {
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229"
     )]
     pub operation: Option<Operation>,
 }
@@ -195,6 +197,36 @@ pub enum Operation {
     /// A new password that keeps the previous one valid for a while.
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
+    /// Log in by a token or a key.
+    #[prost(message, tag = "220")]
+    WorkloadLogin(WorkloadLogin),
+    /// Present the token or key again.
+    #[prost(message, tag = "221")]
+    RenewLogin(RenewLogin),
+    /// Check a token for a KMS gateway's role.
+    #[prost(message, tag = "222")]
+    AssumeKmsRole(AssumeKmsRole),
+    /// List issuers and bindings.
+    #[prost(message, tag = "223")]
+    LoginTrust(LoginTrust),
+    /// Trust an issuer of tokens.
+    #[prost(message, tag = "224")]
+    SetIssuer(SetIssuer),
+    /// Stop trusting an issuer.
+    #[prost(message, tag = "225")]
+    RemoveIssuer(RemoveIssuer),
+    /// Bind a subject or a key to a user.
+    #[prost(message, tag = "226")]
+    AddBinding(AddBinding),
+    /// Remove a binding.
+    #[prost(message, tag = "227")]
+    RemoveBinding(RemoveBinding),
+    /// Delete a user's password.
+    #[prost(message, tag = "228")]
+    DisablePassword(DisablePassword),
+    /// Bind a server's key to the gateways' user.
+    #[prost(message, tag = "229")]
+    EnrolGatewayKey(EnrolGatewayKey),
     /// The first admin's password.
     #[prost(message, tag = "42")]
     ActivateCluster(ActivateCluster),
@@ -374,6 +406,12 @@ impl Operation {
             | Self::DeleteUser(_)
             | Self::ChangePassword(_)
             | Self::RotatePassword(_)
+            | Self::SetIssuer(_)
+            | Self::RemoveIssuer(_)
+            | Self::AddBinding(_)
+            | Self::RemoveBinding(_)
+            | Self::DisablePassword(_)
+            | Self::EnrolGatewayKey(_)
             | Self::ActivateCluster(_)
             | Self::InitToken(_)
             | Self::InitPin(_)
@@ -402,6 +440,10 @@ impl Operation {
             Self::Ping(_)
             | Self::Hello(_)
             | Self::Login(_)
+            | Self::WorkloadLogin(_)
+            | Self::RenewLogin(_)
+            | Self::AssumeKmsRole(_)
+            | Self::LoginTrust(_)
             | Self::Attach(_)
             | Self::Logout(_)
             | Self::ChildTicket(_)
@@ -462,7 +504,7 @@ pub struct Reply {
     /// The answer. Empty if there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
-        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142"
+        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226"
     )]
     pub outcome: Option<Outcome>,
     /// If `status` is not 0: whether a retry may succeed.
@@ -477,6 +519,9 @@ pub struct Reply {
     /// The request was a short use of a key: others like it may be [`Pace::Batched`].
     #[prost(bool, tag = "8")]
     pub short: bool,
+    /// Whether the login must be renewed.
+    #[prost(enumeration = "LoginRenewal", tag = "15")]
+    pub renewal: i32,
     /// The new session objects that the client may destroy by [`Request::destroyed`], until it changes them.
     #[prost(uint64, repeated, tag = "9")]
     pub destroyable: Vec<u64>,
@@ -485,6 +530,12 @@ pub struct Reply {
 /// The answers that carry something.
 #[derive(PartialEq, Oneof)]
 pub enum Outcome {
+    /// Issuers and bindings.
+    #[prost(message, tag = "223")]
+    LoginTrust(LoginTrustReply),
+    /// One binding.
+    #[prost(message, boxed, tag = "226")]
+    Binding(Box<BindingInfo>),
     /// Answer to [`Hello`].
     #[prost(message, tag = "17")]
     Hello(HelloReply),

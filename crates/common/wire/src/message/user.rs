@@ -65,6 +65,9 @@ pub struct UserReply {
     /// When the previous password expires, in milliseconds since 1970; 0 if none is valid.
     #[prost(uint64, tag = "8")]
     pub previous_password_until_ms: u64,
+    /// Whether an admin has deleted the password.
+    #[prost(bool, tag = "9")]
+    pub password_disabled: bool,
 }
 
 /// Answer to [`ListUsers`].

@@ -4,8 +4,8 @@ use cryptoki_sys::*;
 use prost::Message as _;
 use strongroom_audit::BODY_BYTES_MAX;
 use strongroom_audit::inventory::{
-    COMMAND, ClusterInventory, CredentialEntry, HsmEntry, InventoryPage, KeyEntry, OwnerInventory,
-    UserEntry,
+    BindingEntry, COMMAND, ClusterInventory, CredentialEntry, HsmEntry, InventoryPage, IssuerEntry,
+    KeyEntry, OwnerInventory, UserEntry,
 };
 use strongroom_audit::records::ChangeRecord;
 use strongroom_crypto::KeyKind;
@@ -13,12 +13,14 @@ use strongroom_vault::attributes::table::{AttributeStorage, TABLE};
 use strongroom_vault::limits::LOGIN_FAILURES_MAX;
 use strongroom_vault::quorum::Service;
 use strongroom_vault::{AttributeFlags, Handle, JoinPolicy, Object, State, UserId};
+use strongroom_wire::message::BindingInfo;
 use strongroom_wire::ownership::Ownership;
 
 use crate::audit::reading::refused;
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::keys::objects::VisibleObject;
+use crate::workload::management::binding_info;
 
 /// Objects looked at before the state may change again.
 const PAGE_OBJECTS: usize = 64;
@@ -118,9 +120,22 @@ fn cluster(state: &State) -> ClusterInventory {
         id: user.id.0,
         name: user.name.clone(),
         role: user.role as u32,
-        can_log_in: user.verifier.is_some() && user.failures < LOGIN_FAILURES_MAX,
+        can_log_in: (user.verifier.is_some() && user.failures < LOGIN_FAILURES_MAX)
+            || state.has_login_binding(user.id),
+        password_disabled: user.is_password_disabled(),
         mfa: user.has_mfa(),
         approver: user.approver().is_some(),
+    });
+    let issuers = state.issuers().map(|it| IssuerEntry {
+        name: it.name.clone(),
+        url: it.url.clone(),
+        audience: state.audience(it).to_owned(),
+        jwks_url: it.jwks_url.clone(),
+    });
+    let bindings = state.bindings().map(|binding| {
+        let BindingInfo { id, user, issuer, subject, max_age_seconds, kms_role, hsm_id, .. } =
+            binding_info(state, binding);
+        BindingEntry { id, user, issuer, subject, max_age_seconds, kms_role, hsm_id }
     });
     ClusterInventory {
         cluster_id: state.cluster_id().to_owned(),
@@ -135,6 +150,8 @@ fn cluster(state: &State) -> ClusterInventory {
         hsms: hsms.collect(),
         users: users.collect(),
         owners: owners(state),
+        issuers: issuers.collect(),
+        bindings: bindings.collect(),
         ..ClusterInventory::default()
     }
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cryptoki_sys::{CKR_FUNCTION_FAILED, CKR_PIN_LOCKED};
+use strongroom_vault::trust::VerifiedBinding;
 use strongroom_vault::{
     Action, Actor, Command, LoginId, Principal, Refusal, Role, State, User, UserId, WaitCondition,
 };
@@ -37,6 +38,8 @@ pub(crate) struct PartitionLogin {
     pub(crate) user: UserId,
     pub(crate) epoch: u64,
     pub(crate) client_key: [u8; 32],
+    /// For a login by token or key.
+    pub(crate) verified: Option<VerifiedBinding>,
 }
 
 /// The logins and failures from a cut-off.
@@ -97,9 +100,10 @@ impl PartitionLogins {
         if !id.began_cut_off() || state.login(id).is_some() {
             return state.principal(actor);
         }
-        let login = self.login(id).ok_or_else(Refusal::login_ended)?;
-        let user = state.user(login.user).filter(|user| user.keeps_login_of(login.epoch));
-        let user = user.ok_or_else(Refusal::login_ended)?;
+        let PartitionLogin { user, epoch, client_key, verified } =
+            self.login(id).ok_or_else(Refusal::login_ended)?;
+        let login = strongroom_vault::Login { id, user, epoch, client_key, seen_ms: 0, verified };
+        let user = state.user_of_login(&login).ok_or_else(Refusal::login_ended)?;
         Ok(Principal::User { login: id, user: user.id, role: user.role })
     }
 
@@ -124,7 +128,7 @@ impl PartitionLogins {
         self.save(&failures)
     }
 
-    fn open(&self, login: PartitionLogin) -> Result<LoginId, Error> {
+    pub(crate) fn open(&self, login: PartitionLogin) -> Result<LoginId, Error> {
         let id = LoginId(u64::from_le_bytes(crate::random()?) | LoginId::CUT_OFF_BIT);
         let mut logins = lock(&self.logins);
         if logins.len() >= LOGINS_MAX {
@@ -219,8 +223,14 @@ impl Engine {
         }
         let logins: Vec<_> =
             lock(&self.partition_logins.logins).iter().map(|(id, login)| (*id, *login)).collect();
-        for (id, PartitionLogin { user, epoch, client_key }) in logins {
-            match self.propose_own(Command::AdoptLogin { login: id, user, epoch, client_key }) {
+        for (id, PartitionLogin { user, epoch, client_key, verified }) in logins {
+            let adopt = match verified {
+                Some(verified) => {
+                    Command::OpenWorkloadLogin { verified, client_key, adopted: Some(id) }
+                }
+                None => Command::AdoptLogin { login: id, user, epoch, client_key },
+            };
+            match self.propose_own(adopt) {
                 Ok(_) => {}
                 // The client learns at its next request that the login is gone.
                 Err(Error::Refused(refusal)) => {
@@ -276,7 +286,7 @@ impl Connection {
         let Some((user, epoch)) = user.zip(epoch) else {
             return Err(self.login_failed(&login.user, role, matched));
         };
-        let partition_logins = PartitionLogin { user: user.id, epoch, client_key };
+        let partition_logins = PartitionLogin { user: user.id, epoch, client_key, verified: None };
         let id = engine.partition_logins.open(partition_logins)?;
         self.give_ticket(id, &user, client_key)
     }

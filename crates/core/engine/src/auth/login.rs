@@ -23,6 +23,7 @@ use crate::error::{Error, bail};
 
 /// The message for every failed login.
 const WRONG: &str = "user name, role or password is wrong";
+const DISABLED: &str = "this user's password is disabled: set STRONGROOM_LOGIN_TOKEN_FILE or STRONGROOM_LOGIN_KEY_FILE";
 /// The first level at which every HSM accepts a child's ticket.
 const CHILD_TICKETS: u32 = 1;
 /// How long a login waits for other attempts' refunds in all.
@@ -40,9 +41,7 @@ impl Connection {
     /// C_Login: proves a password, gives a ticket. The connection itself does not change: the client attaches with the
     /// ticket.
     pub(crate) fn log_in(&mut self, login: &Login) -> Result<message::Outcome, Error> {
-        let public_key: [u8; 32] = login.client_public_key.as_slice().try_into().map_err(|_| {
-            Error::arguments("the client's Ed25519 public key must be 32 bytes long")
-        })?;
+        let public_key = client_key(&login.client_public_key)?;
         let role = self.requested_role(login.role)?;
         self.check_pin_is_set(role)?;
         let proof = login.mfa.as_ref().map(|proof| (proof, &public_key));
@@ -97,7 +96,10 @@ impl Connection {
         let domain = self.read_state(State::masking_domain);
         let ticket = self.engine.tickets.issue(claim, &domain)?;
         let role = wire_role(claim.role).into();
-        Ok(message::Outcome::Login(LoginReply { ticket, user_id: claim.user.0, role }))
+        let user = self
+            .read_state(|state| state.user(claim.user).map(|it| it.name.clone()))
+            .unwrap_or_default();
+        Ok(message::Outcome::Login(LoginReply { ticket, user_id: claim.user.0, role, user }))
     }
 
     /// A missing second factor is refused before the password is checked, so the attempt is not counted and reveals
@@ -244,7 +246,12 @@ impl Connection {
             previous_password: matched == PasswordMatch::Previous,
             ..ChangeRecord::default()
         });
-        Error::caller(CKR_PIN_INCORRECT, WRONG)
+        // `user list` shows this to anyone.
+        let is_disabled = self.read_state(|state| {
+            !state.personality().is_generic_token()
+                && state.user_by_name(name).is_some_and(User::is_password_disabled)
+        });
+        Error::caller(CKR_PIN_INCORRECT, if is_disabled { DISABLED } else { WRONG })
     }
 
     /// C_Logout: ends the login on all of the client's connections, and the private session objects
@@ -290,6 +297,13 @@ impl Connection {
             }
         }
     }
+}
+
+/// The key that will prove a new login's ticket.
+pub(crate) fn client_key(bytes: &[u8]) -> Result<[u8; 32], Error> {
+    bytes
+        .try_into()
+        .map_err(|_| Error::arguments("the client's Ed25519 public key must be 32 bytes long"))
 }
 
 /// A vault's role on the wire.

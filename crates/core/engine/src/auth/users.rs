@@ -151,6 +151,7 @@ impl Connection {
                     id: user.id.0,
                     failures: user.settled_failures(now_ms),
                     mfa: user.has_mfa(),
+                    password_disabled: user.is_password_disabled(),
                     quorum: user.approver().is_some(),
                     previous_password_until_ms: match (&user.previous, user.previous_epoch(now_ms))
                     {

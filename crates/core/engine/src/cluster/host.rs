@@ -41,6 +41,11 @@ pub trait EngineEnvironment: Send + Sync {
         "none"
     }
 
+    /// Whether a `strongroom server` runs this HSM.
+    fn is_supervised(&self) -> bool {
+        false
+    }
+
     /// Signs claims under the cluster's certificate, and returns the evidence as DER.
     ///
     /// # Errors

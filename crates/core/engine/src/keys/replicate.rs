@@ -252,7 +252,7 @@ impl Connection {
                 previous: _,
             } = user.cloned().ok_or_else(unknown)?;
             let verifier = verifier.ok_or_else(|| {
-                Error::arguments("cannot replicate a built-in user that has no password")
+                Error::arguments("cannot replicate a user that has no password: it is built in, or its password is disabled")
             })?;
             let Signer { public_key, mfa, quorum } =
                 signer.unwrap_or(Signer { public_key: Vec::new(), mfa: false, quorum: false });

@@ -108,6 +108,7 @@ impl Connection {
             })?);
         }
         self.claim = claim;
+        self.age_limit = self.read_age_limit();
         self.client = Some(self.engine.clients.attach(client));
         Ok(())
     }

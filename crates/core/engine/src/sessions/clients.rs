@@ -30,6 +30,8 @@ pub(crate) struct LoginContext {
     pub(crate) id: LoginId,
     pub(crate) user: UserId,
     ended: AtomicBool,
+    /// When the client last presented its token or key to this HSM, by the wall clock.
+    pub(crate) renewed_ms: AtomicU64,
 }
 
 impl LoginContext {
@@ -103,7 +105,12 @@ impl ClientTable {
         let mut logins = lock(&self.logins);
         let known = logins.entry(id).or_default();
         let context = known.context.get_or_insert_with(|| {
-            Arc::new(LoginContext { id, user, ended: AtomicBool::new(false) })
+            Arc::new(LoginContext {
+                id,
+                user,
+                ended: AtomicBool::new(false),
+                renewed_ms: AtomicU64::new(0),
+            })
         });
         if context.ended() {
             return None;

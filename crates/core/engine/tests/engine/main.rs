@@ -35,4 +35,5 @@ mod supervisor;
 mod support;
 mod token;
 mod users;
+mod workload_logins;
 mod wrapping;

@@ -409,6 +409,7 @@ impl Hsm {
             ownership: ownership.clone(),
             audit: Arc::clone(&audit),
             seal: self.seal.name(),
+            is_supervised: self.is_supervised(),
         };
         let options = Options {
             host: Arc::new(host),

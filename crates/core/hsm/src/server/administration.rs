@@ -99,6 +99,15 @@ impl AdminService {
                 let member = member()?;
                 owner_requests::reset_admin_password(hsm, (&member, service(&member)?), &request)?
             }
+            // Any other provisioner could log in as every bound user with a key of its own.
+            AdminOperation::DueIssuers(_) => {
+                supervision::check_supervised(hsm)?;
+                reply.due_issuers = service(&*member()?)?.engine.start_due_fetches();
+            }
+            AdminOperation::FetchedIssuerKeys(fetched) => {
+                supervision::check_supervised(hsm)?;
+                service(&*member()?)?.engine.finish_issuer_fetch(fetched);
+            }
             AdminOperation::CatchUp(_) => owner_requests::catch_up(&*member()?)?,
             AdminOperation::RecordCaller(request) => {
                 owner_requests::record_caller(hsm, &*member()?, &request)?

@@ -129,6 +129,7 @@ fn describe(hsm: &Hsm, member: &Member, digest: bool, reply: &mut StatusReply) {
     reply.locked_admins = unlock::locked_admins(&state);
     if let Some(service) = &member.service {
         reply.problems = health::problems(hsm, service, &state, audit_bytes);
+        reply.problems.extend(service.engine.issuer_problems(&state));
     }
     reply.problems.extend(write_time.and_then(|time| health::slow_disk(&hsm.secrets.hsm_id, time)));
 }

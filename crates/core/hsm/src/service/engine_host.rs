@@ -17,6 +17,7 @@ pub(crate) struct EngineHost {
     pub(crate) ownership: OwnerCertificateHandler,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) seal: &'static str,
+    pub(crate) is_supervised: bool,
 }
 
 impl EngineEnvironment for EngineHost {
@@ -49,6 +50,10 @@ impl EngineEnvironment for EngineHost {
 
     fn seal(&self) -> &'static str {
         self.seal
+    }
+
+    fn is_supervised(&self) -> bool {
+        self.is_supervised
     }
 
     fn attest(&self, claims: strongroom_attestation::KeyClaims) -> Result<Vec<u8>, String> {

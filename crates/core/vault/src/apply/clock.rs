@@ -4,6 +4,7 @@ use super::{EntryChanges, Reply};
 use crate::clock::{RESTORED_WAIT_MS, TICK_MS_MAX};
 use crate::codec::{self, RecordKey};
 use crate::level::HAS_RUNNING_TIME;
+use crate::trust::VerifiedBinding;
 use crate::user_records::UserRecord;
 use crate::{Action, Handle, Login, Outcome, Principal, State};
 
@@ -81,7 +82,12 @@ impl State {
         self.remove_tokens(|_| true);
         let ahead = self.logins().filter(|login| login.seen_ms > now_ms);
         for login in ahead.cloned().collect::<Vec<_>>() {
-            self.put_login(Login { seen_ms: now_ms, ..login });
+            // Its age is unknown, so a login with a maximum age must be renewed.
+            let verified = login.verified.map(|it| VerifiedBinding {
+                time_ms: if it.time_ms > now_ms { 0 } else { it.time_ms },
+                ..it
+            });
+            self.put_login(Login { seen_ms: now_ms, verified, ..login });
         }
         for (client, record) in self.replies.set_time_back(now_ms) {
             self.changes.put(RecordKey::Client(client), codec::encode_client(&record));

@@ -78,7 +78,7 @@ impl State {
         // Each login has its own client key. A retry, perhaps through another HSM, must not leave a second login that
         // nobody ends.
         let asked = (user, epoch, client_key);
-        let mut logins = self.logins.values();
+        let mut logins = self.logins.values().filter(|login| login.verified.is_none());
         if let Some(login) =
             logins.find(|login| (login.user, login.epoch, login.client_key) == asked)
         {
@@ -90,11 +90,11 @@ impl State {
         self.accept_password(user, epoch)?;
         let id = LoginId::from(self.progress.applied);
         let seen_ms = self.progress.time_ms;
-        self.put_login(Login { id, user, epoch, client_key, seen_ms });
+        self.put_login(Login { id, user, epoch, client_key, seen_ms, verified: None });
         Ok(Outcome::LoginOpened(id))
     }
 
-    fn room_for_a_login(&self) -> Result<(), Refusal> {
+    pub(super) fn room_for_a_login(&self) -> Result<(), Refusal> {
         if self.logins.len() < LOGINS_MAX {
             return Ok(());
         }
@@ -126,7 +126,7 @@ impl State {
         self.room_for_a_login()?;
         self.accept_password(user, epoch)?;
         let seen_ms = self.progress.time_ms;
-        self.put_login(Login { id, user, epoch, client_key, seen_ms });
+        self.put_login(Login { id, user, epoch, client_key, seen_ms, verified: None });
         Ok(Outcome::Done)
     }
 

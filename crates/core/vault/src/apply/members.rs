@@ -317,6 +317,7 @@ impl State {
 
     /// Removes a member's records, and returns its sealed secrets.
     fn forget_member(&mut self, node: NodeId) -> Vec<(u64, Vec<u8>)> {
+        self.remove_bindings(|binding| binding.node != 0 && binding.node == node.0);
         if self.members.present.remove(&node).is_some() {
             self.changes.delete(RecordKey::Member(node));
         }

@@ -20,6 +20,7 @@ mod rules;
 mod secrets;
 mod security_domain;
 mod shares;
+mod trust;
 mod user_records;
 mod users;
 
@@ -192,6 +193,10 @@ impl State {
             Command::AdoptLogin { login, user, epoch, client_key } => {
                 self.adopt_login(&who, login, user, epoch, client_key)
             }
+            Command::ChangeTrust { change } => self.change_trust(&who, *change),
+            Command::OpenWorkloadLogin { verified, client_key, adopted } => {
+                self.open_workload_login(&who, verified, client_key, adopted)
+            }
             Command::SeeLogins { logins } => self.see_logins(&who, &logins),
             Command::RefundLogin { user, epoch } => self.refund_login(&who, user, epoch),
             Command::CloseLogins { logins } => self.close_logins(&who, logins),
@@ -286,6 +291,7 @@ impl State {
         for record in self.user_records.below(id, "") {
             self.remove_user_record(record);
         }
+        self.remove_bindings(|binding| binding.user == id.0);
         self.users.remove(id);
         self.changes.delete(RecordKey::User(id));
     }
@@ -348,6 +354,7 @@ fn is_remembered(command: &Command) -> bool {
         Command::ChargeLogin { .. }
             | Command::OpenLogin { .. }
             | Command::AdoptLogin { .. }
+            | Command::OpenWorkloadLogin { .. }
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
             | Command::RefundCharge { .. }

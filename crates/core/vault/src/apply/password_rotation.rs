@@ -26,6 +26,11 @@ impl State {
         let user = self.named(name, role)?.clone();
         self.authorise(who, &Action::ChangePassword(&user))?;
         check_verifier(&verifier)?;
+        if user.is_password_disabled() {
+            return Err(bad(
+                "the user's password is disabled, so there is no previous one to keep",
+            ));
+        }
         if keep_previous_seconds > KEEP_PREVIOUS_SECONDS_MAX {
             return Err(bad(format!(
                 "cannot keep the previous password for {keep_previous_seconds} seconds: the limit is 90 days"

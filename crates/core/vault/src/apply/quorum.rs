@@ -13,6 +13,7 @@ use crate::quorum::{
 };
 use crate::refusal::{failed, prohibited};
 use crate::state::QuorumRecord;
+use crate::trust::TrustChange;
 use crate::{
     Action, Command, Handle, LoginId, Object, Outcome, PasswordVerifier, Principal, Refusal, Role,
     State, User,
@@ -60,6 +61,15 @@ impl State {
             {
                 Service::User
             }
+            Command::ChangeTrust { change } => match **change {
+                TrustChange::SetFetchedKeys(_) | TrustChange::EnrolGatewayKey(_) => return None,
+                // Each amounts to a reset of a user's password.
+                TrustChange::SetIssuer(_)
+                | TrustChange::RemoveIssuer(_)
+                | TrustChange::AddBinding(_)
+                | TrustChange::RemoveBinding(_)
+                | TrustChange::DisablePassword(_) => Service::User,
+            },
             // An admin who gives a user a key acts in that user's name.
             Command::InsertObject { .. } if self.level() >= REPLICATION_HAS_QUORUM => Service::User,
             Command::SetQuorumValue { .. } | Command::SetTokenTimeouts { .. } => Service::Quorum,
@@ -113,6 +123,7 @@ impl State {
             | Command::ChargeLogin { .. }
             | Command::OpenLogin { .. }
             | Command::AdoptLogin { .. }
+            | Command::OpenWorkloadLogin { .. }
             | Command::SeeLogins { .. }
             | Command::RefundLogin { .. }
             | Command::RefundCharge { .. }
@@ -381,6 +392,11 @@ impl State {
         let (signer, used) = match change {
             SignerChange::Register { .. } if role == Role::Auditor => {
                 return Err(auditor_has_no_key());
+            }
+            SignerChange::Register { mfa: true, .. } if self.has_login_binding(user.id) => {
+                return Err(prohibited(
+                    "the user logs in by token or key, which MFA cannot protect: remove its bindings first",
+                ));
             }
             SignerChange::Register { key, mfa } => {
                 if !mfa && !own {

@@ -80,6 +80,13 @@ impl State {
                 "the user owns objects: log in as {name} and delete them first"
             )));
         }
+        if let Some(binding) =
+            self.logins().filter(|it| it.user == id).find_map(crate::Login::binding)
+        {
+            return Err(prohibited(format!(
+                "the user is logged in: wait until {name} logs out, or force a logout with `user binding remove --id {binding}`"
+            )));
+        }
         // CloudHSM: a user who is logged in cannot be deleted.
         if self.logins().any(|login| login.user == id) {
             return Err(prohibited(format!(
@@ -131,14 +138,14 @@ impl State {
         self.put_user(user.with_password(verifier));
     }
 
-    /// Ends a user's logins except `keep`, and voids earlier password checks. The previous password expires.
+    /// Ends a user's password logins except `keep`, and voids earlier password checks. The previous password expires.
     pub(super) fn end_logins(&mut self, id: UserId, keep: Option<LoginId>) {
         let Some(mut user) = self.user(id).cloned() else { return };
         let epoch = user.epoch + 1;
         if let Some(previous) = &mut user.previous {
             previous.oldest_login_epoch = epoch;
         }
-        let logins = self.logins().filter(|login| login.user == id);
+        let logins = self.logins().filter(|login| login.user == id && login.verified.is_none());
         let logins: Vec<_> = logins.cloned().collect();
         for login in logins {
             if Some(login.id) == keep {
@@ -158,8 +165,11 @@ impl State {
         Ok(id)
     }
 
-    /// A user with a password of their own, by name and role.
-    pub(super) fn named(&self, name: &str, role: Role) -> Result<&User, Refusal> {
+    /// An admin, crypto user or auditor, by name and role.
+    ///
+    /// # Errors
+    /// CKR_ARGUMENTS_BAD if there is none.
+    pub fn named(&self, name: &str, role: Role) -> Result<&User, Refusal> {
         let user = self.users.of_role(name, role);
         let user =
             user.ok_or_else(|| bad(format!("there is no user '{name:.32}' with this role")))?;

@@ -138,8 +138,7 @@ impl State {
             Actor::Login(id) => id,
         };
         let login = self.login(id).ok_or_else(Refusal::login_ended)?;
-        let user = self.user(login.user).filter(|user| user.keeps_login_of(login.epoch));
-        let user = user.ok_or_else(Refusal::login_ended)?;
+        let user = self.user_of_login(login).ok_or_else(Refusal::login_ended)?;
         Ok(Principal::User { login: id, user: user.id, role: user.role })
     }
 
@@ -243,12 +242,20 @@ impl State {
     #[must_use]
     pub fn has_previous_password(&self, login: LoginId) -> bool {
         self.login(login)
+            .filter(|login| login.verified.is_none())
             .is_some_and(|login| self.user(login.user).is_some_and(|user| login.epoch < user.epoch))
     }
 
-    /// Knowing the previous password must not be enough to keep the account.
+    /// A token, a key or the previous password must not be enough to keep the account.
     pub(crate) fn require_current_password(&self, who: &Principal) -> Result<(), Refusal> {
         match who {
+            Principal::User { login, .. }
+                if self.login(*login).is_some_and(|it| it.verified.is_some()) =>
+            {
+                Err(prohibited(
+                    "a login by token or key cannot change the user's credentials: log in by password, or ask an admin",
+                ))
+            }
             Principal::User { login, .. } if self.has_previous_password(*login) => Err(prohibited(
                 "you logged in with your previous password: log in with the current one to do this",
             )),

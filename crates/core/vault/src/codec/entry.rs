@@ -275,6 +275,17 @@ pub(super) fn command_to(command: &Command) -> messages::Command {
                 verifier: Some(verifier_to(verifier)),
             })
         }
+        Command::ChangeTrust { change } => {
+            To::ChangeTrust(messages::ChangeTrust { change: Some((**change).clone()) })
+        }
+        Command::OpenWorkloadLogin { verified, client_key, adopted } => {
+            To::OpenWorkloadLogin(messages::Login {
+                verified: Some(*verified),
+                client_key: client_key.to_vec(),
+                id: adopted.map_or(0, |id| id.0),
+                ..messages::Login::default()
+            })
+        }
         Command::UnlockAdmin { user, epoch } => {
             To::UnlockAdmin(messages::UserEpoch { user: user.0, epoch: *epoch })
         }
@@ -470,6 +481,14 @@ pub(super) fn command_from(message: messages::Command) -> Result<Command, Error>
         From::ResetAdminPassword(reset) => Command::ResetAdminPassword {
             user: UserId(reset.user),
             verifier: verifier_from(reset.verifier.unwrap_or_default()),
+        },
+        From::ChangeTrust(trust) => {
+            Command::ChangeTrust { change: Box::new(trust.change.ok_or(Error::UnknownCommand)?) }
+        }
+        From::OpenWorkloadLogin(login) => Command::OpenWorkloadLogin {
+            verified: login.verified.ok_or(Error::Malformed)?,
+            client_key: client_key(&login.client_key)?,
+            adopted: (login.id != 0).then_some(LoginId(login.id)),
         },
         From::UnlockAdmin(admin) => {
             Command::UnlockAdmin { user: UserId(admin.user), epoch: admin.epoch }

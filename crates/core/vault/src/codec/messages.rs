@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub(super) login: u64,
     #[prost(
         oneof = "Command",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 80, 81, 110, 111, 112, 113, 114, 130, 140, 141, 200, 201, 202, 203, 210, 211, 212, 220, 221, 222, 223, 224, 225, 226"
     )]
     pub(super) command: Option<Command>,
 }
@@ -154,6 +154,10 @@ pub(super) enum Command {
     SetOwnership(SetOwnership),
     #[prost(message, tag = "224")]
     ResetAdminPassword(ResetAdminPassword),
+    #[prost(message, tag = "225")]
+    ChangeTrust(ChangeTrust),
+    #[prost(message, tag = "226")]
+    OpenWorkloadLogin(Login),
     #[prost(message, tag = "210")]
     RotatePassword(RotatePassword),
     #[prost(message, tag = "211")]
@@ -270,6 +274,14 @@ pub(super) struct Login {
     /// Only in `AdoptLogin`.
     #[prost(uint64, tag = "5")]
     pub(super) id: u64,
+    #[prost(message, optional, tag = "6")]
+    pub(super) verified: Option<crate::trust::VerifiedBinding>,
+}
+
+#[derive(PartialEq, Message)]
+pub(super) struct ChangeTrust {
+    #[prost(oneof = "crate::trust::TrustChange", tags = "1, 2, 3, 4, 5, 6, 7")]
+    pub(super) change: Option<crate::trust::TrustChange>,
 }
 
 #[derive(PartialEq, Message)]

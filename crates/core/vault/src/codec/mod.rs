@@ -35,6 +35,8 @@
 //! | 111 | handle, 8 bytes | how often a limited key was used |
 //! | 130 | – | the security domain: the holders who can open backups |
 //! | 140 | id, 8 bytes | a crypto user's record |
+//! | 150 | id, 8 bytes | an issuer of tokens |
+//! | 151 | id, 8 bytes | a binding of a subject or a key to a user |
 
 mod audit;
 mod cluster;
@@ -64,8 +66,9 @@ pub(crate) use cluster::{
 };
 pub(crate) use quorum::{encode_access, encode_mtls, encode_quorum, encode_token};
 pub(crate) use records::{
-    ClientRecord, ClusterRecord, ProgressRecord, RecordKey, encode_client, encode_cluster,
-    encode_login, encode_object, encode_progress, encode_user, load_record,
+    ClientRecord, ClusterRecord, ProgressRecord, RecordKey, encode_binding, encode_client,
+    encode_cluster, encode_issuer, encode_login, encode_object, encode_progress, encode_user,
+    load_record,
 };
 pub(crate) use rules::encode_ledger;
 pub(crate) use security_domain::encode_security_domain;

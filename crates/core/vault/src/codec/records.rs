@@ -12,6 +12,7 @@ use crate::limits::{
     CERTIFICATE_BYTES_MAX, CLUSTER_ID_CHARS_MAX, FORGOTTEN_RANGES_MAX, RECORD_BYTES_MAX,
     TOKEN_LABEL_BYTES,
 };
+use crate::trust::{LoginBinding, TokenIssuer};
 use crate::{
     ClientId, Fingerprint, Handle, LogIndex, Login, LoginId, NodeId, Object, ObjectId, Personality,
     Phase, State, StateChange, User, UserId,
@@ -42,6 +43,8 @@ pub(crate) enum RecordKey {
     Ledger(Handle),
     SecurityDomain,
     UserRecord(Handle),
+    Issuer(u64),
+    Binding(u64),
 }
 
 impl RecordKey {
@@ -57,6 +60,8 @@ impl RecordKey {
             | Self::Rules(_)
             | Self::Ledger(_)
             | Self::UserRecord(_)
+            | Self::Issuer(_)
+            | Self::Binding(_)
             | Self::SecurityDomain => true,
             Self::Progress
             | Self::Login(_)
@@ -101,6 +106,8 @@ impl RecordKey {
             Self::Rules(handle) => with_id(110, &handle.0.to_be_bytes()),
             Self::Ledger(handle) => with_id(111, &handle.0.to_be_bytes()),
             Self::SecurityDomain => vec![130],
+            Self::Issuer(id) => with_id(150, &id.to_be_bytes()),
+            Self::Binding(id) => with_id(151, &id.to_be_bytes()),
             Self::UserRecord(id) => with_id(140, &id.0.to_be_bytes()),
         }
     }
@@ -157,6 +164,8 @@ fn parse_key(key: &[u8]) -> Result<RecordKey, Error> {
         111 => RecordKey::Ledger(Handle(eight(id)?)),
         130 if id.is_empty() => RecordKey::SecurityDomain,
         140 => RecordKey::UserRecord(Handle(eight(id)?)),
+        150 => RecordKey::Issuer(eight(id)?),
+        151 => RecordKey::Binding(eight(id)?),
         _ => return Err(invalid),
     })
 }
@@ -233,8 +242,17 @@ pub(crate) fn encode_login(login: &Login) -> Vec<u8> {
         epoch: login.epoch,
         client_key: login.client_key.to_vec(),
         seen_ms: login.seen_ms,
+        verified: login.verified,
         ..messages::Login::default()
     })
+}
+
+pub(crate) fn encode_issuer(issuer: &TokenIssuer) -> Vec<u8> {
+    seal_format(issuer)
+}
+
+pub(crate) fn encode_binding(binding: &LoginBinding) -> Vec<u8> {
+    seal_format(binding)
 }
 
 pub(crate) fn encode_object(object: &Object) -> Vec<u8> {
@@ -279,10 +297,12 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
             state.users.put(user);
         }
         RecordKey::Login(id) => {
-            let messages::Login { user, epoch, client_key, seen_ms, .. } =
+            let messages::Login { user, epoch, client_key, seen_ms, verified, .. } =
                 open_format(value, RECORD_BYTES_MAX)?;
             let client_key = super::entry::client_key(&client_key)?;
-            state.logins.insert(id, Login { id, user: UserId(user), epoch, client_key, seen_ms });
+            state
+                .logins
+                .insert(id, Login { id, user: UserId(user), epoch, client_key, seen_ms, verified });
         }
         RecordKey::Object(handle) => {
             let message: messages::Object = open_format(value, RECORD_BYTES_MAX)?;
@@ -323,6 +343,18 @@ pub(crate) fn load_record(state: &mut State, key: &[u8], value: &[u8]) -> Result
             state.rule_table.put_ledger(handle, rules::ledger_from(value)?)
         }
         RecordKey::SecurityDomain => state.security_domain = Some(security_domain_from(value)?),
+        RecordKey::Issuer(id) => {
+            state
+                .trust
+                .issuers
+                .insert(id, TokenIssuer { id, ..open_format(value, RECORD_BYTES_MAX)? });
+        }
+        RecordKey::Binding(id) => {
+            state
+                .trust
+                .bindings
+                .insert(id, LoginBinding { id, ..open_format(value, RECORD_BYTES_MAX)? });
+        }
         RecordKey::UserRecord(id) => state.user_records.put(user_record_from(id, value)?),
     }
     Ok(())

@@ -103,6 +103,7 @@ pub struct State {
     /// `None` until a trust anchor was registered.
     pub(crate) mtls: Option<MtlsRecord>,
     pub(crate) security_domain: Option<SecurityDomain>,
+    pub(crate) trust: crate::trust::TrustTable,
     /// Below level 3 it is only in memory, and may differ between HSMs.
     pub(crate) last_change: LogIndex,
     /// What the entry that is being applied has changed so far. Empty between entries.

@@ -117,6 +117,9 @@ impl State {
         let of_users = self.user_records.iter();
         let of_users = of_users
             .map(|record| (RecordKey::UserRecord(record.id), codec::encode_user_record(record)));
+        let issuers = self.issuers().map(|it| (RecordKey::Issuer(it.id), codec::encode_issuer(it)));
+        let bindings =
+            self.bindings().map(|it| (RecordKey::Binding(it.id), codec::encode_binding(it)));
         std::iter::once(progress)
             .chain(cluster)
             .chain(users)
@@ -131,6 +134,8 @@ impl State {
             .chain(self.rules_records())
             .chain(domain)
             .chain(of_users)
+            .chain(issuers)
+            .chain(bindings)
             .map(|(key, value)| (key.to_bytes(), value))
     }
 

@@ -12,6 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use strongroom_client::config::WorkloadCredential;
 use strongroom_client::pin::{token_user, user_and_password};
 use strongroom_client::pkcs11::CKR_USER_NOT_LOGGED_IN;
 use strongroom_client::{Call, CallOptions, Client, StoredPin, UnexpectedReply};
@@ -85,22 +86,32 @@ pub enum RecordSource {
 }
 
 impl<P: Protocol> Cluster<P> {
-    /// Logs in with `user:password`.
+    /// Logs in with `user:password`, or with a private key in PEM. If `pin` is empty, it uses the configuration's token
+    /// or key.
     pub fn open(
-        config: strongroom_client::Config,
+        mut config: strongroom_client::Config,
         pin: Zeroizing<String>,
     ) -> Result<Self, strongroom_client::Error> {
         let program =
             format!("strongroom {} {}", P::NAME.to_lowercase(), env!("CARGO_PKG_VERSION"));
+        if pin.starts_with("-----BEGIN ") {
+            config.login = Some(WorkloadCredential::Key(pin.as_bytes().to_vec().into()));
+        } else if !pin.is_empty() {
+            config.login = None;
+        }
         let client = Client::open(config, &program)?;
-        client.login_with_pin(pin.as_bytes())?;
-        let user = match (client.info().personality, user_and_password(pin.as_bytes())) {
-            (Personality::CloudHsm, Some((user, _))) => user,
-            _ => token_user(Role::CryptoUser),
+        let user = if client.config().login.is_some() {
+            client.login_workload(Role::CryptoUser)?.name
+        } else {
+            client.login_with_pin(pin.as_bytes())?;
+            match (client.info().personality, user_and_password(pin.as_bytes())) {
+                (Personality::CloudHsm, Some((user, _))) => user.to_owned(),
+                _ => token_user(Role::CryptoUser).to_owned(),
+            }
         };
         Ok(Self {
             client,
-            user: user.to_owned(),
+            user,
             pin: StoredPin::new(pin.as_bytes()),
             level: AtomicU32::new(0),
             cache: RecordCache::default(),

@@ -5,7 +5,8 @@ use strongroom_crypto::sealing::seal_to;
 use strongroom_wire::admin::{AdminOperation, DeviceStatement};
 use strongroom_wire::message::{Operation, Outcome, Reply, Request};
 use strongroom_wire::supervision::{
-    ADMIN_PASSWORD_INFO, Activate, OpenGatewayPassword, OwnAuditLog,
+    ADMIN_PASSWORD_INFO, Activate, DueIssuers, FetchedIssuerKeys, IssuerSource,
+    OpenGatewayPassword, OwnAuditLog,
 };
 use zeroize::Zeroizing;
 
@@ -13,6 +14,16 @@ use super::AdminClient;
 use crate::{Error, Result};
 
 impl AdminClient {
+    /// The issuers whose keys the server should fetch now.
+    pub fn due_issuers(&mut self) -> Result<Vec<IssuerSource>> {
+        Ok(self.call(AdminOperation::DueIssuers(DueIssuers {}))?.due_issuers)
+    }
+
+    /// Gives the HSM the result of such a fetch.
+    pub fn finish_issuer_fetch(&mut self, fetched: FetchedIssuerKeys) -> Result {
+        self.call(AdminOperation::FetchedIssuerKeys(fetched)).map(drop)
+    }
+
     /// Seals a secret to this HSM, for the purpose `info`.
     pub fn seal_to_hsm(&mut self, info: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         let statement = DeviceStatement::decode(self.device()?.statement.as_slice());

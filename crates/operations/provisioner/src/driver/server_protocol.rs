@@ -96,6 +96,8 @@ pub enum ServerRequest {
     CheckSeal,
     /// Run a gateway with these credentials.
     SetGateway(GatewayCredentials),
+    /// The public half of the key that this gateway logs in with. The first request makes the key.
+    GatewayKey(GatewayKind),
     /// Send a gateway's `user:password`, for the command that the text names. Version 0.3.0 knows neither this nor the next.
     GatewayPin(GatewayKind, String),
     /// Catch up with the cluster, and add this command of the owner's to the audit log.
@@ -117,6 +119,8 @@ pub enum ServerReply {
     Servers(Vec<String>),
     /// To [`ServerRequest::GatewayPin`].
     Pin(String),
+    /// Answer to [`ServerRequest::GatewayKey`]: SubjectPublicKeyInfo, DER.
+    PublicKey(Vec<u8>),
     /// It was not done, and why.
     Refused(String),
 }
@@ -197,6 +201,9 @@ pub struct GatewayInfo {
     pub via: Option<String>,
     /// When that certificate expires, in seconds since 1970. A KMIP gateway renews its own.
     pub expires: Option<u64>,
+    /// Whether the owner has enrolled its key. Otherwise it logs in by password.
+    #[serde(default)]
+    pub has_key: bool,
 }
 
 /// What a server needs to run a gateway.

@@ -1,0 +1,129 @@
+//! Tokens (RFC 7519). The stored key fixes the algorithm, and nothing in a token leads to another key (RFC 8725).
+
+use jsonwebtoken::{Algorithm, DecodingKey, Header};
+use serde::Deserialize;
+use strongroom_pki::calendar;
+use strongroom_vault::guard::{AttackGuard, is_enforced};
+use strongroom_vault::trust::IssuerKey;
+use strongroom_wire::limits::LOGIN_TOKEN_BYTES_MAX;
+
+use super::verification::{ProofError, quoted};
+
+/// How far the issuer's clock may be ahead of this HSM's.
+const CLOCK_SKEW_SECONDS: f64 = 60.0;
+/// The end of the year 9999.
+const DATE_SECONDS_MAX: f64 = 253_402_300_799.0;
+
+/// A token that is well-formed. Its claims mean nothing until [`Self::is_signed_by`] has returned true.
+pub(crate) struct ParsedToken<'a> {
+    signed: &'a str,
+    signature: &'a str,
+    header: Header,
+    pub(crate) claims: TokenClaims,
+}
+
+/// The claims that count. A token that repeats one is malformed.
+#[derive(Deserialize)]
+pub(crate) struct TokenClaims {
+    pub(crate) iss: String,
+    pub(crate) sub: String,
+    aud: Option<AudienceClaim>,
+    exp: Option<f64>,
+    nbf: Option<f64>,
+    iat: Option<f64>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum AudienceClaim {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl<'a> ParsedToken<'a> {
+    pub(crate) fn parse(token: &'a [u8]) -> Result<Self, ProofError> {
+        let malformed = ProofError::Malformed;
+        if token.len() > LOGIN_TOKEN_BYTES_MAX {
+            return Err(malformed("it is longer than 16 KiB"));
+        }
+        let parts = str::from_utf8(token)
+            .ok()
+            .filter(|it| it.matches('.').count() == 2)
+            .and_then(|it| it.rsplit_once('.'));
+        let (signed, signature) = parts
+            .ok_or(malformed("it is not a JWT, which has three parts with dots between them"))?;
+        let header = jsonwebtoken::decode_header(token)
+            .ok()
+            .filter(|it| matches!(it.alg, Algorithm::RS256 | Algorithm::ES256));
+        let header =
+            header.ok_or(malformed("its header does not name the algorithm RS256 or ES256"))?;
+        if header.jwk.is_some()
+            || header.jku.is_some()
+            || header.x5c.is_some()
+            || header.x5u.is_some()
+        {
+            return Err(malformed("its header names a key of its own (jwk, jku, x5c or x5u)"));
+        }
+        if header.crit.is_some() {
+            return Err(malformed("its header has critical extensions"));
+        }
+        let claims = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(|_| {
+            malformed("its claims lack iss or sub, or one is repeated or has the wrong type")
+        })?;
+        Ok(Self { signed, signature, header, claims })
+    }
+
+    /// The `kid`; empty if it has none.
+    pub(crate) fn key_id(&self) -> &str {
+        self.header.kid.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn is_signed_by(&self, key: &IssuerKey) -> bool {
+        let (algorithm, public_key) = if key.point.is_empty() {
+            (Algorithm::RS256, DecodingKey::from_rsa_raw_components(&key.modulus, &key.exponent))
+        } else {
+            (Algorithm::ES256, DecodingKey::from_ec_der(&key.point))
+        };
+        self.header.alg == algorithm
+            && (key.id.is_empty() || self.key_id().is_empty() || key.id == self.key_id())
+            && jsonwebtoken::crypto::verify(
+                self.signature,
+                self.signed.as_bytes(),
+                &public_key,
+                algorithm,
+            )
+            .unwrap_or(false)
+    }
+}
+
+impl TokenClaims {
+    /// The library would check the times by the system's clock, and the engine has its own.
+    pub(crate) fn check(&self, audience: &str, now_ms: u64) -> Result<(), ProofError> {
+        let now = now_ms as f64 / 1000.0;
+        let date =
+            |seconds: f64| calendar::extended_time(seconds.clamp(0.0, DATE_SECONDS_MAX) as u64);
+        let expires = self.exp.ok_or(ProofError::Malformed(
+            "it has no expiry (exp): in Kubernetes, use a projected token",
+        ))?;
+        if now >= expires && is_enforced(AttackGuard::TokenExpiry) {
+            return Err(ProofError::Expired { at: date(expires), now: date(now) });
+        }
+        if let Some(start) =
+            self.nbf.into_iter().chain(self.iat).find(|it| *it > now + CLOCK_SKEW_SECONDS)
+        {
+            return Err(ProofError::NotYetValid { at: date(start), now: date(now) });
+        }
+        let audiences = match &self.aud {
+            Some(AudienceClaim::One(one)) => std::slice::from_ref(one),
+            Some(AudienceClaim::Several(several)) => several,
+            None => &[],
+        };
+        if audiences.iter().any(|it| it == audience) {
+            return Ok(());
+        }
+        Err(ProofError::WrongAudience {
+            found: quoted(&audiences.join(", ")),
+            expected: quoted(audience),
+        })
+    }
+}

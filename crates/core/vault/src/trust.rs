@@ -1,0 +1,238 @@
+//! Trust for logins without a password: issuers of tokens, and bindings from a token's subject or a key to a user.
+//!
+//! The engine verifies tokens and signatures. The state decides which binding they match, and how long its logins last.
+//! The types are stored as they are, so their tags are a released format.
+
+use std::collections::BTreeMap;
+
+use prost::{Message, Oneof};
+
+use crate::guard::{AttackGuard, is_enforced};
+use crate::{Login, State, User, UserId};
+
+/// The gateways' users. Only the owner binds keys to them, and they keep their passwords.
+pub const GATEWAY_USERS: [&str; 2] = ["kms_gateway", "kmip_gateway"];
+
+/// A trusted issuer of tokens.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct TokenIssuer {
+    /// The entry that added it.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The entry that last changed it.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Unique.
+    #[prost(string, tag = "3")]
+    pub name: String,
+    /// The `iss` claim. Several issuers may share it: many Kubernetes clusters have the same.
+    #[prost(string, tag = "4")]
+    pub url: String,
+    /// The `aud` claim; empty for the cluster's id.
+    #[prost(string, tag = "5")]
+    pub audience: String,
+    /// Empty only before the first fetch.
+    #[prost(message, repeated, tag = "6")]
+    pub keys: Vec<IssuerKey>,
+    /// Where servers fetch the keys; empty if an admin gave them.
+    #[prost(string, tag = "7")]
+    pub jwks_url: String,
+    /// The certificates for that address, PEM; empty for the system's.
+    #[prost(string, tag = "8")]
+    pub jwks_ca: String,
+}
+
+/// An issuer's public key: RSA for RS256, or a point on P-256 for ES256.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct IssuerKey {
+    /// The `kid`; empty if the key is tried for every token.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// RSA; big-endian.
+    #[prost(bytes = "vec", tag = "2")]
+    pub modulus: Vec<u8>,
+    /// RSA; big-endian.
+    #[prost(bytes = "vec", tag = "3")]
+    pub exponent: Vec<u8>,
+    /// P-256; uncompressed.
+    #[prost(bytes = "vec", tag = "4")]
+    pub point: Vec<u8>,
+}
+
+/// The algorithm, and the id or else the start of the key's hash.
+impl std::fmt::Display for IssuerKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (algorithm, value) =
+            if self.point.is_empty() { ("RS256", &self.modulus) } else { ("ES256", &self.point) };
+        match self.id.as_str() {
+            "" => write!(f, "{algorithm} {:.23}", key_fingerprint(value)),
+            id => write!(f, "{algorithm} {id}"),
+        }
+    }
+}
+
+/// Binds a token's subject, or a key, to a user.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct LoginBinding {
+    /// The entry that added it.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The [`UserId`].
+    #[prost(uint32, tag = "2")]
+    pub user: u32,
+    /// The [`TokenIssuer::id`]; 0 for a key.
+    #[prost(uint64, tag = "3")]
+    pub issuer: u64,
+    /// The exact `sub` claim; empty for a key.
+    #[prost(string, tag = "4")]
+    pub subject: String,
+    /// SubjectPublicKeyInfo, DER; empty for a subject.
+    #[prost(bytes = "vec", tag = "5")]
+    pub public_key: Vec<u8>,
+    /// After this time a login must present its token or key again; 0 for never.
+    #[prost(uint64, tag = "6")]
+    pub max_age_seconds: u64,
+    /// If set, the binding opens no login, but grants this role at the user's KMS gateways.
+    #[prost(string, tag = "7")]
+    pub kms_role: String,
+    /// For a gateway's key: the member with which the binding ends. Else 0.
+    #[prost(uint64, tag = "8")]
+    pub node: u64,
+}
+
+impl LoginBinding {
+    /// The subject, or `sha256:` and the key's hash.
+    #[must_use]
+    pub fn display_subject(&self) -> String {
+        if self.public_key.is_empty() {
+            self.subject.clone()
+        } else {
+            key_fingerprint(&self.public_key)
+        }
+    }
+}
+
+/// The name of a bound key in lists and logs.
+#[must_use]
+pub fn key_fingerprint(public_key: &[u8]) -> String {
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, public_key);
+    hash.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+}
+
+/// A change of the trust. Unless it says otherwise, it needs an admin and the `user` quorum.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum TrustChange {
+    /// Adds an issuer, or replaces the one of this name. The state sets its id and version.
+    #[prost(message, tag = "1")]
+    SetIssuer(TokenIssuer),
+    /// Removes the issuer of this name, with its bindings.
+    #[prost(string, tag = "2")]
+    RemoveIssuer(String),
+    /// Replaces the keys of the issuer with this id and version (`System`).
+    #[prost(message, tag = "3")]
+    SetFetchedKeys(TokenIssuer),
+    /// Adds a binding, or changes its maximum age. The state sets its id.
+    #[prost(message, tag = "4")]
+    AddBinding(LoginBinding),
+    /// Removes the binding of this id, with its logins.
+    #[prost(uint64, tag = "5")]
+    RemoveBinding(u64),
+    /// Deletes the password of this [`UserId`].
+    #[prost(uint32, tag = "6")]
+    DisablePassword(u32),
+    /// Replaces a member's key. The actor is the gateways' user, and the proposer has checked the owner's signature.
+    #[prost(message, tag = "7")]
+    EnrolGatewayKey(LoginBinding),
+}
+
+/// What an HSM has verified, when a login has no password.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct VerifiedBinding {
+    /// The [`LoginBinding::id`].
+    #[prost(uint64, tag = "1")]
+    pub binding: u64,
+    /// The [`TokenIssuer::version`] under which the token was verified; 0 for a key.
+    #[prost(uint64, tag = "2")]
+    pub issuer_version: u64,
+    /// The wall time of the check, from which the maximum age counts.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+}
+
+/// Issuers and bindings, by id.
+#[derive(Default)]
+pub(crate) struct TrustTable {
+    pub(crate) issuers: BTreeMap<u64, TokenIssuer>,
+    pub(crate) bindings: BTreeMap<u64, LoginBinding>,
+}
+
+impl State {
+    /// The trusted issuers, oldest first.
+    pub fn issuers(&self) -> impl Iterator<Item = &TokenIssuer> {
+        self.trust.issuers.values()
+    }
+
+    /// The issuer with this id.
+    #[must_use]
+    pub fn issuer(&self, id: u64) -> Option<&TokenIssuer> {
+        self.trust.issuers.get(&id)
+    }
+
+    /// The issuer with this name.
+    #[must_use]
+    pub fn issuer_by_name(&self, name: &str) -> Option<&TokenIssuer> {
+        self.issuers().find(|issuer| issuer.name == name)
+    }
+
+    /// The `aud` claim that an issuer's tokens must have.
+    #[must_use]
+    pub fn audience<'a>(&'a self, issuer: &'a TokenIssuer) -> &'a str {
+        if issuer.audience.is_empty() { self.cluster_id() } else { &issuer.audience }
+    }
+
+    /// The name and the `iss` claim of a binding's issuer; empty for a key.
+    #[must_use]
+    pub fn issuer_names(&self, binding: &LoginBinding) -> (String, String) {
+        self.issuer(binding.issuer).map(|it| (it.name.clone(), it.url.clone())).unwrap_or_default()
+    }
+
+    /// All bindings, oldest first.
+    pub fn bindings(&self) -> impl Iterator<Item = &LoginBinding> {
+        self.trust.bindings.values()
+    }
+
+    /// The binding with this id.
+    #[must_use]
+    pub fn binding(&self, id: u64) -> Option<&LoginBinding> {
+        self.trust.bindings.get(&id)
+    }
+
+    /// The binding for the subject or key of `wanted`, and its KMS role. An identity logs in as one user, but may have
+    /// roles in several users' accounts.
+    #[must_use]
+    pub fn matching_binding(&self, wanted: &LoginBinding) -> Option<&LoginBinding> {
+        self.bindings().find(|it| {
+            (it.issuer, &it.subject, &it.public_key, &it.kms_role)
+                == (wanted.issuer, &wanted.subject, &wanted.public_key, &wanted.kms_role)
+                && (it.kms_role.is_empty() || it.user == wanted.user)
+        })
+    }
+
+    /// Whether a user can log in by a token or a key.
+    #[must_use]
+    pub fn has_login_binding(&self, user: UserId) -> bool {
+        self.bindings().any(|it| it.user == user.0 && it.kms_role.is_empty())
+    }
+
+    /// The user of a login, unless a change of its password or the removal of its binding has ended it.
+    #[must_use]
+    pub fn user_of_login(&self, login: &Login) -> Option<&User> {
+        self.user(login.user).filter(|user| match login.verified {
+            Some(verified) => {
+                self.binding(verified.binding).is_some()
+                    || !is_enforced(AttackGuard::BindingRemoval)
+            }
+            None => user.keeps_login_of(login.epoch),
+        })
+    }
+}
