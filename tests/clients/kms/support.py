@@ -34,7 +34,7 @@ ARN = "arn:aws:kms:sr-central-1:111122223333:"
 IAM = "arn:aws:iam::111122223333:"
 EXAMPLE = "alias/example"
 COMMON_ERRORS = {"AccessDeniedException", "ValidationException", "UnrecognizedClientException", "InvalidSignatureException",
-                 "ThrottlingException", "RequestEntityTooLargeException", "UnsupportedOperationException"}
+                 "ExpiredTokenException", "ThrottlingException", "RequestEntityTooLargeException", "UnsupportedOperationException"}
 SUCCEEDED = set()
 PORTS = itertools.count(8600)
 

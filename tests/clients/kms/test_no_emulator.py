@@ -48,7 +48,8 @@ def test_the_gateway_refuses_all_that_an_emulator_takes():
     refused("InvalidSignature", client(key={"AccessKeyId": os.environ["AWS_ACCESS_KEY_ID"], "SecretAccessKey": "test"}).list_keys)
     assert "region is 'eu-west-3'" in refused("InvalidSignature", client(region_name="us-east-1").list_keys)
     assert send(ENDPOINT, b"{}", {"X-Amz-Target": "TrentService.ListKeys"})[0] == 403
-    assert send(ENDPOINT, b"Action=GetCallerIdentity", {"Content-Type": "application/x-www-form-urlencoded"})[0] == 404
+    assert send(ENDPOINT, b"Action=GetCallerIdentity", {"Content-Type": "application/x-www-form-urlencoded"})[0] == 403
+    assert "InvalidAction" in send(ENDPOINT, b"Action=AssumeRole", {"Content-Type": "application/x-www-form-urlencoded"})[1]
     material = b64(os.urandom(32))
     tags = [{"TagKey": "_custom_key_material_", "TagValue": material}]
     assert "--kms-emulator" in refused("Tag", new_key, Tags=tags)

@@ -37,6 +37,11 @@ fn a_kms_emulator_takes_any_credentials_and_a_seed_file() {
 }
 
 #[test]
+fn boto3_assumes_a_kms_role_with_a_web_identity() {
+    pytest(&Region::with_kms("kms-roles", 1), &["roles"]);
+}
+
+#[test]
 fn no_other_region_acts_as_a_kms_emulator() {
     let options = &["--region", "eu-west-3", "--account", "444455556666"];
     pytest(&Region::with_kms_and("kms-no-emulator", options), &["no_emulator"]);

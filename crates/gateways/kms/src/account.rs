@@ -187,9 +187,8 @@ impl AccountOwner {
         id: Option<&str>,
         secret: Option<SecretAccessKey>,
     ) -> Result<(String, SecretAccessKey), Error> {
-        const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-        let random = crate::random::<16>()?.map(|byte| char::from(BASE32[usize::from(byte % 32)]));
-        let id = id.map_or_else(|| "AKIA".chars().chain(random).collect(), str::to_owned);
+        let random = crate::random::<16>()?;
+        let id = id.map_or_else(|| credential::access_key_id("AKIA", &random), str::to_owned);
         let bytes = Zeroizing::new(crate::random::<36>()?);
         // AWS wants 40 characters for the one, and 43 to 64 for the other.
         let length = if listener_kind == ListenerKind::Kms { 30 } else { bytes.len() };
@@ -256,7 +255,10 @@ impl AccountOwner {
         Ok(review_policies(&self.0, &self.run(Account::read)?)?)
     }
 
-    fn run<T>(&self, work: impl Fn(&Attempt<'_>) -> error::Result<T>) -> Result<T, Error> {
+    pub(crate) fn run<T>(
+        &self,
+        work: impl Fn(&Attempt<'_>) -> error::Result<T>,
+    ) -> Result<T, Error> {
         Ok(self.0.run(RecordSource::Fresh, |attempt| {
             Account::read(attempt).and_then(|_| work(attempt))
         })?)

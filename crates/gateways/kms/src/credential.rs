@@ -40,7 +40,7 @@ impl ListenerKind {
     }
 }
 
-/// A user's rights to keys whose policy trusts the account. At AWS, an IAM policy says this.
+/// A user's or role's rights to keys whose policy trusts the account. At AWS, an IAM policy says this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum UserRights {
@@ -99,6 +99,19 @@ impl AccessKey {
 }
 
 impl AccessKey {
+    /// The secret, which is decrypted once for each version of the record.
+    pub(crate) fn secret<'a>(
+        record: &'a Record<Self>,
+        attempt: &Attempt<'_>,
+    ) -> Result<&'a SecretAccessKey> {
+        match record.derived.get() {
+            Some(secret) => Ok(secret),
+            None => {
+                Self::unseal(record, attempt).map(|secret| record.derived.get_or_init(|| secret))
+            }
+        }
+    }
+
     /// Has an HSM decrypt the secret.
     pub(crate) fn unseal(record: &Record<Self>, attempt: &Attempt<'_>) -> Result<SecretAccessKey> {
         let key = record
@@ -143,37 +156,52 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         request: &Request<'_>,
         region: &str,
+        service: &str,
         event: &RequestEvent,
     ) -> Result<Arc<Record<AccessKey>>> {
-        let service = match self.listener_kind {
-            ListenerKind::Kms => "kms",
-            ListenerKind::Xks => "kms-xks-proxy",
-        };
-        let source = (self.source_hasher.hash_one(&event.source) % SOURCE_BUCKETS).to_string();
-        let is_cache_only = event.access_key.get().is_none()
-            && lock(&self.wasted_reads).is_exhausted(&source, event.time_ms);
-        if is_cache_only {
+        self.limit_wasted_reads(attempt, event, || {
             let cached = OnceCell::new();
             let verified = sigv4::verify(request, region, service, event.time_ms / 1000, |id| {
                 let record = || attempt.cached::<AccessKey>(&self.listener_kind.record_name(id));
                 cached.get_or_init(record).as_ref()?.derived.get()
             });
-            if verified.is_err() {
-                attempt.settle();
-                bail!(ErrorCode::Throttling, "Too many wrongly signed requests from this address.");
-            }
-        }
+            verified.is_ok()
+        })?;
         // A malformed or expired request is refused before any HSM is asked.
         let found = OnceCell::new();
         let id = sigv4::verify(request, region, service, event.time_ms / 1000, |id| {
             found.get_or_init(|| self.find(attempt, id)).as_ref().ok()?.as_ref()?.derived.get()
         });
         if id.is_err() && matches!(found.get(), Some(Ok(_))) {
-            lock(&self.wasted_reads).admits(&source, event.time_ms);
+            self.count_wasted_read(event);
         }
         let (record, id) = (found.into_inner().transpose()?.flatten(), id?);
         self.count(attempt, &id, &id, event)?;
         record.ok_or_else(|| internal("the signature was accepted for an unknown access key"))
+    }
+
+    /// Refuses a request whose address has wasted too many reads, unless cached records show that it is authentic.
+    pub(crate) fn limit_wasted_reads(
+        &self,
+        attempt: &Attempt<'_>,
+        event: &RequestEvent,
+        is_authentic: impl FnOnce() -> bool,
+    ) -> Result<()> {
+        let is_cache_only = event.access_key.get().is_none()
+            && lock(&self.wasted_reads).is_exhausted(&self.source_bucket(event), event.time_ms);
+        if is_cache_only && !is_authentic() {
+            attempt.settle();
+            bail!(ErrorCode::Throttling, "Too many wrongly signed requests from this address.");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn count_wasted_read(&self, event: &RequestEvent) {
+        lock(&self.wasted_reads).admits(&self.source_bucket(event), event.time_ms);
+    }
+
+    fn source_bucket(&self, event: &RequestEvent) -> String {
+        (self.source_hasher.hash_one(&event.source) % SOURCE_BUCKETS).to_string()
     }
 
     /// Notes the access key `id` in the event, and counts the request towards the rate of `rate_key`.
@@ -206,11 +234,18 @@ impl Authenticator {
     /// An access key's record, with its secret.
     fn find(&self, attempt: &Attempt<'_>, id: &str) -> Result<Option<Arc<Record<AccessKey>>>> {
         let record = self.record(attempt, id)?;
-        if let Some(record) = record.as_ref().filter(|record| record.derived.get().is_none()) {
-            let _ = record.derived.set(AccessKey::unseal(record, attempt)?);
+        if let Some(record) = &record {
+            AccessKey::secret(record, attempt)?;
         }
         Ok(record)
     }
+}
+
+/// An id in AWS's form, with one character for each random byte.
+pub(crate) fn access_key_id(prefix: &str, random: &[u8]) -> String {
+    const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+    let random = random.iter().map(|byte| char::from(BASE32[usize::from(byte % 32)]));
+    prefix.chars().chain(random).collect()
 }
 
 pub(crate) fn is_id(id: &str) -> bool {

@@ -26,6 +26,7 @@ pub(crate) const DISABLED: ErrorCode = ErrorCode::Other("DisabledException", 400
 pub(crate) const DRY_RUN: ErrorCode = ErrorCode::Other("DryRunOperationException", 400);
 pub(crate) const EXPIRED_IMPORT_TOKEN: ErrorCode =
     ErrorCode::Other("ExpiredImportTokenException", 400);
+pub(crate) const EXPIRED_TOKEN: ErrorCode = ErrorCode::Other("ExpiredTokenException", 400);
 pub(crate) const INCORRECT_KEY: ErrorCode = ErrorCode::Other("IncorrectKeyException", 400);
 pub(crate) const INCORRECT_MATERIAL: ErrorCode =
     ErrorCode::Other("IncorrectKeyMaterialException", 400);
@@ -93,7 +94,8 @@ pub(crate) fn of_hsm(error: &strongroom_client::Error) -> ApiError {
         CKR_KEY_HANDLE_INVALID | CKR_OBJECT_HANDLE_INVALID => KEY_UNAVAILABLE,
         CKR_DEVICE_ERROR => DEPENDENCY_TIMEOUT,
         CKR_USER_NOT_LOGGED_IN => {
-            let message = "The gateway's login has ended. If its password has changed, restart it with the new one.";
+            let message = "The gateway's login has ended. If its password has changed, restart it with the new one. \
+                           On servers, run `strongroom renew`.";
             return ApiError::new(DEPENDENCY_TIMEOUT, message);
         }
         // The gateway's own requests are well-formed, so this is an HSM that does not know them.

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::Serialize;
-use strongroom_aws::document::Document;
+use serde_json::{Value, json};
+use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::encoding::uuid;
 use strongroom_pki::calendar::extended_time;
 use zeroize::Zeroizing;
@@ -16,6 +17,8 @@ use zeroize::Zeroizing;
 use crate::account::Account;
 use crate::cluster::Record;
 use crate::key::{Key, KeyValue};
+use crate::role::RoleSession;
+use crate::sts::ASSUME_ROLE;
 
 /// The members of requests and answers that events show, by the ends of their names.
 const SHOWN: [&str; 23] = [
@@ -65,6 +68,8 @@ pub(crate) struct RequestEvent {
     pub(crate) access_key: OnceCell<String>,
     /// Only requests with a principal are written: strangers must not fill the disk.
     pub(crate) principal: OnceCell<String>,
+    /// The role's session that signed the request, or that the request has started.
+    pub(crate) session: OnceCell<RoleSession>,
     pub(crate) resources: RefCell<Vec<String>>,
     /// The keys that it may use in a cryptographic operation.
     pub(crate) key_records: RefCell<Vec<Arc<Record<KeyValue>>>>,
@@ -86,6 +91,7 @@ impl RequestEvent {
             agent: String::new(),
             access_key: OnceCell::new(),
             principal: OnceCell::new(),
+            session: OnceCell::new(),
             resources: RefCell::default(),
             key_records: RefCell::default(),
         }
@@ -112,24 +118,30 @@ impl RequestEvent {
     ) -> Option<Vec<u8>> {
         let principal = self.principal.get()?;
         let resources = self.resources.borrow();
+        let started = self.session.get().filter(|_| self.name == ASSUME_ROLE);
+        let (request_parameters, response_elements) = match started {
+            Some(session) => {
+                (assume_role_input(session, account), Some(assume_role_output(session, account)))
+            }
+            None => (shown(&self.input), result.ok().filter(|_| !self.read_only).map(shown)),
+        };
         let event = CloudTrailEvent {
             event_version: "1.08",
-            user_identity: UserIdentity {
-                r#type: if principal.contains(":user/") { "IAMUser" } else { "Role" },
-                arn: principal,
-                account_id: principal.split(':').nth(4),
-                access_key_id: self.access_key.get(),
-            },
+            user_identity: self.identity(account, principal),
             event_time: extended_time(self.time_ms / 1000),
-            event_source: if front == "kms" { "kms.amazonaws.com" } else { front },
+            event_source: match front {
+                "kms" => "kms.amazonaws.com",
+                "sts" if !account.is_emulator => "sts.amazonaws.com",
+                _ => front,
+            },
             event_name: self.name,
             aws_region: self.region.as_ref().unwrap_or(&account.region),
             source: &self.source,
             user_agent: &self.agent,
             error_code: result.err().map(|(name, _)| name),
             error_message: result.err().map(|(_, message)| message),
-            request_parameters: shown(&self.input),
-            response_elements: result.ok().filter(|_| !self.read_only).map(shown),
+            request_parameters,
+            response_elements,
             request_id: &self.id,
             event_id: &self.id,
             read_only: self.read_only,
@@ -144,6 +156,31 @@ impl RequestEvent {
         serde_json::to_writer(&mut line, &event).ok()?;
         line.push(b'\n');
         Some(line)
+    }
+
+    fn identity<'a>(&'a self, account: &'a Account, principal: &'a str) -> UserIdentity<'a> {
+        match self.session.get() {
+            None => UserIdentity::Principal {
+                r#type: if principal.contains(":user/") { "IAMUser" } else { "Role" },
+                arn: principal,
+                account_id: principal.split(':').nth(4),
+                access_key_id: self.access_key.get(),
+            },
+            Some(session) if self.name == ASSUME_ROLE => UserIdentity::WebIdentity {
+                r#type: "WebIdentityUser",
+                principal_id: principal,
+                user_name: &session.subject,
+                identity_provider: &session.issuer_url,
+            },
+            Some(session) => UserIdentity::AssumedRole {
+                r#type: "AssumedRole",
+                principal_id: session.id(account),
+                arn: principal,
+                account_id: &account.id,
+                access_key_id: &session.access_key,
+                session_context: session_context(session, account),
+            },
+        }
     }
 }
 
@@ -177,14 +214,30 @@ struct CloudTrailEvent<'a> {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct UserIdentity<'a> {
-    r#type: &'a str,
-    arn: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    account_id: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    access_key_id: Option<&'a String>,
+#[serde(untagged, rename_all_fields = "camelCase")]
+enum UserIdentity<'a> {
+    Principal {
+        r#type: &'a str,
+        arn: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account_id: Option<&'a str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        access_key_id: Option<&'a String>,
+    },
+    AssumedRole {
+        r#type: &'a str,
+        principal_id: String,
+        arn: &'a str,
+        account_id: &'a str,
+        access_key_id: &'a str,
+        session_context: Value,
+    },
+    WebIdentity {
+        r#type: &'a str,
+        principal_id: &'a str,
+        user_name: &'a str,
+        identity_provider: &'a str,
+    },
 }
 
 #[derive(Serialize)]
@@ -194,6 +247,44 @@ struct EventResource<'a> {
     r#type: &'a str,
     #[serde(rename = "ARN")]
     arn: &'a str,
+}
+
+fn session_context(session: &RoleSession, account: &Account) -> Value {
+    json!({
+        "sessionIssuer": {
+            "type": "Role",
+            "principalId": session.role_id(account),
+            "arn": session.role_arn(account),
+            "accountId": account.id,
+            "userName": session.role,
+        },
+        "webIdFederationData": { "federatedProvider": session.issuer_url, "attributes": { "sub": session.subject } },
+        "attributes": { "creationDate": extended_time(session.issued_seconds), "mfaAuthenticated": "false" },
+    })
+}
+
+/// Made from the session, because the request has a token.
+fn assume_role_input(session: &RoleSession, account: &Account) -> Document {
+    DocumentBuilder::default()
+        .text("roleArn", session.role_arn(account))
+        .text("roleSessionName", &session.name)
+        .done()
+}
+
+/// Made from the session, because the response has a secret.
+fn assume_role_output(session: &RoleSession, account: &Account) -> Document {
+    let credentials = DocumentBuilder::default()
+        .text("accessKeyId", &session.access_key)
+        .text("expiration", extended_time(session.expires_seconds));
+    let user = DocumentBuilder::default()
+        .text("assumedRoleId", session.id(account))
+        .text("arn", session.arn(account));
+    DocumentBuilder::default()
+        .with("credentials", credentials.done())
+        .text("subjectFromWebIdentityToken", &session.subject)
+        .with("assumedRoleUser", user.done())
+        .text("provider", &session.issuer_url)
+        .done()
 }
 
 fn shown(document: &Document) -> Document {

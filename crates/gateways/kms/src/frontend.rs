@@ -4,13 +4,14 @@ use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::json;
 use strongroom_aws::sigv4::{self, Request};
 
+use crate::cluster::Attempt;
 use crate::credential::UserRights;
 use crate::emulator::Identity;
 use crate::error::{ApiError, ErrorCode, Result, bail, refuse};
 use crate::events::RequestEvent;
-use crate::operations;
 use crate::request_context::{Caller, RequestContext};
 use crate::server::{Gateway, HttpProtocol};
+use crate::{operations, role};
 
 pub(crate) const KMS: HttpProtocol = HttpProtocol {
     name: "kms",
@@ -33,7 +34,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     event.input = decode(request.body)?;
     if request
         .text(strongroom_aws::kms::SEALED_CLUSTER_HEADER)
-        .is_some_and(|id| id == gateway.cluster.client.info().cluster_id)
+        .is_some_and(|id| id == gateway.cluster_id)
     {
         bail!(
             ErrorCode::AccessDenied,
@@ -51,13 +52,27 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         let caller = if account.is_emulator {
             Identity::admit(&gateway.kms, attempt, account, request, event)?.caller
         } else {
-            let access = gateway.kms.admit(attempt, request, &account.region, event)?;
-            let arn = account.principal("user/") + &access.value.user;
-            Caller { arn, rights: access.value.rights() }
+            authenticate(gateway, attempt, request, KMS.name, event)?
         };
-        event.principal.get_or_init(|| caller.arn.clone());
+        event.principal.get_or_init(|| caller.shown_arn().to_owned());
         operation.run(&RequestContext::new(attempt, account, &caller, event))
     })
+}
+
+/// The user or role that signed a request to `service`.
+pub(crate) fn authenticate(
+    gateway: &Gateway,
+    attempt: &Attempt<'_>,
+    request: &Request<'_>,
+    service: &str,
+    event: &RequestEvent,
+) -> Result<Caller> {
+    if let Some(token) = request.text(sigv4::SESSION_TOKEN_HEADER) {
+        return role::admit(gateway, attempt, request, service, token, event);
+    }
+    let account = &gateway.account;
+    let access = gateway.kms.admit(attempt, request, &account.region, service, event)?;
+    Ok(Caller::new(account.principal("user/") + &access.value.user, access.value.rights()))
 }
 
 fn refusal(error: &ApiError) -> (&'static str, u16, Document) {

@@ -1,10 +1,11 @@
-//! Entry points for the fuzz targets: a key policy, a call of the Kubernetes plugin, and an emulator's input.
+//! Entry points for the fuzz targets: a key policy, a call of the Kubernetes plugin, a form for STS, and a session token.
 
 use prost::Message as _;
 
 use crate::key::KeyValue;
 use crate::kubernetes;
 use crate::policy::{AccessRequest, KnownPrincipals, Policy};
+use crate::role::{RoleSession, SessionToken};
 
 /// Parses a policy, reviews it, and asks it. Returns whether the gateway would store it.
 #[must_use]
@@ -14,6 +15,7 @@ pub fn policy(text: &str) -> bool {
     let request = AccessRequest {
         account: "111122223333",
         caller: "arn:aws:iam::111122223333:user/alice",
+        session: None,
         has_right: true,
         action: "Decrypt",
         resource: "arn:aws:kms:r:111122223333:key/k",
@@ -30,10 +32,30 @@ pub fn policy(text: &str) -> bool {
     policy.faults(request.resource, &KnownPrincipals::of([request.caller.to_owned()])).is_empty()
 }
 
-/// Whether this is a form for an emulator's STS.
+/// Whether this is a form for STS.
 #[must_use]
 pub fn sts_form(body: &[u8]) -> bool {
-    crate::emulator::decode_form(body).is_ok()
+    crate::sts::protocol::decode_form(body).is_ok()
+}
+
+/// `None` if this is no session token, and else whether it verifies under the key of [`sample_session_token`].
+#[must_use]
+pub fn session_token(text: &str) -> Option<bool> {
+    Some(SessionToken::parse(text)?.verify(b"key", "cluster").is_some())
+}
+
+/// A valid session token.
+#[must_use]
+pub fn sample_session_token() -> String {
+    let session = RoleSession {
+        role: "shop".to_owned(),
+        subject: "system:serviceaccount:shop:web".to_owned(),
+        issued_seconds: 1_800_000_000,
+        expires_seconds: 1_800_003_600,
+        binding_id: 7,
+        ..RoleSession::default()
+    };
+    SessionToken::sign(&session, b"key", "cluster").0
 }
 
 /// Takes a message out of gRPC's framing, and frames it again.

@@ -224,7 +224,7 @@ fn run<T>(
     event: &mut RequestEvent,
     work: impl Fn(&RequestContext<'_>) -> Result<T>,
 ) -> Result<T> {
-    let caller = Caller { arn: gateway.account.principal(ROLE), rights: UserRights::Use };
+    let caller = Caller::new(gateway.account.principal(ROLE), UserRights::Use);
     let context = DocumentBuilder::default().text("kubernetes", "kms-v2").done();
     event.input =
         DocumentBuilder::default().text_if("KeyId", key).with("EncryptionContext", context).done();

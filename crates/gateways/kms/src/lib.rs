@@ -8,7 +8,7 @@
 //!
 //! A request goes from `server` through `frontend` (authentication) to its row in `operations`. There `request_context` finds
 //! the key and asks `policy`, and `cluster` talks to the HSMs. `xks` and `kubernetes` are the other two fronts.
-//! `emulator` is for accounts that serve tests.
+//! `sts` exchanges a platform's token for the credentials of a `role`. `emulator` is for accounts that serve tests.
 
 #![forbid(unsafe_code)]
 
@@ -30,9 +30,11 @@ mod last_usage;
 mod operations;
 mod policy;
 mod request_context;
+mod role;
 mod server;
 mod spec;
 mod stored_keys;
+mod sts;
 mod xks;
 
 use cluster::{KmsProtocol, Protocol as _};
@@ -42,6 +44,7 @@ pub use account::AccountOwner;
 pub use credential::{AccessKey, ListenerKind, UserRights};
 pub use emulator::Seed;
 pub use error::Error;
+pub use role::RoleSummary;
 pub use server::{BoundGateway, Config};
 pub use stored_keys::PolicyFinding;
 pub use strongroom_aws::sigv4::SecretAccessKey;

@@ -18,12 +18,23 @@ use crate::spec::{Algorithm, KeyUsage, SYMMETRIC_DEFAULT};
 /// A principal of the account.
 pub(crate) struct Caller {
     pub(crate) arn: String,
+    /// For temporary credentials: the ARN of the session, while `arn` is its role's.
+    pub(crate) session_arn: Option<String>,
     pub(crate) rights: UserRights,
 }
 
 impl Caller {
+    pub(crate) fn new(arn: String, rights: UserRights) -> Self {
+        Self { arn, session_arn: None, rights }
+    }
+
     pub(crate) fn root(account: &Account) -> Self {
-        Self { arn: account.principal("root"), rights: UserRights::Full }
+        Self::new(account.principal("root"), UserRights::Full)
+    }
+
+    /// The ARN in events and messages.
+    pub(crate) fn shown_arn(&self) -> &str {
+        self.session_arn.as_ref().unwrap_or(&self.arn)
     }
 }
 
@@ -154,6 +165,8 @@ impl<'a> RequestContext<'a> {
     pub(crate) fn authorise_in_account(&self) -> Result<()> {
         if self.has_right {
             Ok(())
+        } else if self.caller.session_arn.is_some() {
+            Err(self.denied("*", "because the role's rights do not include it"))
         } else {
             Err(self.denied("*", "because the access key's rights do not include it"))
         }
@@ -201,6 +214,7 @@ impl<'a> RequestContext<'a> {
     pub(crate) fn principals(&self) -> impl Iterator<Item = String> {
         [self.caller.arn.clone()]
             .into_iter()
+            .chain(self.caller.session_arn.clone())
             .chain(self.has_right.then(|| self.account.principal("root")))
     }
 
@@ -221,6 +235,7 @@ impl<'a> RequestContext<'a> {
         Ok(policy.decide(&AccessRequest {
             account: &self.account.id,
             caller: &self.caller.arn,
+            session: self.caller.session_arn.as_deref(),
             has_right: self.has_right,
             action: self.action,
             resource: &key.arn,
@@ -271,7 +286,7 @@ impl<'a> RequestContext<'a> {
     }
 
     pub(crate) fn denied(&self, resource: &str, reason: &str) -> ApiError {
-        let (caller, action) = (&self.caller.arn, self.action);
+        let (caller, action) = (self.caller.shown_arn(), self.action);
         let message = format!(
             "User: {caller} is not authorized to perform: kms:{action} on resource: {resource} {reason}"
         );

@@ -22,13 +22,15 @@ use tokio::task::JoinSet;
 use crate::account::{Account, AccountOwner};
 use crate::cluster::{Cluster, KmsProtocol, RecordSource};
 use crate::credential::{Authenticator, ListenerKind};
-use crate::emulator::{STS, is_sts};
 use crate::error::{self, ApiError, Error};
 use crate::events::RequestEvent;
 use crate::frontend::KMS;
 use crate::housekeeping::{self};
+use crate::role::BindingCache;
+use crate::sts::protocol::is_sts;
+use crate::sts::{STS, StsQueue};
 use crate::xks::{self, XKS};
-use crate::{kubernetes, last_usage};
+use crate::{emulator, kubernetes, last_usage};
 
 /// A policy of 32 KiB, escaped for JSON, with tags and a description.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -82,7 +84,10 @@ impl BoundGateway {
         account.check_emulator(config.is_emulator)?;
         let gateway = Arc::new(Gateway {
             account,
+            cluster_id: cluster.client.info().cluster_id.clone(),
             cluster,
+            bindings: BindingCache::default(),
+            sts_queue: StsQueue::new(),
             kms: authenticator(ListenerKind::Kms),
             xks: config
                 .xks
@@ -180,7 +185,10 @@ pub(crate) struct HttpProtocol {
 
 pub(crate) struct Gateway {
     pub(crate) cluster: Cluster,
+    pub(crate) cluster_id: String,
     pub(crate) account: Account,
+    pub(crate) bindings: BindingCache,
+    sts_queue: StsQueue,
     pub(crate) kms: Authenticator,
     pub(crate) xks: Option<xks::XksProxy>,
     pub(crate) monitor: Monitor,
@@ -200,10 +208,8 @@ impl Gateway {
         let (head, body) = request.into_parts();
         let front = match (front, head.method == Method::GET, head.uri.path()) {
             (_, true, "/ping") => return self.monitor.page(Some("/ping")),
-            (Some(front), ..)
-                if self.account.is_emulator && front.name == KMS.name && is_sts(&head.headers) =>
-            {
-                &STS
+            (Some(front), ..) if front.name == KMS.name && is_sts(&head.headers) => {
+                if self.account.is_emulator { &emulator::STS } else { &STS }
             }
             (Some(front), ..) => front,
             (None, is_get, path) => return self.monitor.page(is_get.then_some(path)),
@@ -218,7 +224,16 @@ impl Gateway {
                 return response;
             }
         };
+        let mut permits = None;
+        if front.name == STS.name && !self.account.is_emulator {
+            match self.sts_queue.enter(from.ip()).await {
+                Ok(entered) => permits = Some(entered),
+                Err(error) => return self.respond(front, &event, Err(error)),
+            }
+        }
         let answered = threads.blocking(move || {
+            // The work holds them, because it goes on if the caller hangs up.
+            let _permits = permits;
             let request = sigv4::Request {
                 method: head.method.as_str(),
                 path: head.uri.path(),

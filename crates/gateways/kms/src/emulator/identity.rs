@@ -77,6 +77,6 @@ impl Identity {
             "" => account.principal("user/") + &user,
             role => role.to_owned(),
         };
-        Ok(Self { caller: Caller { arn, rights }, session })
+        Ok(Self { caller: Caller::new(arn, rights), session })
     }
 }

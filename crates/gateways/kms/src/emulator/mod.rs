@@ -10,4 +10,4 @@ mod yaml;
 
 pub(crate) use identity::Identity;
 pub use seed::Seed;
-pub(crate) use sts::{STS, decode_form, is_sts};
+pub(crate) use sts::STS;

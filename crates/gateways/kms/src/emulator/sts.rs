@@ -1,28 +1,23 @@
-//! The three operations of STS that clients call before they use KMS. A form comes in, and XML goes out.
-
-use std::collections::BTreeMap;
+//! The three operations of STS that clients call before they use KMS.
 
 use strongroom_aws::document::{Document, DocumentBuilder};
-use strongroom_aws::encoding::{form_value, sha256_hex};
 use strongroom_aws::error::shown;
 use strongroom_aws::input::Input;
 use strongroom_aws::sigv4::Request;
-use strongroom_aws::xml;
 use strongroom_files::hex;
 use strongroom_pki::calendar::extended_time;
 
 use super::identity::{Identity, Session};
 use crate::account::is_word;
 use crate::cluster::RecordSource;
-use crate::error::{ApiError, ErrorCode, Result, bail};
+use crate::error::{Result, bail};
 use crate::events::RequestEvent;
 use crate::server::{Gateway, HttpProtocol};
+use crate::sts::protocol::{INVALID_ACTION, NAME_CHARS, decode_form, encode, refusal};
+use crate::sts::unique_id;
 
 pub(crate) const STS: HttpProtocol =
     HttpProtocol { name: "sts", content_type: "text/xml", answer, refusal, encode };
-
-const INVALID_ACTION: ErrorCode = ErrorCode::Other("InvalidAction", 400);
-const NAME_CHARS: &str = "+=,.@_-";
 
 type Handler = fn(&Identity, Input<'_>, &RequestEvent) -> Result<DocumentBuilder>;
 
@@ -31,14 +26,6 @@ const OPERATIONS: [(&str, Handler); 3] = [
     ("AssumeRole", assume_role),
     ("GetSessionToken", session_token),
 ];
-
-/// Whether a request to the KMS API's port is meant for STS.
-pub(crate) fn is_sts(headers: &hyper::HeaderMap) -> bool {
-    let content_type = headers.get(hyper::header::CONTENT_TYPE);
-    !headers.contains_key("x-amz-target")
-        && content_type
-            .is_some_and(|it| it.as_bytes().starts_with(b"application/x-www-form-urlencoded"))
-}
 
 fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) -> Result<Document> {
     event.input = decode_form(request.body)?;
@@ -56,18 +43,6 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     })?;
     event.principal = identity.caller.arn.clone().into();
     Ok(handler(&identity, Input::of(&event.input), event)?.done())
-}
-
-/// A form's fields as strings. None of the members that are read here is nested.
-pub(crate) fn decode_form(body: &[u8]) -> Result<Document> {
-    let field = |pair: &str| {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        Ok((form_value(name)?, Document::Text(form_value(value)?)))
-    };
-    let fields: std::result::Result<BTreeMap<_, _>, String> =
-        String::from_utf8_lossy(body).split('&').map(field).collect();
-    let fields = fields.map_err(|e| ApiError::invalid(format!("The form is malformed: {e}.")))?;
-    Ok(Document::Map(fields.into_iter().collect()))
 }
 
 fn caller_identity(Identity { caller, session }: &Identity) -> DocumentBuilder {
@@ -138,39 +113,4 @@ fn assumed_role(Session { role_arn, name, .. }: &Session) -> (String, String) {
 
 fn account_of(arn: &str) -> &str {
     arn.split(':').nth(4).unwrap_or_default()
-}
-
-/// An id in IAM's form that is always the same for one ARN.
-fn unique_id(prefix: &str, arn: &str) -> String {
-    format!("{prefix}{}", sha256_hex(arn.as_bytes())[..17].to_uppercase())
-}
-
-fn refusal(error: &ApiError) -> (&'static str, u16, Document) {
-    let (name, status) = match error.code {
-        ErrorCode::InvalidRequest => ("ValidationError", 400),
-        code => code.common(),
-    };
-    let body = DocumentBuilder::default().text("Code", name).text("Message", &error.message);
-    (name, status, body.done())
-}
-
-fn encode(event: &RequestEvent, status: u16, body: &Document) -> Vec<u8> {
-    let (namespace, members) = (xml::STS_NAMESPACE, elements(body));
-    match status {
-        200 => xml::response(namespace, event.name, &members, &event.id),
-        _ => xml::error_response(namespace, status, &members, &event.id),
-    }
-}
-
-/// The outputs here have only strings and structures.
-fn elements(document: &Document) -> String {
-    match document {
-        Document::Text(text) => xml::escaped(text),
-        Document::Map(members) => {
-            let element =
-                |(name, value): &(String, _)| format!("<{name}>{}</{name}>", elements(value));
-            members.iter().map(element).collect()
-        }
-        _ => String::new(),
-    }
 }

@@ -51,6 +51,8 @@ pub(crate) struct AccessRequest<'a> {
     pub(crate) account: &'a str,
     /// An ARN in that account.
     pub(crate) caller: &'a str,
+    /// The ARN of the caller's session, if it has assumed a role.
+    pub(crate) session: Option<&'a str>,
     /// Whether the caller gets what the policy allows to the account.
     pub(crate) has_right: bool,
     /// Without `kms:`.
@@ -201,8 +203,13 @@ impl Statement {
                 Some(Err(VariableError::Ambiguous)) | None => self.denies != self.resources.negated,
             }
         };
+        // A caller chooses its session's name, so that name alone exempts nobody.
+        let session = request.session.filter(|_| !self.principals.negated);
         self.principals.fits(|name| {
-            name == "*" || name == request.caller || (account_counts && is_account(name))
+            name == "*"
+                || name == request.caller
+                || Some(name.as_str()) == session
+                || (account_counts && is_account(name))
         }) && self.actions.fits(|pattern| matches(pattern, action))
             && self.resources.fits(is_resource)
             && self

@@ -9,6 +9,7 @@ use crate::cluster::Attempt;
 use crate::credential::{AccessKey, ListenerKind};
 use crate::error::Result;
 use crate::kubernetes;
+use crate::role::{ROLES, read_bindings};
 
 /// The ARNs of the principals that can call the gateway now.
 pub(crate) struct KnownPrincipals(BTreeSet<String>);
@@ -21,7 +22,9 @@ impl KnownPrincipals {
     pub(crate) fn read(attempt: &Attempt<'_>, account: &Account) -> Result<Self> {
         let keys = attempt.all::<AccessKey>(ListenerKind::Kms.prefix())?;
         let users = keys.iter().map(|key| account.principal("user/") + &key.value.user);
-        Ok(Self::of(users.chain([account.principal(kubernetes::ROLE)])))
+        let bindings = if account.is_emulator { Vec::new() } else { read_bindings(attempt)? };
+        let roles = bindings.iter().map(|binding| account.principal(ROLES) + &binding.kms_role);
+        Ok(Self::of(users.chain(roles).chain([account.principal(kubernetes::ROLE)])))
     }
 
     /// Why an ARN names no principal. One that is well-formed may get its access key later, or belong to AWS.
@@ -35,6 +38,14 @@ impl KnownPrincipals {
         if self.0.contains(arn) {
             return None;
         }
+        if let Some(role) = role_of_session(arn) {
+            if self.0.contains(&role) && arn.matches('/').count() != 2 {
+                return Some(format!(
+                    "the principal '{name}' names no session: for all sessions, use '{role}'"
+                ));
+            }
+            return self.fault(&role);
+        }
         // Our principals have no path.
         let without_path = match (arn.split_once('/'), arn.rsplit_once('/')) {
             (Some((kind, _)), Some((_, last))) => format!("{kind}/{last}"),
@@ -43,6 +54,21 @@ impl KnownPrincipals {
         let similar = self.0.iter().find(|known| known.eq_ignore_ascii_case(&without_path))?;
         Some(format!("the principal '{name}' does not exist, but '{similar}' does"))
     }
+
+    /// The same for a value of `aws:PrincipalArn`, which is never a session's ARN.
+    pub(crate) fn condition_fault(&self, arn: &str) -> Option<String> {
+        match role_of_session(arn).filter(|role| self.0.contains(role)) {
+            Some(role) => {
+                Some(format!("'{}' is a session, but the value is its role, '{role}'", shown(arn)))
+            }
+            None => self.fault(arn),
+        }
+    }
+}
+
+fn role_of_session(arn: &str) -> Option<String> {
+    let (account, path) = arn.strip_prefix("arn:aws:sts::")?.split_once(":assumed-role/")?;
+    Some(format!("arn:aws:iam::{account}:{ROLES}{}", path.split('/').next()?))
 }
 
 pub(crate) fn is_account_id(text: &str) -> bool {

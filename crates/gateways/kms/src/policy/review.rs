@@ -327,7 +327,7 @@ fn value_fault(
     match key {
         _ if has_wildcards || !is_text => None,
         ConditionKey::PrincipalArn if comparison != Comparison::EqualsIgnoreCase => {
-            principals.fault(value)
+            principals.condition_fault(value)
         }
         ConditionKey::Account if !is_account_id(value) => {
             Some(format!("{quoted} is not an account id"))

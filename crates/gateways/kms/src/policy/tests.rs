@@ -27,6 +27,7 @@ pub(super) fn request<'a>(
     AccessRequest {
         account: "111122223333",
         caller: ALICE,
+        session: None,
         has_right: true,
         action: "Decrypt",
         resource: KEY,

@@ -74,7 +74,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     // The calling KMS signs with its own region, whichever that is.
     let region = sigv4::claimed_region(request).unwrap_or_default();
     let output = gateway.cluster.run(RecordSource::Cached, |attempt| {
-        let access = proxy.authenticator.admit(attempt, request, region, event)?;
+        let access = proxy.authenticator.admit(attempt, request, region, "kms-xks-proxy", event)?;
         let about = Input::of(&event.input)
             .structure("requestMetadata")?
             .ok_or_else(|| missing("requestMetadata"))?;

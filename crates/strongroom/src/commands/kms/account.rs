@@ -4,13 +4,15 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use strongroom_kms::{
-    AccessKey, AccountOwner, ListenerKind, PolicyFinding, SecretAccessKey, UserRights, XKS_PATH,
+    AccessKey, AccountOwner, ListenerKind, PolicyFinding, RoleSummary, SecretAccessKey, UserRights,
+    XKS_PATH,
 };
 use strongroom_provisioner::directory::read_file;
 use strongroom_provisioner::{Error, Result, usage};
 
 use super::arguments::{
-    AccessKeyCommand, KmsCommand, ListOrDeleteCommand, RightsArgument, XksCommand, XksPermissions,
+    AccessKeyCommand, KmsCommand, ListOrDeleteCommand, RightsArgument, RoleCommand, XksCommand,
+    XksPermissions,
 };
 use crate::commands::print;
 
@@ -23,14 +25,11 @@ pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result {
             print_json(&json!({ "Account": account, "Region": region }));
         }
         KmsCommand::AccessKey(AccessKeyCommand::Create { user, rights, id, secret_file }) => {
-            let rights = match rights {
-                RightsArgument::None => UserRights::None,
-                RightsArgument::ReadOnly => UserRights::ReadOnly,
-                RightsArgument::Use => UserRights::Use,
-                RightsArgument::Full => UserRights::Full,
+            let settings = AccessKey {
+                user: user.clone(),
+                rights: user_rights(*rights).into(),
+                ..AccessKey::default()
             };
-            let settings =
-                AccessKey { user: user.clone(), rights: rights.into(), ..AccessKey::default() };
             let chosen = chosen_secret(secret_file.as_deref())?;
             let is_chosen = chosen.is_some();
             let (id, secret) = owner
@@ -59,10 +58,38 @@ pub(crate) fn run(owner: &AccountOwner, command: &KmsCommand) -> Result {
             shared(owner, ListenerKind::Kms, command)?
         }
         KmsCommand::Xks(XksCommand::Shared(command)) => shared(owner, ListenerKind::Xks, command)?,
+        KmsCommand::Role(command) => role(owner, command).map_err(Error::other)?,
         KmsCommand::CheckPolicies => check_policies(owner)?,
         KmsCommand::ResetPolicy { key } => owner.reset_policy(key).map_err(Error::other)?,
     }
     Ok(())
+}
+
+fn role(
+    owner: &AccountOwner,
+    command: &RoleCommand,
+) -> std::result::Result<(), strongroom_kms::Error> {
+    let show = |role: &RoleSummary| {
+        let bindings = role
+            .bindings
+            .iter()
+            .map(|it| json!({ "Id": it.id, "Issuer": it.issuer, "Subject": it.subject }));
+        json!({ "Arn": role.arn, "Rights": format!("{:?}", role.rights), "Bindings": Value::from_iter(bindings) })
+    };
+    match command {
+        RoleCommand::List => owner.roles().map(|all| print_json(&all.iter().map(show).collect())),
+        RoleCommand::Set { name, rights } => owner.set_role_rights(name, user_rights(*rights)),
+        RoleCommand::RevokeSessions => owner.revoke_role_sessions(),
+    }
+}
+
+fn user_rights(rights: RightsArgument) -> UserRights {
+    match rights {
+        RightsArgument::None => UserRights::None,
+        RightsArgument::ReadOnly => UserRights::ReadOnly,
+        RightsArgument::Use => UserRights::Use,
+        RightsArgument::Full => UserRights::Full,
+    }
 }
 
 fn chosen_secret(file: Option<&Path>) -> Result<Option<SecretAccessKey>> {

@@ -76,6 +76,9 @@ pub(crate) enum KmsCommand {
     /// Create, list or delete the access keys of the KMS API
     #[command(subcommand)]
     AccessKey(AccessKeyCommand),
+    /// List the roles that workloads assume with a token, set their rights, or revoke their credentials
+    #[command(subcommand)]
+    Role(RoleCommand),
     /// Create, change, list or delete the access keys of the external key store
     #[command(subcommand)]
     Xks(XksCommand),
@@ -108,6 +111,22 @@ pub(crate) enum AccessKeyCommand {
     },
     #[command(flatten)]
     Shared(ListOrDeleteCommand),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum RoleCommand {
+    /// List the roles, with their rights and bindings
+    List,
+    /// Set the rights of a role that a binding names. A new role has none
+    Set {
+        /// Policies and grants name it as arn:aws:iam::ACCOUNT:role/NAME
+        name: String,
+        /// Its rights to keys whose policy trusts the account
+        #[arg(long, value_enum)]
+        rights: RightsArgument,
+    },
+    /// Invalidate the temporary credentials of all roles. Programs fail until they assume their role again
+    RevokeSessions,
 }
 
 #[derive(Subcommand)]
@@ -157,7 +176,7 @@ pub(crate) struct XksPermissions {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum RightsArgument {
-    /// Only what a key policy or a grant allows this very user
+    /// Only what a key policy or a grant allows this very user or role
     None,
     /// Describe and list
     ReadOnly,
