@@ -83,6 +83,8 @@ networkPolicy:
   # Egress rules that apply with backup.s3.url. The default allows everything.
   s3Egress:
     - {}
+  # Egress rules that always apply: to an issuer's --jwks-url, for example.
+  extraEgress: []
 
 # It needs the Prometheus Operator.
 serviceMonitor:

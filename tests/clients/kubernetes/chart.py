@@ -30,6 +30,7 @@ MISTAKES = {
     "storage.size=30": "size", "image.repository=registry.example/strongroom:1": "repository", "kms.enabled=yes": "enabled",
     "kmip.serviceType=Headless": "serviceType", "seal.kmsKey=kms:alias/hsm": "kmsKey",
     "podSecurityContext.runAsUser=0": "runAsUser", "networkPolicy.clients[0].podSelector.app=a": "app",
+    "networkPolicy.extraEgress[0].port=443": "port",
     "image.repository=": "push Strongroom's image", "backup.s3.region=eu-west-1": "set backup.s3.url",
     "backup.s3.url=s3://bucket,backup.existingClaim=backups": "choose one",
 }
@@ -54,6 +55,8 @@ manual = (REPOSITORY / "docs/manual/operate/kubernetes.md").read_text()
 for value in json.loads((CHART / "values.schema.json").read_text())["required"]:
     assert f"`{value}" in manual, f"the manual lacks {value}"
 run("helm", "lint", "--strict", CHART, *IMAGE)
+# `helm upgrade --reuse-values` from an older chart lacks this value.
+run("helm", "template", "prod", CHART, *IMAGE, "--set", "networkPolicy.extraEgress=null")
 for mistake, words in MISTAKES.items():
     refused(words, "helm", "template", "prod", CHART, *IMAGE, "--set", mistake)
 refused("choose a release name", "helm", "template", "a" * 42, CHART, *IMAGE)
@@ -61,6 +64,7 @@ refused("choose a release name", "helm", "template", "a" * 42, CHART, *IMAGE)
 for namespace in ["plain", "other", "everything"]:
     restricted_namespace(namespace)
 refused("violates PodSecurity", "kubectl", "-n", "plain", "run", "careless", "--image=any")
+run("kubectl", "-n", "plain", "create", "serviceaccount", "signer")
 run("kubectl", "-n", "plain", "create", "--dry-run=server", "-f", CHART.parent / "application.yaml")
 
 for namespace in ["plain", "other"]:

@@ -9,12 +9,14 @@ import os
 import re
 import socket
 import sys
+import sysconfig
+import time
 from pathlib import Path
 
 import boto3
 import control_plane
 import laptop
-from control_plane import CHART, REPOSITORY, add_volume, api, create, daemon, refused, run
+from control_plane import API_SERVER, CHART, REPOSITORY, add_volume, api, create, daemon, refused, run
 from kubelet import Kubelet
 from runner import GATEWAY, Image, root_volume, set_names, wait_for
 
@@ -22,7 +24,8 @@ sys.path.append(str(REPOSITORY / "tests/clients/manual"))
 
 import pages  # noqa: E402
 
-PRINTED = [it for block in pages.blocks(REPOSITORY / "docs/manual/operate/kubernetes.md") for it in pages.commands(block)]
+PAGE = REPOSITORY / "docs/manual/operate/kubernetes.md"
+PRINTED = [it for block in pages.blocks(PAGE) for it in pages.commands(block)]
 UNUSED = set(PRINTED)
 SERVERS = {f"strongroom-{number}" for number in range(3)}
 KIT = "--passphrase-file passphrase"
@@ -30,6 +33,7 @@ LOGIN = "CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:$(cat user-password)
 UPGRADE = ["helm", "upgrade", "strongroom", CHART, "-n", "hsm", "--reset-then-reuse-values"]
 KEYS = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
 FORWARDS = []
+MAX_AGE_SECONDS = 4
 
 
 def manual(words, more=""):
@@ -38,7 +42,13 @@ def manual(words, more=""):
     assert commands, words
     UNUSED.difference_update(commands)
     typed = "\n".join(commands).replace("REGISTRY", "registry.example").replace("BUCKET", "bucket")
+    # No kube-proxy translates the Service's port.
+    typed = typed.replace("kubernetes.default.svc/", "kubernetes.default.svc:6443/")
     return laptop.type_in(f"{typed} {more}")
+
+
+def as_admin(words, more=""):
+    return manual(f"^export|{words}", more)
 
 
 def notes():
@@ -79,15 +89,23 @@ def application_signs():
     run("kubectl", "-n", "apps", "delete", "pod", "signer")
 
 
-def start_writer():
-    """The example's pod, but it makes keys, which needs a majority. Each run of the program resolves the names anew."""
+def start_example(name, command, **env):
+    """Starts the example's pod with another command."""
     pod = json.loads(run("kubectl", "-n", "apps", "create", "--dry-run=client", "-ojson", "-f", CHART.parent / "application.yaml"))
-    pod["metadata"]["name"] = "writer"
-    pod["spec"]["containers"][0]["command"][2] = """trap exit TERM; while sleep 1; do
-        pkcs11-tool --module /opt/strongroom/libstrongroom_pkcs11.so -l -p env:PIN --keygen --key-type AES:32 --sensitive --private
-        echo made; done"""
+    pod["metadata"]["name"] = name
+    [container] = pod["spec"]["containers"]
+    container["command"] = command
+    container["env"] += [{"name": key, "value": value} for key, value in env.items()]
     create(pod)
-    return wait_for("the writer starts", lambda: kubelet.pods.get("writer")).container
+    return wait_for(f"{name} starts", lambda: kubelet.pods.get(name))
+
+
+def start_writer():
+    """It makes keys, which needs a majority. Each run of the program resolves the names anew."""
+    script = """trap exit TERM; while sleep 1; do
+        pkcs11-tool --module /opt/strongroom/libstrongroom_pkcs11.so -l -p ignored --keygen --key-type AES:32 --sensitive --private
+        echo made; done"""
+    return start_example("writer", ["sh", "-ec", script]).container
 
 
 def fingerprint(name):
@@ -130,7 +148,9 @@ def initialise():
     manual("laptop.json|configure-cli|generate-asymmetric-pair")
     laptop.type_in(f"STRONGROOM_CONFIG=laptop.json {LOGIN} "
                    "cloudhsm-cli key generate-file --encoding pem --filter attr.label=signer-public --path signer.pem")
+    as_admin("jwks.json|--username crypto_user")
     manual("namespace apps|apps create")
+    assert not api("/api/v1/namespaces/apps/secrets")["items"]
     with laptop.socket_in(kubelet.pods["strongroom-0"].container.network) as caller:
         caller.settimeout(0.5)
         assert caller.connect_ex((kubelet.pods["strongroom-1"].address, 2226)), "the network policy closes the owner's port"
@@ -160,6 +180,66 @@ def kms_service_answers():
     kms = boto3.client("kms", "sr-central-1", endpoint_url=f"https://strongroom-kms.hsm.svc:{port}", verify="strongroom/kms-ca.crt",
                        aws_access_key_id=access["AccessKeyId"], aws_secret_access_key=access["SecretAccessKey"])
     assert len(kms.generate_data_key(KeyId=kms.create_key()["KeyMetadata"]["KeyId"], KeySpec="AES_256")["Plaintext"]) == 32
+    pod_encrypts_by_web_identity(kms)
+
+
+def pod_encrypts_by_web_identity(kms):
+    as_admin("--kms-role")
+    rows = re.findall(r"^\| (`AWS_.*?) \| `(.*?)`", PAGE.read_text(), re.M)
+    env = {name: value for names, value in rows for name in re.findall(r"\w+", names)}
+    statements = [{"Effect": "Allow", "Principal": {"AWS": principal}, "Action": action, "Resource": "*"}
+                  for principal, action in [("arn:aws:iam::111122223333:root", "kms:*"), (env["AWS_ROLE_ARN"], "kms:Encrypt")]]
+    key = kms.create_key(Policy=json.dumps({"Version": "2012-10-17", "Statement": statements}))["KeyMetadata"]["KeyId"]
+    api("/api/v1/namespaces/apps/configmaps/strongroom-client", {"data": {"kms-ca.crt": Path("strongroom/kms-ca.crt").read_text()}}, "PATCH")
+    script = f"import boto3; print(boto3.client('kms').encrypt(KeyId='{key}', Plaintext=b'hello')['CiphertextBlob'].hex())"
+    pod = start_example("encrypter", ["python3", "-c", script], AWS_EC2_METADATA_DISABLED="true", **env)
+    wait_for("the application ends", lambda: pod.has_ended)
+    assert kms.decrypt(CiphertextBlob=bytes.fromhex(pod.container.log().split()[-1]))["Plaintext"] == b"hello"
+    run("kubectl", "-n", "apps", "delete", "pod", pod.name)
+
+
+def signs_beyond_max_age(pod):
+    """Waits for a signature that needs a renewal of the login after this call."""
+    due = time.monotonic() + MAX_AGE_SECONDS
+
+    def has_signed():
+        log = pod.container.log()
+        assert pod.container.process.poll() is None, log[-2000:]
+        return any(float(began) > due for began in re.findall(r"signed (\S+)\n", log))
+    wait_for("it signs", has_signed, pause=0.2)
+
+
+def login_survives_new_tokens_keys_and_killed_servers():
+    set_names({"kubernetes.default.svc": GATEWAY})
+    as_admin("issuer-discovery|extraEgress|kubernetes-ca.crt")
+    as_admin("--username crypto_user", f"--max-age {MAX_AGE_SECONDS}s")
+    pod = start_example("long-signer", ["python3", "-c", (REPOSITORY / "tests/clients/kubernetes/signer.py").read_text()])
+    signs_beyond_max_age(pod)
+    (pod.volumes["tmp"] / "first-token").write_text((pod.volumes["token"] / "token").read_text())
+    log_in_with_first_token = lambda: pod.container.exec(
+        "pkcs11-tool", "--module", "/opt/strongroom/libstrongroom_pkcs11.so", "-l", "-p", "ignored", "-O",
+        env={"STRONGROOM_LOGIN_TOKEN_FILE": "/tmp/first-token"})
+    assert (login := log_in_with_first_token()).returncode == 0, login
+
+    for rotates in [False, True, True]:
+        if rotates:
+            with kubelet.paused:
+                API_SERVER.start_with_new_key()
+        pod.renew_tokens()
+        signs_beyond_max_age(pod)
+    # Each in turn, because the test does not know which one the program uses.
+    for name in sorted(SERVERS):
+        with kubelet.killed(name):
+            signs_beyond_max_age(pod)
+        wait_until_ready(SERVERS)
+    # The second rotation has withdrawn that token's key, so the program can only go on if it has read a newer one.
+    assert "CKR_PIN_INCORRECT" in (login := log_in_with_first_token()).stderr, login
+    signs_beyond_max_age(pod)
+    run("kubectl", "-n", "apps", "delete", "pod", pod.name)
+    print(f"{2 * pod.container.log().count('signed')} signatures, and no failed call", flush=True)
+    forward_ports()
+    # The later steps install a release whose policy does not allow the fetch.
+    as_admin("jwks.json|--username crypto_user")
 
 
 def upgrade_keeps_the_majority():
@@ -167,7 +247,7 @@ def upgrade_keeps_the_majority():
             "spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}})
     writer, old, kubelet.fewest_ready = start_writer(), addresses(), 3
     wait_for("the writer makes a key", lambda: "made" in writer.log())
-    manual("helm upgrade", "--set backup.existingClaim=backups,backup.s3.url=,backup.s3.region=,backup.s3.endpoint=,"
+    manual("image.tag", "--set backup.existingClaim=backups,backup.s3.url=,backup.s3.region=,backup.s3.endpoint=,"
                            "backup.s3.existingSecret= --timeout 2m")
     assert kubelet.fewest_ready == 2 and kubelet.ready() == SERVERS and not addresses() & old
     made = writer.log().count("made")
@@ -256,13 +336,13 @@ laptop.start()
 Path("deploy").symlink_to(REPOSITORY / "deploy")
 for file in ["passphrase", "admin-password", "user-password"]:
     Path(file).write_text(f"the-test's-{file}\n")
-# The application's image is this machine's system.
+# The application's image is this machine's system, with this script's Python packages.
 application = Image("application", program="/bin/true")
-application.config["Env"] = ["PATH=/usr/bin"]
+application.config["Env"] = ["PATH=/usr/bin", "PYTHONPATH=/opt/python"]
 kubelet = Kubelet({"strongroom": (Image("image", program=os.environ["STRONGROOM"]), {}),
-                   "application": (application, {"/usr": "/usr", "/lib": "/lib"})})
-for step in [install, initialise, application_signs, kms_service_answers, kmip_service_answers,
-             upgrade_keeps_the_majority, lone_server_is_not_ready_but_signs,
+                   "application": (application, {"/usr": "/usr", "/lib": "/lib", "/opt/python": sysconfig.get_path("platlib")})})
+for step in [install, initialise, application_signs, login_survives_new_tokens_keys_and_killed_servers,
+             kms_service_answers, kmip_service_answers, upgrade_keeps_the_majority, lone_server_is_not_ready_but_signs,
              all_pods_are_replaced, application_signs, lost_volume_is_replaced, server_is_added_and_leaves,
              lost_release_is_restored, application_signs]:
     print(f"== {step.__name__}", flush=True)

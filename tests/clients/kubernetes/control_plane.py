@@ -20,7 +20,7 @@ from runner import GATEWAY, REPOSITORY, isolate, wait_for  # noqa: E402
 CHART = REPOSITORY / "deploy/helm/strongroom"
 API = "https://localhost:6443"
 TOKEN = secrets.token_hex(16)
-CONTROLLERS = "statefulset,endpointslice,disruption,serviceaccount,persistentvolume-binder,pvc-protection,garbagecollector"
+CONTROLLERS = "statefulset,endpointslice,disruption,serviceaccount,persistentvolume-binder,pvc-protection,garbagecollector,root-ca-cert-publisher"
 # Most are in one zone, so that chance does not spread the pods.
 NODE_ZONES = ["a", "a", "a", "a", "a", "b", "c"]
 
@@ -38,7 +38,7 @@ def refused(words, *command):
 
 def daemon(*command):
     with open(f"{Path(command[0]).name}.log", "wb") as log:
-        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def api(path, body=None, method=None):
@@ -62,9 +62,34 @@ def pods(namespace):
 
 def is_up():
     try:
+        urllib.request.urlopen(f"{API}/readyz", context=ssl.create_default_context(cafile="certificates/apiserver.crt")).close()
         return "code" not in api("/api/v1/namespaces/default")
     except OSError:
         return False
+
+
+class ApiServer:
+    def __init__(self):
+        self.process, self.keys = None, []
+
+    def start_with_new_key(self):
+        """Starts or restarts it. It signs tokens with a new key, and publishes that and the previous one."""
+        self.keys.append(f"accounts-{len(self.keys)}.pem")
+        run("openssl", "genrsa", "-out", self.keys[-1], "2048")
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+        self.process = daemon(
+            "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--token-auth-file=tokens.csv",
+            f"--advertise-address={GATEWAY}", "--endpoint-reconciler-type=none", "--kubelet-preferred-address-types=InternalIP",
+            "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
+            f"--service-account-signing-key-file={self.keys[-1]}", *(f"--service-account-key-file={key}" for key in self.keys[-2:]),
+            "--authorization-mode=RBAC", "--disable-admission-plugins=TaintNodesByCondition",
+            "--feature-gates=PodTopologyLabelsAdmission=true")
+        wait_for("the API server is ready", is_up, pause=0.3)
+
+
+API_SERVER = ApiServer()
 
 
 def start(node_zones=NODE_ZONES):
@@ -81,16 +106,10 @@ def start(node_zones=NODE_ZONES):
         "clusters": [{"name": "test", "cluster": {"server": API, "certificate-authority": "certificates/apiserver.crt"}}],
         "users": [{"name": "test", "user": {"token": TOKEN}}],
         "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}))
-    run("openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", "accounts.pem")
     daemon("etcd", "--data-dir=/run/etcd")
-    daemon("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--token-auth-file=tokens.csv",
-           f"--advertise-address={GATEWAY}", "--endpoint-reconciler-type=none", "--kubelet-preferred-address-types=InternalIP",
-           "--service-cluster-ip-range=10.96.0.0/16", "--service-account-issuer=test", "--service-account-key-file=accounts.pem",
-           "--service-account-signing-key-file=accounts.pem", "--disable-admission-plugins=TaintNodesByCondition",
-           "--feature-gates=PodTopologyLabelsAdmission=true")
-    wait_for("the API server answers", is_up, pause=0.3)
+    API_SERVER.start_with_new_key()
     alone = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"]
-    daemon("kube-controller-manager", *alone, f"--controllers={CONTROLLERS}")
+    daemon("kube-controller-manager", *alone, f"--controllers={CONTROLLERS}", "--root-ca-file=certificates/apiserver.crt")
     daemon("kube-scheduler", *alone)
     room = {"cpu": "4", "memory": "8Gi", "pods": "20"}
     for number, zone in enumerate(node_zones):

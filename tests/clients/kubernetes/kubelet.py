@@ -1,6 +1,7 @@
 """Stands in for the nodes: runs the scheduled pods by `runner`, probes them, reports their status, and enforces network policies."""
 
 import base64
+import contextlib
 import os
 import re
 import signal
@@ -55,6 +56,9 @@ class Pod:
         if source := volume.get("configMap"):
             data = self.read("configmaps", source["name"])["data"]
             return projected_volume(path, {key: text.encode() for key, text in data.items()}, group, source["defaultMode"])
+        if "projected" in volume:
+            self.write_token(volume)
+            return path
         if "emptyDir" in volume:
             return root_volume(path, 0o777)
         claim = self.read("persistentvolumeclaims", volume["persistentVolumeClaim"]["claimName"])
@@ -63,6 +67,34 @@ class Pod:
         if claim["spec"]["accessModes"] == ["ReadWriteOnce"] or os.stat(path).st_gid != group:
             apply_fs_group(path, group)
         return path
+
+    def write_token(self, volume):
+        """Requests a token for this pod, and swaps it into the volume by a symbolic link, as a kubelet does."""
+        [source] = [it["serviceAccountToken"] for it in volume["projected"]["sources"]]
+        request = {"audiences": [source["audience"]], "expirationSeconds": source["expirationSeconds"],
+                   "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": self.uid}}
+        account = self.manifest["spec"]["serviceAccountName"]
+        answer = api(f"/api/v1/namespaces/{self.namespace}/serviceaccounts/{account}/token", {"spec": request})
+        assert "code" not in answer, answer
+        path = self.folder / volume["name"]
+        version = path / f"..{time.monotonic_ns()}"
+        version.mkdir(parents=True)
+        for folder in [path, version]:
+            folder.chmod(0o755)
+        file = version / source["path"]
+        file.touch(0o600)
+        file.write_text(answer["status"]["token"])
+        os.chown(file, self.context["runAsUser"], 0)
+        (path / "..data_tmp").symlink_to(version.name)
+        (path / "..data_tmp").replace(path / "..data")
+        if not (path / file.name).exists():
+            (path / file.name).symlink_to(f"..data/{file.name}")
+
+    def renew_tokens(self):
+        """A kubelet does this after 80 % of a token's life, which is 8 minutes at least."""
+        for volume in self.manifest["spec"]["volumes"]:
+            if "projected" in volume:
+                self.write_token(volume)
 
     def variable(self, variable):
         source = variable.get("valueFrom", {})
@@ -137,15 +169,30 @@ class Kubelet:
         self.images, self.pods, self.held = images, {}, set()
         # The fewest ready servers since the test last set it.
         self.fewest_ready = 0
+        # Hold it while the API server or a container is down.
+        self.paused = threading.Lock()
         threading.Thread(target=self.work, daemon=True).start()
 
     def ready(self):
         return {name for name, pod in self.pods.copy().items() if pod.is_ready and pod.spec["name"] == "server"}
 
+    @contextlib.contextmanager
+    def killed(self, name):
+        """Kills all processes of a pod's container, and restarts it after the block."""
+        with self.paused:
+            pod = self.pods[name]
+            pod.container.stop(signal.SIGKILL)
+            pod.is_ready = False
+            pod.report("Running")
+            yield
+            pod.container = pod.start(pod.spec)
+            self.enforce_policies()
+
     def work(self):
         try:
             while True:
-                self.sync()
+                with self.paused:
+                    self.sync()
                 time.sleep(0.2)
         except Exception:
             # The script may be waiting for Helm, which would only time out.

@@ -137,6 +137,7 @@ def initialise():
     manual("laptop.json|configure-cli|generate-asymmetric-pair")
     laptop("STRONGROOM_CONFIG=laptop.json CLOUDHSM_ROLE=crypto-user CLOUDHSM_PIN=crypto_user:$(cat user-password) "
            "cloudhsm-cli key generate-file --encoding pem --filter attr.label=signer-public --path signer.pem")
+    manual("^export|jwks.json|--username crypto_user")
 
 
 def replace_a_pod():
@@ -148,7 +149,6 @@ def replace_a_pod():
 
 def application_signs():
     manual("namespace apps|apps create")
-    wait_for("it has a service account", lambda: "code" not in api("/api/v1/namespaces/apps/serviceaccounts/default"))
     # An image without a tag would be pulled.
     example = (REPOSITORY / "deploy/helm/application.yaml").read_text().replace("REGISTRY", REGISTRY)
     run("kubectl", "-n", "apps", "apply", "-f", "-", stdin=example.replace("/application\n", "/application\n      imagePullPolicy: Never\n"))

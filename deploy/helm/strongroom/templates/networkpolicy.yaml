@@ -40,4 +40,7 @@ spec:
     {{- if and .Values.backup.s3.url $policy.s3Egress }}
     {{- toYaml $policy.s3Egress | nindent 4 }}
     {{- end }}
+    {{- with $policy.extraEgress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}
