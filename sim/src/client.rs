@@ -4,6 +4,7 @@
 //! client runs on a thread of the bridge.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use strongroom_client::load_balancer::{
 };
 use strongroom_client::{IndexWatermarks, RequestIndices};
 use strongroom_wire::message::{
-    Attach, Hello, Login, Operation, Outcome, Reply, Request, Retry, Role, Topology,
+    Attach, Hello, Login, Operation, Outcome, RenewLogin, Reply, Request, Retry, Role, Topology,
+    WorkloadLogin, WorkloadProof,
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -55,6 +57,8 @@ pub struct CallResult {
     pub reply: Option<Reply>,
     /// Whether the HSM that answered was cut off.
     pub cut_off: bool,
+    /// As in [`HsmResponse`].
+    pub applied: Range<u64>,
 }
 
 impl CallResult {
@@ -142,6 +146,11 @@ impl Client {
 
     /// Sends a request until it is answered or given up, under one number.
     pub fn call(&mut self, operation: &dyn Fn() -> Operation) -> CallResult {
+        self.call_on_channel(&|_| operation())
+    }
+
+    /// The same for a request that depends on its connection's channel binding.
+    fn call_on_channel(&mut self, operation: &dyn Fn(&[u8; 32]) -> Operation) -> CallResult {
         self.sequence += 1;
         let mut called = CallResult {
             from: self.world.history.moment(),
@@ -149,6 +158,7 @@ impl Client {
             attempts: Vec::new(),
             reply: None,
             cut_off: false,
+            applied: 0..0,
         };
         let mut retry_state = RetryState::new(TIMEOUT, RetryMode::Standard);
         loop {
@@ -186,6 +196,7 @@ impl Client {
                             self.fleet.answered(key, self.now());
                             self.current = Some(key);
                             called.cut_off = answer.cut_off;
+                            called.applied = answer.applied;
                             self.took(&answer.reply);
                             called.reply = Some(answer.reply);
                             break;
@@ -257,7 +268,7 @@ impl Client {
         &mut self,
         key: HsmKey,
         timeout_factor: u32,
-        operation: &dyn Fn() -> Operation,
+        operation: &dyn Fn(&[u8; 32]) -> Operation,
     ) -> Result<HsmResponse, (AttemptError, bool)> {
         if self.lines.get(&key).is_some_and(|line| !line.is_open()) {
             self.lines.remove(&key);
@@ -271,7 +282,8 @@ impl Client {
         {
             return Ok(refusal);
         }
-        self.exchange(key, self.sequence, operation())
+        let binding = self.lines.get(&key).ok_or((AttemptError::Broken, false))?.binding;
+        self.exchange(key, self.sequence, operation(&binding))
     }
 
     fn connect(&mut self, key: HsmKey, timeout_factor: u32) -> Result<(), (AttemptError, bool)> {
@@ -411,7 +423,7 @@ impl Client {
     pub fn log_in(&mut self, user: &str, role: Role, password: &str) -> CallResult {
         let public_key = self.key.public_key().as_ref().to_vec();
         let (user, password) = (user.to_owned(), password.to_owned());
-        let mut called = self.call(&move || {
+        let called = self.call(&move || {
             let mut login = Login::default();
             login.user.clone_from(&user);
             login.role = role.into();
@@ -419,6 +431,43 @@ impl Client {
             login.client_public_key.clone_from(&public_key);
             Operation::Login(login)
         });
+        self.keep_ticket(called)
+    }
+
+    /// Logs in by a token or a key. `prove` gets the statement that a key must sign.
+    ///
+    /// # Panics
+    /// If no key can be generated.
+    pub fn log_in_by_proof(&mut self, prove: &dyn Fn(&[u8]) -> WorkloadProof) -> CallResult {
+        // With the same key, the HSM would take it for a retry of the last login.
+        self.key = Ed25519KeyPair::generate().expect("the backend makes keys");
+        self.forget_login();
+        let public_key = self.key.public_key().as_ref().to_vec();
+        let called = self.call_on_channel(&|binding| {
+            Operation::WorkloadLogin(WorkloadLogin {
+                proof: Some(prove(&strongroom_wire::key_login_statement(binding, &public_key))),
+                client_public_key: public_key.clone(),
+                ..WorkloadLogin::default()
+            })
+        });
+        self.keep_ticket(called)
+    }
+
+    /// Restarts the maximum age of such a login, on the HSM that answers.
+    pub fn renew_login(&mut self, prove: &dyn Fn(&[u8]) -> WorkloadProof) -> CallResult {
+        self.call_on_channel(&|binding| {
+            let proof = Some(prove(&strongroom_wire::key_login_statement(binding, &[])));
+            Operation::RenewLogin(RenewLogin { proof })
+        })
+    }
+
+    /// Identifies the connection that gave the last answer.
+    #[must_use]
+    pub fn channel_binding(&self) -> Option<[u8; 32]> {
+        Some(self.lines.get(&self.current?)?.binding)
+    }
+
+    fn keep_ticket(&mut self, mut called: CallResult) -> CallResult {
         if let Some(Reply { outcome: Some(Outcome::Login(reply)), .. }) = &mut called.reply {
             self.ticket = std::mem::take(&mut reply.ticket);
         }

@@ -14,10 +14,12 @@
 
 #![forbid(unsafe_code)]
 
+mod bindings;
 pub mod check;
 pub mod client;
 pub mod clocks;
 pub mod cluster;
+mod credentials;
 pub mod departures;
 pub mod disasters;
 pub mod disk;

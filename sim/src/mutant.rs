@@ -1,8 +1,10 @@
 //! Mutants: ways to break the cluster on purpose, each of which the simulation must notice.
 //!
 //! They live in the virtual parts (a disk that lies, peers that forget) and in the thin layer between engine and node,
-//! so the product has no trace of them. The exception is `early-ack`. It can't be injected from outside, so it is a
-//! feature of the cluster crate and needs its own build.
+//! so the product has no trace of them. One exception is `early-ack`. It can't be injected from outside, so it is a
+//! feature of the cluster crate and needs its own build. Those of logins by token or key switch off a guard of the vault.
+
+use strongroom_vault::guard::{self, AttackGuard};
 
 use crate::disk::DiskHealth;
 use crate::scenario;
@@ -63,6 +65,12 @@ pub enum Mutant {
     EarlyDestruction,
     /// A member is released while the majority may still need its vote.
     HastyRelease,
+    /// A token's expiry is not checked.
+    TokenExpiry,
+    /// A login outlives its maximum age.
+    LoginMaxAge,
+    /// Logins outlive their binding.
+    BindingRemoval,
 }
 
 /// All of them, the scenario that each is run in, and the seeds within which it must be noticed.
@@ -93,6 +101,9 @@ pub const MUTANTS: &[(Mutant, &str, u64)] = &[
     (Mutant::HastyLogout, "clocks", 10),
     (Mutant::EarlyDestruction, "departures", 5),
     (Mutant::HastyRelease, "departures", 5),
+    (Mutant::TokenExpiry, "bindings", 5),
+    (Mutant::LoginMaxAge, "bindings", 5),
+    (Mutant::BindingRemoval, "bindings", 5),
 ];
 
 /// A mutant by name.
@@ -114,6 +125,17 @@ pub fn noticed(
         let problems = scenario.run(seed, mutant, false).problems;
         problems.into_iter().next().map(|problem| (seed, problem))
     })
+}
+
+/// Runs `work` without the guard that the mutant removes, if any. Guards belong to a thread, so the runtime and each
+/// connection need this.
+pub(crate) fn without_its_guard<T>(mutant: Option<Mutant>, work: impl FnOnce() -> T) -> T {
+    match mutant {
+        Some(Mutant::TokenExpiry) => guard::without(AttackGuard::TokenExpiry, work),
+        Some(Mutant::LoginMaxAge) => guard::without(AttackGuard::LoginMaxAge, work),
+        Some(Mutant::BindingRemoval) => guard::without(AttackGuard::BindingRemoval, work),
+        _ => work(),
+    }
 }
 
 impl Mutant {
@@ -150,6 +172,9 @@ impl Mutant {
             | Self::HastyLogout
             | Self::EarlyDestruction
             | Self::HastyRelease
+            | Self::TokenExpiry
+            | Self::LoginMaxAge
+            | Self::BindingRemoval
             | Self::NoAddress
             | Self::ForgottenMasking => {}
         }

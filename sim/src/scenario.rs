@@ -9,10 +9,11 @@ use strongroom_vault::Replicator;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use crate::bindings::{BindingHistory, BindingManager, BoundProgram};
 use crate::faults::{Fault, FaultInjector};
 use crate::history::Totals;
 use crate::logins::{LoginHistory, PasswordChanger};
-use crate::mutant::Mutant;
+use crate::mutant::{Mutant, without_its_guard};
 use crate::network::{FIRST_CLIENT, MachineId, NetworkConditions, SiteLayout};
 use crate::slow_machines::MachineSpeed;
 use crate::workload::{Accounts, KeyPool, KeyUser, PasswordGuesser, UserManager};
@@ -44,6 +45,8 @@ pub struct Scenario {
     guessers: u8,
     /// Programs of a user whose password an admin changes over and over.
     unsettled: u8,
+    /// Programs that log in by a token or a key; an admin then adds and removes bindings.
+    bound_programs: u8,
     /// How long faults are caused, in milliseconds of virtual time.
     troubled_ms: u64,
     /// Kills the leader this many times, instead of all other faults.
@@ -63,6 +66,7 @@ const CALM: Scenario = Scenario {
     key_users: 3,
     guessers: 2,
     unsettled: 0,
+    bound_programs: 0,
     troubled_ms: 4_000,
     leaders_killed: 0,
 };
@@ -169,6 +173,23 @@ pub const SCENARIOS: &[Scenario] = &[
         guessers: 4,
         unsettled: 3,
         troubled_ms: 12_000,
+        ..CALM
+    },
+    Scenario {
+        name: "bindings",
+        about: "logins by token and key are renewed, expire and lose their bindings, while HSMs are cut off or crash",
+        faults: &[
+            Fault::Part,
+            Fault::Part,
+            Fault::OneWay,
+            Fault::PauseLeader,
+            Fault::CrashLeader,
+            Fault::PowerCut,
+        ],
+        key_users: 1,
+        guessers: 0,
+        bound_programs: 5,
+        troubled_ms: 15_000,
         ..CALM
     },
     Scenario {
@@ -393,7 +414,7 @@ impl Scenario {
         let world = runtime.block_on(async { World::new(seed, self.speed, echo) });
         let running = Arc::clone(&world);
         let run = AssertUnwindSafe(|| runtime.block_on(self.play(running, mutant)));
-        let stalls_ms = match catch_unwind(run) {
+        let stalls_ms = match without_its_guard(mutant, || catch_unwind(run)) {
             Ok(stalls_ms) => stalls_ms,
             Err(panic) => {
                 let message = panic.downcast_ref::<String>().map(String::as_str);
@@ -478,6 +499,21 @@ impl Scenario {
                 let program = KeyUser::new(world, machine, UNSETTLED, &pool, book);
                 programs.spawn(async move {
                     lockstep::run("key user", move || program.work(until_ms)).await;
+                });
+                machine += 1;
+            }
+        }
+        if self.bound_programs > 0 {
+            let bindings = BindingHistory::default();
+            let manager = BindingManager::new(world, machine, users[0], &bindings);
+            programs.spawn(async move {
+                lockstep::run("binding manager", move || manager.work(until_ms)).await;
+            });
+            machine += 1;
+            for _ in 0..self.bound_programs {
+                let program = BoundProgram::new(world, machine, pool.of(users[0]), &bindings);
+                programs.spawn(async move {
+                    lockstep::run("bound program", move || program.work(until_ms)).await;
                 });
                 machine += 1;
             }

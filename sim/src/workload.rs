@@ -18,7 +18,7 @@ use crate::random::SeededRng;
 use crate::world::World;
 
 /// The most that a connected HSM lags: a second without a leader's message, plus that message's delay.
-const BEHIND_MS_MAX: u64 = 1_150;
+pub(crate) const BEHIND_MS_MAX: u64 = 1_150;
 /// How long HSMs that are cut off go on.
 pub const CUT_OFF_SECONDS: u64 = 5;
 
@@ -86,13 +86,21 @@ impl KeyPool {
     }
 
     /// Picks a key with a known handle, preferring new ones.
-    fn pick(&self, rng: &mut SeededRng) -> Option<(String, u64)> {
+    pub(crate) fn pick(&self, rng: &mut SeededRng) -> Option<(String, u64)> {
         let keys = self.lock();
         let known: Vec<_> =
             keys.get(&self.user)?.iter().filter(|(_, shared)| shared.handle != 0).collect();
         let recent = &known[known.len().saturating_sub(8)..];
         rng.pick(recent).map(|(label, shared)| ((*label).clone(), shared.handle))
     }
+}
+
+pub(crate) fn encrypt_zeros(handle: u64) -> Operation {
+    let mut encrypt = message::Encrypt::default();
+    encrypt.handle = handle;
+    encrypt.mechanism = Some(Mechanism { kind: CKM_AES_ECB, parameter: None });
+    encrypt.data = vec![0; 16];
+    Operation::Encrypt(encrypt)
 }
 
 fn attribute(kind: u64, value: &[u8]) -> Attribute {
@@ -242,13 +250,7 @@ impl KeyUser {
 
     /// Encrypts a block of zeros.
     pub fn use_key(&mut self, label: &str, handle: u64) {
-        let called = self.client.call(&move || {
-            let mut encrypt = message::Encrypt::default();
-            encrypt.handle = handle;
-            encrypt.mechanism = Some(Mechanism { kind: CKM_AES_ECB, parameter: None });
-            encrypt.data = vec![0; 16];
-            Operation::Encrypt(encrypt)
-        });
+        let called = self.client.call(&|| encrypt_zeros(handle));
         let operation = match called.status() {
             None => return,
             Some(CKR_OK) => {

@@ -1,6 +1,7 @@
 //! The simulated world: its parts, and how they reach one another.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::history::History;
 use crate::hsm::{EPOCH_MS, Hsm};
 use crate::lockstep;
-use crate::mutant::Mutant;
+use crate::mutant::{Mutant, without_its_guard};
 use crate::network::{DeliveryError, MachineId, Network, NetworkConditions};
 use crate::random::SeededRng;
 use crate::slow_machines::MachineSpeed;
@@ -45,6 +46,8 @@ pub struct HsmResponse {
     pub reply: Reply,
     /// Whether the HSM knew that it was cut off.
     pub cut_off: bool,
+    /// The last entry that it had applied before the request, and after it.
+    pub applied: Range<u64>,
 }
 
 type QueuedRequest = (Request, oneshot::Sender<HsmResponse>);
@@ -216,7 +219,7 @@ impl World {
         binding[9] = to;
         let channel = Channel { binding, local: false, peer: format!("c{from}"), anchor: None };
         let (requests, mut letters) = mpsc::unbounded_channel::<QueuedRequest>();
-        let (engine, node) = (running.engine?, running.node);
+        let (engine, node, mutant) = (running.engine?, running.node, self.mutant());
         tokio::spawn(async move {
             let serve = move || {
                 let mut connection = engine.connect(channel);
@@ -228,11 +231,12 @@ impl World {
                     });
                     let Some((request, answer)) = letter else { break };
                     let is_cut_off = || node.contact() != MajorityContact::Connected;
-                    let before = is_cut_off();
-                    let reply = connection.handle(request);
+                    let (before, applied_before) = (is_cut_off(), node.state().durable().0);
+                    let reply = without_its_guard(mutant, || connection.handle(request));
                     let cut_off = before || is_cut_off();
+                    let applied = applied_before..node.state().read().applied().0;
                     // A client that is gone needs no answer.
-                    let _ = answer.send(HsmResponse { reply, cut_off });
+                    let _ = answer.send(HsmResponse { reply, cut_off, applied });
                 }
             };
             lockstep::run("connection", serve).await;

@@ -31,7 +31,10 @@ fn holds(name: &str, seeds: std::ops::Range<u64>) {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    let names = ["crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade"];
+    let names = [
+        "crashes", "network", "five", "logins", "theft", "witness", "recovery", "upgrade",
+        "bindings",
+    ];
     for name in selected(names) {
         let trace = run(name, 11).trace;
         assert_eq!(trace, run(name, 11).trace, "{name}");
@@ -78,6 +81,23 @@ fn simultaneous_departures_keep_the_keys_and_the_majority() {
 #[test]
 fn nothing_is_done_under_a_login_that_has_ended() {
     holds("logins", 1..4);
+}
+
+#[test]
+fn bound_logins_end_with_their_age_or_binding() {
+    holds("bindings", 1..4);
+}
+
+#[test]
+fn bound_logins_without_a_guard_are_noticed() {
+    for (mutant, expected) in selected([
+        (Mutant::TokenExpiry, "an expired token is accepted"),
+        (Mutant::LoginMaxAge, "a login outlives its maximum age"),
+        (Mutant::BindingRemoval, "a login outlives its binding"),
+    ]) {
+        let problem = mutant::noticed(Some(mutant), "bindings", 1, 5).map(|(_, problem)| problem);
+        assert_eq!(problem.as_deref(), Some(expected), "{mutant:?}");
+    }
 }
 
 #[test]

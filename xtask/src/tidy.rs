@@ -114,7 +114,8 @@ fn check_rust(name: &str, text: &str, findings: &mut Vec<String>) {
         fences.next();
     }
     let (first, second) = GUARD_SWITCH;
-    let of_tests = name.contains("/tests/") || name == "crates/core/vault/src/guard.rs";
+    let of_tests = name.contains("/tests/")
+        || ["crates/core/vault/src/guard.rs", "sim/src/mutant.rs"].contains(&name);
     if !of_tests && text.contains(&format!("{first}{second}")) {
         findings
             .push(format!("{name}: takes a guard against a known attack away outside of tests"));

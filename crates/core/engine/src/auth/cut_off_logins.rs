@@ -221,8 +221,10 @@ impl Engine {
             self.propose_own(Command::MergeFailures { failures: failures.clone() })?;
             self.partition_logins.subtract(&failures)?;
         }
-        let logins: Vec<_> =
+        let mut logins: Vec<_> =
             lock(&self.partition_logins.logins).iter().map(|(id, login)| (*id, *login)).collect();
+        // The ids are random, and the simulation needs an order that it can repeat.
+        logins.sort_by_key(|(_, login)| login.verified.map(|it| (it.time_ms, it.binding)));
         for (id, PartitionLogin { user, epoch, client_key, verified }) in logins {
             let adopt = match verified {
                 Some(verified) => {
