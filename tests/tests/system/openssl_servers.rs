@@ -2,13 +2,17 @@
 //! which one after another is killed while clients come.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use strongroom_tests::{
-    P256, RSA_2048, Site, StopAtEnd, TlsServer, free_port, full, kill_hard, program,
+    P256, Program, RSA_2048, Site, StopAtEnd, TlsServer, free_port, full, kill_hard, program,
 };
+
+use crate::auth::workload_programs::CredentialFile;
+use crate::cli::calling::data;
 
 /// Handshakes with a server, without one that fails, while it is told to load its files again and
 /// one HSM after another is killed.
@@ -47,7 +51,8 @@ fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
     let (client_key, client_certificate) = site.certified("client", RSA_2048);
 
     let (port, mutual) = (free_port(), free_port());
-    let (nginx, log) = nginx(&site, [port, mutual], &key, &certificate, &client_certificate);
+    let (nginx, log) =
+        nginx(&site, site.server("nginx"), [port, mutual], &key, &certificate, &client_certificate);
     assert!(disturbed(&site, &nginx, "-HUP") > 20);
     let failed = fs::read_to_string(&log).expect("a log");
     let failed: Vec<&str> = failed.lines().filter(|line| line.contains("SSL_do_")).collect();
@@ -73,9 +78,34 @@ fn servers_and_clients_of_debian_keep_their_keys_in_hsms_that_die() {
     assert!(disturbed(&site, &apache, "-USR1") > 20);
 }
 
+#[test]
+#[ignore = "needs a system daemon: cargo xtask test --system"]
+fn nginx_workers_use_a_workload_credential_that_they_cannot_read() {
+    let site = Site::new("ossl-workload", 1);
+    let (key, certificate) = site.certified("web", P256);
+    let admin = |line: &str| site.region.admin(line).dir(site.region.scratch.path());
+    let identities = ["--issuer ci --subject job", "--public-key client.crt"];
+    for (credential, identity) in CredentialFile::bind_both(&site.region).iter().zip(identities) {
+        fs::set_permissions(&credential.path, fs::Permissions::from_mode(0o600)).expect("its file");
+        let program = credential.apply(site.server("nginx"));
+        let (nginx, _) =
+            nginx(&site, program, [free_port(), free_port()], &key, &certificate, &certificate);
+        assert!(nginx.shakes_hands());
+
+        // The workers log in again by themselves, also after a refusal.
+        let add = format!("user binding add --username crypto_user {identity}");
+        let binding = data(&admin(&add).output());
+        admin(&format!("user binding remove --id {}", binding["binding"]["id"])).ok();
+        assert!(!nginx.shakes_hands());
+        admin(&add).ok();
+        assert!((0..4).all(|_| nginx.shakes_hands()));
+    }
+}
+
 /// nginx with two workers: one port for everybody, and one for anyone who shows a certificate.
 fn nginx(
     site: &Site,
+    program: Program,
     ports: [u16; 2],
     key: &std::path::Path,
     certificate: &std::path::Path,
@@ -101,13 +131,8 @@ fn nginx(
             client = client.display(),
         ),
     );
-    let mut command: Command = site
-        .server("nginx")
-        .arg("-p")
-        .arg(folder.path())
-        .arg("-c")
-        .arg(configuration)
-        .into_command();
+    let mut command: Command =
+        program.arg("-p").arg(folder.path()).arg("-c").arg(configuration).into_command();
     (TlsServer::listening(&mut command, port, &folder.file("nginx.err")), log)
 }
 

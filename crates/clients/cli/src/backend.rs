@@ -3,7 +3,7 @@
 //! The program puts a [`Client`] behind it, the tests an HSM in memory.
 
 use strongroom_client::config::ConnectTarget;
-use strongroom_client::{Call, CallOptions, Client, UnexpectedReply};
+use strongroom_client::{Call, CallOptions, Client, UnexpectedReply, WorkloadUser};
 use strongroom_wire::message::{ClusterPhase, Operation, Outcome, Role};
 
 use crate::error::{Error, Result};
@@ -38,6 +38,8 @@ pub(crate) trait Backend {
         password: &[u8],
         sign: ChallengeSigner<'_>,
     ) -> Result<()>;
+    /// Logs in with the configured token or key.
+    fn login_workload(&mut self, role: Role) -> Result<WorkloadUser>;
     /// Ends the login.
     fn logout(&mut self) -> Result<()>;
 }
@@ -80,6 +82,10 @@ impl Backend for Client {
         sign: ChallengeSigner<'_>,
     ) -> Result<()> {
         Client::login_signed(self, user, role, password, sign)
+    }
+
+    fn login_workload(&mut self, role: Role) -> Result<WorkloadUser> {
+        Ok(Client::login_workload(self, role)?)
     }
 
     fn logout(&mut self) -> Result<()> {

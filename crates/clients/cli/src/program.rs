@@ -8,6 +8,7 @@ use clap::{Parser as _, ValueEnum as _};
 use serde_json::Value;
 use strongroom_client::Config;
 use strongroom_client::config::Environment;
+use strongroom_wire::message as wire;
 use zeroize::Zeroizing;
 
 use crate::clusters::ClusterSessions;
@@ -45,7 +46,12 @@ pub(crate) fn main(argv: Vec<OsString>) -> ExitCode {
 fn run_interactive(cluster: Option<&str>) -> Result<bool> {
     let mut terminal =
         Terminal::with_editor(interactive::completion(), interactive::is_safe_for_history)?;
-    let mut clusters = ClusterSessions::new(connect(cluster)?, Box::new(|id| connect(Some(id))));
+    let open = |cluster: Option<&str>| -> Result<Session> {
+        let mut session = connect(cluster)?;
+        session.set_workload_role(workload_role("CLOUDHSM", cluster)?);
+        Ok(session)
+    };
+    let mut clusters = ClusterSessions::new(open(cluster)?, Box::new(move |id| open(Some(id))));
     let person = terminal.is_interactive();
     let run = interactive::run(&mut clusters, &mut terminal, &mut std::io::stdout());
     // A person has seen what failed; a script learns it from the exit code.
@@ -60,12 +66,12 @@ fn single(
 ) -> Result<Value> {
     let between = command.between();
     let first = between.map_or(cluster, |between| Some(&*between.source_cluster_id));
-    let login = if command.needs_login() { of_environment("CLOUDHSM")? } else { None };
+    let login = if command.needs_login() { login_method("CLOUDHSM", first)? } else { None };
     let mut clusters = ClusterSessions::new(connect(first)?, Box::new(|id| connect(Some(id))));
     let logged_in = log_in(&mut clusters, first, login).and_then(|()| {
         let Some(between) = between else { return Ok(()) };
         let destination = Some(&*between.destination_cluster_id);
-        log_in(&mut clusters, destination, of_environment("DESTINATION_CLOUDHSM")?)
+        log_in(&mut clusters, destination, login_method("DESTINATION_CLOUDHSM", destination)?)
     });
     let result = logged_in.and_then(|()| clusters.run(command, first, terminal));
     clusters.close();
@@ -75,17 +81,55 @@ fn single(
 /// User, role and password.
 type Login = (String, Role, Password);
 
+/// How a single command logs in.
+enum LoginMethod {
+    Password(Login),
+    /// With the configured token or key.
+    Workload(wire::Role),
+}
+
+fn login_method(prefix: &str, cluster: Option<&str>) -> Result<Option<LoginMethod>> {
+    Ok(match workload_role(prefix, cluster)? {
+        Some(role) => Some(LoginMethod::Workload(role)),
+        // The variables may be incomplete because a token or key was meant to replace them.
+        None => of_environment(prefix)
+            .map_err(|error| load_config(cluster).err().unwrap_or(error))?
+            .map(LoginMethod::Password),
+    })
+}
+
+/// The role for the cluster's configured token or key. `None` if it has neither, or if `PREFIX_ROLE` is admin.
+fn workload_role(prefix: &str, cluster: Option<&str>) -> Result<Option<wire::Role>> {
+    // `connect` reports a configuration that does not load.
+    if !load_config(cluster).is_ok_and(|config| config.login.is_some()) {
+        return Ok(None);
+    }
+    let role = match std::env::var(format!("{prefix}_ROLE")) {
+        Ok(role) if !role.is_empty() => parse_role(prefix, &role)?.wire(),
+        _ => wire::Role::Unspecified,
+    };
+    Ok((role != wire::Role::Admin).then_some(role))
+}
+
 fn log_in(
     clusters: &mut ClusterSessions,
     cluster: Option<&str>,
-    login: Option<Login>,
+    login: Option<LoginMethod>,
 ) -> Result<()> {
-    let Some((user, role, password)) = login else { return Ok(()) };
-    clusters.session(cluster)?.login(&user, role, &password)
+    match login {
+        Some(LoginMethod::Password((user, role, password))) => {
+            clusters.session(cluster)?.login(&user, role, &password)?
+        }
+        Some(LoginMethod::Workload(role)) => {
+            clusters.session(cluster)?.set_workload_role(Some(role))
+        }
+        None => {}
+    }
+    Ok(())
 }
 
 /// User, role and password, as `CLOUDHSM_ROLE` and `CLOUDHSM_PIN` give them.
-pub type EnvironmentLogin = (String, strongroom_wire::message::Role, Zeroizing<Vec<u8>>);
+pub type EnvironmentLogin = (String, wire::Role, Zeroizing<Vec<u8>>);
 
 /// The login that `cloudhsm-cli` would use; `None` if neither variable is set.
 ///
@@ -105,12 +149,16 @@ fn of_environment(prefix: &str) -> Result<Option<Login>> {
     )
 }
 
-fn connect(cluster: Option<&str>) -> Result<Session> {
+fn load_config(cluster: Option<&str>) -> Result<Config> {
     let mut environment = Environment::current();
     if let Some(cluster) = cluster {
         environment.cluster = Some(cluster.to_owned());
     }
-    let client = crate::backend::connect(Config::load_from(&environment)?, crate::CLIENT_NAME)?;
+    Ok(Config::load_from(&environment)?)
+}
+
+fn connect(cluster: Option<&str>) -> Result<Session> {
+    let client = crate::backend::connect(load_config(cluster)?, crate::CLIENT_NAME)?;
     let session = Session::new(Box::new(client));
     session.check_cluster(cluster)?;
     Ok(session)
@@ -127,12 +175,16 @@ fn credentials(
         (Some(role), Some(pin)) => (role, pin),
         _ => bail!("Set both {prefix}_ROLE and {prefix}_PIN, or neither"),
     };
-    let role = Role::from_str(role, true)
-        .map_err(|_| usage!("{prefix}_ROLE must be crypto-user, admin or auditor"))?;
+    let role = parse_role(prefix, role)?;
     // The first colon separates: user names have none.
     let unclear = || usage!("{prefix}_PIN must be user:password");
     let (user, password) = pin.split_once(':').ok_or_else(unclear)?;
     Ok(Some((user.to_lowercase(), role, Password::new(password.as_bytes().to_vec()))))
+}
+
+fn parse_role(prefix: &str, role: &str) -> Result<Role> {
+    Role::from_str(role, true)
+        .map_err(|_| usage!("{prefix}_ROLE must be crypto-user, admin or auditor"))
 }
 
 fn finish(result: &Result<Value>) -> ExitCode {

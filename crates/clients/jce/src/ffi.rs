@@ -183,6 +183,16 @@ pub fn login<'a>(
 }
 
 #[jni_mangle("strongroom.jce.Native")]
+pub fn has_workload_credential<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) -> bool {
+    enter(env, |_| Ok(registry::find(hsm)?.config().login.is_some()))
+}
+
+#[jni_mangle("strongroom.jce.Native")]
+pub fn login_workload<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
+    enter(env, |_| Ok(registry::find(hsm)?.login_workload(Role::CryptoUser).map(drop)?));
+}
+
+#[jni_mangle("strongroom.jce.Native")]
 pub fn logout<'a>(env: EnvUnowned<'a>, _: JClass<'a>, hsm: jlong) {
     enter(env, |_| Ok(registry::find(hsm)?.logout()?));
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Once, RwLock};
 
 use cryptoki_sys::CKR_CRYPTOKI_NOT_INITIALIZED;
-use strongroom_client::config::LogConfig;
+use strongroom_client::config::{Environment, LogConfig};
 use strongroom_client::{Client, ClientOptions, Config};
 use strongroom_ffi_support::lock::{read, write};
 use strongroom_ffi_support::log;
@@ -36,6 +36,7 @@ pub(crate) fn open(described: Option<&str>, jar_dir: Option<String>) -> Result<i
         Some(text) => {
             let mut config = Config::parse(text, Path::new("CloudHsmProviderConfig"))?;
             config.source = None;
+            config.apply_login_variables(&Environment::current())?;
             config
         }
         None => Config::load()?,

@@ -50,6 +50,9 @@ impl Hsm {
     }
 
     fn log_in(&self) -> std::result::Result<(), Error> {
+        if self.client.config().login.is_some() {
+            return self.client.login_workload(Role::CryptoUser).map(drop);
+        }
         let credentials = credentials::find().map_err(Error::Config)?;
         self.client.login(&credentials.user, Role::CryptoUser, credentials.password.as_bytes())
     }

@@ -19,12 +19,13 @@ pub(crate) enum ErrorReason {
     Refused,
     WrongSignature,
     Internal,
+    WorkloadLogin,
 }
 
 impl ErrorReason {
     /// All reasons, with texts that say what happened and where to look. A colon would cut a text short in OpenSSL's
     /// output.
-    pub(crate) const ALL: [(Self, &CStr); 10] = [
+    pub(crate) const ALL: [(Self, &CStr); 11] = [
         (Self::Call, c"the HSM provider does not support this operation or parameter"),
         (
             Self::Configuration,
@@ -38,11 +39,15 @@ impl ErrorReason {
         (Self::Refused, c"the HSM refuses the request"),
         (Self::WrongSignature, c"the signature is wrong"),
         (Self::Internal, c"internal error in the HSM provider"),
+        (Self::WorkloadLogin, c"cannot log in with the token or key, run strongroom doctor"),
     ];
 
     /// The reason for a CKR_ value.
     fn of(status: u64) -> Self {
         match status {
+            CKR_USER_NOT_LOGGED_IN | CKR_PIN_INCORRECT if crate::hsm::has_workload_credential() => {
+                Self::WorkloadLogin
+            }
             CKR_USER_NOT_LOGGED_IN => Self::NoPin,
             CKR_PIN_INCORRECT
             | CKR_PIN_LOCKED

@@ -87,16 +87,22 @@ fn settings() -> Result<&'static Settings> {
     SETTINGS.get().ok_or_else(|| ProviderError::new(ErrorReason::Internal, message))
 }
 
-/// Whether a PIN was given, so that nobody has to be asked.
-pub(crate) fn has_pin() -> bool {
-    SETTINGS.get().is_some_and(|settings| settings.login.has_pin())
+/// Whether there is a PIN, token or key, so that nobody has to be asked.
+pub(crate) fn has_credential() -> bool {
+    has_workload_credential() || SETTINGS.get().is_some_and(|settings| settings.login.has_pin())
+}
+
+/// Whether a token or key is configured. It then replaces every PIN.
+pub(crate) fn has_workload_credential() -> bool {
+    let config = SETTINGS.get().and_then(|settings| settings.config.as_ref().ok());
+    config.is_some_and(|config| config.login.is_some())
 }
 
 /// The name of a key was read. A server still has its rights now, and no children: the login that is made here is
 /// theirs too. If that fails they try for themselves, and say why; the server starts.
 pub(crate) fn prepare() {
     let connection = CONNECTION.get();
-    if !has_pin() || connection.prepared.swap(true, Ordering::Relaxed) {
+    if !has_credential() || connection.prepared.swap(true, Ordering::Relaxed) {
         return;
     }
     if read(&connection.client).is_some() {
@@ -133,10 +139,10 @@ pub(crate) fn log_in_with(pin: &[u8]) -> Result<()> {
     log_in(|login| login.log_in_with(&client, pin))
 }
 
-/// This process's client, logged in if there is a PIN.
+/// This process's client, logged in if there is a PIN, token or key.
 fn connected() -> Result<Client> {
     let client = open()?;
-    if has_pin() {
+    if has_credential() {
         client.ensure_login(|| log_in(|login| login.log_in(&client)))?;
     }
     Ok(client)

@@ -55,15 +55,16 @@ impl SharedLogin {
         self.pin.get().is_some()
     }
 
-    /// Logs in unless another thread has: as another process did, else by the PIN. Pass the result to [`Self::leave`]
-    /// when the process ends.
+    /// Logs in unless another thread has: as another process did, else by the token, key or PIN. Pass the result to
+    /// [`Self::leave`] when the process ends.
     pub(crate) fn log_in(&self, client: &Client) -> Result<Option<SharedSlotVersion>> {
         if client.logged_in().is_some() {
             return Ok(None);
         }
-        let Some(pin) = self.pin.get() else {
+        let has_workload_credential = client.config().login.is_some();
+        if !has_workload_credential && !self.has_pin() {
             return Err(not_logged_in());
-        };
+        }
         if let Some((login, held)) = self.shared.take() {
             match client.resume(&login) {
                 Ok(()) => {
@@ -84,6 +85,11 @@ impl SharedLogin {
                 }
             }
         }
+        let Some(pin) = self.pin.get().filter(|_| !has_workload_credential) else {
+            // A refused token or key locks nobody out, so the next call tries again.
+            prove(client, &[])?;
+            return Ok(self.share(client));
+        };
         if self.refused.load(Ordering::Relaxed) {
             let cause =
                 self.refusal.get().map(|message| format!("{message}. ")).unwrap_or_default();

@@ -9,7 +9,7 @@ use strongroom_wire::message::Attribute;
 use zeroize::Zeroizing;
 
 use crate::error::{Result, bail};
-use crate::hsm::{Hsm, number};
+use crate::hsm::{Hsm, has_workload_credential, number};
 
 /// The longest PIN that is read from a file, in bytes; the HSM has its own limit.
 const PIN_BYTES_MAX: usize = 1024;
@@ -47,6 +47,8 @@ impl Uri {
         }
         for (name, value) in pairs(query, '&') {
             match name {
+                // The PIN's file may be gone, since nothing needs it.
+                "pin-value" | "pin-source" if has_workload_credential() => {}
                 "pin-value" => uri.pin = Some(Zeroizing::new(decoded(value?)?)),
                 "pin-source" => uri.pin = Some(pin_in(&decoded(value?)?)?),
                 _ => {}

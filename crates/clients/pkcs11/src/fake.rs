@@ -352,6 +352,14 @@ impl Hsm for FakeHsm {
         if password == PASSWORD { Ok(()) } else { Err(Ckr(CKR_PIN_INCORRECT)) }
     }
 
+    fn has_workload_credential(&self) -> bool {
+        false
+    }
+
+    fn login_workload(&self) -> Result<()> {
+        Err(Ckr(CKR_PIN_INCORRECT))
+    }
+
     fn logout(&self) -> Result<()> {
         let mut state = lock(&self.state);
         state.role = None;

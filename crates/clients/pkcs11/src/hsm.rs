@@ -4,7 +4,7 @@
 //! process behind them. The one real implementation is [`strongroom_client::Client`].
 
 use cryptoki_sys::*;
-use strongroom_client::{Call, Client, Pipeline};
+use strongroom_client::{Call, Client, Error, Pipeline};
 use strongroom_wire::message::{Operation, Outcome, Personality, Role};
 
 use crate::error::{Ckr, Result};
@@ -24,6 +24,10 @@ pub(crate) trait Hsm: Send + Sync {
     fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<()>;
     /// Whether a password is right, without touching the application's login. Counts as an attempt.
     fn prove(&self, user: &str, role: Role, password: &[u8]) -> Result<()>;
+    /// Whether a token or key is configured. It then replaces the user's PIN.
+    fn has_workload_credential(&self) -> bool;
+    /// Logs the application in with that token or key.
+    fn login_workload(&self) -> Result<()>;
     /// Logs the application out, on all its connections.
     fn logout(&self) -> Result<()>;
     /// The role of the application's login.
@@ -54,6 +58,20 @@ impl Hsm for Client {
         let client = Client::open(self.config().clone(), PROGRAM)?;
         client.login(user, role, password)?;
         Ok(client.logout()?)
+    }
+
+    fn has_workload_credential(&self) -> bool {
+        self.config().login.is_some()
+    }
+
+    fn login_workload(&self) -> Result<()> {
+        // CKR_PIN_INCORRECT does not explain a refused token, so the cause must be in the log.
+        Client::login_workload(self, Role::CryptoUser).inspect_err(|error| {
+            if matches!(error, Error::Hsm { status: CKR_PIN_INCORRECT, .. }) {
+                tracing::error!("{error}");
+            }
+        })?;
+        Ok(())
     }
 
     fn logout(&self) -> Result<()> {

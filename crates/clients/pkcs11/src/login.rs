@@ -50,7 +50,10 @@ pub(crate) fn login(
     pin: &[u8],
 ) -> Result<()> {
     if user_type == CKU_CONTEXT_SPECIFIC {
-        return confirm(session, pin);
+        return confirm(session, || {
+            let credentials = credentials(session.module.is_cloudhsm(), CKU_USER, pin)?;
+            session.module.hsm.prove(&credentials.user, credentials.role, &credentials.password)
+        });
     }
     let cloudhsm = session.module.is_cloudhsm();
     let credentials = match user {
@@ -60,23 +63,45 @@ pub(crate) fn login(
         }
         _ => credentials(cloudhsm, user_type, pin)?,
     };
+    begin(session, credentials.role, || {
+        session.module.hsm.login(&credentials.user, credentials.role, &credentials.password)
+    })
+}
+
+/// Whether a configured token or key replaces the PIN of this user type.
+pub(crate) fn ignores_pin(module: &Module, user_type: CK_USER_TYPE) -> bool {
+    matches!(user_type, CKU_USER | CKU_CONTEXT_SPECIFIC) && module.hsm.has_workload_credential()
+}
+
+/// C_Login and C_LoginUser where [`ignores_pin`] holds.
+pub(crate) fn login_workload(session: &Session<'_>, user_type: CK_USER_TYPE) -> Result<()> {
+    let hsm = &session.module.hsm;
+    match user_type {
+        // No key of a cluster has CKA_ALWAYS_AUTHENTICATE, so `confirm` finds no operation that waits for a PIN.
+        CKU_CONTEXT_SPECIFIC => confirm(session, || Err(Ckr(CKR_PIN_INCORRECT))),
+        _ => begin(session, Role::CryptoUser, || hsm.login_workload()),
+    }
+}
+
+/// Runs `log_in` if the sessions' state allows a login in this role.
+fn begin(session: &Session<'_>, role: Role, log_in: impl FnOnce() -> Result<()>) -> Result<()> {
     let sessions = &session.module.sessions;
     let _order = sessions.in_order();
     match session.module.hsm.role() {
-        Some(role) if role == credentials.role => return Err(Ckr(CKR_USER_ALREADY_LOGGED_IN)),
+        Some(present) if present == role => return Err(Ckr(CKR_USER_ALREADY_LOGGED_IN)),
         Some(_) => return Err(Ckr(CKR_USER_ANOTHER_ALREADY_LOGGED_IN)),
         None => {}
     }
-    if credentials.role == Role::Admin && sessions.any_read_only() {
+    if role == Role::Admin && sessions.any_read_only() {
         return Err(Ckr(CKR_SESSION_READ_ONLY_EXISTS));
     }
     session.module.forget_objects();
-    session.module.hsm.login(&credentials.user, credentials.role, &credentials.password)
+    log_in()
 }
 
 /// C_Login with CKU_CONTEXT_SPECIFIC: the PIN again, for the operation that a key with
 /// CKA_ALWAYS_AUTHENTICATE was given to (PKCS#11 2.40, section 4.8).
-fn confirm(session: &Session<'_>, pin: &[u8]) -> Result<()> {
+fn confirm(session: &Session<'_>, prove: impl FnOnce() -> Result<()>) -> Result<()> {
     let _order = session.module.sessions.in_order();
     if session.module.hsm.role() != Some(Role::CryptoUser) {
         return Err(Ckr(CKR_USER_NOT_LOGGED_IN));
@@ -85,8 +110,7 @@ fn confirm(session: &Session<'_>, pin: &[u8]) -> Result<()> {
     if !operations.wait_for_pin() {
         return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
     }
-    let credentials = credentials(session.module.is_cloudhsm(), CKU_USER, pin)?;
-    session.module.hsm.prove(&credentials.user, credentials.role, &credentials.password)?;
+    prove()?;
     operations.pin_was_given();
     Ok(())
 }

@@ -76,13 +76,19 @@ pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
     } else {
         (PIN_BYTES_MIN, PIN_BYTES_MAX)
     };
+    // With a token or key, programs should neither prompt for a PIN nor reject a short one.
+    let (pin_min, login_flag) = if module.hsm.has_workload_credential() {
+        (0, CKF_PROTECTED_AUTHENTICATION_PATH)
+    } else {
+        (pin_min, 0)
+    };
     let count = |number: usize| narrow(number as u64);
     let info = CK_TOKEN_INFO {
         label: label(&token.label),
         manufacturerID: padded(MANUFACTURER),
         model: padded(MODEL),
         serialNumber: padded(&token.serial_number),
-        flags: token_flags(&token),
+        flags: token_flags(&token) | login_flag,
         ulMaxSessionCount: count(SESSIONS_MAX),
         ulSessionCount: count(sessions),
         ulMaxRwSessionCount: count(SESSIONS_MAX),

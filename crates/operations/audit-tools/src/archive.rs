@@ -15,6 +15,7 @@ use strongroom_provisioner::directory::create_private_dir;
 use strongroom_provisioner::{Error, Progress, Result, usage};
 use strongroom_wire::message::{AuditStatusReply, PruneAudit};
 
+use crate::login::LoginError;
 use crate::{AuditLogAccess, export, verify};
 
 /// A file's name has this many bytes of the chain's id and of its last hash.
@@ -36,7 +37,7 @@ pub struct ArchiveSettings<'a> {
 pub fn run(
     settings: &ArchiveSettings<'_>,
     trust: TrustAnchors,
-    connect: impl Fn() -> Result<Client>,
+    connect: impl Fn() -> std::result::Result<Client, LoginError>,
     progress: &Progress,
 ) -> Result {
     let mut archive = AuditArchive::open(settings.destination.into(), trust, progress)?;
@@ -48,13 +49,8 @@ pub fn run(
                 client.log_out_at_once();
                 result
             }
-            // Repeating a wrong password would lock the user out.
-            Err(Error::Client(error))
-                if error.ckr() == strongroom_client::pkcs11::CKR_DEVICE_ERROR =>
-            {
-                Err(error.into())
-            }
-            Err(error) => return Err(error),
+            Err(error) if error.may_retry => Err(error.into()),
+            Err(error) => return Err(error.into()),
         };
         let Some(seconds) = settings.interval_seconds.filter(|&seconds| seconds > 0) else {
             return result;

@@ -88,8 +88,11 @@ struct PasswordOptions {
 pub(crate) fn run(options: &ImportOptions) -> Result {
     memory::harden_process().map_err(Error::io("cannot disable core dumps"))?;
     memory::wipe_freed_blocks();
-    let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).map_err(|_| {
-        usage!("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN")
+    let pin = std::env::var("CLOUDHSM_PIN").map(Zeroizing::new).or_else(|_| {
+        if options.into_token.is_none() && Config::load()?.login.is_some() {
+            return Ok(Zeroizing::default());
+        }
+        Err(usage!("set CLOUDHSM_PIN to user:password of the crypto user who will own the keys, or to a local token's PIN"))
     })?;
     // Afterwards all keys are wrapped, and the secrets that last the whole run are in locked pages.
     let (inventory, was_locked) = memory::with_locked_heap(|| options.source.read());

@@ -6,6 +6,7 @@
 //! - `mtls`: trust anchors, certificates of clients, enforcement.
 //! - `password_rotation`: a new password while programs use the previous one.
 //! - `auditor`: the role that only reads audit logs.
+//! - `workload_programs`: programs that log in by a token or a key.
 //! - `users`: kills and cuts while users change, and a thousand wrong logins at once.
 
 mod auditor;
@@ -15,6 +16,7 @@ mod mtls;
 mod password_rotation;
 mod quorum;
 mod users;
+pub(crate) mod workload_programs;
 
 use std::path::Path;
 

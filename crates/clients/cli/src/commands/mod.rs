@@ -2,7 +2,7 @@
 //! a [`PasswordPrompt`].
 //!
 //! - `cluster`, `mtls`, `security_domain`: `cluster …`.
-//! - `users`, `quorum`, `tokens`: `user …`, `quorum …`, and their token files.
+//! - `users`, `workloads`, `quorum`, `tokens`: `user …`, `quorum …`, and their token files.
 //! - `keys`, `generate`, `import`, `wrapping`, `rules`, `attest`, `replicate`, `wallets`: `key …`.
 //! - `crypto`: `crypto …`. `files`: the input files of all commands.
 
@@ -21,6 +21,7 @@ mod security_domain;
 mod tokens;
 mod users;
 mod wallets;
+mod workloads;
 pub(crate) mod wrapping;
 
 use serde_json::{Value, json};
@@ -50,12 +51,41 @@ pub(crate) struct Session {
     name: String,
     /// The approvals and key access for the running command.
     options: CallOptions,
+    /// If set, commands log in with the configured token or key, in this role.
+    workload_role: Option<wire::Role>,
+    /// Set from `login` until `logout`. After a failed `login`, a script must not continue as the token's user.
+    has_explicit_login: bool,
 }
 
 impl Session {
     /// Nobody is logged in yet.
     pub(crate) fn new(backend: Box<dyn Backend>) -> Self {
-        Self { backend, role: None, name: String::new(), options: CallOptions::default() }
+        Self {
+            backend,
+            role: None,
+            name: String::new(),
+            options: CallOptions::default(),
+            workload_role: None,
+            has_explicit_login: false,
+        }
+    }
+
+    /// Sets the role for logins with the configured token or key; `None` turns them off.
+    pub(crate) fn set_workload_role(&mut self, role: Option<wire::Role>) {
+        self.workload_role = role;
+    }
+
+    /// Logs in with the configured token or key, if it applies and nobody is logged in.
+    fn login_workload(&mut self) -> Result<()> {
+        if let Some(role) = self.workload_role
+            && self.role.is_none()
+            && !self.has_explicit_login
+        {
+            let user = self.backend.login_workload(role)?;
+            self.role = Some(role_of(user.role)?);
+            self.name = user.name;
+        }
+        Ok(())
     }
 
     /// The cluster's id.
@@ -140,6 +170,9 @@ impl Session {
         command: &Command,
         prompt: &mut dyn PasswordPrompt,
     ) -> Result<Value> {
+        if command.needs_login() {
+            self.login_workload()?;
+        }
         if command.needs_login() && self.role.is_none() {
             bail!(
                 "Not logged in. Use login in an interactive session, or set CLOUDHSM_ROLE and \
@@ -161,6 +194,7 @@ impl Session {
     fn run_command(&mut self, command: &Command, prompt: &mut dyn PasswordPrompt) -> Result<Value> {
         match command {
             Command::Login { credentials, factor } => {
+                self.has_explicit_login = true;
                 let password = asked(&credentials.password, prompt, false)?;
                 let user = &credentials.user;
                 match factor {
@@ -173,6 +207,7 @@ impl Session {
                 Ok(users::shown(user))
             }
             Command::Logout => {
+                self.has_explicit_login = false;
                 self.backend.logout()?;
                 self.role = None;
                 Ok(json!("Logout successful"))

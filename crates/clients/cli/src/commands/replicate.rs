@@ -16,7 +16,8 @@ pub(crate) fn run(
     source: &mut Session,
     destination: &mut Session,
 ) -> Result<Value> {
-    for session in [&*source, &*destination] {
+    for session in [&mut *source, &mut *destination] {
+        session.login_workload()?;
         if session.user().is_none() {
             let cluster = session.cluster_id();
             bail!(

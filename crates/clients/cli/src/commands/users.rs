@@ -2,9 +2,11 @@
 
 use serde_json::{Map, Value, json};
 use strongroom_client::Call as _;
-use strongroom_wire::message::{ChangePassword, CreateUser, DeleteUser, Role, RotatePassword};
+use strongroom_wire::message::{
+    ChangePassword, CreateUser, DeleteUser, DisablePassword, Role, RotatePassword,
+};
 
-use super::{PasswordPrompt, Session, asked, quorum};
+use super::{PasswordPrompt, Session, asked, quorum, workloads};
 use crate::error::{Result, usage};
 use crate::grammar::{ChangeMfaCommand, ChangeQuorumCommand, Credentials, UserArg, UserCommand};
 use crate::times;
@@ -50,6 +52,16 @@ pub(super) fn run(
             let delete = DeleteUser { user: user.username.clone(), role: user.role.wire().into() };
             session.delete_user(delete)?;
             Ok(shown(user))
+        }
+        UserCommand::Issuer(command) => workloads::issuer(session, command),
+        UserCommand::Binding(command) => workloads::binding(session, command),
+        UserCommand::DisablePassword { user, .. } => {
+            let role = user.role.wire();
+            session.disable_password(DisablePassword {
+                user: user.username.clone(),
+                role: role.into(),
+            })?;
+            Ok(json!({ "username": user.username, "role": role_name(role) }))
         }
         UserCommand::Replicate { .. } => {
             Err(usage!("replicate requires --source-cluster-id and --destination-cluster-id"))
@@ -99,6 +111,9 @@ fn all(session: &mut Session, quorum: bool) -> Result<Vec<Value>> {
         shown.insert("mfa".into(), if user.mfa { enabled() } else { json!([]) });
         if user.quorum || quorum {
             shown.insert("quorum".into(), if user.quorum { enabled() } else { json!([]) });
+        }
+        if user.password_disabled {
+            shown.insert("password".into(), json!("disabled"));
         }
         if user.previous_password_until_ms != 0 {
             let until = times::shown(user.previous_password_until_ms);

@@ -358,6 +358,20 @@ mod tests {
     }
 
     #[test]
+    fn workload_credential_is_kept() {
+        for member in ["login_token_file", "login_key_file"] {
+            let folder = Folder::new(member);
+            let configure = |options| folder.configure(options, &|_, _| Ok(identity(7))).unwrap();
+            configure("-a 127.0.1.10 --hsm-ca-cert CA");
+            let mut json = folder.json();
+            json["clusters"][0]["cluster"][member] = "/run/credential".into();
+            std::fs::write(folder.0.join("client.json"), json.to_string()).unwrap();
+            configure("-a 127.0.2.10 --log-level debug");
+            assert_eq!(folder.json()["clusters"][0]["cluster"][member], "/run/credential");
+        }
+    }
+
+    #[test]
     fn a_self_contained_file_keeps_its_ca_and_goes_on_following_the_sequence() {
         let folder = Folder::new("self-contained");
         let mut document = ConfigDocument::new(folder.0.join("client.json"));

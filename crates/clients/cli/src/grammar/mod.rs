@@ -13,6 +13,7 @@ mod rules;
 mod security_domain;
 mod values;
 mod wallets;
+mod workloads;
 mod wrapping;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +29,7 @@ pub(crate) use rules::*;
 pub(crate) use security_domain::SecurityDomainCommand;
 pub(crate) use values::*;
 pub(crate) use wallets::{Bip32Args, DeriveCommand, TaprootArgs, WalletCurve};
+pub(crate) use workloads::*;
 pub(crate) use wrapping::*;
 
 /// Manage the users and keys of a cluster of HSMs.
@@ -201,6 +203,19 @@ pub(crate) enum UserCommand {
     /// Change a user's key for approvals.
     #[command(subcommand)]
     ChangeQuorum(ChangeQuorumCommand),
+    /// The issuers whose tokens can log in.
+    #[command(subcommand)]
+    Issuer(IssuerCommand),
+    /// The tokens' subjects and the keys that log in without a password.
+    #[command(subcommand)]
+    Binding(BindingCommand),
+    /// Delete a user's password, and end the logins made with it. `user change-password` sets a new one.
+    DisablePassword {
+        #[command(flatten)]
+        user: WorkloadUserArg,
+        #[command(flatten)]
+        approval: ApprovalArg,
+    },
     /// Delete a user.
     Delete {
         #[command(flatten)]
@@ -223,10 +238,23 @@ impl UserCommand {
             Self::Create { approval, .. }
             | Self::ChangePassword { approval, .. }
             | Self::Delete { approval, .. }
+            | Self::DisablePassword { approval, .. }
+            | Self::Issuer(
+                IssuerCommand::Set(IssuerArgs { approval, .. })
+                | IssuerCommand::Remove { approval, .. },
+            )
+            | Self::Binding(
+                BindingCommand::Add(BindingArgs { approval, .. })
+                | BindingCommand::Remove { approval, .. },
+            )
             | Self::ChangeMfa(ChangeMfaCommand::TokenSign(ChangeMfaArgs { approval, .. })) => {
                 &approval.approval
             }
-            Self::List | Self::ChangeQuorum(_) | Self::Replicate { .. } => &None,
+            Self::List
+            | Self::Issuer(IssuerCommand::List)
+            | Self::Binding(BindingCommand::List)
+            | Self::ChangeQuorum(_)
+            | Self::Replicate { .. } => &None,
         }
     }
 }
@@ -403,6 +431,14 @@ mod tests {
             "cloudhsm-cli login --username a --role root",
             "cloudhsm-cli user change-password --username a --role admin --keep-previous 24",
             "cloudhsm-cli user change-password --username a --role admin --keep-previous 1h --deregister-mfa",
+            "cloudhsm-cli user issuer set --name n --issuer u",
+            "cloudhsm-cli user issuer set --name n --issuer u --keys f --jwks-url u",
+            "cloudhsm-cli user issuer set --name n --issuer u --keys f --jwks-ca f",
+            "cloudhsm-cli user binding add --username a",
+            "cloudhsm-cli user binding add --username a --issuer n",
+            "cloudhsm-cli user binding add --username a --issuer n --subject s --kms-role=",
+            "cloudhsm-cli user binding add --username a --public-key f --kms-role r",
+            "cloudhsm-cli user disable-password --username a --role admin",
             "cloudhsm-cli key delete",
             "cloudhsm-cli cluster join-policy set --policy quorum",
             "cloudhsm-cli cluster join approve --fingerprint abcd",

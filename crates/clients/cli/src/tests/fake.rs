@@ -285,6 +285,7 @@ impl State {
                     mfa: false,
                     quorum: user == "approver",
                     previous_password_until_ms: 0,
+                    password_disabled: false,
                 };
                 let users = self.users.iter().enumerate().map(reply).collect();
                 Some(Outcome::Users(UsersReply { users }))
@@ -414,6 +415,10 @@ impl Backend for Fake {
         state.passwords.push(password.to_vec());
         state.login = Some(user.to_owned());
         Ok(())
+    }
+
+    fn login_workload(&mut self, _: Role) -> Result<strongroom_client::WorkloadUser, Error> {
+        Err(Error::usage("no token or key is configured"))
     }
 
     fn logout(&mut self) -> Result<(), Error> {

@@ -119,11 +119,11 @@ unsafe extern "C" fn load(
     })
 }
 
-/// Logs in with the URI's PIN, else CLOUDHSM_PIN, else a prompt.
+/// Logs in with the URI's PIN, else CLOUDHSM_PIN, else a prompt. A configured token or key replaces all three.
 fn log_in(uri: &Uri, ask: impl FnOnce() -> Option<Zeroizing<Vec<u8>>>) -> Result<()> {
     match &uri.pin {
         Some(pin) => hsm::log_in_with(pin),
-        None if hsm::has_pin() => Ok(()),
+        None if hsm::has_credential() => Ok(()),
         None => ask().map_or(Ok(()), |pin| hsm::log_in_with(&pin)),
     }
 }

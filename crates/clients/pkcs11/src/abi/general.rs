@@ -328,6 +328,9 @@ pub(crate) unsafe extern "C" fn C_Login(
     pin_length: CK_ULONG,
 ) -> CK_RV {
     with_session("C_Login", session, |session| {
+        if login::ignores_pin(session.module, user_type) {
+            return login::login_workload(session, user_type);
+        }
         // SAFETY: PKCS#11's contract.
         let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;
@@ -349,6 +352,9 @@ pub(crate) unsafe extern "C" fn C_LoginUser(
     user_length: CK_ULONG,
 ) -> CK_RV {
     with_session("C_LoginUser", session, |session| {
+        if login::ignores_pin(session.module, user_type) {
+            return login::login_workload(session, user_type);
+        }
         // SAFETY: PKCS#11's contract.
         let pin = unsafe { InputBuffer::required(pin, pin_length)? };
         let pin = pin.at_most(PIN_BYTES_MAX, CKR_PIN_INCORRECT)?;

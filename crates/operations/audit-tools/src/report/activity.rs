@@ -117,6 +117,17 @@ fn changes(summary: &LogSummary) -> ReportSection {
                 .filter(|name| !name.is_empty())
                 .cloned(),
         );
+        if let Some(workload) = &change.workload {
+            let parts = [
+                ("issuer ", &workload.issuer_name),
+                ("", &workload.issuer),
+                ("subject ", &workload.subject),
+                ("KMS role ", &workload.kms_role),
+                ("", &workload.detail),
+            ];
+            let parts = parts.iter().filter(|(_, text)| !text.is_empty());
+            about.extend(parts.map(|(label, text)| format!("{label}{text}")));
+        }
         let by = match change.actor() {
             ActorKind::Login => &change.user_name,
             ActorKind::System if !change.user_name.is_empty() => &change.user_name,

@@ -8,7 +8,7 @@ use strongroom_audit::json::time;
 use strongroom_vault::Role;
 
 use super::summary::Inventory;
-use super::{DAY_MS, ReportSection, reference};
+use super::{DAY_MS, ReportSection, reference, workloads};
 use crate::report::summary::{LogSummary, RecordLocation};
 
 const USES: [&str; 9] = [
@@ -23,15 +23,17 @@ const USES: [&str; 9] = [
     "decapsulate",
 ];
 
-pub(crate) fn sections(summary: &LogSummary, inventory: &Inventory) -> [ReportSection; 6] {
-    [
+pub(crate) fn sections(summary: &LogSummary, inventory: &Inventory) -> Vec<ReportSection> {
+    let mut sections = vec![
         duties(summary, inventory),
         hsms(summary, inventory),
         users(summary, inventory),
         keys(inventory),
         ages(summary, inventory),
         algorithms(inventory),
-    ]
+    ];
+    sections.extend(workloads::sections(inventory));
+    sections
 }
 
 fn duties(summary: &LogSummary, Inventory { at, cluster, .. }: &Inventory) -> ReportSection {

@@ -1,12 +1,13 @@
 //! `strongroom report`: what a reviewer asks for, from signed audit logs alone. It asks no HSM.
 //!
-//! `summary` reads and verifies the logs. `holdings` (from an inventory) and `activity` (from the period's records) turn
-//! it into [`ReportSection`]s, which are printed as JSON or by `html`. Every row names the record behind it.
+//! `summary` reads and verifies the logs. `holdings` and `workloads` (from an inventory) and `activity` (from the period's
+//! records) turn it into [`ReportSection`]s, which are printed as JSON or by `html`. Every row names the record behind it.
 
 mod activity;
 mod holdings;
 mod html;
 mod summary;
+mod workloads;
 
 use std::path::PathBuf;
 

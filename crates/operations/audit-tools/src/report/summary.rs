@@ -183,7 +183,8 @@ impl LogSummary {
                 *last = at.max(*last);
             }
             _ if !self.period.contains(&at.time_ms) => {}
-            "login" => {
+            "renew-login" | "assume-kms-role" if is_done => {}
+            "login" | "renew-login" | "assume-kms-role" => {
                 let address = change
                     .peer
                     .parse::<std::net::SocketAddr>()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_client::config::{Config, ServerAddress};
+use strongroom_client::config::{Config, ServerAddress, WorkloadCredential};
 use strongroom_client::pin::user_and_password;
 use strongroom_client::pkcs11::{CKR_PIN_INCORRECT, CKR_PIN_LOCKED};
 use strongroom_client::{Call as _, Client, Error};
@@ -45,7 +45,12 @@ pub(crate) fn check(
             return Vec::new();
         }
     };
-    log_in(&client, &info, request, report);
+    match (&client.config().login, workload_role()) {
+        (Some(credential), Some(role)) => {
+            log_in_workload(&client, &info, credential, role, request.label, report)
+        }
+        _ => log_in(&client, &info, request, report),
+    }
     let serving = info.members.iter().filter(|member| !member.witness);
     serving
         .filter_map(|member| {
@@ -92,6 +97,55 @@ fn log_in(
     report.add(Finding::good("login", &user));
     available(client, info, Some((&user, role)), label, report);
     let _ = client.logout();
+}
+
+/// The role in which `cloudhsm-cli` uses a token or key. `None` for an admin, and for a role that it refuses.
+fn workload_role() -> Option<Role> {
+    match std::env::var("CLOUDHSM_ROLE").unwrap_or_default().to_lowercase().as_str() {
+        "" => Some(Role::Unspecified),
+        "crypto-user" | "crypto_user" => Some(Role::CryptoUser),
+        "auditor" => Some(Role::Auditor),
+        _ => None,
+    }
+}
+
+fn log_in_workload(
+    client: &Client,
+    info: &ClusterInfoReply,
+    credential: &WorkloadCredential,
+    role: Role,
+    label: Option<&str>,
+    report: &mut DoctorReport,
+) {
+    match client.login_workload(role) {
+        Ok(user) => {
+            report.add(Finding::good("login", format!("{}, with {credential}", user.name)));
+            available(client, info, Some((&user.name, user.role)), label, report);
+            let _ = client.logout();
+        }
+        Err(error) => report.add(Finding::failed(
+            "login",
+            error.to_string(),
+            workload_cure(credential, &error),
+        )),
+    }
+}
+
+fn workload_cure(credential: &WorkloadCredential, error: &Error) -> &'static str {
+    let is_token = matches!(credential, WorkloadCredential::TokenFile(_));
+    match error {
+        _ if error.ckr() != CKR_PIN_INCORRECT => "see the HSM's message",
+        // The HSM's message has the cure for each cause.
+        Error::Hsm { .. } => {
+            "see the HSM's message. An admin sees what may log in with `cloudhsm-cli user binding list`"
+        }
+        _ if is_token => {
+            "set STRONGROOM_LOGIN_TOKEN_FILE or login_token_file to a readable file with a JWT"
+        }
+        _ => {
+            "set STRONGROOM_LOGIN_KEY_FILE or login_key_file to a readable file with an unencrypted private key"
+        }
+    }
 }
 
 /// Whether there are keys, and enough HSMs to keep them.

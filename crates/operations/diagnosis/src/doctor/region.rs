@@ -45,7 +45,9 @@ pub(crate) fn forwarded_config(cluster_dir: &ClusterDir, config: &Config) -> Opt
     let mut locations = description.hsms.iter().filter_map(HsmDescription::location);
     let is_own = config.source.as_ref() == Some(&cluster_dir.client_config());
     if is_own && locations.any(|location| location.via.is_some()) {
-        client_config::read(cluster_dir).ok()
+        let mut forwarded = client_config::read(cluster_dir).ok()?;
+        forwarded.login.clone_from(&config.login);
+        Some(forwarded)
     } else {
         None
     }

@@ -17,6 +17,7 @@ public final class Hsm {
     private final long number;
     private final boolean looksAtKeys;
     private final boolean takesKeysOut;
+    private final boolean hasWorkloadCredential;
     final SessionKeys sessionKeys = new SessionKeys(this);
 
     /** Rises with each login. */
@@ -26,6 +27,7 @@ public final class Hsm {
         this.number = number;
         looksAtKeys = Native.looksAtKeys(number);
         takesKeysOut = Native.takesKeysOut(number);
+        hasWorkloadCredential = Native.hasWorkloadCredential(number);
     }
 
     /** The cluster that a program describes; with null, that of this process's configuration. */
@@ -48,7 +50,12 @@ public final class Hsm {
         Native.close(number);
     }
 
-    /** Logs a crypto user in. */
+    /** Whether a token or key is configured. It then replaces user and password. */
+    public boolean hasWorkloadCredential() {
+        return hasWorkloadCredential;
+    }
+
+    /** Logs a crypto user in; with null, by the configured token or key. */
     public synchronized void login(Credentials credentials) throws LoginException {
         try {
             logIn(credentials);
@@ -83,18 +90,22 @@ public final class Hsm {
 
     private void logIn(Credentials credentials) {
         try (credentials) {
-            Native.login(number, credentials.user(), credentials.password());
+            if (credentials == null) {
+                Native.loginWorkload(number);
+            } else {
+                Native.login(number, credentials.user(), credentials.password());
+            }
             login++;
         }
     }
 
-    /** Logs in as system properties or environment say, if nobody has logged in since login {@code seen}. */
+    /** Logs in without a call of the program, if nobody has logged in since login {@code seen}. */
     private synchronized void logInAgain(int seen) {
         if (login != seen) {
             return;
         }
-        Credentials credentials = Credentials.implicit();
-        if (credentials == null) {
+        Credentials credentials = hasWorkloadCredential ? null : Credentials.implicit();
+        if (credentials == null && !hasWorkloadCredential) {
             throw new AuthenticationException(
                     "nobody is logged in: call the provider's login, or set HSM_USER and HSM_PASSWORD",
                     AuthenticationExceptionCause.UNAUTHENTICATED, null);
@@ -106,8 +117,9 @@ public final class Hsm {
             }
             logIn(credentials);
         } catch (HsmException e) {
+            String context = hasWorkloadCredential ? "" : "cannot log in with HSM_USER and HSM_PASSWORD: ";
             throw new AuthenticationException(
-                    "cannot log in with HSM_USER and HSM_PASSWORD: " + e.getMessage(),
+                    context + e.getMessage(),
                     AuthenticationExceptionCause.INVALID_CREDENTIALS, e);
         }
     }
@@ -125,8 +137,16 @@ public final class Hsm {
             if (e.status() != Ck.CKR_USER_NOT_LOGGED_IN) {
                 throw e;
             }
+            checkRenewal(seen, e);
             logInAgain(seen);
             return request.get();
+        }
+    }
+
+    /** Reports a refused token or key without a logout, which would destroy session keys. The next request retries. */
+    private synchronized void checkRenewal(int seen, HsmException e) {
+        if (hasWorkloadCredential && login == seen && Native.isLoggedIn(number)) {
+            throw new AuthenticationException(e.getMessage(), AuthenticationExceptionCause.INVALID_CREDENTIALS, e);
         }
     }
 

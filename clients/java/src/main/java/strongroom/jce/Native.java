@@ -24,6 +24,10 @@ final class Native {
 
     static native void login(long hsm, byte[] user, byte[] password);
 
+    static native boolean hasWorkloadCredential(long hsm);
+
+    static native void loginWorkload(long hsm);
+
     static native void logout(long hsm);
 
     static native boolean isLoggedIn(long hsm);

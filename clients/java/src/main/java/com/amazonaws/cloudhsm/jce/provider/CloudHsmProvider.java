@@ -76,10 +76,14 @@ public final class CloudHsmProvider extends AuthProvider implements AutoCloseabl
 
     /**
      * Logs a crypto user in. The handler answers a {@link PasswordCallback} with {@code user:password}, or an
-     * {@link AuthenticationStrategyCallback}.
+     * {@link AuthenticationStrategyCallback}. With a configured token or key, no handler is called.
      */
     @Override
     public void login(Subject subject, CallbackHandler given) throws LoginException {
+        if (hsm.hasWorkloadCredential()) {
+            hsm.login(null);
+            return;
+        }
         CallbackHandler asked = given == null ? handler : given;
         if (asked == null) {
             throw new LoginException("login needs a CallbackHandler that supplies user and password");
