@@ -24,6 +24,7 @@ mod report;
 mod sides;
 mod start;
 mod tls;
+mod tokens;
 mod wallets;
 
 use std::process::ExitCode;

@@ -104,6 +104,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let jce = if wanted("jce") { jce::run()? } else { Value::Null };
     let tls = if wanted("tls") { tls::run()? } else { Value::Null };
     let programs = if wanted("programs") { crate::programs::run()? } else { Value::Null };
+    let tokens = if wanted("tokens") { crate::tokens::run()? } else { Value::Null };
     let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
     let wallet_memory =
         if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
@@ -114,6 +115,7 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
         "kms": kms, "kmip": kmip,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
         "tls": tls, "programs": programs, "contention": contention, "wallet_memory": wallet_memory,
+        "tokens": tokens,
     });
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());

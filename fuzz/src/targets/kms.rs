@@ -1,4 +1,4 @@
-//! The KMS gateway's own parsers: key policies, the Kubernetes plugin's framing, and an emulator's seeds and forms.
+//! The KMS gateway's own parsers: key policies, the Kubernetes plugin's framing, STS's forms and tokens, and an emulator's seeds.
 
 use strongroom_kms::fuzzing;
 
@@ -55,6 +55,19 @@ pub(super) fn seed_file_seeds() -> Vec<Vec<u8>> {
         ),
     ];
     seeds.map(String::into_bytes).into()
+}
+
+/// No session token verifies but the one that was signed.
+pub(super) fn session_token(data: &[u8]) -> bool {
+    let Some(is_valid) = std::str::from_utf8(data).ok().and_then(fuzzing::session_token) else {
+        return false;
+    };
+    assert_eq!(is_valid, data == fuzzing::sample_session_token().as_bytes());
+    true
+}
+
+pub(super) fn session_token_seeds() -> Vec<Vec<u8>> {
+    vec![fuzzing::sample_session_token().into_bytes()]
 }
 
 /// A form is read or refused.

@@ -18,6 +18,7 @@ mod seal;
 mod server;
 mod state;
 mod store;
+mod tokens;
 mod vault;
 mod wallets;
 mod wire;
@@ -85,6 +86,8 @@ targets! {
     "bip32-path", 20_000: wallets::path, wallets::path_seeds;
     "bip32-xpub", 10_000: wallets::xpub, wallets::xpub_seeds;
     "engine-ticket", 5_000: engine::ticket, engine::ticket_seeds;
+    "login-token", 5_000: tokens::token, tokens::token_seeds;
+    "issuer-keys", 5_000: tokens::key_set, tokens::key_set_seeds;
     "engine-body", 10_000: engine::body, engine::body_seeds;
     "engine-session-object", 10_000: engine::session_object, engine::session_object_seeds;
     "engine-verifier", 20_000: engine::verifier, engine::verifier_seeds;
@@ -111,6 +114,7 @@ targets! {
     "kms-kubernetes", 20_000: kms::kubernetes, kms::kubernetes_seeds;
     "kms-seed", 3_000: kms::seed_file, kms::seed_file_seeds;
     "kms-sts", 10_000: kms::sts_form, kms::sts_form_seeds;
+    "kms-session", 10_000: kms::session_token, kms::session_token_seeds;
     "import-ber", 10_000: import::ber, import::ber_seeds;
     "import-key-file", 1_000: import::key_file, import::key_file_seeds;
     "import-openssh", 200: import::openssh, import::openssh_seeds;

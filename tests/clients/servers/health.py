@@ -50,6 +50,13 @@ def child(server, command):
     return found
 
 
+def remove_keys(server, users):
+    [hsm] = [it["hsm-id"] for it in status("prod")["hsms"] if it["server"] == str(server)]
+    for binding in cli("prod", ADMIN_PIN, "user", "binding", "list")["bindings"]:
+        if binding["hsm-id"] == hsm and binding["username"] in users:
+            cli("prod", ADMIN_PIN, "user", "binding", "remove", "--id", binding["id"])
+
+
 def hsm_processes():
     return [hsm.get("process-id") for hsm in status("prod")["hsms"]]
 
@@ -60,15 +67,17 @@ strongroom("status", "--ready", "--dir", "prod")
 assert "ok    services" in strongroom("doctor", "--dir", "prod")
 assert all(it.metric("strongroom_gateway_up") == 2 for it in servers)
 
-# The lock-out is named while the gateways still run, and `upgrade` restarts none of them.
+# The lock-out is named, and the gateways start with their keys all the same.
 lock_out("prod", USERS)
 assert cures("prod") == {f"strongroom renew --dir {os.path.abspath('prod')}"}
 strongroom("status", "--ready", "--dir", "prod")
-before = hsm_processes()
-refused("strongroom renew", "upgrade", "--dir", "prod")
-assert hsm_processes() == before
+refused("strongroom renew", "kmip", "client", "list", "--dir", "prod", *KIT)
+first.stop()
+first.start()
+wait_for("both gateways serve", lambda: first.metric("strongroom_gateway_up") == 2)
 
-# After a restart they stay down. The admin is locked too, and `renew` needs that one.
+# Without their keys they stay down. The admin is locked too, and `renew` needs that one.
+remove_keys(first, USERS)
 first.stop()
 first.start()
 assert_reported("prod", f"the server {first}: its KMIP gateway does not start")
@@ -80,12 +89,14 @@ running = child(second, "kms")
 run_cures("prod", "unlock", "renew")
 assert child(second, "kms") == running and all(it.metric("strongroom_gateway_up") == 2 for it in servers)
 
-# Somebody has given the user another password. The gateways run, and can use no key.
+# An admin has taken the user away: another password, and no key. The gateway runs, and can use no key.
+remove_keys(third, ["kms_gateway"])
 cli("prod", ADMIN_PIN, "user", "change-password", "--username", "kms_gateway", "--role", "crypto-user", "--password", "another-one")
 assert_reported("prod", f"the server {third}: its KMS gateway does not work")
 run_cures("prod", "renew")
 
-# Of two upgrades from copies of the directory, only one restarts servers.
+# Of two upgrades from copies of the directory, only one restarts servers. A lock-out does not stop it.
+lock_out("prod", USERS)
 subprocess.run(["cp", "-a", "prod", "copy"], check=True)
 with subprocess.Popen([STRONGROOM, "upgrade", "--dir", "prod"], stdout=subprocess.PIPE, text=True) as upgrade:
     assert "cluster-" in upgrade.stdout.readline() and "restarted" in upgrade.stdout.readline()
@@ -95,7 +106,7 @@ with subprocess.Popen([STRONGROOM, "upgrade", "--dir", "prod"], stdout=subproces
     finally:
         upgrade.send_signal(signal.SIGCONT)
     assert upgrade.stdout.read().count("restarted") == 2 and upgrade.wait() == 0
-strongroom("status", "--ready", "--dir", "prod")
+run_cures("prod", "renew")
 
 if IS_FULL:
     os.kill(child(second, "kmip"), signal.SIGSTOP)

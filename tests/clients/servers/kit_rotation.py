@@ -61,9 +61,8 @@ def kill_until_done(arguments, check):
             return print(f"killed {kills} times", flush=True)
 
 
-def gateway_pins():
-    variables = [it for child in servers[0].children() for it in Path(f"/proc/{child}/environ").read_text().split("\0")]
-    return {it for it in variables if "_gateway:" in it}
+def password_generations():
+    return [json.loads((servers[0].dir / kind / "gateway.json").read_text())["info"]["generation"] for kind in ("kms", "kmip")]
 
 
 def restore(backup, directory):
@@ -90,11 +89,11 @@ with case("gateways_credential_works_without_the_kit_until_it_is_revoked"):
     for extension in ["key", "crt"]:
         shutil.copy(f"old/operator.{extension}", f"old/gateways.{extension}")
     refused("role gateways", "kms", "access-key", "list", "--dir", "old")
-    pins = gateway_pins() if os.geteuid() == 0 else None
+    before = password_generations()
     # In another copy, so that the directory which rotates has an outdated generation.
     strongroom("credential", "revoke", "gina", "--dir", shutil.copytree("prod", "other"), *KIT)
     refused("is revoked", "kms", "access-key", "list", "--dir", "gina")
-    assert pins is None or len(pins | gateway_pins()) == 4
+    assert min(password_generations()) > max(before)
     use_kms("old/kms-ca.crt")
 
 with case("shared_certificates_are_revoked_and_a_rebuilt_directory_has_valid_ones"):

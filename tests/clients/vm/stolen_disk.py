@@ -148,9 +148,10 @@ def known_secrets():
     blob = sealed()
     key = base64.b64decode(guest.run("cd /run; " + sealed_files.unseal_script(blob)))
     root_keys = re.findall(rb"[\x04\x12]\x20(.{32})", sealed_files.decrypt(blob, key), re.S)
-    passwords = set(re.findall(r"_gateway:(\w+)", guest.run("cat /proc/[0-9]*/environ 2> /dev/null || true")))
-    assert len(root_keys) >= 7 and len(passwords) == 2, (len(root_keys), len(passwords))
-    return [KNOWN_KEY, key, *root_keys, *(it.encode() for it in passwords), Path("user-password").read_bytes()]
+    # The second line of a gateway's login key has most of its private number.
+    login_keys = set(re.findall(r"_PIN=-----BEGIN PRIVATE KEY-----\s+\S+\s+(\S+)", guest.run("cat /proc/[0-9]*/environ 2> /dev/null || true")))
+    assert len(root_keys) >= 7 and len(login_keys) == 2, (len(root_keys), len(login_keys))
+    return [KNOWN_KEY, key, *root_keys, *(it.encode() for it in login_keys), Path("user-password").read_bytes()]
 
 
 def found_on_disk(patterns):

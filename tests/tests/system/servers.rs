@@ -51,6 +51,11 @@ fn kit_is_rotated_with_gateways_and_released_clients() {
 }
 
 #[test]
+fn token_logins_survive_key_rotation_failures_and_a_restore() {
+    run("workload_logins");
+}
+
+#[test]
 fn commands_at_once_and_at_wrong_targets_do_no_harm() {
     run("wrong_targets");
 }

@@ -13,6 +13,9 @@ use crate::{Login, State, User, UserId};
 /// The gateways' users. Only the owner binds keys to them, and they keep their passwords.
 pub const GATEWAY_USERS: [&str; 2] = ["kms_gateway", "kmip_gateway"];
 
+/// The KMS gateway's own role for Kubernetes' API server.
+pub(crate) const RESERVED_KMS_ROLE: &str = "kubernetes";
+
 /// A trusted issuer of tokens.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenIssuer {
@@ -40,6 +43,9 @@ pub struct TokenIssuer {
     /// The certificates for that address, PEM; empty for the system's.
     #[prost(string, tag = "8")]
     pub jwks_ca: String,
+    /// The entry that last withdrew a key or the audience. A check under an earlier version no longer counts.
+    #[prost(uint64, tag = "9")]
+    pub withdrawn: u64,
 }
 
 /// An issuer's public key: RSA for RS256, or a point on P-256 for ES256.

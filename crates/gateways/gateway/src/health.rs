@@ -1,6 +1,7 @@
 //! The periodic check that keeps a gateway logged in, and reports what is wrong with it.
 
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cryptoki_sys::CKR_PIN_INCORRECT;
@@ -61,7 +62,8 @@ impl HealthCheck {
         if let Some(error) = error.as_ref().filter(|_| monitor.outage().is_none()) {
             tracing::error!("the gateway cannot use any HSM: {}", P::message(error));
         }
-        let outage = error.map(|_| outage(P::NAME, refusal));
+        let is_key_refused = cluster.is_key_refused.swap(false, Ordering::Relaxed);
+        let outage = error.map(|_| outage(P::NAME, refusal, is_key_refused));
         monitor.outage.write().unwrap_or_else(PoisonError::into_inner).clone_from(&outage);
         let problems = self.from_start.iter().cloned().chain(other).chain(outage).collect();
         let health =
@@ -78,13 +80,16 @@ impl HealthCheck {
 }
 
 /// Strangers read this message at `/ping`, so the details go to the log.
-fn outage(protocol: &str, refusal: Option<u64>) -> Problem {
+fn outage(protocol: &str, refusal: Option<u64>, is_key_refused: bool) -> Problem {
     let message = match refusal {
         Some(CKR_PIN_INCORRECT) => format!(
             "the cluster has refused the {protocol} gateway's password: restart it with the new one"
         ),
         Some(_) => format!(
             "the {protocol} gateway's crypto user is locked: set a new password, and restart the gateway with it"
+        ),
+        None if is_key_refused => format!(
+            "the cluster has refused the {protocol} gateway's token or key: bind it again, or restart the gateway with another"
         ),
         None => format!("the {protocol} gateway cannot use any HSM: see its log for the cause"),
     };

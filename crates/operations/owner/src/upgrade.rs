@@ -5,6 +5,8 @@ use strongroom_provisioner::operations::upgrade::{raise_level, rolling_restart};
 use strongroom_provisioner::{Progress, Result, bail, driver};
 use strongroom_wire::admin::{HsmState, StatusReply};
 
+use crate::gateways::describe_servers;
+
 /// Restarts the servers one by one. With `raise`, their log then uses this version's new features.
 ///
 /// # Errors
@@ -35,5 +37,14 @@ pub fn run(owner_dir: &OwnerDir, raise: bool, progress: &Progress) -> Result {
         );
     }
     rolling_restart(owner_dir, &description, &hsms, progress)?;
-    raise_level(owner_dir, &hsms, raise, progress)
+    raise_level(owner_dir, &hsms, raise, progress)?;
+    if raise
+        && describe_servers(owner_dir, &description)
+            .iter()
+            .flat_map(|it| &it.gateways)
+            .any(|it| !it.has_key)
+    {
+        progress.step(format_args!("the gateways still log in by password: `strongroom renew{}` gives them keys, which nobody can lock out", owner_dir.dir_option()));
+    }
+    Ok(())
 }

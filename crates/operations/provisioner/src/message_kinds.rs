@@ -126,6 +126,8 @@ pub fn with_gateway_cure(message: &str) -> String {
         "its user is locked"
     } else if message.contains("its password is outdated") {
         "its password is outdated"
+    } else if message.contains("its key is not enrolled") {
+        "its key is not enrolled"
     } else {
         return message.to_owned();
     };

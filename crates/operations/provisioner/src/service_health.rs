@@ -49,10 +49,7 @@ pub fn list_locked_crypto_users(cluster_dir: &ClusterDir) -> Result<Vec<String>>
 /// Describes the lock-out of a gateway's user, with its cure.
 pub fn gateway_lock_out(cluster_dir: &ClusterDir, kind: GatewayKind) -> String {
     let effect = if logs_in_by_key(cluster_dir, kind) {
-        format!(
-            "`strongroom {}` cannot manage the gateways, which go on with their keys",
-            kind.command()
-        )
+        format!("you cannot manage {}, which goes on serving with its key", kind.title())
     } else {
         format!("{} stays down after its next restart", kind.title())
     };

@@ -154,7 +154,7 @@ impl ClientState {
                 | RequestFailure::Untrusted(_),
             ) => false,
         };
-        if connection_is_good {
+        if connection_is_good && !lease.is_unusable {
             lease.answered();
             if result.is_ok() && lease.target.load.standing() != Liveness::Good {
                 self.mark_alive(key);
@@ -288,7 +288,7 @@ impl ClientState {
         }
         check_retry(&reply)?;
         self.keep_objects(connection, request, &mut reply);
-        // We have the answer. If the connection fails now, the next request notices.
+        // We have the answer. If the connection fails now, it is not used again.
         let _ = self.follow_topology(connection, reply.topology);
         Ok(reply)
     }
@@ -370,7 +370,9 @@ impl ClientState {
         let sequence = if operation.is_change() { 0 } else { self.sequences.begin(false).number() };
         let mut request =
             Request { sequence, session, operation: Some(operation), ..Request::default() };
-        self.exchange(connection, &mut request).map_err(as_unsent)
+        let reply = self.exchange(connection, &mut request).map_err(as_unsent);
+        connection.is_unusable |= reply.is_err();
+        reply
     }
 
     /// CKR_USER_NOT_LOGGED_IN may also mean that the login lacks a right. Attaching again shows whether the login has
@@ -380,7 +382,7 @@ impl ClientState {
         let before = connection.attached;
         let attached = self.attach_current(connection);
         if login.workload_user.is_none() {
-            // The login's state records the result. The next request notices a lost connection.
+            // The login's state records the result.
             return Ok(false);
         }
         attached.map(|()| connection.attached != before)

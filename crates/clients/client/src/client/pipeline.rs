@@ -21,7 +21,7 @@ use rustix::{
         timerfd_settime,
     },
 };
-use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
+use strongroom_wire::message::{LoginRenewal, Operation, Outcome, Pace, Reply, Request, Retry};
 
 use super::{
     dispatch::{outcome, random},
@@ -254,7 +254,7 @@ impl Pipeline {
     fn read(&mut self, batch: &mut InFlightBatch) -> Result<(), RequestFailure> {
         let InFlightBatch { connection, entries, .. } = batch;
         connection.read()?;
-        let mut topology = 0;
+        let (mut topology, mut renewal) = (0, LoginRenewal::NotDue);
         while let Some(entry) = entries.front()
             && let Some(mut reply) = connection.received(entry.request.sequence)?
         {
@@ -263,13 +263,20 @@ impl Pipeline {
             client.watermarks.answered(entry.indices, &reply);
             client.keep_objects(connection, &entry.request, &mut reply);
             connection.short.learn(&entry.request, &reply);
-            topology = reply.topology;
+            (topology, renewal) = (reply.topology, reply.renewal());
             if let Some(entry) = entries.pop_front() {
                 self.take_reply(entry, reply);
             }
         }
         if entries.is_empty() {
             self.client.0.follow_topology(connection, topology)?;
+            // Each HSM takes its own renewals, and a repeated request may go to another.
+            if renewal != LoginRenewal::NotDue {
+                self.client.0.renew_early(connection);
+            }
+        }
+        if connection.is_unusable {
+            return Err(broken("no response to the renewal of the login"));
         }
         Ok(())
     }

@@ -119,8 +119,8 @@ impl ClientState {
         Ok(())
     }
 
-    /// The request has its answer, so a failure is only logged. The next request notices a lost connection.
-    fn renew_early(&self, connection: &mut Connection) {
+    /// The request has its answer, so a failure is only logged.
+    pub(super) fn renew_early(&self, connection: &mut Connection) {
         let Some(mut backoff) = try_lock(&self.renewal).filter(|it| it.until <= self.now()) else {
             return;
         };

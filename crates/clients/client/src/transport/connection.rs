@@ -159,6 +159,8 @@ pub(crate) struct Connection {
     pub(crate) attached: Option<LoginGeneration>,
     /// Whether that was with a ticket.
     pub(crate) with_ticket: bool,
+    /// An internal request has failed after the application got its answer. Its reply may still arrive.
+    pub(crate) is_unusable: bool,
     /// When it last gave an answer.
     pub(crate) last_used: Instant,
 }
@@ -232,6 +234,7 @@ impl Connection {
             binding,
             attached: None,
             with_ticket: false,
+            is_unusable: false,
             last_used: now,
         }
     }

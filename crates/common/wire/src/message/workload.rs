@@ -41,7 +41,7 @@ pub struct WorkloadLogin {
 /// Restarts the maximum age of this connection's login, on this HSM.
 #[derive(PartialEq, Message)]
 pub struct RenewLogin {
-    /// For the login's own binding. A key signs the statement with an empty client key.
+    /// For any binding of the login's user. A key signs the statement with an empty client key.
     #[prost(message, optional, tag = "1")]
     pub proof: Option<WorkloadProof>,
 }

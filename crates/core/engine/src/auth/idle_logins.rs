@@ -22,6 +22,8 @@ const SEEN_AGAIN_MS: u64 = 6 * 60 * 60 * 1000;
 /// Logins that no HSM has seen for this long are closed, in milliseconds: those whose clients have had no connection
 /// for a day, and have been seen in the quarter before it.
 const ABSENCE_MS_MAX: u64 = 24 * 60 * 60 * 1000 + SEEN_AGAIN_MS;
+/// The same for a login by token without a maximum age: a standby's workers may be unable to read a new token.
+const TOKEN_ABSENCE_MS_MAX: u64 = 90 * 24 * 60 * 60 * 1000;
 /// In this time, by the monotonic clock, every HSM has reported its logins at least once.
 const ABSENCE_CONFIRMED_MS: u64 = 3 * ABSENCE_CHECK_MS;
 /// Logins closed by one entry of the log.
@@ -84,9 +86,18 @@ impl Engine {
     /// until the HSMs have reported them again.
     fn confirmed_absent(&self, open: &BTreeMap<LoginId, u64>, now_ms: u64) -> Vec<LoginId> {
         let monotonic_ms = self.running_clock.monotonic_ms();
+        let state = self.replicator.state().read();
+        let absence_ms_max =
+            |id: LoginId| match state.login(id).and_then(|it| state.binding(it.binding()?)) {
+                Some(binding) if binding.issuer != 0 && binding.max_age_seconds == 0 => {
+                    TOKEN_ABSENCE_MS_MAX
+                }
+                _ => ABSENCE_MS_MAX,
+            };
         let mut since = lock(&self.absent_since_ms);
-        let absent =
-            open.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) > ABSENCE_MS_MAX);
+        let absent = open
+            .iter()
+            .filter(|(id, seen_ms)| now_ms.saturating_sub(**seen_ms) > absence_ms_max(**id));
         *since =
             absent.map(|(id, _)| (*id, since.get(id).copied().unwrap_or(monotonic_ms))).collect();
         let is_confirmed =

@@ -78,6 +78,9 @@ fn from_jwk(jwk: &Value) -> Option<IssuerKey> {
 fn from_pem(file: &[u8]) -> Result<Vec<IssuerKey>, String> {
     let unknown = |cause: String| format!("it is no JWK Set, public key or certificate: {cause}");
     let parts = pem::parts(file).map_err(|e| unknown(e.to_string()))?;
+    if parts.is_empty() {
+        return Err(unknown("it is neither JSON nor PEM".to_owned()));
+    }
     let read = |part: &pem::FilePart| {
         if part.label.contains("PRIVATE") {
             return Err(PRIVATE.to_owned());

@@ -89,16 +89,17 @@ impl Connection {
     pub(crate) fn renew_login(&mut self, request: &RenewLogin) -> Result<(), Error> {
         let login = Arc::clone(self.login().ok_or_else(Error::not_logged_in)?);
         let is_required = match self.login_renewal() {
-            // Another thread or process has renewed it.
-            LoginRenewal::NotDue => return Ok(()),
+            // Another thread or process has renewed it, unless it has ended.
+            LoginRenewal::NotDue => return self.view(|_, _| Ok(())),
             renewal => renewal == LoginRenewal::Required,
         };
         let purpose = ProofPurpose::Renewal { is_required };
         let (binding, verified) = self.verify_proof(required(request.proof.as_ref())?, purpose)?;
-        if self.age_limit.is_none_or(|limit| limit.verified.binding != binding.id) {
+        // Any binding of the user will do, so that a program's key can be replaced while it runs.
+        if binding.user != login.user.0 {
             bail!(
                 CKR_PIN_INCORRECT,
-                "the token or key belongs to another binding than the login: log in again"
+                "the token or key is bound to another user than the login's: log in again"
             );
         }
         login.renewed_ms.store(verified.time_ms, Ordering::Relaxed);

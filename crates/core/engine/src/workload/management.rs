@@ -62,6 +62,7 @@ impl Connection {
         let issuer = TokenIssuer {
             id: 0,
             version: 0,
+            withdrawn: 0,
             name: name.clone(),
             url,
             audience,

@@ -21,7 +21,6 @@ use crate::error::Error;
 use crate::lock;
 
 const PROMPT_REFUSALS_PER_SECOND: u32 = 16;
-const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 /// An Ed25519 key's SubjectPublicKeyInfo, up to the key (RFC 8410, 4).
 const ED25519_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
 
@@ -114,9 +113,11 @@ impl Connection {
             Err(cause) => cause,
         };
         let checked_at = self.saw;
-        let unlogged = self.engine.refusals.admit(self.engine.running_clock.monotonic_ms());
+        let now_ms = self.engine.running_clock.monotonic_ms();
+        let unlogged = self.engine.refusals.admit(now_ms);
         if unlogged.is_none() {
-            WaitCondition::new().wait(REFUSAL_DELAY, || false);
+            // All go on at the next full second, so that they share one read barrier.
+            WaitCondition::new().wait(Duration::from_millis(1000 - now_ms % 1000), || false);
         }
         // An early renewal runs inside an application's call, and is repeated anyway.
         let may_wait = !matches!(purpose, ProofPurpose::Renewal { is_required: false });

@@ -229,7 +229,7 @@ fn lock_out_and_password_changes_leave_token_logins_alone() {
 #[test]
 fn maximum_age_suspends_a_login_until_it_is_renewed() {
     let (hsm, issuer, id) = trusting();
-    bind(&hsm, AddBinding { subject: "other".into(), ..binding() }).unwrap();
+    bind(&hsm, AddBinding { subject: "other".into(), user: "bob".into(), ..binding() }).unwrap();
     let first = issuer.token();
     let mut client = log_in(&hsm, &first).unwrap();
     let key = session_pair(&mut client).1;
@@ -245,13 +245,27 @@ fn maximum_age_suspends_a_login_until_it_is_renewed() {
     assert_refused(client.call(renew(&first)), "expired");
     assert_refused(
         client.call(renew(&issuer.token_with(&json!({ "sub": "other" })))),
-        "another binding",
+        "another user",
     );
     let mut moved = client.moved(&hsm.restart());
     for client in [&mut client, &mut moved] {
         assert_eq!(sign(client), (CKR_USER_NOT_LOGGED_IN, LoginRenewal::Required));
         client.done(renew(&issuer.token()));
         assert_eq!(sign(client), (CKR_OK, LoginRenewal::NotDue));
+    }
+}
+
+#[test]
+fn idle_token_login_outlasts_an_idle_password_login() {
+    let (hsm, issuer, _) = trusting();
+    drop((log_in(&hsm, &issuer.token()).unwrap(), hsm.alice()));
+    for (days, left) in [(2, 1), (90, 0)] {
+        pass_ms(days * 86_400_000);
+        for _ in 0..6 {
+            pass_ms(60_000);
+            hsm.engine.housekeeping();
+        }
+        assert_eq!(hsm.memory.shared_logins(), left);
     }
 }
 

@@ -48,6 +48,7 @@ impl State {
             for (epoch, sealed) in self.forget_member(old) {
                 self.put_sealed(epoch, node, sealed);
             }
+            self.move_gateway_keys(old, node);
         }
         self.remove_waiting(&member.fingerprint());
         let first = self.members.present.is_empty();
@@ -308,6 +309,7 @@ impl State {
         self.members.revoked.insert(fingerprint);
         self.changes.put(RecordKey::Revoked(fingerprint), codec::encode_revoked());
         let _ = self.forget_member(node);
+        self.remove_bindings(|binding| binding.node == node.0);
         if let Some(topology) = &mut self.topology
             && !member.witness
         {
@@ -317,7 +319,6 @@ impl State {
 
     /// Removes a member's records, and returns its sealed secrets.
     fn forget_member(&mut self, node: NodeId) -> Vec<(u64, Vec<u8>)> {
-        self.remove_bindings(|binding| binding.node != 0 && binding.node == node.0);
         if self.members.present.remove(&node).is_some() {
             self.changes.delete(RecordKey::Member(node));
         }

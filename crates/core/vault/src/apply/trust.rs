@@ -11,7 +11,9 @@ use crate::limits::{
     ISSUERS_MAX, KMS_ROLE_CHARS_MAX, LOGIN_KEY_BYTES_MAX, LOGIN_MAX_AGE_SECONDS,
 };
 use crate::refusal::{failed, prohibited};
-use crate::trust::{GATEWAY_USERS, LoginBinding, TokenIssuer, TrustChange, VerifiedBinding};
+use crate::trust::{
+    GATEWAY_USERS, LoginBinding, RESERVED_KMS_ROLE, TokenIssuer, TrustChange, VerifiedBinding,
+};
 use crate::{
     Action, Login, LoginId, NodeId, Outcome, Principal, Refusal, Role, State, User, UserId,
 };
@@ -54,7 +56,8 @@ impl State {
         // The HSM that verified the token may not have known that its key was withdrawn.
         let is_current = |binding: &&LoginBinding| {
             binding.kms_role.is_empty()
-                && self.issuer(binding.issuer).map_or(0, |it| it.version) == verified.issuer_version
+                && self.issuer(binding.issuer).map_or(0, |it| it.withdrawn)
+                    <= verified.issuer_version
         };
         let user = self
             .binding(verified.binding)
@@ -92,6 +95,14 @@ impl State {
             .filter(|it| it.binding().is_some_and(|id| ids.binary_search(&id).is_ok()));
         for id in ended.map(|login| login.id).collect::<Vec<_>>() {
             self.remove_login(id);
+        }
+    }
+
+    /// An HSM that rejoins gets a new node id, without the kit. Its gateways must go on.
+    pub(super) fn move_gateway_keys(&mut self, old: NodeId, new: NodeId) {
+        for binding in self.trust.bindings.values_mut().filter(|binding| binding.node == old.0) {
+            binding.node = new.0;
+            self.changes.put(RecordKey::Binding(binding.id), codec::encode_binding(binding));
         }
     }
 
@@ -143,7 +154,13 @@ impl State {
     }
 
     fn put_issuer(&mut self, issuer: TokenIssuer) -> Checked {
-        let issuer = TokenIssuer { version: self.applied().0, ..issuer };
+        let only_adds = |old: &&TokenIssuer| {
+            old.audience == issuer.audience && old.keys.iter().all(|key| issuer.keys.contains(key))
+        };
+        let version = self.applied().0;
+        let withdrawn =
+            self.issuer(issuer.id).filter(only_adds).map_or(version, |old| old.withdrawn);
+        let issuer = TokenIssuer { version, withdrawn, ..issuer };
         let record = codec::encode_issuer(&issuer);
         if issuer.keys.len() > ISSUER_KEYS_MAX || record.len() > ISSUER_BYTES_MAX {
             return Err(bad(format!(
@@ -176,6 +193,11 @@ impl State {
             self.workload_user(UserId(binding.user))?;
         } else {
             check_name("a KMS role's name", &binding.kms_role, KMS_ROLE_CHARS_MAX, "+=,.@_-")?;
+            if binding.kms_role.eq_ignore_ascii_case(RESERVED_KMS_ROLE) {
+                return Err(bad(
+                    "this role's name is reserved for Kubernetes' API server: choose another",
+                ));
+            }
             let user = self.user(UserId(binding.user));
             if binding.issuer == 0 || user.is_none_or(|user| user.role != Role::CryptoUser) {
                 return Err(bad(

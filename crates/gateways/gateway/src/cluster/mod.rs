@@ -64,6 +64,8 @@ pub struct Cluster<P> {
     user: String,
     /// For a new login.
     pin: StoredPin,
+    /// Whether the cluster has refused the token or key since the last health check.
+    pub(crate) is_key_refused: AtomicBool,
     /// The log's level at the last read.
     level: AtomicU32,
     cache: RecordCache,
@@ -113,6 +115,7 @@ impl<P: Protocol> Cluster<P> {
             client,
             user,
             pin: StoredPin::new(pin.as_bytes()),
+            is_key_refused: AtomicBool::new(false),
             level: AtomicU32::new(0),
             cache: RecordCache::default(),
             protocol: P::default(),
@@ -279,6 +282,11 @@ impl<P: Protocol> Call for Hsm<'_, P> {
         cluster.used.fetch_or(is_use, Ordering::Relaxed);
         let is_stale = result.as_ref().is_err_and(|e| match e.ckr() {
             CKR_STRONGROOM_RECORD_CHANGED => true,
+            // The client has tried a new login already.
+            CKR_USER_NOT_LOGGED_IN if cluster.client.config().login.is_some() => {
+                cluster.is_key_refused.store(true, Ordering::Relaxed);
+                false
+            }
             // A read or the use of a key is safe to repeat under a new login. A write may have been made under the old one.
             CKR_USER_NOT_LOGGED_IN => {
                 (!is_use || attempt.source == RecordSource::Cached)

@@ -102,7 +102,7 @@ impl CopySettings {
     pub(super) fn finish(&self, session: &OwnerSession, progress: &Progress) -> Result {
         let id = session.kit.cluster_id();
         progress.step(format_args!(
-            "! {id} is a copy. It holds the original's keys, users' passwords and KMS access keys: guard it as well"
+            "! {id} is a copy. It holds the original's keys, users' passwords and bindings, and KMS access keys: guard it as well"
         ));
         let Some(target) = self.replicate_to.as_deref().map(OwnerDir::at) else { return Ok(()) };
         let (target_id, path) =

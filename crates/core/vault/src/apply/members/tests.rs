@@ -337,3 +337,25 @@ fn the_topology_is_as_new_as_the_entry_that_changed_it() {
     vault.must(Actor::System, remove(2, true));
     assert_eq!(vault.state.topology_version(), LogIndex(version.0 + 3));
 }
+
+#[test]
+fn gateway_key_survives_a_rejoin_and_ends_with_the_membership() {
+    use crate::trust::{LoginBinding, TrustChange};
+
+    let member = |number| Member { level: crate::LEVEL, ..member(number) };
+    let mut vault = TestVault::cluster(0);
+    (1..=3).for_each(|number| drop(vault.add(member(number)).unwrap()));
+    let gateway = vault.crypto_user("kms_gateway");
+    let key = LoginBinding { node: 2, public_key: vec![1], ..LoginBinding::default() };
+    vault.must(
+        gateway,
+        Command::ChangeTrust { change: Box::new(TrustChange::EnrolGatewayKey(key)) },
+    );
+    let (endorsement, replaces) = (Endorsement::Admins, Some(NodeId(2)));
+    vault.must(Actor::System, Command::AddMember { member: member(2), endorsement, replaces });
+    assert_eq!(Vec::from_iter(vault.state.bindings().map(|it| it.node)), [4]);
+    vault.check();
+    vault.must(Actor::System, Command::Recovered { fence: 1, members: vec![NodeId(1)] });
+    assert_eq!(vault.state.bindings().count(), 0);
+    vault.check();
+}
