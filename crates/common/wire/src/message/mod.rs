@@ -17,6 +17,7 @@ mod operation;
 mod quorum;
 mod records;
 mod replicate;
+mod retries;
 mod rules;
 mod salted;
 mod security_domain;
@@ -383,107 +384,6 @@ pub enum Operation {
     /// Signed evidence about a private key.
     #[prost(message, tag = "150")]
     AttestKey(AttestKey),
-}
-
-impl Operation {
-    /// Whether the request changes replicated state, so that it must never run twice.
-    #[must_use]
-    pub fn is_change(&self) -> bool {
-        // No wildcard: a forgotten change would be retried as if it were a read.
-        match self {
-            Self::GenerateKey(_)
-            | Self::GenerateKeyPair(_)
-            | Self::CreateObject(_)
-            | Self::CopyObject(_)
-            | Self::DestroyObject(_)
-            | Self::SetAttributes(_)
-            | Self::UnwrapKey(_)
-            | Self::DeriveKey(_)
-            | Self::DeriveKeyPair(_)
-            | Self::EncapsulateKey(_)
-            | Self::DecapsulateKey(_)
-            | Self::CreateUser(_)
-            | Self::DeleteUser(_)
-            | Self::ChangePassword(_)
-            | Self::RotatePassword(_)
-            | Self::SetIssuer(_)
-            | Self::RemoveIssuer(_)
-            | Self::AddBinding(_)
-            | Self::RemoveBinding(_)
-            | Self::DisablePassword(_)
-            | Self::EnrolGatewayKey(_)
-            | Self::ActivateCluster(_)
-            | Self::InitToken(_)
-            | Self::InitPin(_)
-            | Self::SetJoinPolicy(_)
-            | Self::ApproveJoin(_)
-            | Self::SetCutOffPolicy(_)
-            | Self::SetSecurityGroup(_)
-            | Self::SetRecoveryKeys(_)
-            | Self::InstallClusterCertificate(_)
-            | Self::SetAuditPolicy(_)
-            | Self::ShareKey(_)
-            | Self::GenerateQuorumToken(_)
-            | Self::DeleteQuorumTokens(_)
-            | Self::SetQuorumValue(_)
-            | Self::RegisterQuorumKey(_)
-            | Self::ChangeMfa(_)
-            | Self::RegisterTrustAnchor(_)
-            | Self::DeregisterTrustAnchor(_)
-            | Self::SetMtlsEnforcement(_)
-            | Self::SetKeyRules(_)
-            | Self::RotateKey(_)
-            | Self::InsertMasked(_)
-            | Self::WriteRecords(_)
-            | Self::SetSecurityDomain(_)
-            | Self::SetTokenTimeouts(_) => true,
-            Self::Ping(_)
-            | Self::Hello(_)
-            | Self::Login(_)
-            | Self::WorkloadLogin(_)
-            | Self::RenewLogin(_)
-            | Self::AssumeKmsRole(_)
-            | Self::LoginTrust(_)
-            | Self::Attach(_)
-            | Self::Logout(_)
-            | Self::ChildTicket(_)
-            | Self::Random(_)
-            | Self::GetAttributes(_)
-            | Self::FindObjects(_)
-            | Self::Sign(_)
-            | Self::Verify(_)
-            | Self::Encrypt(_)
-            | Self::Decrypt(_)
-            | Self::WrapKey(_)
-            | Self::CloseSession(_)
-            | Self::HsmInfo(_)
-            | Self::ListUsers(_)
-            | Self::TokenInfo(_)
-            | Self::ListMechanisms(_)
-            | Self::Topology(_)
-            | Self::RestoreObjects(_)
-            | Self::ClusterInfo(_)
-            | Self::ClusterCsr(_)
-            | Self::MacPart(_)
-            | Self::SignRecover(_)
-            | Self::VerifyRecover(_)
-            | Self::AuditStatus(_)
-            | Self::ReadAudit(_)
-            | Self::PruneAudit(_)
-            | Self::ListQuorumTokens(_)
-            | Self::QuorumValues(_)
-            | Self::MfaChallenge(_)
-            | Self::TrustAnchors(_)
-            | Self::KeyInfo(_)
-            | Self::AttestKey(_)
-            | Self::MaskingKeys(_)
-            | Self::ExtractMasked(_)
-            | Self::ReadRecords(_)
-            | Self::SaltedEncrypt(_)
-            | Self::SaltedDecrypt(_)
-            | Self::SecurityDomain(_) => false,
-        }
-    }
 }
 
 /// One reply.
