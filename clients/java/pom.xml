@@ -70,6 +70,9 @@
         <configuration>
           <compilerArgs>
             <arg>-XDstringConcat=inline</arg>
+            <!-- Declarations of the KEM API, which not every JDK has for release 17. They stay out of the jar. -->
+            <arg>-implicit:none</arg>
+            <arg>--patch-module=java.base=${project.basedir}/src/compile-only</arg>
           </compilerArgs>
         </configuration>
       </plugin>

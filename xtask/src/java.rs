@@ -60,6 +60,9 @@ pub(crate) fn jar_with(release: &Path, builds: &[(&str, PathBuf)]) -> Result {
     run(Command::new("javac")
         // Otherwise the JVM generates code for each shape of `a + b` at each start.
         .arg("-XDstringConcat=inline")
+        // Declarations of the KEM API, which not every JDK has for this release. They stay out of the jar.
+        .args(["-implicit:none", "--patch-module"])
+        .arg(format!("java.base={}", main.with_file_name("compile-only").display()))
         .args(["--release", RELEASE, "-encoding", "UTF-8", "-Xlint:all", "-Werror", "-d"])
         .arg(&classes)
         .args(sources))?;

@@ -29,7 +29,7 @@ pub(crate) enum PublicKeyParts {
     Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
     /// An uncompressed point.
     Ec { curve: Curve, point: Vec<u8> },
-    /// Another algorithm's SubjectPublicKeyInfo. Of these, only Ed25519 has references.
+    /// Another algorithm's SubjectPublicKeyInfo. Of these, only Ed25519 and ML-DSA have references.
     Other(Vec<u8>),
 }
 

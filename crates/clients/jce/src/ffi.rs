@@ -13,9 +13,9 @@ use strongroom_client::{Call, Search};
 use strongroom_crypto::bip32::DerivationPath;
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
-    CreateObject, Decrypt, DeriveKey, DeriveKeyPair, DestroyObject, Encrypt, GenerateKey,
-    GenerateKeyPair, Known, Mechanism, Operation, Outcome, Personality, Random, Role,
-    SetAttributes, Sign, Template, UnwrapKey, Verify, WrapKey,
+    CreateObject, DecapsulateKey, Decrypt, DeriveKey, DeriveKeyPair, DestroyObject, EncapsulateKey,
+    Encrypt, GenerateKey, GenerateKeyPair, Known, Mechanism, Operation, Outcome, Personality,
+    Random, Role, SetAttributes, Sign, Template, UnwrapKey, Verify, WrapKey,
 };
 use strongroom_wire::wipe::Wiped;
 use zeroize::Zeroizing;
@@ -561,6 +561,50 @@ pub fn derive_key_pair<'a>(
         };
         let pair = Hsm(hsm).derive_key_pair(request)?;
         long_array(env, &[pair.public_handle, pair.private_handle])
+    })
+}
+
+/// The new key's handle as a CK_ULONG in wire form, then the ciphertext.
+#[jni_mangle("strongroom.jce.Native")]
+pub fn encapsulate<'a>(
+    env: EnvUnowned<'a>,
+    _: JClass<'a>,
+    hsm: jlong,
+    public_key: jlong,
+    kind: jlong,
+    kinds: JLongArray<'a>,
+    values: ByteArrays<'a>,
+) -> ByteArrays<'a> {
+    enter(env, |env| {
+        let reply = Hsm(hsm).encapsulate_key(EncapsulateKey {
+            handle: public_key.cast_unsigned(),
+            mechanism: Some(mechanism::mechanism(kind.cast_unsigned(), JavaParameter::default())?),
+            template: Some(template(env, &kinds, &values)?),
+        })?;
+        let parts: [&[u8]; 2] = [&reply.handle.to_le_bytes(), &reply.ciphertext];
+        byte_arrays(env, parts.len(), parts.into_iter().map(Some))
+    })
+}
+
+#[jni_mangle("strongroom.jce.Native")]
+pub fn decapsulate<'a>(
+    env: EnvUnowned<'a>,
+    _: JClass<'a>,
+    hsm: jlong,
+    private_key: jlong,
+    kind: jlong,
+    ciphertext: JByteArray<'a>,
+    kinds: JLongArray<'a>,
+    values: ByteArrays<'a>,
+) -> jlong {
+    enter(env, |env| {
+        let request = DecapsulateKey {
+            handle: private_key.cast_unsigned(),
+            mechanism: Some(mechanism::mechanism(kind.cast_unsigned(), JavaParameter::default())?),
+            ciphertext: bytes(env, &ciphertext)?,
+            template: Some(template(env, &kinds, &values)?),
+        };
+        Ok(Hsm(hsm).decapsulate_key(request)?.cast_signed())
     })
 }
 

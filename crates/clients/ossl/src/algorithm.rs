@@ -6,6 +6,8 @@ use der::{Decode as _, Encode as _, Sequence};
 use strongroom_crypto::Hash;
 use x509_cert::spki::AlgorithmIdentifierRef;
 
+use crate::ml_dsa::MlDsaSet;
+
 /// How something is signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SignatureScheme {
@@ -17,6 +19,8 @@ pub(crate) enum SignatureScheme {
     Ecdsa(Hash),
     /// Ed25519.
     Ed25519,
+    /// Pure ML-DSA.
+    MlDsa(&'static MlDsaSet),
 }
 
 const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
@@ -46,6 +50,7 @@ impl SignatureScheme {
             }
             Self::Ecdsa(hash) => (ecdsa(hash)?, None),
             Self::Ed25519 => (ED25519, None),
+            Self::MlDsa(set) => (ObjectIdentifier::new(set.oid).ok()?, None),
         };
         AlgorithmIdentifierRef { oid, parameters }.to_der().ok()
     }

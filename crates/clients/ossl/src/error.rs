@@ -20,12 +20,13 @@ pub(crate) enum ErrorReason {
     WrongSignature,
     Internal,
     WorkloadLogin,
+    OpensslTooOld,
 }
 
 impl ErrorReason {
     /// All reasons, with texts that say what happened and where to look. A colon would cut a text short in OpenSSL's
     /// output.
-    pub(crate) const ALL: [(Self, &CStr); 11] = [
+    pub(crate) const ALL: [(Self, &CStr); 12] = [
         (Self::Call, c"the HSM provider does not support this operation or parameter"),
         (
             Self::Configuration,
@@ -40,6 +41,7 @@ impl ErrorReason {
         (Self::WrongSignature, c"the signature is wrong"),
         (Self::Internal, c"internal error in the HSM provider"),
         (Self::WorkloadLogin, c"cannot log in with the token or key, run strongroom doctor"),
+        (Self::OpensslTooOld, c"ML-DSA keys need OpenSSL 3.5 or later"),
     ];
 
     /// The reason for a CKR_ value.

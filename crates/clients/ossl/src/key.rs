@@ -11,6 +11,7 @@ use strongroom_pki::KeyReference;
 use crate::abi::param::{InputParams, ParamValue};
 use crate::error::{ErrorReason, ProviderError, Result, unexpected_reply};
 use crate::hsm::Hsm;
+use crate::ml_dsa::{self, MlDsaSet};
 
 /// The algorithms of the keys that the provider has, as OpenSSL groups them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub(crate) enum KeyFamily {
     Ec,
     /// Ed25519.
     Ed25519,
+    /// One parameter set of ML-DSA.
+    MlDsa(&'static MlDsaSet),
 }
 
 impl KeyFamily {
@@ -30,7 +33,21 @@ impl KeyFamily {
             Self::Rsa => c"RSA",
             Self::Ec => c"EC",
             Self::Ed25519 => c"ED25519",
+            Self::MlDsa(set) => set.name,
         }
+    }
+
+    /// Fails if this version of OpenSSL cannot use such keys.
+    pub(crate) fn check_supported(self, openssl: (u32, u32)) -> Result<()> {
+        if matches!(self, Self::MlDsa(_)) && openssl < ml_dsa::OPENSSL_MIN {
+            let (major, minor) = openssl;
+            let message = format!(
+                "ML-DSA keys need OpenSSL 3.5 or later, but this program uses {major}.{minor}: \
+                 upgrade it, or sign with cloudhsm-cli crypto sign ml-dsa"
+            );
+            return Err(ProviderError::new(ErrorReason::OpensslTooOld, message));
+        }
+        Ok(())
     }
 
     /// OpenSSL's name of the way in which the keys sign.
@@ -65,6 +82,9 @@ impl Key {
             KeyKind::RsaPublic => KeyFamily::Rsa,
             KeyKind::EcPublic(_) => KeyFamily::Ec,
             KeyKind::SchemePublic(Scheme::Ed25519) => KeyFamily::Ed25519,
+            KeyKind::SchemePublic(scheme) => {
+                KeyFamily::MlDsa(ml_dsa::SETS.iter().find(|set| set.scheme == scheme)?)
+            }
             _ => return None,
         };
         let spki = public.to_spki()?;
@@ -79,7 +99,10 @@ impl Key {
     /// A public key out of another provider's parameters; `None` if there is a private one among them, which has no
     /// business here, or if the HSM has no such keys.
     pub(crate) fn import(family: KeyFamily, given: InputParams<'_>) -> Option<Self> {
-        if given.has(c"d") || given.has(c"priv") {
+        if given.has(c"d")
+            || given.has(c"priv")
+            || (matches!(family, KeyFamily::MlDsa(_)) && given.has(c"seed"))
+        {
             return None;
         }
         let public = match family {
@@ -92,6 +115,9 @@ impl Key {
             }
             KeyFamily::Ed25519 => {
                 PublicKey::from_scheme_public(Scheme::Ed25519, given.octets(c"pub")?)
+            }
+            KeyFamily::MlDsa(set) => {
+                PublicKey::from_scheme_public(set.scheme, given.octets(c"pub")?)
             }
         };
         Self::of(public.ok()?, None)
@@ -154,6 +180,7 @@ impl Key {
         match self.family {
             KeyFamily::Rsa => self.bytes(),
             KeyFamily::Ed25519 => 64,
+            KeyFamily::MlDsa(set) => set.scheme.signature_bytes(),
             KeyFamily::Ec => {
                 // Two INTEGERs with a zero in front if the top bit may be set, in a SEQUENCE.
                 let both = 2 * (2 + self.public.size_bits() as usize / 8 + 1);
@@ -167,7 +194,7 @@ impl Key {
         let names: &[&CStr] = match self.family {
             KeyFamily::Rsa => &[c"n", c"e"],
             KeyFamily::Ec => &[c"group", c"pub"],
-            KeyFamily::Ed25519 => &[c"pub"],
+            KeyFamily::Ed25519 | KeyFamily::MlDsa(_) => &[c"pub"],
         };
         names.iter().filter_map(|name| Some((*name, self.parameter(name)?))).collect()
     }
@@ -177,12 +204,16 @@ impl Key {
         let bits = self.public.size_bits();
         Some(match (name.to_str().ok()?, self.family) {
             ("bits", KeyFamily::Ed25519) => ParamValue::Int(256),
+            ("bits", KeyFamily::MlDsa(set)) => {
+                ParamValue::Int(8 * set.scheme.public_bytes() as i64)
+            }
             ("bits", _) => ParamValue::Int(bits.into()),
             ("security-bits", _) => ParamValue::Int(self.security_bits()),
+            ("security-category", KeyFamily::MlDsa(set)) => ParamValue::Int(set.category),
             ("max-size", _) => ParamValue::Int(self.signature_bytes_max() as i64),
             ("default-digest", KeyFamily::Rsa | KeyFamily::Ec) => ParamValue::Text(c"SHA256"),
-            // It takes the data itself.
-            ("mandatory-digest", KeyFamily::Ed25519) => ParamValue::Text(c""),
+            // These take the data itself.
+            ("mandatory-digest", KeyFamily::Ed25519 | KeyFamily::MlDsa(_)) => ParamValue::Text(c""),
             ("n", KeyFamily::Rsa) => ParamValue::Number(self.public.rsa_modulus()?),
             ("e", KeyFamily::Rsa) => ParamValue::Number(self.public.rsa_public_exponent()?),
             ("group", KeyFamily::Ec) => ParamValue::Text(self.group()?),
@@ -192,7 +223,7 @@ impl Key {
             ("pub" | "encoded-pub-key", KeyFamily::Ec) => {
                 ParamValue::Octets(self.public.ec_point()?.into())
             }
-            ("pub" | "encoded-pub-key", KeyFamily::Ed25519) => {
+            ("pub" | "encoded-pub-key", KeyFamily::Ed25519 | KeyFamily::MlDsa(_)) => {
                 ParamValue::Octets(self.public.scheme_public()?.into())
             }
             _ => return None,
@@ -209,6 +240,7 @@ impl Key {
             (KeyFamily::Rsa, _) => 80,
             (KeyFamily::Ec, _) => i64::from(bits / 2),
             (KeyFamily::Ed25519, _) => 128,
+            (KeyFamily::MlDsa(set), _) => set.security_bits,
         }
     }
 
@@ -223,6 +255,8 @@ impl Key {
             Curve::BrainpoolP256r1 => c"brainpoolP256r1",
             Curve::BrainpoolP384r1 => c"brainpoolP384r1",
             Curve::BrainpoolP512r1 => c"brainpoolP512r1",
+            Curve::BrainpoolP224r1 => c"brainpoolP224r1",
+            Curve::BrainpoolP320r1 => c"brainpoolP320r1",
         })
     }
 }

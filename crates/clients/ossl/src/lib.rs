@@ -12,7 +12,7 @@
 //! - `abi`: the dispatch tables and everything that touches OpenSSL's memory; all `unsafe` code is there.
 //! - `hsm`: this process's connection; `login`: the login that a program's processes share.
 //! - `key`: a key as OpenSSL holds one.
-//! - `sign` with `algorithm`, the names of signatures in certificates.
+//! - `sign` with `algorithm`, the names of signatures in certificates, and `ml_dsa`.
 //! - `decrypt`, `ecdh`, `gcm`: RSA encryption, ECDH, AES-GCM.
 //! - `digest`, `choices`: OpenSSL's names of hash functions and of other choices.
 //! - `uri` and `objects`: what a `pkcs11:` URI names.
@@ -28,6 +28,7 @@ mod gcm;
 mod hsm;
 mod key;
 mod login;
+mod ml_dsa;
 mod objects;
 mod sign;
 mod uri;

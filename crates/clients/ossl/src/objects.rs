@@ -21,12 +21,13 @@ pub(crate) enum Object {
 }
 
 /// The objects of a URI, private keys first, so that a program which takes the first key gets one that
-/// signs.
-pub(crate) fn named(uri: &Uri) -> Result<Vec<Object>> {
+/// signs. Keys that this version of OpenSSL cannot use are left out, and are an error if nothing else matches.
+pub(crate) fn named(uri: &Uri, openssl: (u32, u32)) -> Result<Vec<Object>> {
     if !uri.is_of_this_token()? {
         return Ok(Vec::new());
     }
     let mut found = Vec::new();
+    let mut unsupported = Ok(());
     for handle in hsm::find(&uri.attributes, OBJECTS_MAX)? {
         let attributes =
             Hsm.get_attributes(handle, vec![CKA_CLASS, CKA_PUBLIC_KEY_INFO, CKA_VALUE])?;
@@ -39,7 +40,16 @@ pub(crate) fn named(uri: &Uri) -> Result<Vec<Object>> {
             CKO_CERTIFICATE => present(value).map(|der| Object::Certificate(der.to_vec())),
             _ => None,
         };
+        if let Some(Object::Key(key)) = &object
+            && let Err(error) = key.family().check_supported(openssl)
+        {
+            unsupported = Err(error);
+            continue;
+        }
         found.extend(object.map(|object| (class != CKO_PRIVATE_KEY, object)));
+    }
+    if found.is_empty() {
+        unsupported?;
     }
     found.sort_by_key(|(later, _)| *later);
     Ok(found.into_iter().map(|(_, object)| object).collect())

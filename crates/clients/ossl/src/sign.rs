@@ -1,7 +1,7 @@
 //! Signing with a key in the HSM, and verifying here.
 //!
-//! Data is hashed here, so only a digest travels; Ed25519 alone takes the data itself. The rules for parameters are
-//! those of OpenSSL's own provider (provider-signature(7)), which programs expect.
+//! Data is hashed here, so only a digest travels; Ed25519 and ML-DSA take the data itself. The rules for parameters
+//! are those of OpenSSL's own provider (provider-signature(7)), which programs expect.
 
 use std::ffi::CStr;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use crate::digest;
 use crate::error::{Result, bail};
 use crate::hsm::Hsm;
 use crate::key::{Key, KeyFamily};
+use crate::ml_dsa::MlDsaOperation;
 
 /// How RSA pads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +66,7 @@ pub(crate) struct SignatureOperation {
     salt: PssSaltLength,
     mgf: Option<Hash>,
     hasher: Option<Hasher>,
+    ml_dsa: MlDsaOperation,
 }
 
 impl SignatureOperation {
@@ -83,6 +85,7 @@ impl SignatureOperation {
             },
             mgf: None,
             hasher: None,
+            ml_dsa: MlDsaOperation::default(),
         }
     }
 
@@ -99,6 +102,7 @@ impl SignatureOperation {
         }
         self.verifies = verifies;
         self.hasher = None;
+        self.ml_dsa.restart();
         self.set(given)
     }
 
@@ -112,9 +116,12 @@ impl SignatureOperation {
     ) -> Result<()> {
         let digest = digest.filter(|name| !name.is_empty());
         self.begin(key, verifies, InputParams::nothing())?;
-        if self.key()?.family() == KeyFamily::Ed25519 {
+        if self.key()?.family() == KeyFamily::Ed25519 || self.is_ml_dsa() {
             return match digest {
                 None => self.set(given),
+                Some(_) if self.is_ml_dsa() => {
+                    Err("ML-DSA signs the data itself: do not name a digest".into())
+                }
                 Some(_) => Err("Ed25519 signs the data itself: do not name a digest".into()),
             };
         }
@@ -133,8 +140,15 @@ impl SignatureOperation {
             .ok_or("no signing key is set: initialise the operation with a key first".into())
     }
 
+    fn is_ml_dsa(&self) -> bool {
+        self.key.as_ref().is_some_and(|key| matches!(key.family(), KeyFamily::MlDsa(_)))
+    }
+
     /// Takes parameters.
     pub(crate) fn set(&mut self, given: InputParams<'_>) -> Result<()> {
+        if self.is_ml_dsa() {
+            return self.ml_dsa.set(given, self.verifies);
+        }
         if let Some(name) = given.text(c"digest") {
             let hash = digest::known(name)?;
             if self.hasher.as_ref().is_some_and(|hasher| hasher.hash() != hash) {
@@ -192,6 +206,7 @@ impl SignatureOperation {
         let key = self.key.as_ref()?;
         Some(match (key.family(), self.padding) {
             (KeyFamily::Ed25519, _) => SignatureScheme::Ed25519,
+            (KeyFamily::MlDsa(set), _) => SignatureScheme::MlDsa(set),
             (KeyFamily::Ec, _) => SignatureScheme::Ecdsa(self.hash?),
             (KeyFamily::Rsa, Padding::Pkcs1) => SignatureScheme::RsaPkcs(self.hash?),
             (KeyFamily::Rsa, Padding::Pss) => {
@@ -220,6 +235,10 @@ impl SignatureOperation {
 
     /// Takes a piece of the data.
     pub(crate) fn update(&mut self, data: &[u8]) -> Result<()> {
+        if self.is_ml_dsa() {
+            self.ml_dsa.message.extend_from_slice(data);
+            return Ok(());
+        }
         self.hasher
             .as_mut()
             .ok_or("cannot add data: call EVP_DigestSignInit or EVP_DigestVerifyInit first")?
@@ -235,7 +254,15 @@ impl SignatureOperation {
 
     /// The signature over the data that has come.
     pub(crate) fn finish(&self) -> Result<Vec<u8>> {
+        if self.is_ml_dsa() {
+            return self.sign(&self.ml_dsa.message);
+        }
         self.sign(&self.digest()?)
+    }
+
+    /// Whether the parameter `signature` is an ML-DSA signature over the data that has come.
+    pub(crate) fn finish_verify_message(&self) -> Result<bool> {
+        self.verify(&self.ml_dsa.message, &self.ml_dsa.signature)
     }
 
     /// Whether a signature is one over the data that has come.
@@ -246,6 +273,9 @@ impl SignatureOperation {
     /// The signature of a digest, or of data if there is no digest.
     pub(crate) fn sign(&self, data: &[u8]) -> Result<Vec<u8>> {
         let key = self.key()?;
+        if self.is_ml_dsa() {
+            return self.ml_dsa.sign(key, data);
+        }
         let row = self.mechanism(key, data)?;
         let parameter = match (row.kind, self.hash) {
             (MechanismKind::RsaPss, Some(hash)) => Some(Parameter::Pss(PssParameter {
@@ -270,6 +300,9 @@ impl SignatureOperation {
     /// Whether a signature is one over a digest, or over data if there is no digest.
     pub(crate) fn verify(&self, data: &[u8], signature: &[u8]) -> Result<bool> {
         let key = self.key()?;
+        if self.is_ml_dsa() {
+            return self.ml_dsa.verify(key, data, signature);
+        }
         let row = self.mechanism(key, data)?;
         let raw;
         let signature = if key.family() == KeyFamily::Ec {
@@ -304,6 +337,7 @@ impl SignatureOperation {
                 bail!("the HSM signs at most 1 MiB with Ed25519: sign a digest of the data instead")
             }
             (KeyFamily::Ed25519, _) => (MechanismKind::Eddsa, CKM_EDDSA),
+            (KeyFamily::MlDsa(_), _) => (MechanismKind::MlDsa, CKM_ML_DSA),
             (KeyFamily::Ec, _) => (MechanismKind::Ecdsa, CKM_ECDSA),
             (KeyFamily::Rsa, Padding::Pkcs1) => (MechanismKind::RsaPkcs, CKM_RSA_PKCS),
             (KeyFamily::Rsa, Padding::None) if self.hash.is_some() => {

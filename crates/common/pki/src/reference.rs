@@ -20,6 +20,12 @@ const NUMBER_BYTES: usize = MAGIC.len() + 8;
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
+/// ML-DSA-44, 65 and 87 (RFC 9881, section 2).
+const ML_DSA: [ObjectIdentifier; 3] = [
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.17"),
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.18"),
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.19"),
+];
 /// The length of an Ed25519 private key, in bytes.
 const ED25519_BYTES: usize = 32;
 
@@ -65,8 +71,8 @@ struct EcPrivateKey<'a> {
 }
 
 impl KeyReference {
-    /// PKCS#8 in DER; `None` if there is no such form of the key's algorithm: RSA, elliptic curves and Ed25519 have
-    /// one.
+    /// PKCS#8 in DER; `None` if there is no such form of the key's algorithm: RSA, elliptic curves, Ed25519 and
+    /// ML-DSA have one.
     #[must_use]
     pub fn to_der(&self) -> Option<Vec<u8>> {
         let info = SubjectPublicKeyInfoRef::from_der(&self.public_key).ok()?;
@@ -94,6 +100,12 @@ impl KeyReference {
                 let seed = OctetStringRef::new(&seed).and_then(|seed| seed.to_der()).ok()?;
                 (seed, Some(info.subject_public_key))
             }
+            // Too short for a seed or an expanded key. Software would take a seed, and certify a key that anyone can
+            // compute.
+            oid if ML_DSA.contains(&oid) => {
+                let key = OctetStringRef::new(&number).and_then(|key| key.to_der()).ok()?;
+                (key, Some(info.subject_public_key))
+            }
             _ => return None,
         };
         let key = PrivateKeyInfoRef {
@@ -120,9 +132,9 @@ impl KeyReference {
                 let key = EcPrivateKey::from_der(key).ok()?;
                 (handle_in(key.private_key.as_bytes())?, key.public_key?.as_bytes()?.to_vec())
             }
-            ED25519 => {
-                let seed = <&OctetStringRef>::from_der(key).ok()?;
-                (handle_in(seed.as_bytes())?, info.public_key?.as_bytes()?.to_vec())
+            oid if oid == ED25519 || ML_DSA.contains(&oid) => {
+                let number = <&OctetStringRef>::from_der(key).ok()?;
+                (handle_in(number.as_bytes())?, info.public_key?.as_bytes()?.to_vec())
             }
             _ => return None,
         };
@@ -168,10 +180,11 @@ mod tests {
     use super::*;
 
     fn spki(algorithm: &str, public_key: &[u8]) -> Vec<u8> {
-        // The algorithms' DER: rsaEncryption with NULL, id-ecPublicKey on prime256v1, Ed25519.
+        // The algorithms' DER: rsaEncryption with NULL, id-ecPublicKey on prime256v1, ML-DSA-44, Ed25519.
         let algorithm = match algorithm {
             "rsa" => "300d06092a864886f70d0101010500",
             "ec" => "301306072a8648ce3d020106082a8648ce3d030107",
+            "ml-dsa" => "300b0609608648016503040311",
             _ => "300506032b6570",
         };
         let algorithm: Vec<u8> = (0..algorithm.len() / 2)
@@ -190,10 +203,15 @@ mod tests {
             exponent: UintRef::new(&[1, 0, 1]).unwrap(),
         };
         let point = [&[4][..], &[7; 64]].concat();
-        [spki("rsa", &rsa.to_der().unwrap()), spki("ec", &point), spki("ed25519", &[9; 32])]
-            .into_iter()
-            .map(|public_key| KeyReference { handle: 0x0102_0304, public_key })
-            .collect()
+        [
+            spki("rsa", &rsa.to_der().unwrap()),
+            spki("ec", &point),
+            spki("ed25519", &[9; 32]),
+            spki("ml-dsa", &[5; 1312]),
+        ]
+        .into_iter()
+        .map(|public_key| KeyReference { handle: 0x0102_0304, public_key })
+        .collect()
     }
 
     #[test]
@@ -227,7 +245,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_bytes_make_it_panic(
-            which in 0..3_usize,
+            which in 0..4_usize,
             place in any::<prop::sample::Index>(),
             byte: u8,
             noise in proptest::collection::vec(any::<u8>(), 0..200),

@@ -178,10 +178,9 @@ impl Session {
         if key.class() != Some(CKO_PRIVATE_KEY) {
             bail!("Key {} is not a private key, which reference-pem requires", key.reference());
         }
-        let reference = self
-            .public_part(&key)?
-            .reference(handle)
-            .ok_or_else(|| usage!("reference-pem supports only RSA, EC and Ed25519 keys"))?;
+        let reference = self.public_part(&key)?.reference(handle).ok_or_else(|| {
+            usage!("reference-pem supports only RSA, EC, Ed25519 and ML-DSA keys")
+        })?;
         Ok(pem::encode("PRIVATE KEY", &reference))
     }
 

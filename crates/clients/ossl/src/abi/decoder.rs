@@ -60,8 +60,12 @@ unsafe extern "C" fn decode(
         // SAFETY: the source is OpenSSL's.
         let der = unsafe { core.read_all(source)? };
         let Some(reference) = KeyReference::from_der(&der) else { return Ok(()) };
-        let key = Key::referred(&reference)
-            .ok_or("the key file refers to an unsupported key type: expected RSA, EC or Ed25519")?;
+        let key = Key::referred(&reference).ok_or(
+            "the key file refers to an unsupported key type: expected RSA, EC, Ed25519 or ML-DSA",
+        )?;
+        // Also logged, because OpenSSL's commands discard a decoder's errors.
+        let supported = key.family().check_supported(core.version);
+        supported.inspect_err(|error| tracing::error!("{}", error.message))?;
         hsm::prepare();
         // SAFETY: OpenSSL's own function, with the argument that it supplied. OpenSSL decides what to do with the key.
         unsafe { keymgmt::pass(key, callback, argument) };

@@ -10,6 +10,7 @@ use super::param::{InputParams, Param, ParamValue, answer, with_values, with_val
 use super::types::{FreeFn, GetParams, GettableParamsFn};
 use super::{Callback, DispatchEntry, DispatchSlot, guarded};
 use crate::key::{Key, KeyFamily};
+use crate::ml_dsa::SETS;
 
 type NewKeyFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 type LoadKeyFn = unsafe extern "C" fn(*const c_void, usize) -> *mut c_void;
@@ -52,6 +53,9 @@ impl KeyData {
 pub(super) static RSA: [DispatchEntry; 15] = table(new_rsa, operation_of_rsa);
 pub(super) static EC: [DispatchEntry; 15] = table(new_ec, operation_of_ec);
 pub(super) static ED25519: [DispatchEntry; 15] = table(new_ed25519, operation_of_ed25519);
+pub(super) static ML_DSA_44: [DispatchEntry; 15] = table(new_ml_dsa::<0>, operation_of_ml_dsa::<0>);
+pub(super) static ML_DSA_65: [DispatchEntry; 15] = table(new_ml_dsa::<1>, operation_of_ml_dsa::<1>);
+pub(super) static ML_DSA_87: [DispatchEntry; 15] = table(new_ml_dsa::<2>, operation_of_ml_dsa::<2>);
 
 /// The table for the reference key type, which never has a key.
 pub(super) static REFERENCE: [DispatchEntry; 4] = [
@@ -97,6 +101,10 @@ unsafe extern "C" fn new_ed25519(_context: *mut c_void) -> *mut c_void {
     empty(KeyFamily::Ed25519)
 }
 
+unsafe extern "C" fn new_ml_dsa<const SET: usize>(_context: *mut c_void) -> *mut c_void {
+    empty(KeyFamily::MlDsa(&SETS[SET]))
+}
+
 unsafe extern "C" fn new_reference(_context: *mut c_void) -> *mut c_void {
     std::ptr::null_mut()
 }
@@ -120,6 +128,10 @@ unsafe extern "C" fn operation_of_ec(operation: c_int) -> *const c_char {
 
 unsafe extern "C" fn operation_of_ed25519(operation: c_int) -> *const c_char {
     operation_name(KeyFamily::Ed25519, operation)
+}
+
+unsafe extern "C" fn operation_of_ml_dsa<const SET: usize>(operation: c_int) -> *const c_char {
+    operation_name(KeyFamily::MlDsa(&SETS[SET]), operation)
 }
 
 /// Passes a key to OpenSSL, whose callback has [`load`] take it over. Returns the callback's result.
@@ -167,9 +179,10 @@ unsafe extern "C" fn get_params(held: *mut c_void, params: *mut Param) -> c_int 
 }
 
 unsafe extern "C" fn gettable_params(_context: *mut c_void) -> *const Param {
-    static PARAMS: [Param; 14] = [
+    static PARAMS: [Param; 15] = [
         Param::int(c"bits"),
         Param::int(c"security-bits"),
+        Param::int(c"security-category"),
         Param::int(c"max-size"),
         Param::text(c"default-digest"),
         Param::text(c"mandatory-digest"),

@@ -39,7 +39,8 @@ impl Param {
 
     /// Describes a number that fits a machine word.
     pub(super) const fn int(name: &'static CStr) -> Self {
-        Self::describe(name.as_ptr(), INTEGER)
+        // Without a size, OpenSSL turns a command's option into as few bytes as hold it.
+        Self { data_size: size_of::<c_int>(), ..Self::describe(name.as_ptr(), INTEGER) }
     }
 
     /// Describes a number of any size.

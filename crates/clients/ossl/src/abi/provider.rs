@@ -10,7 +10,7 @@ use super::{
     signature, store,
 };
 use crate::error::ErrorReason;
-use crate::hsm;
+use crate::{hsm, ml_dsa};
 
 type TeardownFn = unsafe extern "C" fn(*mut c_void);
 type QueryOperationFn = unsafe extern "C" fn(*mut c_void, c_int, *mut c_int) -> *const Algorithm;
@@ -74,12 +74,18 @@ unsafe impl Sync for ReasonItem {}
 const RSA: &CStr = c"RSA:rsaEncryption:1.2.840.113549.1.1.1";
 const EC: &CStr = c"EC:id-ecPublicKey:1.2.840.10045.2.1";
 const ED25519: &CStr = c"ED25519:1.3.101.112";
+const ML_DSA_44: &CStr = c"ML-DSA-44:MLDSA44:2.16.840.1.101.3.4.3.17:id-ml-dsa-44";
+const ML_DSA_65: &CStr = c"ML-DSA-65:MLDSA65:2.16.840.1.101.3.4.3.18:id-ml-dsa-65";
+const ML_DSA_87: &CStr = c"ML-DSA-87:MLDSA87:2.16.840.1.101.3.4.3.19:id-ml-dsa-87";
 /// A name that nobody else has. OpenSSL tries the newest name's decoders first, so we see a reference before OpenSSL's
 /// own decoders take it for a key of theirs. From 3.5 on it looks for the algorithm in a PEM file itself, and asks only
 /// the decoders of that name, again the last first.
 const REFERENCE: &CStr = c"CLOUDHSM-REFERENCE";
 
-static KEYS: [Algorithm; 5] = [
+static KEYS: [Algorithm; 8] = [
+    Algorithm::new(ML_DSA_44, &keymgmt::ML_DSA_44),
+    Algorithm::new(ML_DSA_65, &keymgmt::ML_DSA_65),
+    Algorithm::new(ML_DSA_87, &keymgmt::ML_DSA_87),
     Algorithm::new(RSA, &keymgmt::RSA),
     Algorithm::new(EC, &keymgmt::EC),
     Algorithm::new(ED25519, &keymgmt::ED25519),
@@ -88,7 +94,10 @@ static KEYS: [Algorithm; 5] = [
     Algorithm::END,
 ];
 
-static SIGNATURES: [Algorithm; 4] = [
+static SIGNATURES: [Algorithm; 7] = [
+    Algorithm::new(ML_DSA_44, &signature::ML_DSA),
+    Algorithm::new(ML_DSA_65, &signature::ML_DSA),
+    Algorithm::new(ML_DSA_87, &signature::ML_DSA),
     Algorithm::new(RSA, &signature::HASHING),
     Algorithm::new(c"ECDSA", &signature::HASHING),
     Algorithm::new(ED25519, &signature::WHOLE),
@@ -104,7 +113,10 @@ static ASYMMETRIC_CIPHERS: [Algorithm; 2] = [Algorithm::new(RSA, &cipher::RSA), 
 /// Under a name of its own: a caller with raw key bytes, such as TLS, must never get this one.
 static CIPHERS: [Algorithm; 2] = [Algorithm::new(c"CLOUDHSM-AES-GCM", &aead::GCM), Algorithm::END];
 
-static DECODERS: [Algorithm; 5] = [
+static DECODERS: [Algorithm; 8] = [
+    Algorithm::decoder(ML_DSA_44),
+    Algorithm::decoder(ML_DSA_65),
+    Algorithm::decoder(ML_DSA_87),
     Algorithm::decoder(REFERENCE),
     Algorithm::decoder(RSA),
     Algorithm::decoder(EC),
@@ -203,7 +215,7 @@ unsafe extern "C" fn get_params(_context: *mut c_void, params: *mut Param) -> c_
 }
 
 unsafe extern "C" fn query_operation(
-    _context: *mut c_void,
+    context: *mut c_void,
     operation: c_int,
     no_cache: *mut c_int,
 ) -> *const Algorithm {
@@ -211,14 +223,19 @@ unsafe extern "C" fn query_operation(
         // SAFETY: the pointer is valid for writing a number.
         unsafe { no_cache.write(0) };
     }
+    // SAFETY: the context is the provider's.
+    let openssl = unsafe { core(context) }.version;
+    // ML-DSA's rows come first in their tables. An older OpenSSL does not get them: there, the names may be another
+    // provider's.
+    let first = if openssl < ml_dsa::OPENSSL_MIN { ml_dsa::SETS.len() } else { 0 };
     let algorithms: &'static [Algorithm] = match operation {
         2 => &CIPHERS,
         5 => &RANDOM,
-        10 => &KEYS,
+        10 => &KEYS[first..],
         11 => &AGREEMENTS,
-        12 => &SIGNATURES,
+        12 => &SIGNATURES[first..],
         13 => &ASYMMETRIC_CIPHERS,
-        21 => &DECODERS,
+        21 => &DECODERS[first..],
         22 => &STORES,
         _ => return std::ptr::null(),
     };

@@ -17,6 +17,7 @@ type SignFn =
     unsafe extern "C" fn(*mut c_void, *mut u8, *mut usize, usize, *const u8, usize) -> c_int;
 type VerifyFn = unsafe extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize) -> c_int;
 type UpdateFn = unsafe extern "C" fn(*mut c_void, *const u8, usize) -> c_int;
+type VerifyFinalFn = unsafe extern "C" fn(*mut c_void) -> c_int;
 type DuplicateFn = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
 
 /// For RSA and ECDSA: data is hashed here, piece by piece.
@@ -52,6 +53,30 @@ pub(super) static WHOLE: [DispatchEntry; 10] = [
     DispatchSlot::<DuplicateFn>::new(17).is(Context::dup),
     DispatchSlot::<GetParams>::new(18).is(get_params),
     DispatchSlot::<ContextParamListFn>::new(19).is(gettable_params),
+    DispatchEntry::END,
+];
+
+/// For ML-DSA: all data at once, or in parts after EVP_PKEY_sign_message_init.
+pub(super) static ML_DSA: [DispatchEntry; 20] = [
+    DispatchSlot::<NewContextFn>::new(1).is(new),
+    DispatchSlot::<SignFn>::new(3).is(sign),
+    DispatchSlot::<VerifyFn>::new(5).is(verify),
+    DispatchSlot::<DigestInit>::new(8).is(digest_sign_init),
+    DispatchSlot::<SignFn>::new(11).is(sign),
+    DispatchSlot::<DigestInit>::new(12).is(digest_verify_init),
+    DispatchSlot::<VerifyFn>::new(15).is(verify),
+    DispatchSlot::<FreeFn>::new(16).is(Context::free),
+    DispatchSlot::<DuplicateFn>::new(17).is(Context::dup),
+    DispatchSlot::<GetParams>::new(18).is(get_params),
+    DispatchSlot::<ContextParamListFn>::new(19).is(gettable_params),
+    DispatchSlot::<SetParams>::new(20).is(set_params),
+    DispatchSlot::<ContextParamListFn>::new(21).is(settable_ml_dsa_params),
+    DispatchSlot::<InitFn>::new(27).is(sign_init),
+    DispatchSlot::<UpdateFn>::new(28).is(update),
+    DispatchSlot::<FinalFn>::new(29).is(digest_sign_final),
+    DispatchSlot::<InitFn>::new(30).is(verify_init),
+    DispatchSlot::<UpdateFn>::new(31).is(update),
+    DispatchSlot::<VerifyFinalFn>::new(32).is(verify_message_final),
     DispatchEntry::END,
 ];
 
@@ -187,6 +212,15 @@ unsafe extern "C" fn digest_verify_final(
     }
 }
 
+unsafe extern "C" fn verify_message_final(context: *mut c_void) -> c_int {
+    // SAFETY: OpenSSL's contract.
+    unsafe {
+        Context::step(context, |signing| {
+            signing.finish_verify_message()?.then_some(()).ok_or_else(wrong)
+        })
+    }
+}
+
 unsafe extern "C" fn get_params(context: *mut c_void, params: *mut Param) -> c_int {
     // SAFETY: OpenSSL's contract.
     unsafe { Context::answer(context, params, SignatureOperation::parameter) }
@@ -216,6 +250,20 @@ unsafe extern "C" fn settable_params(_: *mut c_void, _: *mut c_void) -> *const P
         Param::text(c"pad-mode"),
         Param::text(c"saltlen"),
         Param::text(c"mgf1-digest"),
+        Param::END,
+    ];
+    PARAMS.as_ptr()
+}
+
+/// Lists those that are refused too, so that the caller gets our reason.
+unsafe extern "C" fn settable_ml_dsa_params(_: *mut c_void, _: *mut c_void) -> *const Param {
+    static PARAMS: [Param; 7] = [
+        Param::octets(c"context-string"),
+        Param::int(c"mu"),
+        Param::octets(c"signature"),
+        Param::int(c"deterministic"),
+        Param::int(c"message-encoding"),
+        Param::octets(c"test-entropy"),
         Param::END,
     ];
     PARAMS.as_ptr()

@@ -84,7 +84,7 @@ unsafe extern "C" fn load(
     // SAFETY: a loader of ours, used by this call alone.
     let Some(loader) = (unsafe { loader.cast::<StoreLoader>().as_mut() }) else { return 0 };
     report_errors(loader.core, || {
-        let StoreLoader { uri, objects, .. } = loader;
+        let StoreLoader { core, uri, objects } = loader;
         let objects = match objects {
             Some(objects) => objects,
             none => {
@@ -93,7 +93,7 @@ unsafe extern "C" fn load(
                 let objects = none.insert(VecDeque::new());
                 // SAFETY: OpenSSL's own function, with the argument that it supplied.
                 log_in(uri, || unsafe { typed(ask?, ask_argument) })?;
-                objects.extend(objects::named(uri)?);
+                objects.extend(objects::named(uri, core.version)?);
                 objects
             }
         };

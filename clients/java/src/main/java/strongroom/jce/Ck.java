@@ -23,6 +23,9 @@ final class Ck {
     static final long CKA_EC_POINT = 0x181;
     static final long CKA_WRAP_WITH_TRUSTED = 0x210;
     static final long CKA_PARAMETER_SET = 0x61d;
+    static final long CKA_ENCAPSULATE = 0x633;
+    static final long CKA_DECAPSULATE = 0x634;
+    static final long CKA_SEED = 0x637;
     static final long CKA_STRONGROOM_XPUB = 0xd3520004L;
 
     static final long CKK_RSA = 0x00;
@@ -31,6 +34,7 @@ final class Ck {
     static final long CKK_DES3 = 0x15;
     static final long CKK_AES = 0x1f;
     static final long CKK_EC_EDWARDS = 0x40;
+    static final long CKK_ML_KEM = 0x49;
     static final long CKK_ML_DSA = 0x4a;
     static final long CKK_BIP32 = 0x80000014L;
 
@@ -41,6 +45,8 @@ final class Ck {
     static final long CKM_RSA_PKCS = 0x0001;
     static final long CKM_RSA_X_509 = 0x0003;
     static final long CKM_RSA_PKCS_OAEP = 0x0009;
+    static final long CKM_ML_KEM_KEY_PAIR_GEN = 0x000f;
+    static final long CKM_ML_KEM = 0x0017;
     static final long CKM_ML_DSA_KEY_PAIR_GEN = 0x001c;
     static final long CKM_ML_DSA = 0x001d;
     static final long CKM_CLOUDHSM_EXT_MU_ML_DSA = CKM_VENDOR_DEFINED | 0x1e;
@@ -70,6 +76,7 @@ final class Ck {
     static final long CKM_BIP32_CHILD_DERIVE = CKM_VENDOR_DEFINED | 0xe01;
     static final long CKM_STRONGROOM_SCHNORR = CKM_VENDOR_DEFINED | 0x53520001;
 
+    static final long CKR_ATTRIBUTE_VALUE_INVALID = 0x13;
     static final long CKR_DATA_LEN_RANGE = 0x21;
     static final long CKR_ENCRYPTED_DATA_INVALID = 0x40;
     static final long CKR_ENCRYPTED_DATA_LEN_RANGE = 0x41;

@@ -10,6 +10,10 @@ final class Defaults {
     private Defaults() {}
 
     static void add(Template template, ObjectClassType objectClass, long type) {
+        if (type == Ck.CKK_ML_KEM) {
+            template.allow(objectClass == ObjectClassType.PUBLIC_KEY ? Ck.CKA_ENCAPSULATE : Ck.CKA_DECAPSULATE);
+            return;
+        }
         boolean signsOnly = type == Ck.CKK_EC_EDWARDS || type == Ck.CKK_ML_DSA;
         if (signsOnly) {
             for (long kind : new long[] {Ck.CKA_ENCRYPT, Ck.CKA_DECRYPT, Ck.CKA_WRAP, Ck.CKA_UNWRAP}) {

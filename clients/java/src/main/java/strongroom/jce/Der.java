@@ -7,8 +7,9 @@ import java.security.SignatureException;
 /** The little of DER that signatures and keys need here. */
 final class Der {
     static final int OCTET_STRING = 0x04;
-    private static final int INTEGER = 0x02;
-    private static final int SEQUENCE = 0x30;
+    static final int INTEGER = 0x02;
+    static final int BIT_STRING = 0x03;
+    static final int SEQUENCE = 0x30;
 
     private Der() {}
 

@@ -11,6 +11,15 @@ final class Derivation {
 
     private Derivation() {}
 
+    /** The template of a shared secret that the program will read. */
+    static Template extractableSecret(int length) {
+        return new Template()
+                .add(Ck.CKA_CLASS, ObjectClassType.SECRET_KEY.number())
+                .add(Ck.CKA_KEY_TYPE, Ck.CKK_GENERIC_SECRET)
+                .add(Ck.CKA_VALUE_LEN, length)
+                .allow(Ck.CKA_EXTRACTABLE);
+    }
+
     /** A key of the type CKK_…, of this many bytes if the program doesn't say. */
     static SecretKey derive(Hsm hsm, HsmKey baseKey, Mechanism how, long type, int length, KeyAttributesMap said) {
         Template template = new Template(said);

@@ -136,12 +136,7 @@ final class EcdhKeyAgreement extends KeyAgreementSpi {
             throw new UnsupportedOperationException("the secret stays in the HSM: call generateSecret(\"AES\"), or "
                     + "use the algorithm ECDH");
         }
-        Template secret = new Template()
-                .add(Ck.CKA_CLASS, ObjectClassType.SECRET_KEY.number())
-                .add(Ck.CKA_KEY_TYPE, Ck.CKK_GENERIC_SECRET)
-                .add(Ck.CKA_VALUE_LEN, secretLength())
-                .allow(Ck.CKA_EXTRACTABLE);
-        return hsm.deriveOut(key, how, secret);
+        return hsm.takeOutAndDestroy(hsm.derive(key, how, Derivation.extractableSecret(secretLength())));
     }
 
     @Override

@@ -257,9 +257,18 @@ public final class Hsm {
                 publicKey.kinds(), publicKey.bytes(), privateKey.kinds(), privateKey.bytes()));
     }
 
-    /** Derives an extractable key, returns its value, and destroys it. */
-    byte[] deriveOut(HsmKey baseKey, Mechanism how, Template template) {
-        long derived = derive(baseKey, how, template);
+    /** The new key's handle in wire form, then the ciphertext. */
+    byte[][] encapsulate(HsmKey publicKey, long kind, Template template) {
+        return use(publicKey, handle -> Native.encapsulate(number, handle, kind, template.kinds(), template.bytes()));
+    }
+
+    long decapsulate(HsmKey privateKey, long kind, byte[] ciphertext, Template template) {
+        return use(privateKey, handle -> Native.decapsulate(
+                number, handle, kind, ciphertext, template.kinds(), template.bytes()));
+    }
+
+    /** Returns the value of an extractable key that was just derived, and destroys the key. */
+    byte[] takeOutAndDestroy(long derived) {
         try {
             return ask(() -> Native.takeOut(number, derived));
         } finally {

@@ -61,8 +61,10 @@ final class Import {
             byte[] point = Arrays.copyOfRange(encoded, encoded.length - ED25519_LENGTH, encoded.length);
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
             template.add(Ck.CKA_EC_POINT, Der.value(Der.OCTET_STRING, point));
+        } else if (isMlKem(key)) {
+            return mlKemPublicKey(hsm, key.getAlgorithm(), key.getEncoded());
         } else {
-            throw new InvalidKeyException("the HSM imports only RSA, EC and Ed25519 public keys, not "
+            throw new InvalidKeyException("the HSM imports only RSA, EC, Ed25519 and ML-KEM public keys, not "
                     + key.getAlgorithm());
         }
         return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, type, template);
@@ -90,11 +92,31 @@ final class Import {
             type = Ck.CKK_EC_EDWARDS;
             template.add(Ck.CKA_EC_PARAMS, KeyFacts.ED25519);
             template.add(Ck.CKA_VALUE, seed(key));
+        } else if (isMlKem(key)) {
+            return mlKemPrivateKey(hsm, key.getAlgorithm(), key.getEncoded(), template);
         } else {
-            throw new InvalidKeyException("the HSM imports only RSA, EC and Ed25519 private keys that "
+            throw new InvalidKeyException("the HSM imports only RSA, EC, Ed25519 and ML-KEM private keys that "
                     + "expose their key material");
         }
         return (HsmPrivateKey) create(hsm, ObjectClassType.PRIVATE_KEY, type, template);
+    }
+
+    static HsmPublicKey mlKemPublicKey(Hsm hsm, String algorithm, byte[] encoded) throws InvalidKeyException {
+        Template template = MlKemSet.publicKey(algorithm, encoded);
+        try {
+            return (HsmPublicKey) create(hsm, ObjectClassType.PUBLIC_KEY, Ck.CKK_ML_KEM, template);
+        } catch (HsmException e) {
+            if (e.status() == Ck.CKR_ATTRIBUTE_VALUE_INVALID) {
+                throw new InvalidKeyException(e.getMessage(), e);
+            }
+            throw e;
+        }
+    }
+
+    static HsmPrivateKey mlKemPrivateKey(Hsm hsm, String algorithm, byte[] encoded, Template template)
+            throws InvalidKeyException {
+        return (HsmPrivateKey) create(hsm, ObjectClassType.PRIVATE_KEY, Ck.CKK_ML_KEM,
+                MlKemSet.privateKey(algorithm, encoded, template));
     }
 
     /** A symmetric key. */
@@ -121,19 +143,30 @@ final class Import {
     /** CKK_… of Java's name for a key's algorithm. */
     static long type(String algorithm, ObjectClassType objectClass) throws InvalidKeyException {
         if (objectClass == ObjectClassType.SECRET_KEY) {
-            return switch (algorithm) {
-                case "AES" -> Ck.CKK_AES;
-                case "DESede", "TripleDES" -> Ck.CKK_DES3;
-                default -> Ck.CKK_GENERIC_SECRET;
-            };
+            return secretType(algorithm);
         }
         return switch (algorithm) {
             case "RSA" -> Ck.CKK_RSA;
             case "EC" -> Ck.CKK_EC;
             case "EdDSA", "Ed25519" -> Ck.CKK_EC_EDWARDS;
             case "ML-DSA" -> Ck.CKK_ML_DSA;
+            case "ML-KEM" -> Ck.CKK_ML_KEM;
             default -> throw new InvalidKeyException("unsupported key algorithm: " + algorithm);
         };
+    }
+
+    /** CKK_… of Java's name for a secret key's algorithm. */
+    static long secretType(String algorithm) {
+        return switch (algorithm) {
+            case "AES" -> Ck.CKK_AES;
+            case "DESede", "TripleDES" -> Ck.CKK_DES3;
+            default -> Ck.CKK_GENERIC_SECRET;
+        };
+    }
+
+    /** Some providers name a key after its parameter set. */
+    static boolean isMlKem(Key key) {
+        return key.getAlgorithm().startsWith("ML-KEM");
     }
 
     private static HsmKey create(Hsm hsm, ObjectClassType objectClass, long type, Template template) {

@@ -14,11 +14,12 @@ import java.util.Map;
 record KeyFacts(long objectClass, long type, byte[][] values) {
     private static final Map<Long, String> VERBS = Map.of(
             Ck.CKA_ENCRYPT, "encrypt", Ck.CKA_DECRYPT, "decrypt", Ck.CKA_SIGN, "sign", Ck.CKA_VERIFY, "verify",
-            Ck.CKA_WRAP, "wrap", Ck.CKA_UNWRAP, "unwrap", Ck.CKA_DERIVE, "derive");
+            Ck.CKA_WRAP, "wrap", Ck.CKA_UNWRAP, "unwrap", Ck.CKA_DERIVE, "derive",
+            Ck.CKA_ENCAPSULATE, "encapsulate", Ck.CKA_DECAPSULATE, "decapsulate");
     private static final long[] KINDS = {
         Ck.CKA_CLASS, Ck.CKA_KEY_TYPE, Ck.CKA_ENCRYPT, Ck.CKA_DECRYPT, Ck.CKA_SIGN, Ck.CKA_VERIFY,
         Ck.CKA_WRAP, Ck.CKA_UNWRAP, Ck.CKA_DERIVE, Ck.CKA_MODULUS, Ck.CKA_EC_PARAMS, Ck.CKA_PUBLIC_KEY_INFO,
-        Ck.CKA_EXTRACTABLE, Ck.CKA_WRAP_WITH_TRUSTED
+        Ck.CKA_EXTRACTABLE, Ck.CKA_WRAP_WITH_TRUSTED, Ck.CKA_ENCAPSULATE, Ck.CKA_DECAPSULATE, Ck.CKA_PARAMETER_SET
     };
     static final byte[] ED25519 = {0x06, 0x03, 0x2b, 0x65, 0x70};
 
@@ -77,6 +78,8 @@ record KeyFacts(long objectClass, long type, byte[][] values) {
             return "EC";
         } else if (type == Ck.CKK_ML_DSA) {
             return "ML-DSA";
+        } else if (type == Ck.CKK_ML_KEM) {
+            return "ML-KEM";
         } else if (type == Ck.CKK_AES) {
             return "AES";
         } else if (type == Ck.CKK_DES3) {

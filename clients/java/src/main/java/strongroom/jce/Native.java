@@ -80,5 +80,11 @@ final class Native {
     static native long[] deriveKeyPair(long hsm, long baseKey, long kind, byte[] path, long[] publicKinds,
             byte[][] publicValues, long[] privateKinds, byte[][] privateValues);
 
+    /** The new key's handle in wire form, then the ciphertext. */
+    static native byte[][] encapsulate(long hsm, long publicKey, long kind, long[] kinds, byte[][] values);
+
+    static native long decapsulate(long hsm, long privateKey, long kind, byte[] ciphertext, long[] kinds,
+            byte[][] values);
+
     static native byte[] random(long hsm, int length);
 }

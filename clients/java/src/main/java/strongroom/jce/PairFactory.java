@@ -11,6 +11,7 @@ import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.spec.InvalidKeySpecException;
 import java.security.spec.KeySpec;
+import java.security.spec.PKCS8EncodedKeySpec;
 import java.security.spec.X509EncodedKeySpec;
 
 /** Brings public and private keys into the HSM, in any form that the JDK reads, or in attributes. */
@@ -39,6 +40,8 @@ final class PairFactory extends KeyFactorySpi {
         try {
             if (spec instanceof KeyAttributesMap said) {
                 return (PublicKey) Import.said(hsm, ObjectClassType.PUBLIC_KEY, type, said);
+            } else if (type == Ck.CKK_ML_KEM && spec instanceof X509EncodedKeySpec encoded) {
+                return Import.mlKemPublicKey(hsm, algorithm, encoded.getEncoded());
             }
             return Import.publicKey(hsm, plain().generatePublic(spec));
         } catch (InvalidKeyException | HsmException | IllegalArgumentException e) {
@@ -49,6 +52,9 @@ final class PairFactory extends KeyFactorySpi {
     @Override
     protected PrivateKey engineGeneratePrivate(KeySpec spec) throws InvalidKeySpecException {
         try {
+            if (type == Ck.CKK_ML_KEM && spec instanceof PKCS8EncodedKeySpec encoded) {
+                return Import.mlKemPrivateKey(hsm, algorithm, encoded.getEncoded(), new Template());
+            }
             HsmKey key = spec instanceof KeyAttributesMap said
                     ? Import.said(hsm, ObjectClassType.PRIVATE_KEY, type, said)
                     : Import.privateKey(hsm, plain().generatePrivate(spec), new Template());

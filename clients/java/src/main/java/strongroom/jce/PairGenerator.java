@@ -24,13 +24,15 @@ final class PairGenerator extends KeyPairGeneratorSpi {
 
     private final Hsm hsm;
     private final long type;
+    private final String algorithm;
     private Template publicKey = new Template();
     private Template privateKey = new Template();
 
-    /** A generator for keys of the type CKK_…. */
-    PairGenerator(Hsm hsm, long type) {
+    /** A generator for keys of the type CKK_…, with this Java name. */
+    PairGenerator(Hsm hsm, long type, String algorithm) {
         this.hsm = hsm;
         this.type = type;
+        this.algorithm = algorithm;
     }
 
     private void begin(long kind, byte[] value) {
@@ -68,6 +70,8 @@ final class PairGenerator extends KeyPairGeneratorSpi {
             begin(Ck.CKA_EC_PARAMS, curve(params));
         } else if (params instanceof NamedParameterSpec named && type == Ck.CKK_ML_DSA) {
             begin(Ck.CKA_PARAMETER_SET, parameterSet(named.getName()));
+        } else if (params instanceof NamedParameterSpec named && type == Ck.CKK_ML_KEM) {
+            begin(Ck.CKA_PARAMETER_SET, mlKemSet(named.getName()));
         } else if (!(params instanceof NamedParameterSpec named && type == Ck.CKK_EC_EDWARDS
                 && named.getName().equalsIgnoreCase("Ed25519"))) {
             throw new InvalidAlgorithmParameterException("expected a KeyPairAttributesMap, but got " + params);
@@ -91,6 +95,15 @@ final class PairGenerator extends KeyPairGeneratorSpi {
         throw new InvalidAlgorithmParameterException("unknown ML-DSA parameter set: " + name);
     }
 
+    private byte[] mlKemSet(String name) throws InvalidAlgorithmParameterException {
+        for (MlKemSet set : MlKemSet.allowedBy(algorithm)) {
+            if (set.algorithm.equalsIgnoreCase(name)) {
+                return Template.number(set.number);
+            }
+        }
+        throw new InvalidAlgorithmParameterException(name + " is not a parameter set of " + algorithm);
+    }
+
     @Override
     public KeyPair generateKeyPair() {
         long mechanism;
@@ -103,6 +116,11 @@ final class PairGenerator extends KeyPairGeneratorSpi {
             // It applies to the pair, whichever key it was set on.
             byte[] set = privateKey.remove(Ck.CKA_PARAMETER_SET);
             publicKey.add(Ck.CKA_PARAMETER_SET, set == null ? parameterSetDefault() : set);
+        } else if (type == Ck.CKK_ML_KEM) {
+            mechanism = Ck.CKM_ML_KEM_KEY_PAIR_GEN;
+            // The default is the JDK's.
+            MlKemSet[] sets = MlKemSet.allowedBy(algorithm);
+            publicKey.add(Ck.CKA_PARAMETER_SET, (sets.length == 1 ? sets[0] : MlKemSet.ML_KEM_768).number);
         } else {
             mechanism = type == Ck.CKK_EC ? Ck.CKM_EC_KEY_PAIR_GEN : Ck.CKM_EC_EDWARDS_KEY_PAIR_GEN;
             publicKey.add(Ck.CKA_EC_PARAMS, type == Ck.CKK_EC ? Curves.named("secp256r1") : KeyFacts.ED25519);

@@ -28,6 +28,7 @@ public final class Services {
         all.keys();
         all.signatures();
         all.ciphers();
+        all.mlKem();
         all.others();
         return all.services;
     }
@@ -42,7 +43,7 @@ public final class Services {
     }
 
     private void keyPairs(String algorithm, long type, String... aliases) {
-        add("KeyPairGenerator", algorithm, h -> new PairGenerator(h, type), aliases);
+        add("KeyPairGenerator", algorithm, h -> new PairGenerator(h, type, algorithm), aliases);
         add("KeyFactory", algorithm, h -> new PairFactory(h, type, algorithm), aliases);
     }
 
@@ -122,6 +123,17 @@ public final class Services {
         rsa(algorithm + "/OAEPPadding", mechanism, Hash.SHA1);
         for (Hash hash : Hash.values()) {
             rsa(algorithm + "/OAEPWith" + hash.algorithm + "ANDMGF1Padding", mechanism, hash);
+        }
+    }
+
+    private void mlKem() {
+        // Java 21 has the API, and so do later updates of 17.
+        boolean hasKemApi = Class.forName(Object.class.getModule(), "javax.crypto.KEMSpi") != null;
+        for (String algorithm : List.of("ML-KEM", "ML-KEM-512", "ML-KEM-768", "ML-KEM-1024")) {
+            keyPairs(algorithm, Ck.CKK_ML_KEM);
+            if (hasKemApi) {
+                add("KEM", algorithm, h -> new MlKem(h, algorithm));
+            }
         }
     }
 

@@ -13,7 +13,9 @@ public enum KeyType {
     /** AES. */
     AES(0x1f),
     /** ML-DSA. */
-    MLDSA(0x4a);
+    MLDSA(0x4a),
+    /** ML-KEM. */
+    MLKEM(0x49);
 
     private final long number;
 

@@ -1,0 +1,52 @@
+//! The provider on versions of OpenSSL with and without ML-DSA.
+
+use strongroom_tests::{Region, Token as _, conda, program, provider_configuration, release};
+
+#[test]
+fn ml_dsa_signs_or_names_the_openssl_that_it_needs() {
+    let region = Region::up("ossl-ml-dsa");
+    for line in [
+        "key generate-asymmetric-pair ml-dsa --mldsa-algorithm ML-DSA-65 --public-label pq.pub \
+         --private-label pq --private-attributes sign=true",
+        "key generate-file --encoding reference-pem --path pq.key --filter attr.label=pq",
+    ] {
+        region.program("cloudhsm-cli").dir(region.scratch.path()).args(line.split(' ')).ok();
+    }
+    let has_ml_dsa = program("openssl").args(["list", "-key-managers"]).text().contains("ML-DSA");
+    for key in ["pq.key", "pkcs11:object=pq"] {
+        let request = region.openssl().args(["req", "-new", "-subj", "/CN=pq", "-key", key]);
+        if has_ml_dsa {
+            program("openssl").args(["req", "-verify"]).input(request.ok()).ok();
+        } else {
+            let output = request.fails();
+            assert!(output.contains("ML-DSA keys need OpenSSL 3.5 or later"), "{output}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn every_key_type_works_on_openssl_3_5() {
+    check_every_key_type("3.5");
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn every_key_type_works_on_openssl_4_0() {
+    check_every_key_type("4.0");
+}
+
+fn check_every_key_type(version: &str) {
+    let prefix = conda(&format!("openssl-{version}"), &[&format!("openssl={version}")]);
+    let region = Region::up("ossl-versions");
+    let path = std::env::var("PATH").expect("a path");
+    let output = region
+        .program("python3")
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/openssl_versions.py"))
+        .arg(prefix)
+        .env("PATH", format!("{}:{path}", release().display()))
+        .env("OPENSSL_CONF", provider_configuration(region.scratch.path()))
+        .dir(region.scratch.path())
+        .text();
+    assert!(output.contains("openssl_versions: done"), "{output}");
+}
