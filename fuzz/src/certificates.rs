@@ -60,7 +60,7 @@ fn header(der: &[u8]) -> Option<(usize, usize)> {
     }
 }
 
-fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+pub(crate) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u32::try_from(content.len()).expect("a certificate").to_be_bytes();
     // Four bytes of length if one does not do: BER, and DER if they are needed.
     let length = match length {

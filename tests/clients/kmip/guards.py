@@ -26,11 +26,13 @@ from ttlv import (
     address,
     attribute,
     encode,
+    eventually,
     every,
     fields,
     name_attribute,
     one,
     refusal,
+    sh,
     strongroom,
     version,
 )
@@ -38,22 +40,6 @@ from ttlv import (
 GCM = fields(block_cipher_mode=enums.BlockCipherMode.GCM)
 WRAPS = attribute("Cryptographic Usage Mask", 0x14)
 QUERY = ("QUERY", fields(query_function=Enumeration(1)))
-
-
-def sh(line):
-    return subprocess.run(line, shell=True, check=True, capture_output=True, text=True).stdout
-
-
-def eventually(condition):
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            if result := condition():
-                return result
-        except OSError:
-            pass
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 def wrapped_by(key):

@@ -4,7 +4,7 @@ import os
 import uuid
 
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, padding
+from cryptography.hazmat.primitives.asymmetric import padding
 from kmip.core import enums
 from ttlv import (
     ACTIVE,
@@ -41,7 +41,7 @@ def ceph_csi(client):
     assert one(client.on(key, "DECRYPT", cryptographic_parameters=CBC, data=one(encrypted, "DATA"), iv_counter_nonce=iv), "DATA") == b"passphrase"
 
 
-def percona_mysql(client):
+def percona_mysql_paging(client):
     group, keys = attribute("Object Group", "keyring"), {}
     client.create()
     for number in range(40):
@@ -59,15 +59,6 @@ def percona_mysql(client):
     assert {key: (client.value(key), one(client.attributes(key, "Name")["Name"], "NAME_VALUE")) for key in found} == keys
     client.revoke(found[0])
     client.on(found[0], "DESTROY")
-
-
-def percona_postgresql(client):
-    value = os.urandom(16)
-    key = client.register(value, mask(12), name_attribute("principal"))
-    client.register(os.urandom(16), name_attribute("principal 2"))
-    client.minor = 0
-    assert client.locate(attribute("Object Type", SYMMETRIC_KEY), name_attribute("principal")) == [key]
-    assert client.value(key) == value
 
 
 def percona_mongodb(client):
@@ -114,7 +105,7 @@ def vsphere(client):
 
 def synology(client):
     client.minor, value, name = 2, os.urandom(64), name_attribute("n" * 128)
-    assert every(query(client, 1, 2, 3, 4, 5, 6), "OBJECT_TYPE") == [2, 3, 4, 7]
+    assert every(query(client, 1, 2, 3, 4, 5, 6), "OBJECT_TYPE") == [1, 2, 3, 4, 5, 7, 8]
     assert client.locate(name) == []
     key = client.register(value, mask(2), attribute("Operation Policy Name", "default"), name_attribute("t" * 128), secret_type=PASSWORD)
     assert name in client.on(key, "MODIFY_ATTRIBUTE", name)
@@ -158,12 +149,7 @@ def krill(client):
     signer(client, enums.CryptographicAlgorithm.RSA, 2048, parameters, padding.PKCS1v15(), hashes.SHA256())
 
 
-def cascade(client):
-    parameters = fields(digital_signature_algorithm=enums.DigitalSignatureAlgorithm.ECDSA_WITH_SHA256)
-    signer(client, enums.CryptographicAlgorithm.ECDSA, 256, parameters, ec.ECDSA(hashes.SHA256()))
-
-
-USE_ONLY = [ceph_csi, krill, cascade]
-for product in [*USE_ONLY, percona_mysql, percona_postgresql, percona_mongodb, mongodb_enterprise, scylladb, vsphere, synology, truenas]:
+USE_ONLY = [ceph_csi, krill]
+for product in [*USE_ONLY, percona_mysql_paging, percona_mongodb, mongodb_enterprise, scylladb, vsphere, synology, truenas]:
     add_client(product.__name__, *([] if product in USE_ONLY else ["--may-fetch"]))
     product(Client(product.__name__))

@@ -9,6 +9,7 @@ import socket
 import ssl
 import struct
 import subprocess
+import time
 from enum import Enum
 from pathlib import Path
 
@@ -100,6 +101,22 @@ ACTIVE = attribute("Activation Date", Date(1))
 SYMMETRIC_KEY, SECRET_DATA = enums.ObjectType.SYMMETRIC_KEY, enums.ObjectType.SECRET_DATA
 
 
+def sh(line):
+    return subprocess.run(line, shell=True, check=True, capture_output=True, text=True).stdout
+
+
+def eventually(condition):
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            if result := condition():
+                return result
+        except OSError:
+            pass
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
 def strongroom(*words, fails=False):
     ran = subprocess.run(["strongroom", *words], capture_output=True, text=True, check=False)
     assert (ran.returncode != 0) == fails, ran
@@ -108,6 +125,11 @@ def strongroom(*words, fails=False):
 
 def add_client(name, *options):
     return json.loads(strongroom("kmip", "client", "add", name, "--out", name, *options))
+
+
+def add_product(name, product, *options):
+    """The product's settings."""
+    return strongroom("kmip", "client", "add", name, "--for", product, *options)
 
 
 def address(text=None):

@@ -2,6 +2,7 @@
 
 import base64
 import os
+from pathlib import Path
 
 from barbican.plugin import kmip_secret_store
 from barbican.plugin.interface import secret_store as interface
@@ -28,6 +29,7 @@ store.delete_secret(key)
 pair = store.generate_asymmetric_key(interface.KeySpec("rsa", 2048))
 private = serialization.load_pem_private_key(read(Type.PRIVATE, pair.private_key_meta), None)
 assert serialization.load_pem_public_key(read(Type.PUBLIC, pair.public_key_meta)) == private.public_key()
-for kind, value, spec in [(Type.PASSPHRASE, b"passphrase", interface.KeySpec()), (Type.SYMMETRIC, os.urandom(16), interface.KeySpec("aes", 128))]:
+for kind, value, spec in [(Type.PASSPHRASE, b"passphrase", interface.KeySpec()), (Type.SYMMETRIC, os.urandom(16), interface.KeySpec("aes", 128)),
+                          (Type.OPAQUE, b"opaque", interface.KeySpec()), (Type.CERTIFICATE, Path("barbican/ca.crt").read_bytes(), interface.KeySpec())]:
     stored = store.store_secret(interface.SecretDTO(kind, base64.b64encode(value), spec, "application/octet-stream"))
     assert read(kind, stored) == value

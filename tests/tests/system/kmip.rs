@@ -30,6 +30,7 @@ fn script_with(python: &Path, region: &Region, name: &str) -> Program {
     region
         .program(python.to_str().unwrap())
         .env("PATH", path)
+        .env("PYTHONPATH", clients().parent().unwrap())
         .dir(region.scratch.path())
         .arg("-B")
         .arg(clients().join(name))
@@ -49,8 +50,43 @@ fn pykmip_works_in_every_version_on_three_hsms() {
 }
 
 #[test]
-fn the_sequences_of_eleven_other_clients_work() {
+fn sequences_of_imitated_clients_work() {
     script(&with_gateway(Region::up("kmip-sequences")), "sequences.py").ok();
+}
+
+#[test]
+fn recorded_requests_of_real_libraries_work() {
+    script(&with_gateway(Region::up("kmip-recorded")), "recorded.py").ok();
+}
+
+#[test]
+fn products_get_their_settings_and_defaults() {
+    script(&with_gateway(Region::up("kmip-products")), "products.py").ok();
+}
+
+#[test]
+fn certificates_opaque_objects_and_derived_keys_work() {
+    script(&with_gateway(Region::up("kmip-object-types")), "object_types.py").ok();
+}
+
+#[test]
+fn appliances_connect_and_refusals_are_logged() {
+    script(&with_gateway(Region::up("kmip-appliances")), "appliances.py")
+        .arg(unused_address())
+        .ok();
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn idle_connection_of_a_client_stays_open() {
+    script(&with_gateway(Region::up("kmip-idle")), "idle.py").ok();
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn pykmips_integration_tests_pass() {
+    let python = python_with(&kept("kmip-suite"), &[PYKMIP, "pytest==9.2.0", "testtools==2.9.2"]);
+    script_with(&python, &with_gateway(Region::up("kmip-suite")), "pykmip_suite.py").ok();
 }
 
 #[test]

@@ -3,11 +3,19 @@
 use der::asn1::{AnyRef, ObjectIdentifier};
 use der::{Decode, Encode, Tag, Tagged};
 use strongroom_files::pem;
+use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::name::Name;
 use x509_cert::request::CertReq;
 
-use crate::certificate::{MalformedCertificate, signed_bytes};
+use crate::certificate::{MalformedCertificate, SUBJECT_ALT_NAME, signed_bytes};
 use crate::signature;
+
+/// PKCS#9's extensionRequest, and Microsoft's older attribute of the same form.
+const EXTENSION_REQUESTS: [ObjectIdentifier; 2] = [
+    ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.14"),
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.311.2.1.14"),
+];
 
 /// One part of a name, as in `CN=cluster-1`: names must come out as they went in, byte for byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +35,8 @@ pub struct CertificateRequest {
     pub subject: Vec<NamePart>,
     /// SubjectPublicKeyInfo, DER.
     pub public_key: Vec<u8>,
+    /// The value of the subjectAltName that it asks for, DER.
+    pub alternative_names: Option<Vec<u8>>,
 }
 
 impl CertificateRequest {
@@ -35,19 +45,45 @@ impl CertificateRequest {
     /// # Errors
     /// [`MalformedCertificate`], also if its own key has not signed it.
     pub fn from_pem(pem: &str) -> Result<Self, MalformedCertificate> {
+        Self::from_file(pem.as_bytes())
+    }
+
+    /// Reads the one request in a file: PEM, Base64 or DER.
+    ///
+    /// # Errors
+    /// As [`CertificateRequest::from_pem`].
+    pub fn from_file(file: &[u8]) -> Result<Self, MalformedCertificate> {
         let bad = |problem: String| {
             MalformedCertificate::new(format!("not a valid certificate signing request: {problem}"))
         };
         // The second label is Microsoft's and old OpenSSL's.
         let labels = ["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"];
-        let der = pem::one(pem.as_bytes(), &labels).map_err(|e| bad(e.to_string()))?;
-        let request = CertReq::from_der(&der).map_err(|e| bad(e.to_string()))?;
+        let der = pem::one(file, &labels).map_err(|e| bad(e.to_string()))?;
+        let request = CertReq::from_der(&der).map_err(|e| {
+            let is_certificate = crate::Certificate::from_der(&der).is_ok();
+            bad(if is_certificate { "it is a certificate".to_owned() } else { e.to_string() })
+        })?;
         let public_key = request.info.public_key.to_der()?;
         let signature = request.signature.as_bytes().unwrap_or_default();
         signature::verify(&request.algorithm, &public_key, &signed_bytes(&der)?, signature)
             .map_err(|e| bad(e.to_string()))?;
-        Ok(Self { subject: parts(&request.info.subject)?, public_key })
+        let alternative_names = alternative_names(&request)
+            .map_err(|e| bad(format!("its extensions are malformed: {e}")))?;
+        Ok(Self { subject: parts(&request.info.subject)?, public_key, alternative_names })
     }
+}
+
+fn alternative_names(request: &CertReq) -> der::Result<Option<Vec<u8>>> {
+    let attributes =
+        request.info.attributes.iter().filter(|it| EXTENSION_REQUESTS.contains(&it.oid));
+    for value in attributes.flat_map(|attribute| attribute.values.iter()) {
+        let extensions = Vec::<Extension>::from_der(&value.to_der()?)?;
+        if let Some(found) = extensions.iter().find(|it| it.extn_id == SUBJECT_ALT_NAME) {
+            let names = found.extn_value.as_bytes();
+            return Ok((!SubjectAltName::from_der(names)?.0.is_empty()).then(|| names.to_vec()));
+        }
+    }
+    Ok(None)
 }
 
 /// The parts of a name, DER.

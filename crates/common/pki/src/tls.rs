@@ -3,17 +3,16 @@
 
 use std::fmt;
 
+use der::{Decode as _, Encode as _};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature,
-    verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
     SignatureScheme,
 };
+use x509_cert::spki::SubjectPublicKeyInfoRef;
 
 use crate::Certificate;
 
@@ -60,7 +59,7 @@ impl TlsVerifier {
         Self { schemes: vec![scheme], ..self }
     }
 
-    /// Takes TLS 1.2 too, with certificates of X.509 v3.
+    /// Takes TLS 1.2 too.
     #[must_use]
     pub fn allowing_tls12(self) -> Self {
         Self { allows_tls12: true, ..self }
@@ -91,7 +90,12 @@ macro_rules! handshake_signatures {
             if !self.allows_tls12 {
                 return Err(PeerIncompatible::Tls12NotOffered.into());
             }
-            verify_tls12_signature(message, certificate, signed, &self.algorithms)
+            let key = parse(certificate)?.public_key;
+            match is_tls12_signature_valid(message, &key, signed, &self.algorithms) {
+                Ok(true) => Ok(HandshakeSignatureValid::assertion()),
+                Ok(false) => Err(CertificateError::BadSignature.into()),
+                Err(_) => Err(CertificateError::BadEncoding.into()),
+            }
         }
 
         fn verify_tls13_signature(
@@ -149,6 +153,28 @@ impl ClientCertVerifier for TlsVerifier {
     }
 
     handshake_signatures!();
+}
+
+/// rustls has no such function for a raw key, and its parser refuses X.509 v1. In TLS 1.2 a scheme does not name the
+/// curve, so the key chooses among the scheme's algorithms.
+fn is_tls12_signature_valid(
+    message: &[u8],
+    key: &[u8],
+    signed: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> der::Result<bool> {
+    let info = SubjectPublicKeyInfoRef::from_der(key)?;
+    let key_algorithm =
+        [info.algorithm.oid.to_der()?, info.algorithm.parameters.to_der()?].concat();
+    let algorithm = algorithms
+        .mapping
+        .iter()
+        .filter(|(scheme, _)| *scheme == signed.scheme)
+        .flat_map(|(_, algorithms)| algorithms.iter())
+        .find(|algorithm| algorithm.public_key_alg_id().as_ref() == key_algorithm.as_slice());
+    Ok(algorithm.zip(info.subject_public_key.as_bytes()).is_some_and(|(algorithm, key)| {
+        algorithm.verify_signature(key, message, signed.signature()).is_ok()
+    }))
 }
 
 fn parse(certificate: &[u8]) -> Result<Certificate, Error> {

@@ -5,12 +5,14 @@
 use cryptoki_sys::*;
 use prost::Message;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SignatureAlgorithm, SigningKey,
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+    SignatureAlgorithm, SigningKey,
 };
 use strongroom_crypto::{Curve, Key, KeyKind};
 use strongroom_files::pem;
 use strongroom_gateway::{RecordSource, RecordValue, TemplateBuilder, held};
+use strongroom_pki::{Certificate, CertificateRequest};
 use strongroom_wire::message::{GenerateKeyPair, HeldKey, Operation, PutRecord, RecordContent};
 use time::{Duration, OffsetDateTime};
 
@@ -21,6 +23,7 @@ use crate::{Attempt, Cluster};
 
 pub(crate) const RECORD: &str = "authority";
 const NAME: &str = "Strongroom KMIP CA";
+const SUBJECT_ALT_NAME: [u64; 4] = [2, 5, 29, 17];
 const KEY_BITS: u64 = 3072;
 /// It can't be renewed without a change at every client.
 const CA_DAYS: u32 = 50 * 365;
@@ -86,6 +89,26 @@ impl<'a> Authority<'a> {
     /// Fails if the cluster does not answer.
     pub(crate) fn probe(attempt: &Attempt<'_>) -> Result<()> {
         attempt.get::<StoredAuthority>(RECORD).map(drop)
+    }
+
+    /// Its certificate, DER.
+    pub(crate) fn certificate(&self) -> &[u8] {
+        &self.stored.certificate
+    }
+
+    /// A gateway's certificate for DNS names and IP addresses. Old clients compare the common name, so that is the
+    /// first of them.
+    pub(crate) fn certify_gateway(&self, hosts: &[String], key: &KeyPair) -> Result<Vec<u8>> {
+        let name = hosts.first().map_or("", String::as_str);
+        let mut params = leaf_params(name, CA_DAYS, ExtendedKeyUsagePurpose::ServerAuth);
+        params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
+        // It is stored, so it takes the CA's dates and not those of this machine's clock.
+        let expires = Certificate::from_der(self.certificate()).map_err(Error::internal)?.expires();
+        let lifetime = params.not_after - params.not_before;
+        params.not_after =
+            OffsetDateTime::from_unix_timestamp(expires.cast_signed()).map_err(Error::internal)?;
+        params.not_before = params.not_after - lifetime;
+        self.sign(&params, key)
     }
 
     /// What clients must trust: its certificate, and that of its successor.
@@ -184,19 +207,18 @@ fn ca_params(generation: u32) -> CertificateParams {
     params
 }
 
-pub(crate) fn client_params(name: &str, days: u32) -> CertificateParams {
-    leaf_params(name, days, ExtendedKeyUsagePurpose::ClientAuth)
-}
-
-/// For DNS names and IP addresses. Old clients compare the common name, so that is the first of them.
-pub(crate) fn server_params(hosts: &[String], days: u32) -> Result<CertificateParams> {
-    let mut params = leaf_params(
-        hosts.first().map_or("", String::as_str),
-        days,
-        ExtendedKeyUsagePurpose::ServerAuth,
-    );
-    params.subject_alt_names = CertificateParams::new(hosts).map_err(failed)?.subject_alt_names;
-    Ok(params)
+/// A request chooses only the alternative names. The extended key usage keeps a client from posing as a gateway.
+pub(crate) fn client_params(
+    name: &str,
+    request: Option<&CertificateRequest>,
+    days: u32,
+) -> CertificateParams {
+    let mut params = leaf_params(name, days, ExtendedKeyUsagePurpose::ClientAuth);
+    let names = request.and_then(|request| request.alternative_names.clone());
+    params
+        .custom_extensions
+        .extend(names.map(|der| CustomExtension::from_oid_content(&SUBJECT_ALT_NAME, der)));
+    params
 }
 
 fn leaf_params(name: &str, days: u32, usage: ExtendedKeyUsagePurpose) -> CertificateParams {

@@ -74,16 +74,17 @@ fn minor_version(message: &Value) -> Option<i32> {
     minor.filter(|minor| major == Some(1) && (0..=MINOR_MAX).contains(minor))
 }
 
-/// The response to a Request Message's content. `run` gets each item that is well-formed.
+/// The response to a Request Message's content. `run` gets each item that is well-formed, and `report` each error.
 pub(crate) fn answer(
     content: &[u8],
+    report: impl Fn(&Error),
     mut run: impl FnMut(&OperationRequest<'_>) -> Result<Vec<Item>>,
 ) -> Vec<u8> {
-    let message = match ttlv::decode(content) {
+    let message = match ttlv::decode(content).inspect_err(&report) {
         Ok(fields) => Value::Structure(fields),
         Err(error) => return refusal(&error),
     };
-    let header = match RequestHeader::parse(&message) {
+    let header = match RequestHeader::parse(&message).inspect_err(&report) {
         Ok(header) => header,
         Err(error) => {
             let only = message.field(tag::BATCH_ITEM).ok().flatten();
@@ -118,7 +119,9 @@ pub(crate) fn answer(
             Ok(result)
         });
         let has_failed = result.is_err();
-        let result = result.unwrap_or_else(|error| result_item(Some(item), Err(&error)));
+        let result = result
+            .inspect_err(&report)
+            .unwrap_or_else(|error| result_item(Some(item), Err(&error)));
         bytes += ttlv::encoded_length(&result);
         results.push(result);
         if has_failed {
@@ -193,6 +196,7 @@ fn response(minor: i32, correlation: Option<Item>, results: Vec<Item>) -> Vec<u8
 pub mod fuzzing {
     use super::*;
     use crate::objects::attributes::AttributeList;
+    use crate::products::Dialect;
 
     /// Whether an item of this message content was well-formed.
     ///
@@ -207,12 +211,22 @@ pub mod fuzzing {
             );
         }
         let mut is_accepted = false;
-        let response = answer(content, |request| {
-            let template =
-                AttributeList::from_template(request.payload.structure(tag::TEMPLATE_ATTRIBUTE)?)?;
-            is_accepted = true;
-            Ok(template.0.iter().map(|attribute| attribute.to_item()).take(1).collect())
-        });
+        let response = answer(
+            content,
+            |_| (),
+            |request| {
+                let template = AttributeList::from_template(
+                    request.payload.structure(tag::TEMPLATE_ATTRIBUTE)?,
+                )?;
+                is_accepted = true;
+                Ok(template
+                    .0
+                    .iter()
+                    .map(|attribute| attribute.to_item(Dialect::Standard))
+                    .take(1)
+                    .collect())
+            },
+        );
         assert!(response.len().is_multiple_of(8));
         is_accepted
     }

@@ -1,5 +1,6 @@
 //! Clients and their groups, and what the owner does with the gateway's password.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
@@ -12,10 +13,12 @@ use zeroize::Zeroizing;
 
 use crate::authority::{self, Authority, SubjectKey};
 use crate::error::{Error, Result, ResultReason, bail, quoted};
+use crate::products::{Dialect, Product};
 use crate::{Attempt, Cluster};
 
 pub(crate) const CLIENTS: &str = "client/";
 const NAME_CHARS_MAX: usize = 64;
+const CHAIN_MAX: usize = 8;
 
 /// The record `client/NAME`, and its child `certificate/SHA256`.
 #[derive(Clone, PartialEq, Message)]
@@ -35,6 +38,9 @@ pub struct ClientInfo {
     /// When that expires, in seconds since 1970.
     #[prost(uint64, tag = "5")]
     pub expires: u64,
+    /// The name of its [`Product`]; empty if it has none.
+    #[prost(string, tag = "6")]
+    pub product: String,
 }
 
 impl RecordValue for ClientInfo {
@@ -42,6 +48,10 @@ impl RecordValue for ClientInfo {
 }
 
 impl ClientInfo {
+    pub(crate) fn dialect(&self) -> Dialect {
+        Product::find(&self.product).map_or(Dialect::Standard, |product| product.dialect)
+    }
+
     /// The client with this certificate. The attempt depends on its record, so a removal takes effect at once.
     pub(crate) fn authenticate(
         attempt: &Attempt<'_>,
@@ -49,9 +59,15 @@ impl ClientInfo {
     ) -> Result<Arc<Record<Self>>> {
         match attempt.get::<Self>(&certificate_record(fingerprint))? {
             Some(client) if client.value.expires.cast_signed() >= crate::now() => Ok(client),
-            _ => bail!(
+            Some(client) => bail!(
                 AuthenticationNotSuccessful,
-                "this certificate has expired, or is no client's: see `strongroom kmip client list`"
+                "the certificate of client {} has expired: add a new client with --group {}",
+                client.value.name,
+                client.value.group
+            ),
+            None => bail!(
+                AuthenticationNotSuccessful,
+                "this certificate is no client's: see `strongroom kmip client list`"
             ),
         }
     }
@@ -70,6 +86,9 @@ fn certificate_record(fingerprint: &str) -> String {
 struct ClientGroup {
     #[prost(bool, tag = "1")]
     may_fetch: bool,
+    /// The product of its first client. Later ones default to it.
+    #[prost(string, tag = "2")]
+    product: String,
 }
 
 impl RecordValue for ClientGroup {
@@ -84,6 +103,8 @@ pub struct NewClient<'a> {
     pub group: Option<&'a str>,
     /// Whether the group's keys may leave the HSM.
     pub may_fetch: bool,
+    /// What it is, if not the product of its group's first client.
+    pub product: Option<&'static Product>,
 }
 
 impl NewClient<'_> {
@@ -91,8 +112,8 @@ impl NewClient<'_> {
         self.group.unwrap_or(self.name)
     }
 
-    /// Refuses a taken name, and a group that it should not join. Returns whether the group exists.
-    fn check(&self, attempt: &Attempt<'_>) -> Result<bool> {
+    /// Refuses a taken name, and a group that it should not join. Returns the group if it exists.
+    fn check(&self, attempt: &Attempt<'_>) -> Result<Option<ClientGroup>> {
         let (name, group) = (self.name, self.group());
         for word in [name, group] {
             if !(1..=NAME_CHARS_MAX).contains(&word.len())
@@ -112,12 +133,19 @@ impl NewClient<'_> {
             );
         }
         let Some(known) = attempt.get::<ClientGroup>(&["group/", group].concat())? else {
-            return Ok(false);
+            return Ok(None);
         };
         if self.group.is_none() {
             bail!(
                 InvalidField,
                 "the group {group} exists, and may have keys: to give them to this client, add --group {group}; or choose another name"
+            );
+        }
+        if let Some(product) = self.product.filter(|it| it.must_fetch && !known.value.may_fetch) {
+            bail!(
+                InvalidField,
+                "the group {group} is use only, and {} must fetch its keys: choose another group",
+                product.name
             );
         }
         if known.value.may_fetch != self.may_fetch {
@@ -131,7 +159,7 @@ impl NewClient<'_> {
                 "the group {group} {right}, and that never changes: {cure} --may-fetch, or choose another group"
             );
         }
-        Ok(true)
+        Ok(Some(known.value.clone()))
     }
 }
 
@@ -141,6 +169,31 @@ pub struct ClientCertificate {
     pub certificate: String,
     /// Its private key, if it was made here.
     pub key: Option<Zeroizing<String>>,
+}
+
+/// A client's own certificate, from a file that may have its issuers too, in any order.
+///
+/// # Errors
+/// The file has no such certificate or several, or it has expired or has a weak key.
+pub fn read_client_certificate(file: &[u8]) -> Result<Certificate> {
+    let invalid = |e: &dyn std::fmt::Display| {
+        Error::new(ResultReason::InvalidField, format!("invalid certificate: {e}"))
+    };
+    let distinct =
+        BTreeSet::from_iter(pem::certificates(file, CHAIN_MAX).map_err(|e| invalid(&e))?);
+    let chain = distinct.iter().map(|der| Certificate::from_der(der).map_err(|e| invalid(&e)));
+    let chain = chain.collect::<Result<Vec<_>>>()?;
+    let mut leaves = chain.iter().filter(|it| {
+        !chain.iter().any(|other| other.issuer == it.subject && other.der() != it.der())
+    });
+    let (Some(leaf), None) = (leaves.next(), leaves.next()) else {
+        return Err(invalid(&"the file's certificates are not one chain: give only the client's"));
+    };
+    leaf.check_key().map_err(|e| invalid(&e))?;
+    if leaf.expires().cast_signed() < crate::now() {
+        return Err(invalid(&"it has expired"));
+    }
+    Ok(leaf.clone())
 }
 
 /// A login as the gateway's crypto user. Each method fails with a message for that person.
@@ -171,19 +224,22 @@ impl KmipOwner {
         Authority::open(&self.0)?.activate_successor()
     }
 
-    /// Signs a certificate for a client that could be added: for the key of a signing request, PEM, or for a new one.
+    /// Fails unless this client could be added.
+    pub fn check(&self, client: &NewClient<'_>) -> Result<()> {
+        self.0.run(RecordSource::Fresh, |attempt| client.check(attempt).map(drop))
+    }
+
+    /// Signs a client's certificate: for the key and alternative names of a signing request, or for a new key.
     pub fn issue(
         &self,
         client: &NewClient<'_>,
-        request: Option<&str>,
+        request: Option<&CertificateRequest>,
         days: u32,
     ) -> Result<ClientCertificate> {
-        self.0.run(RecordSource::Fresh, |attempt| client.check(attempt))?;
         let (authority, params) =
-            (Authority::open(&self.0)?, authority::client_params(client.name, days));
+            (Authority::open(&self.0)?, authority::client_params(client.name, request, days));
         let (certificate, key) = match request {
             Some(request) => {
-                let request = CertificateRequest::from_pem(request).map_err(Error::internal)?;
                 (authority.sign(&params, &SubjectKey::from_info(&request.public_key)?)?, None)
             }
             None => {
@@ -195,35 +251,29 @@ impl KmipOwner {
     }
 
     /// Lets the holder of this certificate call. Any issuer will do: a client is known by its certificate's hash.
-    pub fn add(&self, client: &NewClient<'_>, certificate: &[u8]) -> Result<ClientInfo> {
-        let invalid = |e: &dyn std::fmt::Display| {
-            Error::new(ResultReason::InvalidField, format!("invalid certificate: {e}"))
-        };
-        let der = pem::certificate(certificate).map_err(|e| invalid(&e))?;
-        let certificate = Certificate::from_der(&der).map_err(|e| invalid(&e))?;
-        certificate.check_key().map_err(|e| invalid(&e))?;
-        if certificate.expires().cast_signed() < crate::now() {
-            return Err(invalid(&"it has expired"));
-        }
-        let info = ClientInfo {
+    pub fn add(&self, client: &NewClient<'_>, certificate: &Certificate) -> Result<ClientInfo> {
+        let mut info = ClientInfo {
             name: client.name.to_owned(),
             group: client.group().to_owned(),
             may_fetch: client.may_fetch,
-            fingerprint: fingerprint(&der),
+            fingerprint: fingerprint(certificate.der()),
+            product: String::new(),
             expires: certificate.expires(),
         };
         self.0.run(RecordSource::Fresh, |attempt| {
-            let (has_group, name) = (client.check(attempt)?, certificate_record(&info.fingerprint));
+            let (group, name) = (client.check(attempt)?, certificate_record(&info.fingerprint));
             if let Some(other) = attempt.get::<ClientInfo>(&name)? {
                 bail!(InvalidField, "the client {} has this certificate already", other.value.name);
             }
+            let inherited = group.as_ref().map_or("", |group| &group.product);
+            client.product.map_or(inherited, |product| product.name).clone_into(&mut info.product);
             let parent = [CLIENTS, client.name].concat();
             let mut puts = vec![
                 info.put(&parent, RecordContent::default()),
                 info.put(name, RecordContent { parent, ..RecordContent::default() }),
             ];
-            puts.extend((!has_group).then(|| {
-                ClientGroup { may_fetch: client.may_fetch }
+            puts.extend(group.is_none().then(|| {
+                ClientGroup { may_fetch: client.may_fetch, product: info.product.clone() }
                     .put(["group/", &info.group].concat(), RecordContent::default())
             }));
             attempt.write(puts, Vec::new())

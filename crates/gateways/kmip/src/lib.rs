@@ -6,7 +6,8 @@
 //! It must never encrypt or sign by itself, show an object outside its group, or keep a key's value.
 //!
 //! A request goes from `server` through `batch` to its row in `operations`. `protocol` has the encoding and the numbers,
-//! `objects` the stored form and the attributes, `clients` who may call, and `authority` and `tls` the certificates.
+//! `objects` the stored form and the attributes, `clients` who may call, `products` what each product needs,
+//! and `authority` and `tls` the certificates.
 
 #![forbid(unsafe_code)]
 
@@ -16,16 +17,18 @@ mod clients;
 mod error;
 mod objects;
 mod operations;
+mod products;
 mod protocol;
 mod server;
 mod tls;
 
-pub use clients::{ClientCertificate, ClientInfo, KmipOwner, NewClient};
+pub use clients::{ClientCertificate, ClientInfo, KmipOwner, NewClient, read_client_certificate};
 pub use error::Error;
+pub use products::{ConnectionSettings, PRODUCTS, Product};
 pub use server::{BoundGateway, Config};
 pub use tls::ServerIdentity;
 
-/// How the names of the CA's and the clients' records begin. A copy of a cluster leaves these out.
+/// How the names of the CA's, the gateways' and the clients' records begin. A copy of a cluster leaves these out.
 pub const CREDENTIAL_RECORD_PREFIXES: [&str; 2] = [authority::RECORD, clients::CLIENTS];
 
 #[doc(hidden)]

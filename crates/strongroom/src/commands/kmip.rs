@@ -1,17 +1,18 @@
 //! `strongroom kmip`: a KMIP gateway in this process, or a command on its clients.
 
+mod add_client;
+
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use strongroom_files::text;
-use strongroom_kmip::{BoundGateway, ClientInfo, Config, KmipOwner, NewClient, ServerIdentity};
+use strongroom_kmip::{BoundGateway, ClientInfo, Config, KmipOwner, ServerIdentity};
 use strongroom_pki::calendar::extended_time;
-use strongroom_provisioner::directory::{GatewayKind, Region, read_file};
+use strongroom_provisioner::directory::{GatewayKind, Region};
 use strongroom_provisioner::{Error, Result, bail};
-use strongroom_seal::write_atomically;
 
+use self::add_client::AddOptions;
 use super::arguments::KitOptions;
 use super::gateway::{GatewayProcess, ProcessOptions, given_pin};
 use super::print;
@@ -67,30 +68,6 @@ pub(crate) enum ClientCommand {
     },
 }
 
-#[derive(Args)]
-pub(crate) struct AddOptions {
-    /// Letters, digits and ._-
-    name: String,
-    /// The directory for its files
-    #[arg(long, value_name = "DIR")]
-    out: PathBuf,
-    /// Let its group get the values of its keys, as most databases must. You can't change that later
-    #[arg(long)]
-    may_fetch: bool,
-    /// Share objects with this group's other clients [default: a new group with the client's name]
-    #[arg(long, value_name = "NAME")]
-    group: Option<String>,
-    /// Certify the key of this signing request, and write no client.key
-    #[arg(long, value_name = "FILE")]
-    csr: Option<PathBuf>,
-    /// Accept a certificate that the client already has, and write only ca.crt
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["csr", "days"])]
-    certificate: Option<PathBuf>,
-    /// The new certificate's lifetime
-    #[arg(long, value_name = "N", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=18_000))]
-    days: u32,
-}
-
 /// Runs the command, or a gateway until it is told to stop.
 pub(crate) fn run(options: &KmipOptions) -> Result {
     let region = match &options.dir {
@@ -103,7 +80,7 @@ pub(crate) fn run(options: &KmipOptions) -> Result {
     };
     let owner = process.log_in(KmipOwner::open)?;
     let shown = match command {
-        ClientCommand::Add(options) => describe(&add(&owner, options)?),
+        ClientCommand::Add(options) => return add_client::run(&owner, options, &process),
         ClientCommand::List => {
             owner.clients().map_err(Error::other)?.iter().map(describe).collect()
         }
@@ -134,56 +111,13 @@ fn bind(options: &KmipOptions, process: &GatewayProcess) -> Result<(BoundGateway
     Ok((gateway, listen.to_string()))
 }
 
-/// The files come first, so that no client exists without its key.
-fn add(owner: &KmipOwner, options: &AddOptions) -> Result<ClientInfo> {
-    let client = NewClient {
-        name: &options.name,
-        group: options.group.as_deref(),
-        may_fetch: options.may_fetch,
-    };
-    let write = |name, text: &str| write_atomically(&options.out.join(name), text.as_bytes());
-    let certificate = match &options.certificate {
-        Some(file) => {
-            create_dir(&options.out)?;
-            std::fs::read(file).map_err(Error::file(file))?
-        }
-        None => {
-            if options.out.join("client.crt").exists() {
-                bail!(
-                    "{} has a client.crt already: choose another --out, or delete it",
-                    options.out.display()
-                );
-            }
-            let request =
-                options.csr.as_deref().map(|file| read_file(file, text::decode)).transpose()?;
-            let issued = owner
-                .issue(&client, request.as_ref().map(|text| text.as_str()), options.days)
-                .map_err(Error::other)?;
-            create_dir(&options.out)?;
-            if let Some(key) = &issued.key {
-                if options.out.join("client.key").exists() {
-                    bail!(
-                        "{} has a client.key already: choose another --out, or certify that key with --csr",
-                        options.out.display()
-                    );
-                }
-                write("client.key", key)?;
-            }
-            write("client.crt", &issued.certificate)?;
-            issued.certificate.into_bytes()
-        }
-    };
-    write("ca.crt", &owner.ca_certificate().map_err(Error::other)?)?;
-    owner.add(&client, &certificate).map_err(Error::other)
-}
-
-fn create_dir(path: &Path) -> Result {
-    std::fs::create_dir_all(path).map_err(Error::file(path))
-}
-
 fn describe(client: &ClientInfo) -> Value {
-    json!({
+    let mut shown = json!({
         "name": client.name, "group": client.group, "may-fetch": client.may_fetch,
         "certificate-sha256": client.fingerprint, "expires": extended_time(client.expires),
-    })
+    });
+    if !client.product.is_empty() {
+        shown["product"] = json!(client.product);
+    }
+    shown
 }

@@ -3,6 +3,7 @@
 use std::mem::discriminant;
 
 use crate::error::{Result, bail, quoted};
+use crate::products::Dialect;
 use crate::protocol::{Item, Value, tag};
 
 /// When a client may set an attribute.
@@ -57,6 +58,8 @@ attributes! {
     NEVER_EXTRACTABLE "Never Extractable" BOOLEAN Never 4;
     ALGORITHM "Cryptographic Algorithm" ENUMERATION AtCreation 0;
     LENGTH "Cryptographic Length" INTEGER AtCreation 0;
+    CERTIFICATE_TYPE "Certificate Type" ENUMERATION AtCreation 0;
+    CERTIFICATE_LENGTH "Certificate Length" INTEGER AtCreation 1;
     USAGE_MASK "Cryptographic Usage Mask" INTEGER AtCreation 0;
     DOMAIN_PARAMETERS "Cryptographic Domain Parameters" STRUCTURE AtCreation 0;
     OPERATION_POLICY_NAME "Operation Policy Name" TEXT AtCreation 0;
@@ -124,8 +127,9 @@ impl Attribute {
         Ok(Self { index, ..Self::new(name, value.clone()) })
     }
 
-    pub(crate) fn to_item(&self) -> Item {
-        let index = (self.index != 0).then(|| tag::ATTRIBUTE_INDEX.integer(self.index));
+    pub(crate) fn to_item(&self, dialect: Dialect) -> Item {
+        let index = (self.index != 0 || dialect == Dialect::PyKmipServer)
+            .then(|| tag::ATTRIBUTE_INDEX.integer(self.index));
         let fields = [
             Some(tag::ATTRIBUTE_NAME.text(&self.name)),
             index,

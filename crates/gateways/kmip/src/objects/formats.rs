@@ -19,6 +19,11 @@ impl ObjectStore<'_> {
         format: KeyFormatType,
     ) -> Result<Item> {
         use KeyFormatType::*;
+        if let Some(certificate) =
+            object.public_fields.iter().find(|it| it.tag == tag::CERTIFICATE_VALUE)
+        {
+            return Ok(tag::KEY_MATERIAL.with(certificate.value.clone()));
+        }
         let (kind, handle) = (object.kind()?, object.handle(FIRST_KEY)?);
         let is_rsa = object.algorithm().is_ok_and(|it| it == CryptographicAlgorithm::Rsa);
         let public_key = || self.attempt.attribute(handle, CKA_PUBLIC_KEY_INFO);
@@ -30,7 +35,11 @@ impl ObjectStore<'_> {
             (ObjectType::SymmetricKey, Raw, _) | (ObjectType::PrivateKey, Pkcs8, _) => {
                 self.attempt.value(handle)?.to_vec()
             }
-            (ObjectType::SecretData, Raw | Opaque, _) => {
+            (
+                ObjectType::SecretData | ObjectType::OpaqueObject | ObjectType::SplitKey,
+                Raw | Opaque,
+                _,
+            ) => {
                 let parts: Result<Vec<_>> =
                     object.keys.iter().map(|part| self.attempt.value(part.handle)).collect();
                 parts?.iter().flat_map(|part| part.iter().copied()).collect()
@@ -43,7 +52,7 @@ impl ObjectStore<'_> {
                     .as_bytes()
                     .to_vec()
             }
-            (ObjectType::PublicKey, X509, _) => public_key()?,
+            (ObjectType::PublicKey, X509 | Raw, _) => public_key()?,
             (ObjectType::PublicKey, Pkcs1, true) => public_key_bits(&public_key()?)?,
             (ObjectType::PublicKey, TransparentRsaPublicKey, true)
             | (ObjectType::PublicKey, TransparentEcPublicKey | TransparentEcdsaPublicKey, false) => {
@@ -91,7 +100,13 @@ pub(crate) fn default_format(
 ) -> KeyFormatType {
     use KeyFormatType::*;
     match (kind, registered) {
-        (ObjectType::SymmetricKey, _) => Raw,
+        (
+            ObjectType::SymmetricKey
+            | ObjectType::Certificate
+            | ObjectType::OpaqueObject
+            | ObjectType::SplitKey,
+            _,
+        ) => Raw,
         (ObjectType::SecretData, registered) => registered.unwrap_or(Opaque),
         (_, None | Some(Pkcs1)) if is_rsa => Pkcs1,
         (ObjectType::PrivateKey, _) => Pkcs8,
@@ -111,6 +126,7 @@ pub(crate) fn material_bytes(
             tag::KEY_MATERIAL.require(key_value.structure(tag::KEY_MATERIAL)?)?.bytes(tag::KEY)?
         }
         (ObjectType::SymmetricKey | ObjectType::SecretData, Raw | Opaque)
+        | (ObjectType::SplitKey, Raw)
         | (ObjectType::PrivateKey, Pkcs1 | Pkcs8 | EcPrivateKey | Raw)
         | (ObjectType::PublicKey, Pkcs1 | X509 | Raw) => key_value.bytes(tag::KEY_MATERIAL)?,
         _ => bail!(KeyFormatTypeNotSupported, "a {kind:?} can't be registered as {format:?}"),

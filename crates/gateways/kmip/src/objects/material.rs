@@ -7,7 +7,7 @@ use strongroom_crypto::{Curve, Key, KeyKind, Params, mechanism};
 use strongroom_gateway::{TemplateBuilder, random};
 use strongroom_wire::limits::GENERIC_SECRET_BYTES_MAX;
 use strongroom_wire::message::{
-    CreateObject, GenerateKey, GenerateKeyPair, Mechanism, Operation, UnwrapKey,
+    CreateObject, DeriveKey, GenerateKey, GenerateKeyPair, Mechanism, Operation, UnwrapKey,
 };
 use zeroize::Zeroizing;
 
@@ -34,8 +34,16 @@ impl ObjectStore<'_> {
             (usage::SIGN | usage::MAC_GENERATE, CKA_SIGN),
             (usage::VERIFY | usage::MAC_VERIFY, CKA_VERIFY),
             (usage::WRAP_KEY, CKA_WRAP),
+            (usage::DERIVE_KEY, CKA_DERIVE),
         ];
-        let mask = if object.secret_type == 0 { object.usage_mask() } else { 0 };
+        let mask = object.usage_mask()
+            & match object.kind() {
+                Ok(ObjectType::SecretData) => usage::DERIVE_KEY,
+                Ok(ObjectType::SymmetricKey) if object.usage_mask() & usage::WRAP_KEY == 0 => !0,
+                // The HSM also derives by encryption, which a wrapping key must not offer.
+                Ok(kind) if kind.is_key() => !usage::DERIVE_KEY,
+                _ => 0,
+            };
         let uses: Vec<u64> =
             uses.into_iter().filter(|(bits, _)| mask & bits != 0).map(|(_, flag)| flag).collect();
         let template = TemplateBuilder::key(class, key_type, &self.label(&object.id), &uses);
@@ -82,6 +90,30 @@ impl ObjectStore<'_> {
         )
     }
 
+    /// Derives a symmetric key or secret data. Without a `base`, the mechanism has the password.
+    pub(crate) fn derive(
+        self,
+        object: &mut ManagedObject,
+        base: Option<u64>,
+        mechanism: Mechanism,
+    ) -> Result<()> {
+        let (key_type, bytes) = match (object.kind()?, length_bits(object)?) {
+            (ObjectType::SymmetricKey, _) => symmetric_form(object)?,
+            (_, bits) if bits.is_multiple_of(8) => (CKK_GENERIC_SECRET, bits / 8),
+            (_, bits) => bail!(InvalidField, "{LENGTH} must be a multiple of 8, not {bits}"),
+        };
+        let template = self
+            .template(object, CKO_SECRET_KEY, key_type)
+            .number(CKA_VALUE_LEN, bytes as u64)
+            .template();
+        let mechanism = Some(mechanism);
+        let operation = match base {
+            Some(handle) => Operation::DeriveKey(DeriveKey { handle, mechanism, template }),
+            None => Operation::GenerateKey(GenerateKey { mechanism, template }),
+        };
+        self.add_key(object, key_type, operation)
+    }
+
     pub(crate) fn import_symmetric(self, object: &mut ManagedObject, value: &[u8]) -> Result<()> {
         if object.attributes.get(LENGTH).is_none() {
             object.attributes.set(LENGTH, Value::Integer(8 * value.len() as i32));
@@ -108,7 +140,7 @@ impl ObjectStore<'_> {
         if !(1..=SECRET_DATA_BYTES_MAX).contains(&value.len()) {
             bail!(
                 InvalidField,
-                "secret data must have 1 to {SECRET_DATA_BYTES_MAX} bytes, not {}",
+                "this object must have 1 to {SECRET_DATA_BYTES_MAX} bytes, not {}",
                 value.len()
             );
         }

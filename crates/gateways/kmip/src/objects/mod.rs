@@ -17,12 +17,13 @@ use strongroom_wire::message::{HeldKey, PutRecord, RecordContent};
 use self::attributes::*;
 use crate::Attempt;
 use crate::error::{Error, Result, bail, quoted};
+use crate::products::Dialect;
 use crate::protocol::enums::{
     CryptographicAlgorithm, KeyFormatType, ObjectState, ObjectType, usage,
 };
-use crate::protocol::{Value, tag, ttlv};
+use crate::protocol::{Item, Value, tag, ttlv};
 
-/// A transaction changes 16 records: two objects, and an index record for each of their names.
+/// A transaction changes 16 records: two objects, an index record for each of their names, and `naming/GROUP`.
 const NAMES_MAX: usize = 6;
 /// Below a record's 64 KiB, so that the server's own attributes always find room.
 const ATTRIBUTE_BYTES_MAX: usize = 48 * 1024;
@@ -34,12 +35,16 @@ pub(crate) const FIRST_KEY: u32 = 1;
 pub(crate) struct StoredObject {
     #[prost(message, repeated, tag = "1")]
     attributes: Vec<StoredAttribute>,
-    /// The Key Format Type that Get defaults to.
+    /// The Key Format Type that Get defaults to. It is 0 if there are `public_fields`: a gateway of 0.3.0 then
+    /// refuses the object, instead of saving it without them.
     #[prost(uint32, tag = "2")]
     format: u32,
     /// Secret Data Type; 0 for a key.
     #[prost(uint32, tag = "3")]
     secret_type: u32,
+    /// See [`ManagedObject::public_fields`]. TTLV.
+    #[prost(bytes = "vec", tag = "4")]
+    public_fields: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -57,7 +62,7 @@ impl RecordValue for StoredObject {
     type Derived = Result<ManagedObject>;
 }
 
-/// The record `name/GROUP/HASH/ID`. Its parent is its object.
+/// The record `name/GROUP/HASH/ID`. Its parent is its object. `naming/GROUP` is empty too.
 #[derive(Clone, PartialEq, Message)]
 struct NameEntry {}
 
@@ -72,6 +77,8 @@ pub(crate) struct ManagedObject {
     pub(crate) attributes: AttributeList,
     pub(crate) format: KeyFormatType,
     pub(crate) secret_type: u32,
+    /// The fields of a certificate, an opaque object or a split key, except for the secret.
+    pub(crate) public_fields: Vec<Item>,
     pub(crate) keys: Vec<HeldKey>,
     /// The names that its index records have; `None` if it is new.
     indexed: Option<BTreeSet<String>>,
@@ -95,6 +102,7 @@ impl ManagedObject {
             attributes,
             format,
             secret_type: 0,
+            public_fields: Vec::new(),
             keys: Vec::new(),
             indexed: None,
         })
@@ -113,7 +121,11 @@ impl ManagedObject {
             id: record.id().to_owned(),
             indexed: Some(attributes.names().map(str::to_owned).collect()),
             attributes,
-            format: KeyFormatType::of(record.value.format)?,
+            format: match record.value.format {
+                0 => KeyFormatType::Raw,
+                number => KeyFormatType::of(number)?,
+            },
+            public_fields: ttlv::decode(&record.value.public_fields)?,
             secret_type: record.value.secret_type,
             keys: record.keys.clone(),
         })
@@ -127,7 +139,8 @@ impl ManagedObject {
         };
         StoredObject {
             attributes: self.attributes.0.iter().map(attribute).collect(),
-            format: self.format as u32,
+            format: if self.public_fields.is_empty() { self.format as u32 } else { 0 },
+            public_fields: self.public_fields.iter().flat_map(ttlv::encode).collect(),
             secret_type: self.secret_type,
         }
     }
@@ -139,7 +152,7 @@ impl ManagedObject {
         {
             bail!(
                 InvalidField,
-                "an object can have at most {NAMES_MAX} names, and 48 KiB of attributes"
+                "an object can have at most {NAMES_MAX} names, and 48 KiB of attributes and certificate"
             );
         }
         Ok(())
@@ -214,8 +227,12 @@ impl ManagedObject {
     /// Checks the mask, the state and the dates for one bit of [`usage`].
     pub(crate) fn check_use(&self, bit: i32) -> Result<()> {
         let (id, state) = (&self.id, self.state());
-        if self.kind()? == ObjectType::SecretData {
-            bail!(IllegalOperation, "object {id} is secret data, not a key");
+        if !self.kind()?.is_key() {
+            bail!(
+                IllegalOperation,
+                "object {id} has the type {:?}, and is not a key",
+                self.kind()?
+            );
         }
         if self.usage_mask() & bit == 0 {
             bail!(
@@ -247,6 +264,7 @@ impl ManagedObject {
 pub(crate) struct ObjectStore<'a> {
     pub(crate) attempt: &'a Attempt<'a>,
     pub(crate) group: &'a str,
+    pub(crate) dialect: Dialect,
 }
 
 impl ObjectStore<'_> {
@@ -290,6 +308,10 @@ impl ObjectStore<'_> {
     /// Writes new and changed objects, with their keys and index records, in one log entry.
     pub(crate) fn save(self, objects: impl IntoIterator<Item = ManagedObject>) -> Result<()> {
         let (mut puts, mut deletes) = (Vec::new(), Vec::new());
+        let objects: Vec<ManagedObject> = objects.into_iter().collect();
+        if self.dialect == Dialect::UniqueNames {
+            puts.extend(self.reserve_names(&objects)?);
+        }
         for mut object in objects {
             object.attributes.set(STATE, Value::Enumeration(object.state() as u32));
             object.attributes.set(LAST_CHANGE_DATE, Value::DateTime(crate::now()));
@@ -307,6 +329,32 @@ impl ObjectStore<'_> {
             deletes.extend(before.difference(&after).cloned());
         }
         self.attempt.write(puts, deletes)
+    }
+
+    /// Refuses a new name that another object has. A search is no condition of a write, so all writers of new names
+    /// also change one record, and the second of two concurrent ones runs again.
+    fn reserve_names(self, objects: &[ManagedObject]) -> Result<Option<PutRecord>> {
+        let (record, mut put) = (["naming/", self.group].concat(), None);
+        for object in objects {
+            let is_new =
+                |name: &&str| object.indexed.as_ref().is_none_or(|old| !old.contains(*name));
+            for name in object.attributes.names().filter(is_new) {
+                self.attempt.get::<NameEntry>(&record)?;
+                let holders = self.find(Some(name), 1, |other| {
+                    other.attributes.names().any(|it| it == name)
+                        && objects.iter().all(|it| it.id != other.id)
+                })?;
+                if let Some(id) = holders.first() {
+                    bail!(
+                        InvalidField,
+                        "object {id} has the name {} already, and this client's product fails on two: use that object, or another name",
+                        quoted(name)
+                    );
+                }
+                put = Some(NameEntry {}.put(&record, RecordContent::default()));
+            }
+        }
+        Ok(put)
     }
 
     /// Deletes an object with its keys and index records.

@@ -35,7 +35,7 @@ pub(super) fn get(context: &OperationContext<'_>) -> Result<Vec<Item>> {
         attribute.exists_in(context.minor) && (wanted.is_empty() || place(attribute).is_some())
     });
     all.0.sort_by_key(place);
-    Ok(response(&object, all.0.iter().map(Attribute::to_item)))
+    Ok(response(&object, all.0.iter().map(|it| it.to_item(context.store.dialect))))
 }
 
 pub(super) fn list(context: &OperationContext<'_>) -> Result<Vec<Item>> {
@@ -96,7 +96,7 @@ pub(super) fn delete(context: &OperationContext<'_>) -> Result<Vec<Item>> {
     let place =
         position(&object, name, context.payload.integer(tag::ATTRIBUTE_INDEX)?.unwrap_or(0))?;
     let deleted = object.attributes.0.remove(place);
-    let answer = response(&object, [deleted.to_item()]);
+    let answer = response(&object, [deleted.to_item(context.store.dialect)]);
     context.store.save([object]).map(|()| answer)
 }
 
@@ -139,6 +139,6 @@ fn save(
     changed: &Attribute,
 ) -> Result<Vec<Item>> {
     object.check_size()?;
-    let answer = response(&object, [changed.to_item()]);
+    let answer = response(&object, [changed.to_item(context.store.dialect)]);
     context.store.save([object]).map(|()| answer)
 }

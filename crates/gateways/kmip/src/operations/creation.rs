@@ -1,9 +1,11 @@
-//! Create, Create Key Pair, Register and Re-key. Each ends in one log entry, so nothing is ever half made.
+//! Create, Create Key Pair and Re-key, and the defaults of all new objects.
+//! Each ends in one log entry, so nothing is ever half made.
 
 use super::OperationContext;
 use crate::error::{Result, bail};
 use crate::objects::attributes::*;
 use crate::objects::{ManagedObject, formats};
+use crate::products::Dialect;
 use crate::protocol::enums::{CryptographicAlgorithm, KeyFormatType, ObjectType, link, usage};
 use crate::protocol::{Item, Value, tag};
 
@@ -42,55 +44,6 @@ pub(super) fn create_key_pair(context: &OperationContext<'_>) -> Result<Vec<Item
         tag::PUBLIC_KEY_UNIQUE_IDENTIFIER.text(&public.id),
     ];
     context.store.save([private, public]).map(|()| answer)
-}
-
-pub(super) fn register(context: &OperationContext<'_>) -> Result<Vec<Item>> {
-    let kind = object_type(context)?;
-    let given = kind.tag().require(context.payload.structure(kind.tag())?)?;
-    let block = tag::KEY_BLOCK.require(given.structure(tag::KEY_BLOCK)?)?;
-    block.allow_only(&[
-        tag::KEY_FORMAT_TYPE,
-        tag::KEY_VALUE,
-        tag::CRYPTOGRAPHIC_ALGORITHM,
-        tag::CRYPTOGRAPHIC_LENGTH,
-    ])?;
-    let format =
-        KeyFormatType::of(tag::KEY_FORMAT_TYPE.require(block.enumeration(tag::KEY_FORMAT_TYPE)?)?)?;
-    let key_value = tag::KEY_VALUE.require(block.structure(tag::KEY_VALUE)?)?;
-    let bytes = formats::material_bytes(kind, format, key_value)?;
-    let inner = Value::Structure(
-        key_value.fields().iter().filter(|field| field.tag != tag::KEY_MATERIAL).cloned().collect(),
-    );
-    let mut attributes = AttributeList::from_template(Some(&inner))?
-        .merged(template(context, tag::TEMPLATE_ATTRIBUTE)?)?;
-    if let Some(algorithm) = block.enumeration(tag::CRYPTOGRAPHIC_ALGORITHM)? {
-        attributes.agree(ALGORITHM, Value::Enumeration(algorithm))?;
-    }
-    if let Some(bits) = block.integer(tag::CRYPTOGRAPHIC_LENGTH)? {
-        attributes.agree(LENGTH, Value::Integer(bits))?;
-    }
-    let mut object = new_object(context, kind, attributes, Some(format))?;
-    match kind {
-        ObjectType::SymmetricKey => context.store.import_symmetric(&mut object, bytes)?,
-        ObjectType::SecretData => {
-            // A database that stored a secret and could never read it would lose its data.
-            if !object.attributes.is(EXTRACTABLE, true) {
-                bail!(
-                    PermissionDenied,
-                    "secret data must be extractable, and so needs a client that was added with --may-fetch"
-                );
-            }
-            let secret_type =
-                given.enumeration(tag::SECRET_DATA_TYPE)?.filter(|number| *number != 0);
-            object.secret_type = tag::SECRET_DATA_TYPE.require(secret_type)?;
-            context.store.import_secret_data(&mut object, bytes)?;
-        }
-        _ => context
-            .store
-            .import_asymmetric(&mut object, &formats::parse_asymmetric(kind, bytes)?)?,
-    }
-    let answer = super::response(&object, []);
-    context.store.save([object]).map(|()| answer)
 }
 
 /// The replacement takes the old key's names, and a copy of what else the client has set (KMIP 1.4, section 4.4).
@@ -132,16 +85,16 @@ pub(super) fn re_key(context: &OperationContext<'_>) -> Result<Vec<Item>> {
     context.store.save([old, new]).map(|()| answer)
 }
 
-fn object_type(context: &OperationContext<'_>) -> Result<ObjectType> {
+pub(super) fn object_type(context: &OperationContext<'_>) -> Result<ObjectType> {
     ObjectType::of(tag::OBJECT_TYPE.require(context.payload.enumeration(tag::OBJECT_TYPE)?)?)
 }
 
-fn template(context: &OperationContext<'_>, tag: tag::Tag) -> Result<AttributeList> {
+pub(super) fn template(context: &OperationContext<'_>, tag: tag::Tag) -> Result<AttributeList> {
     AttributeList::from_template(context.payload.structure(tag)?)
 }
 
 /// A new object whose key the HSM will generate.
-fn generated(
+pub(super) fn generated(
     context: &OperationContext<'_>,
     kind: ObjectType,
     mut attributes: AttributeList,
@@ -151,7 +104,7 @@ fn generated(
 }
 
 /// Checks a client's attributes, and adds the defaults.
-fn new_object(
+pub(super) fn new_object(
     context: &OperationContext<'_>,
     kind: ObjectType,
     mut attributes: AttributeList,
@@ -166,7 +119,10 @@ fn new_object(
             "the only {OPERATION_POLICY_NAME} is \"default\": the owner shares objects by putting clients in a group"
         );
     }
-    if kind != ObjectType::PublicKey {
+    if context.store.dialect == Dialect::PyKmipServer {
+        attributes.set(OPERATION_POLICY_NAME, Value::Text("default".to_owned()));
+    }
+    if !kind.is_public() {
         if attributes.is(EXTRACTABLE, true) && !context.may_fetch {
             bail!(
                 PermissionDenied,
@@ -178,6 +134,16 @@ fn new_object(
             Value::Boolean(context.may_fetch && !attributes.is(EXTRACTABLE, false)),
         );
         attributes.set(SENSITIVE, Value::Boolean(attributes.is(SENSITIVE, true)));
+        // A database that stored a secret and could never read it would lose its data.
+        if !kind.is_key() && attributes.is(EXTRACTABLE, false) {
+            bail!(
+                PermissionDenied,
+                "an object of type {kind:?} must be extractable, and so needs a client that was added with --may-fetch"
+            );
+        }
+        if kind == ObjectType::OpaqueObject && attributes.is(SENSITIVE, true) {
+            bail!(InvalidField, "an opaque object can't be wrapped, so it can't be Sensitive");
+        }
     }
     if let Some(limits) = attributes.get(USAGE_LIMITS) {
         attributes.set(USAGE_LIMITS, super::lifecycle::usage_limits(limits, None)?);
@@ -193,7 +159,7 @@ fn new_object(
         ObjectType::SymmetricKey => usage::ENCRYPT | usage::DECRYPT,
         ObjectType::PrivateKey => usage::SIGN | if is_rsa { usage::DECRYPT } else { 0 },
         ObjectType::PublicKey => usage::VERIFY | if is_rsa { usage::ENCRYPT } else { 0 },
-        ObjectType::SecretData => 0,
+        _ => 0,
     };
     if attributes.get(USAGE_MASK).is_none() {
         attributes.set(USAGE_MASK, Value::Integer(default_mask));

@@ -10,6 +10,7 @@ use crate::error::{Result, bail};
 use crate::objects::attributes::*;
 use crate::objects::material::plain;
 use crate::objects::{FIRST_KEY, ManagedObject};
+use crate::products::Dialect;
 use crate::protocol::enums::{
     BlockCipherMode, CryptographicAlgorithm, KeyFormatType, ObjectType, usage,
 };
@@ -17,17 +18,48 @@ use crate::protocol::{Item, Value, tag};
 
 const METHOD_ENCRYPT: u32 = 1;
 const NO_ENCODING: u32 = 1;
+const UNCOMPRESSED: u32 = 1;
 
 pub(super) fn get(context: &OperationContext<'_>) -> Result<Vec<Item>> {
     let object = context.object()?;
     let kind = object.kind()?;
-    if kind != ObjectType::PublicKey && object.attributes.is(EXTRACTABLE, false) {
+    if !kind.is_public() && object.attributes.is(EXTRACTABLE, false) {
         let why = if context.may_fetch {
             "it was made with Extractable false"
         } else {
             "this client was added without --may-fetch"
         };
         bail!(PermissionDenied, "key {} never leaves the HSM, because {why}", object.id);
+    }
+    let mut fields = object.public_fields.clone();
+    match kind {
+        ObjectType::Certificate | ObjectType::OpaqueObject
+            if context.payload.field(tag::KEY_WRAPPING_SPECIFICATION)?.is_some() =>
+        {
+            bail!(FeatureNotSupported, "an object of type {kind:?} can't be wrapped")
+        }
+        ObjectType::Certificate => {}
+        ObjectType::OpaqueObject => {
+            let value = context.store.key_material(&object, object.format)?.value;
+            fields.push(tag::OPAQUE_DATA_VALUE.with(value));
+        }
+        ObjectType::SecretData => fields.extend([
+            tag::SECRET_DATA_TYPE.enumeration(object.secret_type),
+            key_block(context, &object)?,
+        ]),
+        _ => fields.push(key_block(context, &object)?),
+    }
+    Ok(vec![
+        tag::OBJECT_TYPE.enumeration(kind as u32),
+        tag::UNIQUE_IDENTIFIER.text(&object.id),
+        kind.tag().structure(fields),
+    ])
+}
+
+fn key_block(context: &OperationContext<'_>, object: &ManagedObject) -> Result<Item> {
+    let kind = object.kind()?;
+    if context.payload.enumeration(tag::KEY_COMPRESSION_TYPE)?.is_some_and(|it| it > UNCOMPRESSED) {
+        bail!(FeatureNotSupported, "keys are available only uncompressed");
     }
     let asked = context.payload.enumeration(tag::KEY_FORMAT_TYPE)?.map(|number| {
         match KeyFormatType::of(number) {
@@ -46,15 +78,18 @@ pub(super) fn get(context: &OperationContext<'_>) -> Result<Vec<Item>> {
             if asked.is_some_and(|asked| asked != format) {
                 bail!(KeyFormatTypeNotSupported, "this object is wrapped only as {format:?}");
             }
-            let (value, wrapping) = wrapped(context, &object, specification)?;
+            let (value, wrapping) = wrapped(context, object, specification)?;
             (format, value, Some(wrapping))
         }
         None if kind != ObjectType::PublicKey && object.attributes.is(SENSITIVE, true) => {
             bail!(PermissionDenied, "key {} is Sensitive: ask for it wrapped", object.id)
         }
         None => {
-            let format = asked.unwrap_or(object.format);
-            (format, tag::KEY_VALUE.structure([context.store.key_material(&object, format)?]), None)
+            let format = asked.unwrap_or(match (context.store.dialect, object.format) {
+                (Dialect::Cascade, KeyFormatType::X509) => KeyFormatType::Raw,
+                (_, own) => own,
+            });
+            (format, tag::KEY_VALUE.structure([context.store.key_material(object, format)?]), None)
         }
     };
     let described =
@@ -66,15 +101,7 @@ pub(super) fn get(context: &OperationContext<'_>) -> Result<Vec<Item>> {
         described(LENGTH, tag::CRYPTOGRAPHIC_LENGTH),
         wrapping,
     ];
-    let secret_type = (kind == ObjectType::SecretData)
-        .then(|| tag::SECRET_DATA_TYPE.enumeration(object.secret_type));
-    let fields =
-        secret_type.into_iter().chain([tag::KEY_BLOCK.structure(block.into_iter().flatten())]);
-    Ok(vec![
-        tag::OBJECT_TYPE.enumeration(kind as u32),
-        tag::UNIQUE_IDENTIFIER.text(&object.id),
-        kind.tag().structure(fields),
-    ])
+    Ok(tag::KEY_BLOCK.structure(block.into_iter().flatten()))
 }
 
 /// The Key Value and the Key Wrapping Data.
@@ -98,7 +125,7 @@ fn wrapped(
         );
     }
     if object.kind()? == ObjectType::PublicKey
-        || (object.kind()? == ObjectType::SecretData && object.keys.len() > 1)
+        || (!object.kind()?.is_key() && object.keys.len() > 1)
     {
         bail!(
             FeatureNotSupported,

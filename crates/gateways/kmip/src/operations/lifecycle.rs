@@ -4,6 +4,7 @@ use super::{OperationContext, response};
 use crate::error::{Result, bail};
 use crate::objects::ManagedObject;
 use crate::objects::attributes::*;
+use crate::products::Dialect;
 use crate::protocol::enums::ObjectState;
 use crate::protocol::{Item, Value, tag};
 
@@ -32,6 +33,8 @@ pub(super) fn revoke(context: &OperationContext<'_>) -> Result<Vec<Item>> {
         tag::REVOCATION_REASON.require(context.payload.structure(tag::REVOCATION_REASON)?)?;
     let code =
         tag::REVOCATION_REASON_CODE.require(reason.enumeration(tag::REVOCATION_REASON_CODE)?)?;
+    let needs_activation =
+        !(context.store.dialect == Dialect::Cascade && object.kind()?.is_public());
     let state = match (object.state(), code) {
         (ObjectState::Compromised, _) => {
             bail!(PermissionDenied, "object {} is Compromised already", object.id)
@@ -47,7 +50,10 @@ pub(super) fn revoke(context: &OperationContext<'_>) -> Result<Vec<Item>> {
             object.attributes.set(COMPROMISE_DATE, Value::DateTime(now));
             ObjectState::Compromised
         }
-        (ObjectState::Active, _) => {
+        (state, _)
+            if state == ObjectState::Active
+                || (state == ObjectState::PreActive && !needs_activation) =>
+        {
             object.attributes.set(DEACTIVATION_DATE, Value::DateTime(now));
             ObjectState::Deactivated
         }

@@ -3,6 +3,7 @@
 use super::OperationContext;
 use crate::error::{Result, bail};
 use crate::objects::attributes::*;
+use crate::products::Dialect;
 use crate::protocol::{Item, Value, tag};
 
 const ON_LINE_STORAGE: i32 = 1;
@@ -27,10 +28,15 @@ pub(super) fn locate(context: &OperationContext<'_>) -> Result<Vec<Item>> {
         .count(tag::MAXIMUM_ITEMS)?
         .filter(|max| *max > 0)
         .map_or(usize::MAX, |max| offset.saturating_add(max));
-    let found = context.store.find(filter.names().next(), max, |object| {
+    let is_newest_first = context.store.dialect == Dialect::PyKmipServer;
+    let read_max = if is_newest_first { usize::MAX } else { max };
+    let mut found = context.store.find(filter.names().next(), read_max, |object| {
         matches(&filter, &object.current_attributes())
     })?;
-    Ok(found.into_iter().skip(offset).map(|id| tag::UNIQUE_IDENTIFIER.text(id)).collect())
+    if is_newest_first {
+        found.reverse();
+    }
+    Ok(found.into_iter().take(max).skip(offset).map(|id| tag::UNIQUE_IDENTIFIER.text(id)).collect())
 }
 
 fn matches(filter: &AttributeList, object: &AttributeList) -> bool {

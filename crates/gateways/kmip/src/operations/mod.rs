@@ -3,10 +3,12 @@
 mod attributes;
 mod cipher;
 mod creation;
+mod derivation;
 mod get;
 mod lifecycle;
 mod locate;
 mod parameters;
+mod registration;
 mod service;
 mod signing;
 
@@ -118,11 +120,14 @@ operations! {
     0x01 Create, 0, Fresh, true, creation::create, &[OBJECT_TYPE, TEMPLATE_ATTRIBUTE];
     0x02 CreateKeyPair, 0, Fresh, true, creation::create_key_pair,
         &[COMMON_TEMPLATE_ATTRIBUTE, PRIVATE_KEY_TEMPLATE_ATTRIBUTE, PUBLIC_KEY_TEMPLATE_ATTRIBUTE];
-    0x03 Register, 0, Fresh, true, creation::register,
-        &[OBJECT_TYPE, TEMPLATE_ATTRIBUTE, SYMMETRIC_KEY, PUBLIC_KEY, PRIVATE_KEY, SECRET_DATA];
+    0x03 Register, 0, Fresh, true, registration::register,
+        &[OBJECT_TYPE, TEMPLATE_ATTRIBUTE, SYMMETRIC_KEY, PUBLIC_KEY, PRIVATE_KEY, SECRET_DATA, CERTIFICATE, OPAQUE_OBJECT,
+            SPLIT_KEY, TEMPLATE, PGP_KEY];
     0x04 ReKey, 0, Fresh, true, creation::re_key, &[UNIQUE_IDENTIFIER, OFFSET, TEMPLATE_ATTRIBUTE];
+    0x05 DeriveKey, 0, Fresh, true, derivation::derive_key,
+        &[OBJECT_TYPE, UNIQUE_IDENTIFIER, DERIVATION_METHOD, DERIVATION_PARAMETERS, TEMPLATE_ATTRIBUTE];
     0x08 Locate, 0, Fresh, true, locate::locate, &[MAXIMUM_ITEMS, OFFSET_ITEMS, STORAGE_STATUS_MASK, ATTRIBUTE];
-    0x0A Get, 0, Cached, false, get::get, &[UNIQUE_IDENTIFIER, KEY_FORMAT_TYPE, KEY_WRAPPING_SPECIFICATION];
+    0x0A Get, 0, Cached, false, get::get, &[UNIQUE_IDENTIFIER, KEY_FORMAT_TYPE, KEY_COMPRESSION_TYPE, KEY_WRAPPING_SPECIFICATION];
     0x0B GetAttributes, 0, Fresh, false, attributes::get, &[UNIQUE_IDENTIFIER, ATTRIBUTE_NAME];
     0x0C GetAttributeList, 0, Fresh, false, attributes::list, &[UNIQUE_IDENTIFIER];
     0x0D AddAttribute, 0, Fresh, false, attributes::add, &[UNIQUE_IDENTIFIER, ATTRIBUTE];

@@ -87,7 +87,7 @@ fn scheme(
     })
 }
 
-fn mechanism_with(kind: MechanismKind, hash: Hash) -> Result<Mechanism> {
+pub(super) fn mechanism_with(kind: MechanismKind, hash: Hash) -> Result<Mechanism> {
     match MECHANISMS.iter().find(|mechanism| mechanism.kind == kind && mechanism.hash == Some(hash))
     {
         Some(mechanism) => Ok(plain(mechanism.number)),

@@ -3,10 +3,24 @@
 use strongroom_crypto::{Curve, Hash};
 
 use super::{Tag, tag};
-use crate::error::{Result, bail};
+use crate::error::{Error, Result, ResultReason};
+
+fn unsupported(
+    enumeration: &str,
+    number: u32,
+    names: &[(&str, u32)],
+    supported: &dyn std::fmt::Debug,
+) -> Error {
+    let name = names.iter().find(|(_, known)| *known == number);
+    let name = name.map(|(name, _)| format!(" ({name})")).unwrap_or_default();
+    Error::new(
+        ResultReason::InvalidField,
+        format!("{enumeration} {number:#x}{name} is not supported: use one of {supported:?}"),
+    )
+}
 
 macro_rules! enumerations {
-    ($($type:ident { $($name:ident = $number:literal,)* })*) => {$(
+    ($($type:ident { $($name:ident = $number:literal,)* } $([ $($other:literal = $other_number:literal,)* ])?)*) => {$(
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum $type {
             $($name = $number,)*
@@ -18,20 +32,30 @@ macro_rules! enumerations {
             pub(crate) fn of(number: u32) -> Result<Self> {
                 match Self::ALL.iter().find(|known| **known as u32 == number) {
                     Some(known) => Ok(*known),
-                    None => bail!(InvalidField, "{} {number:#x} is not supported: use one of {:?}", stringify!($type), Self::ALL),
+                    None => Err(unsupported(stringify!($type), number, &[$($(($other, $other_number)),*)?], &Self::ALL)),
                 }
             }
         }
     )*};
 }
 
+// In brackets are unsupported values that an error names.
 enumerations! {
     ObjectType {
+        Certificate = 1,
         SymmetricKey = 2,
         PublicKey = 3,
         PrivateKey = 4,
+        SplitKey = 5,
         SecretData = 7,
-    }
+        OpaqueObject = 8,
+    } ["Template" = 6, "PGP Key" = 9,]
+    DerivationMethod {
+        Pbkdf2 = 1,
+        Hash = 2,
+        Hmac = 3,
+        Nist800_108Counter = 5,
+    } ["ENCRYPT" = 4, "NIST800-108-F" = 6, "NIST800-108-DPI" = 7, "Asymmetric Key" = 8,]
     ObjectState {
         PreActive = 1,
         Active = 2,
@@ -49,7 +73,11 @@ enumerations! {
         HmacSha384 = 0x0A,
         HmacSha512 = 0x0B,
         Ec = 0x1A,
-    }
+    } [
+        "DES" = 1, "DSA" = 5, "HMAC-MD5" = 0x0C, "DH" = 0x0D, "ECDH" = 0x0E, "ECMQV" = 0x0F, "Blowfish" = 0x10,
+        "Camellia" = 0x11, "CAST5" = 0x12, "IDEA" = 0x13, "MARS" = 0x14, "RC2" = 0x15, "RC4" = 0x16, "RC5" = 0x17,
+        "SKIPJACK" = 0x18, "Twofish" = 0x19, "ChaCha20" = 0x1C,
+    ]
     KeyFormatType {
         Raw = 1,
         Opaque = 2,
@@ -88,7 +116,20 @@ impl ObjectType {
             Self::PublicKey => tag::PUBLIC_KEY,
             Self::PrivateKey => tag::PRIVATE_KEY,
             Self::SecretData => tag::SECRET_DATA,
+            Self::Certificate => tag::CERTIFICATE,
+            Self::SplitKey => tag::SPLIT_KEY,
+            Self::OpaqueObject => tag::OPAQUE_OBJECT,
         }
+    }
+
+    /// Whether every client of its group may read it.
+    pub(crate) fn is_public(self) -> bool {
+        matches!(self, Self::PublicKey | Self::Certificate)
+    }
+
+    /// Whether it encrypts or signs.
+    pub(crate) fn is_key(self) -> bool {
+        matches!(self, Self::SymmetricKey | Self::PublicKey | Self::PrivateKey)
     }
 }
 
@@ -136,12 +177,14 @@ pub(crate) mod usage {
     pub(crate) const WRAP_KEY: i32 = 0x10;
     pub(crate) const MAC_GENERATE: i32 = 0x80;
     pub(crate) const MAC_VERIFY: i32 = 0x100;
+    pub(crate) const DERIVE_KEY: i32 = 0x200;
 }
 
 /// The values of Link Type.
 pub(crate) mod link {
     pub(crate) const PUBLIC_KEY: u32 = 0x102;
     pub(crate) const PRIVATE_KEY: u32 = 0x103;
+    pub(crate) const DERIVATION_BASE: u32 = 0x104;
     pub(crate) const REPLACEMENT: u32 = 0x106;
     pub(crate) const REPLACED: u32 = 0x107;
 }

@@ -1,10 +1,12 @@
 //! The running gateway: its listeners and threads, and each operation's event.
 
 mod connection;
+mod refusal_log;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
@@ -16,6 +18,7 @@ use strongroom_wire::health::{Problem, ProblemKind};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use self::refusal_log::RefusalLog;
 use crate::Cluster;
 use crate::authority::Authority;
 use crate::batch::OperationRequest;
@@ -64,8 +67,13 @@ impl BoundGateway {
         };
         let certificate = ServerCertificate::new(config.identity, &cluster)?;
         let monitor = Monitor::new::<KmipProtocol>(config.events);
-        let gateway =
-            Arc::new(Gateway { cluster, certificate, monitor, connections: Mutex::default() });
+        let gateway = Arc::new(Gateway {
+            cluster,
+            certificate,
+            monitor,
+            connections: Mutex::default(),
+            refusals: RefusalLog::default(),
+        });
         Ok(Self {
             gateway,
             listener: bind(config.listen)?,
@@ -130,11 +138,11 @@ impl BoundGateway {
 /// Keeps the login, the certificate and the health current, until the gateway ends.
 fn run_housekeeping(gateway: &Weak<Gateway>, mut health: HealthCheck) {
     while let Some(gateway) = gateway.upgrade() {
-        let failure = gateway.certificate.renew_if_due(&gateway.cluster).err();
+        let failure = gateway.certificate.save(&gateway.cluster).err();
         let problem = failure.map(|e| {
             Problem::new(
                 ProblemKind::CertificateExpiring,
-                format!("the KMIP gateway cannot renew its certificate: {e}"),
+                format!("the KMIP gateway cannot store its certificate, which a restart would change: {e}"),
             )
         });
         health.run(&gateway.cluster, &gateway.monitor, problem, Authority::probe);
@@ -149,21 +157,26 @@ struct Gateway {
     monitor: Monitor,
     /// How many connections each certificate has open.
     connections: Mutex<BTreeMap<String, usize>>,
+    refusals: RefusalLog,
 }
 
 /// The other end of a connection.
 struct RemoteClient {
     address: SocketAddr,
     fingerprint: String,
+    /// Its certificate's common name, quoted. Only for the log: anyone can choose it.
+    common_name: String,
+    /// Whether the cluster has ever confirmed its certificate on this connection.
+    is_known: AtomicBool,
 }
 
 impl Gateway {
-    fn knows(&self, remote: &RemoteClient) -> bool {
-        self.cluster
-            .run(RecordSource::Fresh, |attempt| {
-                ClientInfo::authenticate(attempt, &remote.fingerprint)
-            })
-            .is_ok()
+    fn authenticate(&self, remote: &RemoteClient) -> Result<()> {
+        self.cluster.run(RecordSource::Fresh, |attempt| {
+            ClientInfo::authenticate(attempt, &remote.fingerprint)
+        })?;
+        remote.is_known.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Runs one operation, and records it. Only a known client's event is written: strangers must not fill the disk.
@@ -174,7 +187,8 @@ impl Gateway {
             touched.take();
             let client =
                 &caller.insert(ClientInfo::authenticate(attempt, &remote.fingerprint)?).value;
-            let store = ObjectStore { attempt, group: &client.group };
+            remote.is_known.store(true, Ordering::Relaxed);
+            let store = ObjectStore { attempt, group: &client.group, dialect: client.dialect() };
             operation.run(&OperationContext {
                 store,
                 may_fetch: client.may_fetch,
