@@ -1,4 +1,4 @@
-//! What anyone can send to the control plane or a gateway: signed requests, and CBOR bodies.
+//! What anyone can send to the control plane or a gateway: signed requests, and CBOR bodies. Also AWS's profiles.
 
 use strongroom_aws::cbor;
 use strongroom_aws::document::{Document, DocumentBuilder};
@@ -72,5 +72,20 @@ pub(super) fn cbor_seeds() -> Vec<Vec<u8>> {
     vec![
         cbor::encode(&document.done()),
         b"\xbf\x61a\x9f\x7f\x61b\x61c\xff\xf9\x3c\x00\xff\xff".to_vec(),
+    ]
+}
+
+/// A value comes from one line of the file.
+pub(super) fn profile(data: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(data);
+    let value = strongroom_aws::profile::setting(&text, "profile a b", "role_arn");
+    assert!(value.is_none_or(|value| !value.is_empty() && !value.contains('\n')));
+    value.is_some()
+}
+
+pub(super) fn profile_seeds() -> Vec<Vec<u8>> {
+    vec![
+        b"[default]\ns3 =\n  addressing_style = path\n[profile  'a b'] # c\nROLE_ARN: arn:aws\n"
+            .to_vec(),
     ]
 }

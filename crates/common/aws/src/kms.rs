@@ -30,6 +30,7 @@ pub struct KmsClient {
     endpoint: Uri,
     region: String,
     credentials: Arc<Credentials>,
+    long_term_key_id: Option<String>,
 }
 
 impl KmsClient {
@@ -43,7 +44,8 @@ impl KmsClient {
             return Err(io::Error::other(format!("`{region}` is not a region's name")));
         }
         let url = env("AWS_ENDPOINT_URL_KMS").or_else(|| env("AWS_ENDPOINT_URL"));
-        let url = url.unwrap_or_else(|| partition::endpoint("kms", &region));
+        let is_fips = profile::AwsProfile::current(env).uses_fips_endpoint(env);
+        let url = url.unwrap_or_else(|| partition::endpoint("kms", &region, is_fips));
         let endpoint = parse_endpoint(&url).map_err(io::Error::other)?;
         let http = HttpSettings::for_aws(env)?;
         let agent = match endpoint.scheme_str() {
@@ -56,15 +58,26 @@ impl KmsClient {
             }
         };
         let role = FallbackSource::Role { region: &region, http: &http };
-        let credentials = CredentialProvider::new(None, role, env)
-            .credentials()
-            .map_err(|e| io::Error::other(format!("no credentials: {e}")))?;
-        Ok(Self { agent, endpoint, region, credentials })
+        let provider = CredentialProvider::new(None, role, env);
+        let credentials =
+            provider.credentials().map_err(|e| io::Error::other(format!("no credentials: {e}")))?;
+        Ok(Self {
+            agent,
+            endpoint,
+            region,
+            credentials,
+            long_term_key_id: provider.long_term_key_id(),
+        })
     }
 
-    /// The id of its access key, unless that is a temporary one.
+    /// The id of its access key, or of the key that assumed its role, unless that is a temporary one.
     pub fn long_term_key_id(&self) -> Option<&str> {
-        self.credentials.token.is_none().then_some(&self.credentials.id)
+        self.long_term_key_id.as_deref()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn url(&self) -> String {
+        self.endpoint.to_string()
     }
 
     /// Encrypts the seal's key of an HSM of `cluster_id`.

@@ -7,7 +7,7 @@
 //! - Server: [`http`] and [`tls`] accept requests, and [`throttle`] limits their rate. [`json`] and [`cbor`] decode a
 //!   [`document`], which [`input`] validates. [`page`] has the page tokens, and [`error`] the common errors.
 //! - Client: [`http_client`] sends requests, `proxy` chooses their proxy, [`credentials`] finds their access key,
-//!   [`profile`] reads the files in `~/.aws`, `partition` has AWS's endpoints, and [`s3`] is the client of a bucket.
+//!   [`profile`] reads the files in `~/.aws`, [`partition`] has AWS's endpoints, and [`s3`] is the client of a bucket.
 //!   [`storage`] keeps files in a bucket or in a directory. [`kms`] encrypts and decrypts a seal's key.
 
 #![forbid(unsafe_code)]
@@ -25,7 +25,7 @@ pub mod kms;
 #[cfg(test)]
 mod mock_server;
 pub mod page;
-mod partition;
+pub mod partition;
 pub mod profile;
 mod proxy;
 pub mod s3;

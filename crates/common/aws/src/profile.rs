@@ -12,9 +12,12 @@ use crate::sigv4::SecretAccessKey;
 /// The region of AWS's tools if nothing names one.
 pub const DEFAULT_REGION: &str = "us-east-1";
 
-/// Settings by which a profile gets credentials in a way that we lack.
-const UNSUPPORTED_SOURCES: [&str; 4] =
-    ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+/// Ways to get credentials that we lack, and that win over any access key in AWS's tools.
+const SSO_SETTINGS: [&str; 2] = ["sso_account_id", "sso_role_name"];
+/// Those that win only over a key in the configuration file.
+const PROGRAM_SETTINGS: [&str; 2] = ["credential_process", "login_session"];
+/// Those that give no identity by themselves, but show that the machine's role is not meant.
+const SSO_SESSION_SETTINGS: [&str; 2] = ["sso_session", "sso_start_url"];
 
 /// The region that AWS's CLI would use: from the environment, else from the configuration file, else the default.
 pub fn region(env: Environment<'_>) -> String {
@@ -25,8 +28,9 @@ pub fn region(env: Environment<'_>) -> String {
 }
 
 /// One profile. Each question reads its files again, because other tools renew temporary keys in them.
+#[derive(Clone)]
 pub(crate) struct AwsProfile {
-    /// `AWS_PROFILE`.
+    /// `AWS_PROFILE`, or a `source_profile`.
     chosen_name: Option<String>,
     config_file: Option<PathBuf>,
     credentials_file: Option<PathBuf>,
@@ -53,48 +57,76 @@ impl AwsProfile {
             .find_map(|(text, section)| setting(&text, &section, name).map(str::to_owned))
     }
 
-    /// The profile's access key. `None` if it has none, so that the next source is asked.
+    /// Another profile in the same files.
+    pub(crate) fn with_name(&self, name: String) -> Self {
+        Self { chosen_name: Some(name), ..self.clone() }
+    }
+
+    pub(crate) fn uses_fips_endpoint(&self, env: Environment<'_>) -> bool {
+        let value = env("AWS_USE_FIPS_ENDPOINT").or_else(|| self.setting("use_fips_endpoint"));
+        value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The profile's own access key. `None` if it has none, so that the next source is asked.
     ///
     /// # Errors
     /// If it is meant to give credentials and can't. The next source would be another identity.
-    pub(crate) fn credentials(&self) -> io::Result<Option<Credentials>> {
-        let name = self.name();
-        let found = self.sections().find_map(|(text, section)| {
-            let value = |name| setting(&text, &section, name);
-            Some(Credentials {
-                id: value("aws_access_key_id")?.to_owned(),
-                secret: SecretAccessKey::of(value("aws_secret_access_key")?),
-                token: value("aws_session_token").map(SecretAccessKey::of),
-            })
-        });
-        if found.is_some() {
-            return Ok(found);
+    pub(crate) fn access_key(&self) -> io::Result<Option<Credentials>> {
+        self.refuse_settings(&SSO_SETTINGS)?;
+        let credentials_file = Self { config_file: None, ..self.clone() };
+        if credentials_file.setting("aws_access_key_id").is_none() {
+            self.refuse_settings(&PROGRAM_SETTINGS)?;
         }
-        if let Some(source) =
-            UNSUPPORTED_SOURCES.iter().find(|source| self.setting(source).is_some())
-        {
-            return Err(io::Error::other(format!(
-                "AWS profile `{name}` uses {source}, which Strongroom does not support: give it an access key, as \
-                 `aws configure export-credentials` prints it"
-            )));
+        for (text, section) in self.sections() {
+            let secret = |name| setting(&text, &section, name).map(SecretAccessKey::of);
+            let Some(id) = setting(&text, &section, "aws_access_key_id") else { continue };
+            let missing =
+                || self.error("has aws_access_key_id: add aws_secret_access_key beside it");
+            return Ok(Some(Credentials {
+                id: id.to_owned(),
+                secret: secret("aws_secret_access_key").ok_or_else(missing)?,
+                token: secret("aws_session_token").or_else(|| secret("aws_security_token")),
+            }));
         }
-        let exists = || {
-            self.sections()
-                .any(|(text, section)| text.lines().any(|line| title(line) == Some(&section)))
-        };
-        if self.chosen_name.is_some() && !exists() {
-            return Err(io::Error::other(format!(
-                "AWS_PROFILE is `{name}`, but no readable file in ~/.aws has it"
-            )));
-        }
-        Ok(None)
+        self.refuse_settings(&SSO_SESSION_SETTINGS).map(|()| None)
     }
 
-    /// Why the credentials file exists but is passed over.
+    /// Fails if the profile has one of these unsupported settings.
+    pub(crate) fn refuse_settings(&self, names: &[&str]) -> io::Result<()> {
+        let Some(name) = names.iter().find(|name| self.setting(name).is_some()) else {
+            return Ok(());
+        };
+        Err(self.error(&format!(
+            "uses {name}, which Strongroom does not support: use a profile with only an access key, as \
+             `aws configure export-credentials` prints it"
+        )))
+    }
+
+    /// Fails if the variable or setting `chosen_by` names a profile that no file has.
+    pub(crate) fn check_exists(&self, chosen_by: &str) -> io::Result<()> {
+        let Some(name) = &self.chosen_name else { return Ok(()) };
+        if self
+            .sections()
+            .any(|(text, section)| text.lines().filter_map(title).any(|it| it == section))
+        {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "{chosen_by} is `{name}`, but no readable file in ~/.aws has it"
+        )))
+    }
+
+    pub(crate) fn error(&self, problem: &str) -> io::Error {
+        io::Error::other(format!("AWS profile `{}` {problem}", self.name()))
+    }
+
+    /// Why a file exists but is passed over.
     pub(crate) fn unreadable_file(&self) -> Option<String> {
-        let file = self.credentials_file.as_ref().filter(|file| file.is_file())?;
-        let error = strongroom_files::read(file, strongroom_files::text::decode).err()?;
-        Some(format!("cannot read {}: {error}", file.display()))
+        let files = self.credentials_file.iter().chain(&self.config_file);
+        files.filter(|file| file.is_file()).find_map(|file| {
+            let error = strongroom_files::read(file, strongroom_files::text::decode).err()?;
+            Some(format!("cannot read {}: {error}", file.display()))
+        })
     }
 
     fn name(&self) -> &str {
@@ -119,21 +151,25 @@ impl AwsProfile {
 }
 
 /// The name of the section that a line begins.
-fn title(line: &str) -> Option<&str> {
-    Some(line.trim().strip_prefix('[')?.split_once(']')?.0.trim())
+fn title(line: &str) -> Option<String> {
+    let title = line.trim().strip_prefix('[')?.split_once(']')?.0.trim();
+    Some(match title.split_once([' ', '\t']) {
+        Some(("profile", name)) => format!("profile {}", name.trim().trim_matches(['"', '\''])),
+        _ => title.to_owned(),
+    })
 }
 
-/// A value in a section of an INI file.
-fn setting<'a>(text: &'a str, section: &str, name: &str) -> Option<&'a str> {
+/// A value in a section of an INI file. A nested one, as below `s3 =`, is found by its own name. An empty one is unset.
+pub fn setting<'a>(text: &'a str, section: &str, name: &str) -> Option<&'a str> {
     let mut inside = false;
     for line in text.lines().map(str::trim) {
         if let Some(title) = title(line) {
             inside = title == section;
         } else if inside
-            && let Some((key, value)) = line.split_once('=')
-            && key.trim() == name
+            && let Some((key, value)) = line.split_once(['=', ':'])
+            && key.trim().eq_ignore_ascii_case(name)
         {
-            return Some(value.trim());
+            return Some(value.trim()).filter(|value| !value.is_empty());
         }
     }
     None
@@ -149,26 +185,5 @@ mod tests {
         assert_eq!(setting(text, "default", "region"), Some("eu-central-1"));
         assert_eq!(setting(text, "profile work", "region"), Some("us-west-2"));
         assert_eq!(setting(text, "work", "region"), None);
-    }
-
-    #[test]
-    fn a_profile_is_read_by_its_name() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let text = "[default]\naws_access_key_id = A\naws_secret_access_key = B\n\n[work]\n\
-                    aws_access_key_id=C\n# no secret\n[sso] # comment\nsso_session = x\n";
-        std::fs::write(&file, text).unwrap();
-        let in_profile = |profile: &str| {
-            AwsProfile::current(&|name| match name {
-                "AWS_SHARED_CREDENTIALS_FILE" => Some(file.path().display().to_string()),
-                "AWS_PROFILE" => Some(profile.to_owned()),
-                _ => None,
-            })
-            .credentials()
-        };
-        let found = in_profile("default").unwrap().unwrap();
-        assert_eq!((found.id.as_str(), found.secret.text()), ("A", "B"));
-        assert!(in_profile("work").unwrap().is_none());
-        assert!(in_profile("other").err().unwrap().to_string().contains("AWS_PROFILE"));
-        assert!(in_profile("sso").err().unwrap().to_string().contains("sso_session"));
     }
 }

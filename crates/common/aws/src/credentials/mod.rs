@@ -1,9 +1,11 @@
 //! The credential chain: finds the access key for a client's requests, as AWS's own tools would.
 //!
 //! The first of these wins: a configured key; `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`; the client's
-//! [`FallbackSource`]. `role` fetches a role's temporary credentials, which are renewed before they expire.
+//! [`FallbackSource`]. `source` follows a profile's settings. `role` fetches a role's temporary credentials,
+//! which are renewed before they expire.
 
 mod role;
+mod source;
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,9 +17,10 @@ use zeroize::Zeroizing;
 use crate::Environment;
 use crate::encoding::sha256_hex;
 use crate::http_client::HttpSettings;
-use crate::profile::AwsProfile;
+use crate::profile;
 use crate::sigv4::{Request, S3, SecretAccessKey, Signer};
 use role::RoleSource;
+use source::{CredentialSource, SourceResolver};
 
 /// Credentials are renewed this long before they expire.
 const RENEWAL_MARGIN_SECONDS: u64 = 300;
@@ -78,8 +81,8 @@ impl Credentials {
 pub enum FallbackSource<'a> {
     /// The profile in `~/.aws/credentials`, for tools that a person runs.
     SharedFile,
-    /// For services: a role by web identity, as Kubernetes gives it; else that profile; else the container's role; else the
-    /// machine's (IMDSv2).
+    /// For services: that profile's role; else a web identity, as Kubernetes gives it; else the profile's key; else the
+    /// container's role; else the machine's (IMDSv2).
     Role {
         /// The region of the token service.
         region: &'a str,
@@ -90,10 +93,13 @@ pub enum FallbackSource<'a> {
 
 /// Provides a client's current credentials.
 pub struct CredentialProvider {
-    /// Asked before `role`.
-    profile: Option<AwsProfile>,
-    role: Option<(RoleSource, HttpSettings)>,
-    /// The credentials and their expiry, in seconds since 1970.
+    /// The configured key, or the environment's.
+    fixed: Option<Arc<Credentials>>,
+    resolver: Box<SourceResolver>,
+    is_service: bool,
+    /// An error counts only once a role is fetched.
+    http: Result<HttpSettings, String>,
+    /// A role's credentials and their expiry, in seconds since 1970.
     cached: Mutex<Option<(Arc<Credentials>, u64)>>,
 }
 
@@ -104,6 +110,7 @@ impl CredentialProvider {
         fallback: FallbackSource<'_>,
         env: Environment<'_>,
     ) -> Self {
+        let is_configured = configured.is_some();
         let fixed = configured.or_else(|| {
             Some(Credentials {
                 id: env("AWS_ACCESS_KEY_ID")?,
@@ -111,15 +118,29 @@ impl CredentialProvider {
                 token: env("AWS_SESSION_TOKEN").map(SecretAccessKey::from),
             })
         });
-        let role = match fallback {
-            FallbackSource::Role { region, http } => {
-                Some((RoleSource::find(region, env), http.clone()))
+        let (region, http, is_service) = match fallback {
+            FallbackSource::Role { region, http } => (region.to_owned(), Ok(http.clone()), true),
+            FallbackSource::SharedFile => {
+                (profile::region(env), HttpSettings::for_aws(env).map_err(|e| e.to_string()), false)
             }
-            FallbackSource::SharedFile => None,
         };
-        let is_web_identity = matches!(role, Some((RoleSource::WebIdentity { .. }, _)));
-        let profile = (!is_web_identity).then(|| AwsProfile::current(env));
-        Self { profile, role, cached: Mutex::new(fixed.map(|fixed| (Arc::new(fixed), u64::MAX))) }
+        let resolver = Box::new(SourceResolver::new(&region, is_service, env));
+        if fixed.is_none() {
+            if let Some(problem) = resolver.profile.unreadable_file() {
+                tracing::warn!("{problem}; its AWS profiles are not used");
+            }
+        } else if !is_configured && let Some(role) = resolver.profile.setting("role_arn") {
+            tracing::warn!(
+                "AWS_ACCESS_KEY_ID wins over the AWS profile, so {role} is not assumed: move the key into the profile to use the role"
+            );
+        }
+        Self { fixed: fixed.map(Arc::new), resolver, is_service, http, cached: Mutex::default() }
+    }
+
+    /// The id of the access key that signs, or that assumes the role, unless it is a temporary one.
+    pub(crate) fn long_term_key_id(&self) -> Option<String> {
+        let source = self.source().ok()??;
+        source.first_key().filter(|key| key.token.is_none()).map(|key| key.id.clone())
     }
 
     /// The current credentials.
@@ -133,24 +154,39 @@ impl CredentialProvider {
         {
             return Ok(Arc::clone(credentials));
         }
-        if let Some(found) = self.profile.as_ref().map_or(Ok(None), AwsProfile::credentials)? {
-            return Ok(Arc::new(found));
-        }
-        let unreadable = self.profile.as_ref().and_then(AwsProfile::unreadable_file);
-        let Some((role, http)) = &self.role else {
-            let missing = || io::Error::new(io::ErrorKind::NotFound, "no AWS access key found");
-            return Err(unreadable.map_or_else(missing, io::Error::other));
+        let unreadable = || self.resolver.profile.unreadable_file();
+        let role = match self.source()? {
+            Some(CredentialSource::Key(key)) => return Ok(key),
+            Some(CredentialSource::Role(role)) => *role,
+            None if self.is_service => self.resolver.host_role().clone(),
+            None => {
+                let missing = || io::Error::new(io::ErrorKind::NotFound, "no AWS access key found");
+                return Err(unreadable().map_or_else(missing, io::Error::other));
+            }
         };
-        let (credentials, expiry) = role.fetch(http).map_err(|e| {
-            let unreadable = unreadable.map(|problem| format!("{problem}; ")).unwrap_or_default();
-            io::Error::other(format!(
-                "{unreadable}{e}; set an access key in a control plane's region file, the environment or ~/.aws/credentials, or give \
+        let http = self.http.clone().map_err(io::Error::other)?;
+        let (credentials, expiry) = role.fetch(&http).map_err(|e| {
+            let unreadable = unreadable().map(|problem| format!("{problem}; ")).unwrap_or_default();
+            let cure = if matches!(role, RoleSource::AssumeRole { .. }) {
+                "check the role's trust policy, or remove role_arn from the AWS profile"
+            } else {
+                "set an access key in a control plane's region file, the environment or ~/.aws/credentials, or give \
                  the machine an IAM role"
-            ))
+            };
+            io::Error::other(format!("{unreadable}{e}; {cure}"))
         })?;
         Ok(Arc::clone(&cached.insert((Arc::new(credentials), expiry)).0))
     }
+
+    fn source(&self) -> io::Result<Option<CredentialSource>> {
+        match &self.fixed {
+            Some(key) => Ok(Some(CredentialSource::Key(Arc::clone(key)))),
+            None => self.resolver.resolve(),
+        }
+    }
 }
 
+#[cfg(test)]
+mod botocore_tests;
 #[cfg(test)]
 mod tests;

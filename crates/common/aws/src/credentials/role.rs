@@ -1,48 +1,67 @@
 //! Fetches a role's temporary credentials from STS, the container's agent or the instance metadata service.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
+use strongroom_pki::calendar;
 use ureq::Agent;
 use ureq::http::{Request, Response};
 
 use super::Credentials;
+use super::source::CredentialSource;
+use crate::encoding::percent_encode;
 use crate::http_client::{HttpSettings, parse_endpoint};
 use crate::sigv4::SecretAccessKey;
 use crate::timestamp::parse_iso8601_ms;
-use crate::{Environment, partition, xml};
+use crate::{Environment, xml};
 
+/// The name of a role's session, unless the user gives one.
+pub(super) const SESSION_NAME: &str = "strongroom";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const INSTANCE_METADATA: &str = "http://169.254.169.254";
 const CONTAINER_AGENT: &str = "http://169.254.170.2";
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 /// A source of temporary credentials.
+#[derive(Clone)]
 pub(super) enum RoleSource {
-    WebIdentity { endpoint: String, role: String, session: String, token_file: String },
-    Container { url: String, token_file: Option<String>, token: Option<SecretAccessKey> },
-    Instance { endpoint: String },
+    AssumeRole {
+        sts: TokenService,
+        caller: CredentialSource,
+        role: String,
+        parameters: Vec<(&'static str, String)>,
+    },
+    WebIdentity {
+        endpoint: String,
+        role: String,
+        session: String,
+        token_file: String,
+    },
+    Container {
+        url: String,
+        token_file: Option<String>,
+        token: Option<SecretAccessKey>,
+    },
+    Instance {
+        endpoint: String,
+    },
     Disabled,
 }
 
 impl RoleSource {
-    pub(super) fn find(region: &str, env: Environment<'_>) -> Self {
-        if let Some((token_file, role)) =
-            env("AWS_WEB_IDENTITY_TOKEN_FILE").zip(env("AWS_ROLE_ARN"))
-        {
-            let endpoint =
-                env("AWS_ENDPOINT_URL_STS").unwrap_or_else(|| partition::endpoint("sts", region));
-            let session = env("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "strongroom".to_owned());
-            return Self::WebIdentity { endpoint, role, session, token_file };
-        }
+    pub(super) fn container(env: Environment<'_>) -> Option<Self> {
         let relative = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
         let relative = relative.map(|path| format!("{CONTAINER_AGENT}{path}"));
-        if let Some(url) = relative.or_else(|| env("AWS_CONTAINER_CREDENTIALS_FULL_URI")) {
-            let token_file = env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-            let token = env("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(SecretAccessKey::from);
-            return Self::Container { url, token_file, token };
-        }
+        Some(Self::Container {
+            url: relative.or_else(|| env("AWS_CONTAINER_CREDENTIALS_FULL_URI"))?,
+            token_file: env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+            token: env("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(SecretAccessKey::from),
+        })
+    }
+
+    pub(super) fn instance(env: Environment<'_>) -> Self {
         if env("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
             return Self::Disabled;
         }
@@ -55,6 +74,18 @@ impl RoleSource {
     /// Returns credentials and their expiry, in seconds since 1970.
     pub(super) fn fetch(&self, http: &HttpSettings) -> io::Result<(Credentials, u64)> {
         let response = match self {
+            Self::AssumeRole { sts, caller, role, parameters } => {
+                let caller = match caller {
+                    CredentialSource::Key(key) => Arc::clone(key),
+                    CredentialSource::Role(role) => role.fetch(http)?.0.into(),
+                };
+                sts.assume_role(http, &caller, role, parameters).map_err(|e| {
+                    io::Error::other(format!(
+                        "{} cannot assume {role} at {}: {e}",
+                        caller.id, sts.endpoint
+                    ))
+                })?
+            }
             Self::WebIdentity { endpoint, role, session, token_file } => {
                 let token = read_token(token_file)?;
                 let form = [
@@ -103,6 +134,36 @@ impl RoleSource {
     }
 }
 
+/// Where STS is, and the region that its requests are signed for.
+#[derive(Clone)]
+pub(super) struct TokenService {
+    pub(super) endpoint: String,
+    pub(super) region: String,
+}
+
+impl TokenService {
+    fn assume_role(
+        &self,
+        http: &HttpSettings,
+        caller: &Credentials,
+        role: &str,
+        parameters: &[(&str, String)],
+    ) -> io::Result<RoleResponse> {
+        let mut body =
+            format!("Action=AssumeRole&Version=2011-06-15&RoleArn={}", percent_encode(role));
+        for (name, value) in parameters {
+            body += &format!("&{name}={}", percent_encode(value));
+        }
+        let endpoint = parse_endpoint(&self.endpoint).map_err(io::Error::other)?;
+        let request =
+            Request::post(&endpoint).header("content-type", "application/x-www-form-urlencoded");
+        let (mut head, ()) = request.body(()).map_err(io::Error::other)?.into_parts();
+        caller.sign(calendar::now(), &mut head, body.as_bytes(), &self.region, "sts")?;
+        let response = http.agent(&endpoint, TIMEOUT).run(Request::from_parts(head, body));
+        RoleResponse::from_xml(&read_body(response.map_err(io::Error::other)?)?)
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct RoleResponse {
@@ -122,6 +183,9 @@ impl RoleResponse {
         let element = |name| {
             xml::element(body.text(), name).ok_or_else(|| {
                 let message = xml::element(body.text(), "Message");
+                // Further lines may quote the signed request, with its session token.
+                let message =
+                    message.and_then(|text| text.trim().lines().next().map(str::to_owned));
                 io::Error::other(message.unwrap_or_else(|| format!("STS's response has no {name}")))
             })
         };

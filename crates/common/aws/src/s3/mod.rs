@@ -2,9 +2,11 @@
 //! and archived audit logs.
 //!
 //! - [`Bucket`]: the operations on objects.
+//! - `address`: its URL.
 //! - `request`: sends one signed request, with retries.
 //! - `environment`: the variables that apply to a bucket.
 
+mod address;
 mod environment;
 mod request;
 
@@ -20,6 +22,7 @@ use crate::http_client::HttpSettings;
 use crate::profile::{AwsProfile, DEFAULT_REGION};
 use crate::sigv4::SecretAccessKey;
 use crate::{Environment, xml};
+use address::BucketAddress;
 pub use environment::{ENV_CALLER, environment};
 use request::{S3Client, S3Request};
 
@@ -40,6 +43,9 @@ pub struct BucketSettings {
     /// The URL of a server other than AWS's.
     #[serde(default)]
     endpoint: Option<String>,
+    /// `virtual` puts the bucket's name in the host name, and `path` in the path. `auto` is `virtual` at AWS only.
+    #[serde(default)]
+    addressing_style: Option<String>,
     /// Defaults to the environment's, or the machine's role.
     #[serde(default)]
     access_key_id: Option<String>,
@@ -132,13 +138,27 @@ impl Bucket {
                 format!("invalid bucket prefix `{prefix}`: no segment may be empty, `.` or `..`");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
-        let client = S3Client::new(endpoint, &settings.name, region, provider, http)?;
+        let address = BucketAddress {
+            bucket: settings.name.clone(),
+            endpoint,
+            style: settings
+                .addressing_style
+                .clone()
+                .or_else(|| profile.setting("addressing_style")),
+            is_fips: profile.uses_fips_endpoint(env),
+        };
+        let client = S3Client::new(address, region, provider, http)?;
         Ok(Self {
             client,
             name: settings.name.clone(),
             prefix,
             has_warned_of_versions: false.into(),
         })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn url(&self, key: &str) -> String {
+        self.client.url(key)
     }
 
     /// The bucket's name.

@@ -13,6 +13,7 @@ use ureq::Agent;
 use ureq::http::{HeaderName, Request, header};
 
 use super::PART_BYTES;
+use super::address::BucketAddress;
 use crate::credentials::{CredentialProvider, Credentials};
 use crate::encoding::{percent_encode, percent_encode_path};
 use crate::http_client::{HttpSettings, parse_endpoint};
@@ -98,9 +99,7 @@ impl S3Response {
 
 /// A bucket's place and credentials.
 pub(super) struct S3Client {
-    /// The URL of a server other than AWS's.
-    endpoint: Option<String>,
-    bucket: String,
+    address: BucketAddress,
     provider: CredentialProvider,
     http: HttpSettings,
     /// Replaced if S3 says that the bucket is in another region.
@@ -109,7 +108,7 @@ pub(super) struct S3Client {
 
 /// Where requests go, and the region that they are signed for.
 struct BucketLocation {
-    /// `https://s3.eu-central-1.amazonaws.com`
+    /// `https://BUCKET.s3.eu-central-1.amazonaws.com`
     origin: String,
     /// The path before an object's name.
     path: String,
@@ -121,14 +120,18 @@ impl S3Client {
     /// # Errors
     /// The endpoint is not a server's URL.
     pub(super) fn new(
-        endpoint: Option<String>,
-        bucket: &str,
+        address: BucketAddress,
         region: String,
         provider: CredentialProvider,
         http: HttpSettings,
     ) -> io::Result<Self> {
-        let location = Mutex::new(BucketLocation::new(endpoint.as_deref(), bucket, region, &http)?);
-        Ok(Self { endpoint, bucket: bucket.to_owned(), provider, http, location })
+        let location = Mutex::new(BucketLocation::new(&address, region, &http)?);
+        Ok(Self { address, provider, http, location })
+    }
+
+    #[cfg(test)]
+    pub(super) fn url(&self, key: &str) -> String {
+        self.location.lock().unwrap().url(&S3Request::get(key, &[]))
     }
 
     /// Sends a request, and retries if the server is busy, does not respond, or names another region.
@@ -169,31 +172,19 @@ impl S3Client {
         else {
             return Ok(false);
         };
-        tracing::info!("bucket {} is in region {region}, not {}", self.bucket, used.region);
-        let moved =
-            BucketLocation::new(self.endpoint.as_deref(), &self.bucket, region, &self.http)?;
+        tracing::info!("bucket {} is in region {region}, not {}", self.address.bucket, used.region);
+        let moved = BucketLocation::new(&self.address, region, &self.http)?;
         *self.location.lock().unwrap_or_else(PoisonError::into_inner) = moved;
         Ok(true)
     }
 }
 
 impl BucketLocation {
-    fn new(
-        endpoint: Option<&str>,
-        bucket: &str,
-        region: String,
-        http: &HttpSettings,
-    ) -> io::Result<Arc<Self>> {
-        let endpoint = endpoint.map_or_else(|| partition::endpoint("s3", &region), str::to_owned);
-        let uri = parse_endpoint(&endpoint)
-            .map_err(|message| io::Error::new(io::ErrorKind::InvalidInput, message))?;
-        let host = uri.authority().map_or("", |host| host.as_str());
-        Ok(Arc::new(Self {
-            origin: format!("{}://{host}", uri.scheme_str().unwrap_or_default()),
-            path: format!("{}/{}", uri.path().trim_end_matches('/'), percent_encode(bucket)),
-            region,
-            agent: http.agent(&uri, REQUEST_TIMEOUT),
-        }))
+    fn new(address: &BucketAddress, region: String, http: &HttpSettings) -> io::Result<Arc<Self>> {
+        let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidInput, message);
+        let (origin, path) = address.resolve(&region).map_err(invalid)?;
+        let agent = http.agent(&parse_endpoint(&origin).map_err(invalid)?, REQUEST_TIMEOUT);
+        Ok(Arc::new(Self { origin, path, region, agent }))
     }
 
     fn send(&self, request: &S3Request<'_>, credentials: &Credentials) -> io::Result<S3Response> {
@@ -232,7 +223,7 @@ impl BucketLocation {
 
     fn url(&self, request: &S3Request<'_>) -> String {
         let mut url = format!("{}{}", self.origin, self.path);
-        if !request.key.is_empty() {
+        if !request.key.is_empty() || self.path.is_empty() {
             url += &format!("/{}", percent_encode_path(request.key));
         }
         // The signature covers the parameters in the order of their names.
@@ -255,7 +246,8 @@ mod tests {
     fn at_aws_another_region_is_another_host() {
         let provider = CredentialProvider::new(None, FallbackSource::SharedFile, &|_| None);
         let http = HttpSettings::new(&|_| None).unwrap();
-        let client = S3Client::new(None, "b", "cn-north-1".to_owned(), provider, http).unwrap();
+        let address = BucketAddress { bucket: "b".to_owned(), ..BucketAddress::default() };
+        let client = S3Client::new(address, "cn-north-1".to_owned(), provider, http).unwrap();
         let origin_after = |region: &str| {
             let moved = S3Response {
                 status: 301,

@@ -8,6 +8,7 @@ fn settings(endpoint: &str) -> BucketSettings {
         name: "backups".to_owned(),
         prefix: "/of/hsms/".to_owned(),
         region: None,
+        addressing_style: None,
         endpoint: Some(endpoint.to_owned()),
         access_key_id: Some("AKIA".to_owned()),
         secret_access_key: Some(SecretAccessKey::of("secret")),
