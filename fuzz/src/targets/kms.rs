@@ -53,6 +53,7 @@ pub(super) fn seed_file_seeds() -> Vec<Vec<u8>> {
         format!(
             "--- # A comment\nVersion: 2\nKeys: [{{{id}, Metadata: {{Origin: EXTERNAL}}}}]\nAliases:\n- AliasName: alias/a\n  Target{id}\n"
         ),
+        "Keys:\n- &a {KeyId: a, BackingKeys: [&b ff, *b]}\n- {<<: [*a], KeyId: b}\n".to_owned(),
     ];
     seeds.map(String::into_bytes).into()
 }

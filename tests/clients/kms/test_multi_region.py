@@ -61,7 +61,7 @@ def test_only_a_primary_key_replicates_and_hands_its_role_to_a_replica():
     for error, by, name, region in [("AlreadyExists", east, key, WEST), ("Validation", east, key, EAST), ("Validation", east, key, "mars"),
                                     ("UnsupportedOperation", west, key, SOUTH), ("UnsupportedOperation", east, single, WEST)]:
         refused(error, by.replicate_key, KeyId=name, ReplicaRegion=region)
-    refused("MalformedPolicyDocument", east.replicate_key, KeyId=key, ReplicaRegion=SOUTH, Policy="{}")
+    refused("LimitExceeded", east.replicate_key, KeyId=key, ReplicaRegion=SOUTH, Policy=" " * 32769)
     refused("NotFound", east.update_primary_region, KeyId=key, PrimaryRegion=SOUTH)
     refused("UnsupportedOperation", west.update_primary_region, KeyId=key, PrimaryRegion=WEST)
     east.update_primary_region(KeyId=key, PrimaryRegion=WEST)
@@ -137,7 +137,7 @@ def test_an_aws_managed_key_is_made_on_first_use_and_nobody_manages_it():
     for operation in [west.disable_key, west.schedule_key_deletion, west.disable_key_rotation]:
         refused("AccessDenied", operation, KeyId=arn)
     refused("AccessDenied", west.delete_alias, AliasName=alias)
-    refused("InvalidAliasName", west.create_alias, AliasName="alias/aws/mine", TargetKeyId=arn)
+    refused("AccessDenied", west.create_alias, AliasName="alias/aws/mine", TargetKeyId=arn)
     refused("AccessDenied", metadata, by=client(key=access_key("nobody", "none"), region_name=WEST), key="alias/aws/ssm")
 
 

@@ -33,7 +33,7 @@ fn a_cluster_in_fips_mode_serves_all_that_the_mode_allows() {
 
 #[test]
 fn a_kms_emulator_takes_any_credentials_and_a_seed_file() {
-    pytest(&Region::kms_emulator("kms-emulator"), &["emulator"]);
+    pytest(&Region::kms_emulator("kms-emulator"), &["emulator", "emulator_compatibility"]);
 }
 
 #[test]

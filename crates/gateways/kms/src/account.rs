@@ -1,10 +1,14 @@
 //! The account, which is one crypto user, and what its owner does with that user's password.
 
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use strongroom_aws::document::DocumentBuilder;
 use strongroom_aws::error::shown;
+use strongroom_aws::partition;
 use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_wire::message::RecordContent;
 use zeroize::Zeroizing;
@@ -88,12 +92,36 @@ impl Account {
     /// The ARN of `key/…` or `alias/…`, or of the record of one in any region.
     pub(crate) fn arn(&self, name: &str) -> String {
         let (region, resource) = split_region(name);
-        ["arn:aws:kms:", region.unwrap_or(&self.region), ":", &self.id, ":", resource].concat()
+        let region = region.unwrap_or(&self.region);
+        ["arn:", self.partition_in(region), ":kms:", region, ":", &self.id, ":", resource].concat()
     }
 
     /// The ARN of `root`, `user/…` or `role/…`.
     pub(crate) fn principal(&self, name: &str) -> String {
-        ["arn:aws:iam::", &self.id, ":", name].concat()
+        ["arn:", self.partition(), ":iam::", &self.id, ":", name].concat()
+    }
+
+    /// `name`, with this account's partition if it begins with `arn:aws:`.
+    pub(crate) fn in_partition<'a>(&self, name: &'a str) -> Cow<'a, str> {
+        policy::in_partition(name, self.partition())
+    }
+
+    pub(crate) fn partition(&self) -> &'static str {
+        self.partition_in(&self.region)
+    }
+
+    fn partition_in(&self, region: &str) -> &'static str {
+        if self.is_emulator { partition::name(region) } else { partition::DEFAULT }
+    }
+
+    /// The creation time of a new key, alias or grant. An emulator lists them by it, so there no two get the same.
+    pub(crate) fn creation_ms(&self, now_ms: u64) -> u64 {
+        static NEXT_MS: AtomicU64 = AtomicU64::new(0);
+        if !self.is_emulator {
+            return now_ms;
+        }
+        NEXT_MS.fetch_max(now_ms, Ordering::Relaxed);
+        NEXT_MS.fetch_add(1, Ordering::Relaxed)
     }
 }
 

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use strongroom_aws::encoding::uuid_text;
 use strongroom_aws::input::Input;
+use strongroom_crypto::Hash;
 use strongroom_files::{from_hex, hex};
 
+use crate::account::is_word;
 use crate::error::{Result, bail, invalid_ciphertext};
 
 const FORMAT: u8 = 1;
@@ -44,6 +46,14 @@ impl KeyId {
         let digits = text.strip_prefix(MULTI_REGION_PREFIX);
         let bytes = from_hex(&digits.unwrap_or(text).replace('-', ""))?;
         Some(Self { bytes, is_multi_region: digits.is_some() }).filter(|id| id.to_string() == text)
+    }
+
+    /// Also takes an emulator's free-form id. In ciphertexts and grants, the start of its hash stands for it.
+    pub(crate) fn parse_free_form(text: &str) -> Option<Self> {
+        Self::parse(text).or_else(|| {
+            let bytes = *Hash::Sha256.digest(text.as_bytes()).first_chunk()?;
+            is_word(text, 64, "_-").then_some(Self { bytes, is_multi_region: false })
+        })
     }
 }
 

@@ -31,7 +31,9 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
     };
     let operation = operations::find(name)?;
     (event.name, event.read_only) = (operation.name, operation.needs != UserRights::Full);
-    event.input = decode(request.body)?;
+    // local-kms takes a request without a body.
+    let is_bare = gateway.account.is_emulator && request.body.is_empty();
+    event.input = decode(if is_bare { b"{}" } else { request.body })?;
     if request
         .text(strongroom_aws::kms::SEALED_CLUSTER_HEADER)
         .is_some_and(|id| id == gateway.cluster_id)

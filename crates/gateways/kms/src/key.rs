@@ -13,13 +13,13 @@ use strongroom_files::hex;
 use strongroom_wire::message::HeldKey;
 
 use crate::DAY_MS;
-use crate::account::{Account, split_region};
+use crate::account::{Account, is_word, split_region};
 use crate::ciphertext::KeyId;
 use crate::cluster::{Record, RecordValue};
 use crate::error::{
     ApiError, DISABLED, INTERNAL, INVALID_STATE, KEY_UNAVAILABLE, Result, bail, refuse,
 };
-use crate::policy::Policy;
+use crate::policy::{self, Policy};
 use crate::spec::{KeySpec, KeyUsage};
 
 pub(crate) const KEYS: &str = "key/";
@@ -68,6 +68,9 @@ pub(crate) struct KeyValue {
     pub(crate) days_after_replicas: u64,
     #[prost(bool, tag = "15")]
     pub(crate) is_aws_managed: bool,
+    /// An emulator has stored a policy that it can't apply, so the default policy decides.
+    #[prost(bool, tag = "16")]
+    pub(crate) is_policy_ignored: bool,
 }
 
 impl RecordValue for KeyValue {
@@ -118,6 +121,16 @@ impl RecordValue for Alias {
 }
 
 impl Alias {
+    pub(crate) fn new(account: &Account, now_ms: u64) -> Self {
+        let created_ms = account.creation_ms(now_ms);
+        Self { created_ms, updated_ms: created_ms }
+    }
+
+    /// Whether `name` may follow `alias/`. LocalStack takes more characters than AWS.
+    pub(crate) fn is_name(name: &str, is_emulator: bool) -> bool {
+        is_word(name, 250, if is_emulator { ":/_-.+=,@" } else { ":/_-" })
+    }
+
     /// `alias/NAME`.
     pub(crate) fn name(record: &Record<Self>) -> &str {
         split_region(&record.name).1
@@ -150,6 +163,9 @@ pub(crate) struct Key {
     pub(crate) usage: KeyUsage,
     /// The alias by which the request has named it.
     pub(crate) request_alias: Option<String>,
+    /// The request's ARN for it, if that has the partition of version 0.3.0. Responses repeat it, because the
+    /// Encryption SDK compares it with the ARN in a stored message.
+    pub(crate) request_arn: Option<String>,
     now_ms: u64,
 }
 
@@ -160,9 +176,11 @@ impl Key {
         now_ms: u64,
     ) -> Result<Self> {
         let value = &record.value;
-        let (Some(id), Some(spec), Some(usage)) =
-            (KeyId::parse(record.id()), KeySpec::named(&value.spec), KeyUsage::named(&value.usage))
-        else {
+        let (Some(id), Some(spec), Some(usage)) = (
+            KeyId::parse_free_form(record.id()),
+            KeySpec::named(&value.spec),
+            KeyUsage::named(&value.usage),
+        ) else {
             bail!(
                 INTERNAL,
                 "{} was created by a newer gateway: upgrade this gateway.",
@@ -170,7 +188,17 @@ impl Key {
             );
         };
         let arn = account.arn(&record.name);
-        Ok(Self { arn, record, shared: None, id, spec, usage, request_alias: None, now_ms })
+        Ok(Self {
+            arn,
+            record,
+            shared: None,
+            id,
+            spec,
+            usage,
+            request_alias: None,
+            request_arn: None,
+            now_ms,
+        })
     }
 
     pub(crate) fn value(&self) -> &KeyValue {
@@ -189,11 +217,17 @@ impl Key {
 
     /// A response that begins with this key's ARN.
     pub(crate) fn output(&self) -> DocumentBuilder {
-        DocumentBuilder::default().text("KeyId", &self.arn)
+        DocumentBuilder::default().text("KeyId", self.request_arn.as_ref().unwrap_or(&self.arn))
     }
 
-    pub(crate) fn policy(&self) -> Result<&Policy> {
-        let parsed = self.record.derived.get_or_init(|| Policy::parse(&self.value().policy));
+    pub(crate) fn policy(&self, account: &Account) -> Result<&Policy> {
+        let parsed = self.record.derived.get_or_init(|| {
+            let default = self.value().is_policy_ignored.then(|| policy::default(account));
+            Policy::parse_in(
+                default.as_ref().unwrap_or(&self.value().policy),
+                policy::partition_of(&self.arn),
+            )
+        });
         parsed.as_ref().map_err(Clone::clone)
     }
 

@@ -2,6 +2,7 @@
 
 use strongroom_aws::error::shown;
 use strongroom_aws::input::{Input, missing};
+use strongroom_aws::partition;
 
 use crate::account::Account;
 use crate::ciphertext::{EncryptionContext, KeyId};
@@ -10,10 +11,10 @@ use crate::credential::UserRights;
 use crate::error::{ApiError, DRY_RUN, ErrorCode, INVALID_ARN, INVALID_KEY_USAGE, Result, bail};
 use crate::events::RequestEvent;
 use crate::grant::Grant;
-use crate::key::{ALIASES, Alias, KEYS, Key, shared_record_name};
+use crate::key::{ALIASES, Alias, KEYS, Key, KeyValue, shared_record_name};
 use crate::operations;
 use crate::policy::{AccessRequest, Policy, PolicyDecision};
-use crate::spec::{Algorithm, KeyUsage, SYMMETRIC_DEFAULT};
+use crate::spec::{Algorithm, KeySpec, KeyUsage, SYMMETRIC_DEFAULT};
 
 /// A principal of the account.
 pub(crate) struct Caller {
@@ -97,10 +98,10 @@ impl<'a> RequestContext<'a> {
         self.find(self.input.sized(member, 1..=2048)?.ok_or_else(|| missing(member))?)
     }
 
-    /// The same for operations that take no alias.
+    /// The same for operations that take no alias, except in an emulator, as in LocalStack.
     pub(crate) fn named_by_id(&self, member: &str) -> Result<Key> {
         let name = self.input.must_text(member)?;
-        if name.starts_with(ALIASES) || name.contains(":alias/") {
+        if !self.account.is_emulator && (name.starts_with(ALIASES) || name.contains(":alias/")) {
             let code = if member == "KeyId" { INVALID_ARN } else { ErrorCode::InvalidRequest };
             bail!(
                 code,
@@ -119,7 +120,8 @@ impl<'a> RequestContext<'a> {
 
     pub(crate) fn find(&self, name: &str) -> Result<Key> {
         let own = self.account.arn("");
-        let resource = name.strip_prefix(&own);
+        let translated = self.account.in_partition(name);
+        let resource = translated.strip_prefix(&own);
         if resource.is_none() && name.starts_with("arn:") {
             return Err(ApiError::not_found(format!(
                 "Invalid arn {}: this account's ARNs begin with {own}",
@@ -127,25 +129,49 @@ impl<'a> RequestContext<'a> {
             )));
         }
         let request_alias = Some(resource.unwrap_or(name)).filter(|it| it.starts_with(ALIASES));
-        let id = match (resource, request_alias) {
+        let invalid = || ApiError::not_found(format!("Invalid keyId '{}'", shown(name)));
+        let with_id = |text: &str| match KeyId::parse(text) {
+            Some(id) => self.read_key(id, text),
+            None => {
+                let id = KeyId::parse_free_form(text).filter(|_| self.account.is_emulator);
+                self.read_key(id.ok_or_else(invalid)?, text)
+                    .map_err(|e| if e.code == ErrorCode::ResourceNotFound { invalid() } else { e })
+            }
+        };
+        let mut key = match (resource, request_alias) {
             (_, Some(alias)) => {
-                let found = self.attempt.get::<Alias>(&self.account.record_name(alias))?;
-                match found {
-                    Some(found) => KeyId::parse(Alias::key_id(&found)),
-                    None => Some(operations::aws_managed::create(self, alias)?),
+                match self.attempt.get::<Alias>(&self.account.record_name(alias))? {
+                    Some(found) => with_id(Alias::key_id(&found)),
+                    None => self.key(operations::aws_managed::create(self, alias)?),
                 }
             }
-            (Some(resource), _) => resource.strip_prefix(KEYS).and_then(KeyId::parse),
-            (None, _) => KeyId::parse(name),
-        };
-        let invalid = || ApiError::not_found(format!("Invalid keyId '{}'", shown(name)));
-        let mut key = self.key(id.ok_or_else(invalid)?)?;
+            (Some(resource), _) => with_id(resource.strip_prefix(KEYS).ok_or_else(invalid)?),
+            (None, _) => with_id(name),
+        }?;
         key.request_alias = request_alias.map(str::to_owned);
+        key.request_arn = (translated != name && request_alias.is_none()).then(|| name.to_owned());
         Ok(key)
     }
 
     pub(crate) fn key(&self, id: KeyId) -> Result<Key> {
-        let name = self.account.record_name(&format!("{KEYS}{id}"));
+        match self.read_key(id, &id.to_string()) {
+            // It may be the hash of a free-form id.
+            Err(missing)
+                if self.account.is_emulator && missing.code == ErrorCode::ResourceNotFound =>
+            {
+                let prefix = self.account.record_name(KEYS);
+                let found =
+                    self.attempt.list::<KeyValue>(RecordFilter::prefix(&prefix), 1, |key| {
+                        KeyId::parse_free_form(key.id()) == Some(id)
+                    })?;
+                self.read_key(id, found.first().ok_or(missing)?.id())
+            }
+            key => key,
+        }
+    }
+
+    fn read_key(&self, id: KeyId, id_text: &str) -> Result<Key> {
+        let name = self.account.record_name(&[KEYS, id_text].concat());
         let missing =
             || ApiError::not_found(format!("Key '{}' does not exist", self.account.arn(&name)));
         let mut key =
@@ -190,7 +216,7 @@ impl<'a> RequestContext<'a> {
         context: Option<&EncryptionContext<'_>>,
         suffices: impl Fn(&Grant) -> bool,
     ) -> Result<()> {
-        match self.decide(key.policy()?, key, context)? {
+        match self.decide(key.policy(self.account)?, key, context)? {
             PolicyDecision::Allow => return Ok(()),
             PolicyDecision::Deny => {
                 let reason = "with an explicit deny in a resource-based policy";
@@ -210,12 +236,18 @@ impl<'a> RequestContext<'a> {
         Err(self.denied(&key.arn, "because no key policy or grant allows it"))
     }
 
-    /// The ARNs under which a grant can name the caller.
+    /// The ARNs under which a grant can name the caller: in the account's partition, and in the default one.
     pub(crate) fn principals(&self) -> impl Iterator<Item = String> {
+        let own = self.account.partition();
         [self.caller.arn.clone()]
             .into_iter()
             .chain(self.caller.session_arn.clone())
             .chain(self.has_right.then(|| self.account.principal("root")))
+            .flat_map(move |arn| {
+                let in_default =
+                    (own != partition::DEFAULT).then(|| arn.replacen(own, partition::DEFAULT, 1));
+                [arn].into_iter().chain(in_default)
+            })
     }
 
     /// Asks `policy` about this call on `key`.
@@ -259,8 +291,13 @@ impl<'a> RequestContext<'a> {
         context: Option<&EncryptionContext<'_>>,
     ) -> Result<&'static Algorithm> {
         let name = self.input.one_of(member, &usage.algorithm_names())?;
+        // LocalStack needs no algorithm for an RSA key.
+        let default = match key.spec {
+            KeySpec::Rsa(_) if self.account.is_emulator => "RSAES_OAEP_SHA_256",
+            _ => SYMMETRIC_DEFAULT,
+        };
         let name = name
-            .or((usage == KeyUsage::Encrypt).then_some(SYMMETRIC_DEFAULT))
+            .or((usage == KeyUsage::Encrypt).then_some(default))
             .ok_or_else(|| missing(member))?;
         self.with_parameter(usage.member(), name).authorise(key, context)?;
         key.check_state(&[])?;

@@ -75,7 +75,7 @@ impl Identity {
         authenticator.count(attempt, &shown(&session.access_key), rate_key, event)?;
         let arn = match &*session.role_arn {
             "" => account.principal("user/") + &user,
-            role => role.to_owned(),
+            role => account.in_partition(role).into_owned(),
         };
         Ok(Self { caller: Caller::new(arn, rights), session })
     }

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::yaml;
-use crate::account::{Account, AccountOwner, is_word};
+use crate::account::{Account, AccountOwner};
 use crate::ciphertext::KeyId;
 use crate::cluster::{RecordSource, RecordValue as _};
 use crate::error::{ALREADY_EXISTS, ApiError, Error};
@@ -25,6 +25,20 @@ type Parsed<T> = Result<T, String>;
 
 /// The members of `Metadata` that CreateKey takes under the same names.
 const METADATA: [&str; 4] = ["Description", "KeySpec", "KeyUsage", "Origin"];
+/// The rest of DescribeKey's output, which people paste into seeds. It has no effect in local-kms either.
+const IGNORED_METADATA: [&str; 11] = [
+    "AWSAccountId",
+    "Arn",
+    "CreationDate",
+    "CustomerMasterKeySpec",
+    "Enabled",
+    "EncryptionAlgorithms",
+    "ExpirationModel",
+    "KeyManager",
+    "KeyState",
+    "MultiRegion",
+    "SigningAlgorithms",
+];
 const MATERIAL: [&str; 2] = ["BackingKeys", "PrivateKeyPem"];
 
 /// The content of a seed file.
@@ -35,7 +49,7 @@ pub struct Seed {
 }
 
 struct SeedKey {
-    id: KeyId,
+    id: String,
     /// A CreateKey request.
     request: Document,
     fixture: KeyFixture,
@@ -90,7 +104,7 @@ impl Seed {
                     return Ok(false);
                 }
                 let key = RequestContext::new(attempt, &account, &caller, &event).find(target)?;
-                let alias = Alias { created_ms: event.time_ms, updated_ms: event.time_ms };
+                let alias = Alias::new(&account, event.time_ms);
                 attempt.put(alias.put(&record_name, key.record.child())).map(|()| true)
             });
             let named = |e: ApiError| Error(format!("{name}: {}", e.message));
@@ -105,13 +119,21 @@ impl SeedKey {
         let own = ["KeyId", "Metadata", "Material", "NextKeyRotation"];
         check_members(key, "the key", &[&own[..], &MATERIAL].concat())?;
         let metadata = key.member("Metadata").unwrap_or(&Document::Null);
-        check_members(metadata, "Metadata", &[&["KeyId"][..], &METADATA].concat())?;
+        check_members(
+            metadata,
+            "Metadata",
+            &[&["KeyId"][..], &METADATA, &IGNORED_METADATA].concat(),
+        )?;
         let material = key.member("Material");
         material.map_or(Ok(()), |material| check_members(material, "Material", &MATERIAL))?;
 
         let id = text(key, "KeyId")?.or(text(metadata, "KeyId")?).ok_or("KeyId is missing")?;
-        let id = KeyId::parse(id).filter(|id| !id.is_multi_region);
-        let id = id.ok_or("KeyId must be a UUID in lower case")?;
+        if KeyId::parse_free_form(id).is_none_or(|id| id.is_multi_region) {
+            return Err(
+                "KeyId must be 1 to 64 letters, digits and _-, and not a multi-Region key's"
+                    .to_owned(),
+            );
+        }
         let (materials, spec_of_pem) = materials(material.unwrap_or(key))?;
         let origin = text(metadata, "Origin")?;
         if materials.is_empty() && origin != Some("EXTERNAL") {
@@ -133,9 +155,12 @@ impl SeedKey {
             let date = date.or(Err("NextKeyRotation must be a time like 2030-01-31T12:00:00Z"))?;
             Parsed::Ok(date.unix_timestamp().max(1).unsigned_abs() * 1000)
         });
-        let fixture =
-            KeyFixture { id: Some(id), materials, rotate_at_ms: rotate_at_ms.transpose()? };
-        Ok(Self { id, request: request.done(), fixture })
+        let fixture = KeyFixture {
+            id: Some(id.to_owned()),
+            materials,
+            rotate_at_ms: rotate_at_ms.transpose()?,
+        };
+        Ok(Self { id: id.to_owned(), request: request.done(), fixture })
     }
 }
 
@@ -183,13 +208,15 @@ fn materials(holder: &Document) -> Parsed<(Vec<SecretBytes>, Option<&'static str
     Ok((vec![SecretBytes::copied(&der)], Some(name)))
 }
 
-/// Unlike CreateAlias, a seed may name `alias/aws/…`.
+/// As in local-kms, `AliasArn` has no effect.
 fn alias(alias: &Document) -> Parsed<(String, String)> {
-    check_members(alias, "the alias", &["AliasName", "TargetKeyId"])?;
+    check_members(alias, "the alias", &["AliasArn", "AliasName", "TargetKeyId"])?;
     let name = text(alias, "AliasName")?.ok_or("AliasName is missing")?;
     let name = name.strip_prefix(ALIASES).unwrap_or(name);
-    if !is_word(name, 250, ":/_-") {
-        return Err("AliasName must be alias/ and 1 to 250 letters, digits and :/_-".to_owned());
+    if !Alias::is_name(name, true) {
+        return Err(
+            "AliasName must be alias/ and 1 to 250 letters, digits and :/_-.+=,@".to_owned()
+        );
     }
     let target = text(alias, "TargetKeyId")?.ok_or("TargetKeyId is missing")?;
     Ok(([ALIASES, name].concat(), target.to_owned()))
@@ -258,14 +285,23 @@ mod tests {
     fn a_faulty_seed_is_refused_with_its_place_and_without_its_material() {
         for (text, expected) in [
             ("Keys:\n  Symmetric:\n    AES: []".to_owned(), "Symmetric has the unknown member AES"),
-            ("Keys: [{KeyId: one}]".to_owned(), "key 1 of Keys: KeyId must be a UUID"),
+            ("Keys: [{KeyId: a/b}]".to_owned(), "key 1 of Keys: KeyId must be 1 to 64"),
             (format!("Keys: [{{{ID}}}]"), "needs BackingKeys"),
             (format!("Keys: [{{{ID}, BackingKeys: [c0ffeex]}}]"), "hexadecimal"),
             (format!("Keys: [{{{ID}, BackingKeys: c0ffee}}]"), "must be a list"),
             (format!("Keys: [{{{ID}, PrivateKeyPem: c0ffee}}]"), "PrivateKeyPem"),
             ("Aliases: [{AliasName: a b}]".to_owned(), "alias 1: AliasName must be"),
             ("Keys: []\nKeys: []".to_owned(), "line 2: a member's name is repeated"),
-            ("Keys: &a []\nAliases: *a".to_owned(), "line 2: references"),
+            ("Keys: &a [*a]".to_owned(), "line 1: a reference is inside"),
+            (
+                format!("- &a [{}]\n- [{}]", "x,".repeat(2000), "*a,".repeat(2000)),
+                "line 2: its references",
+            ),
+            (
+                (1..100)
+                    .fold("- &a0 x".to_owned(), |all, n| format!("{all}\n- &a{n} [*a{}]", n - 1)),
+                "its references",
+            ),
             ("Keys: []\n---\nKeys: []".to_owned(), "only one document"),
             ("Keys:\n  - \"c0ffee".to_owned(), "invalid YAML"),
             ("- ".repeat(100), "nested too deeply"),

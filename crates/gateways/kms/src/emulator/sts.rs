@@ -3,7 +3,8 @@
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::error::shown;
 use strongroom_aws::input::Input;
-use strongroom_aws::sigv4::Request;
+use strongroom_aws::partition;
+use strongroom_aws::sigv4::{self, Request};
 use strongroom_files::hex;
 use strongroom_pki::calendar::extended_time;
 
@@ -12,6 +13,7 @@ use crate::account::is_word;
 use crate::cluster::RecordSource;
 use crate::error::{Result, bail};
 use crate::events::RequestEvent;
+use crate::policy::partition_of;
 use crate::server::{Gateway, HttpProtocol};
 use crate::sts::protocol::{INVALID_ACTION, NAME_CHARS, decode_form, encode, refusal};
 use crate::sts::unique_id;
@@ -38,8 +40,10 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         );
     };
     event.name = name;
+    let regional = sigv4::claimed_region(request).and_then(|it| gateway.account.in_region(it).ok());
+    let account = regional.as_ref().unwrap_or(&gateway.account);
     let identity = gateway.cluster.run(RecordSource::Fresh, |attempt| {
-        Identity::admit(&gateway.kms, attempt, &gateway.account, request, event)
+        Identity::admit(&gateway.kms, attempt, account, request, event)
     })?;
     event.principal = identity.caller.arn.clone().into();
     Ok(handler(&identity, Input::of(&event.input), event)?.done())
@@ -61,9 +65,10 @@ fn assume_role(
     input: Input<'_>,
     event: &RequestEvent,
 ) -> Result<DocumentBuilder> {
-    let role = input.must_match("RoleArn", "^arn:aws:iam::[0-9]{12}:role/.+$", |arn| {
-        matches!(arn.split(':').collect::<Vec<_>>()[..], ["arn", "aws", "iam", "", account, role]
-            if is_word(account, 12, "")
+    let role = input.must_match("RoleArn", "^arn:aws[a-z-]*:iam::[0-9]{12}:role/.+$", |arn| {
+        matches!(arn.split(':').collect::<Vec<_>>()[..], ["arn", name, "iam", "", account, role]
+            if partition::is_name(name)
+                && is_word(account, 12, "")
                 && role.strip_prefix("role/").is_some_and(|path| is_word(path, 576, "/+=,.@_-")))
     })?;
     let name = input
@@ -108,7 +113,7 @@ fn credentials(
 fn assumed_role(Session { role_arn, name, .. }: &Session) -> (String, String) {
     let (account, role) = (account_of(role_arn), role_arn.rsplit('/').next().unwrap_or_default());
     let id = format!("{}:{name}", unique_id("AROA", role_arn));
-    (id, format!("arn:aws:sts::{account}:assumed-role/{role}/{name}"))
+    (id, format!("arn:{}:sts::{account}:assumed-role/{role}/{name}", partition_of(role_arn)))
 }
 
 fn account_of(arn: &str) -> &str {

@@ -1,13 +1,11 @@
 //! Aliases. Changing one takes the right in the account, and the permission of each key that it names.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_aws::document::{Document, DocumentBuilder};
 
 use super::page::PageRequest;
 use super::{aws_managed, nothing};
-use crate::account::is_word;
 use crate::cluster::{Record, RecordFilter, RecordValue as _};
 use crate::error::{ALREADY_EXISTS, ErrorCode, INVALID_ALIAS_NAME, Result, bail};
 use crate::key::{ALIASES, Alias, Key};
@@ -17,7 +15,7 @@ const PER_KEY_MAX: usize = 50;
 
 pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let name = name(ctx)?;
-    if name.starts_with(aws_managed::PREFIX) {
+    if name.starts_with(aws_managed::PREFIX) && !ctx.account.is_emulator {
         bail!(INVALID_ALIAS_NAME, "Aliases that begin with alias/aws/ are reserved.");
     }
     let name = &ctx.account.record_name(name);
@@ -25,7 +23,7 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     if ctx.attempt.get::<Alias>(name)?.is_some() {
         bail!(ALREADY_EXISTS, "An alias with the name {} already exists", ctx.account.arn(name));
     }
-    let alias = Alias { created_ms: ctx.now_ms(), updated_ms: ctx.now_ms() };
+    let alias = Alias::new(ctx.account, ctx.now_ms());
     ctx.attempt.put(alias.put(name, key.record.child())).map(nothing)
 }
 
@@ -33,7 +31,7 @@ pub(super) fn update(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let (alias, old) = existing(ctx)?;
     let new = target(ctx, &alias.name)?;
     let kind = |key: &Key| (key.usage, key.spec.secret_bytes().is_some());
-    if kind(&old) != kind(&new) {
+    if kind(&old) != kind(&new) && !ctx.account.is_emulator {
         bail!("An alias can move only to a key of the same type and usage.");
     }
     let moved = Alias { updated_ms: ctx.now_ms(), ..alias.value };
@@ -58,20 +56,20 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             .with("LastUpdatedDate", Document::Time(alias.value.updated_ms))
     };
     let listing = RecordFilter { prefix: &ctx.account.record_name(ALIASES), parent, after: "" };
-    let predefined = aws_managed::predefined_aliases(ctx.account).filter(|_| key.is_none());
-    let mut all: BTreeMap<_, _> =
-        predefined.map(|name| (ctx.account.record_name(&name), entry(&name))).collect();
     let page = PageRequest::of(ctx)?;
-    all.extend(
-        page.records(ctx, listing, |_| true)?.iter().map(|alias| (alias.name.clone(), show(alias))),
-    );
-    Ok(page.cut("Aliases", all.into_iter()))
+    let stored = page.records(ctx, listing, |_| true, |alias: &Alias| alias.created_ms)?;
+    // Their names sort after all creation times.
+    let predefined = aws_managed::predefined_aliases(ctx.account)
+        .filter(|name| key.is_none() && stored.values().all(|alias| Alias::name(alias) != name))
+        .map(|name| (name.clone(), entry(&name)));
+    let stored = stored.iter().map(|(place, alias)| (place.clone(), show(alias)));
+    Ok(page.cut("Aliases", stored.chain(predefined)))
 }
 
 fn name<'a>(ctx: &RequestContext<'a>) -> Result<&'a str> {
     ctx.authorise_in_account()?;
     ctx.input.must_match("AliasName", "^alias/[a-zA-Z0-9:/_-]{1,250}$", |name| {
-        name.strip_prefix(ALIASES).is_some_and(|rest| is_word(rest, 250, ":/_-"))
+        name.strip_prefix(ALIASES).is_some_and(|rest| Alias::is_name(rest, ctx.account.is_emulator))
     })
 }
 

@@ -73,7 +73,7 @@ pub(crate) fn create(ctx: &RequestContext<'_>, alias: &str) -> Result<KeyId> {
         content.rotate_every_ms = rotation::period_ms(value);
         content.rotate_at_ms = event.time_ms + ROTATION_DAYS * DAY_MS;
     });
-    let alias = Alias { created_ms: event.time_ms, updated_ms: event.time_ms }
+    let alias = Alias::new(ctx.account, event.time_ms)
         .put(ctx.account.record_name(alias), key.record.child());
     ctx.attempt.write(vec![PutRecord { add: put.add, ..managed }, alias], Vec::new())?;
     Ok(key.id)

@@ -76,6 +76,7 @@ pub(super) fn data_key(ctx: &RequestContext<'_>, reveal: bool) -> Result<Documen
         (Some("AES_128"), None) => 16,
         (Some(_), None) => 32,
         (None, Some(bytes)) => bytes,
+        (_, bytes) if ctx.account.is_emulator => bytes.unwrap_or(32),
         _ => bail!("Please specify either number of bytes or key spec."),
     };
     let cipher = AuthorizedCipher::for_encryption(ctx)?;

@@ -10,7 +10,6 @@ use strongroom_wire::message::{CreateObject, Operation, PutRecord, UnwrapKey};
 use zeroize::Zeroizing;
 
 use super::{import, rotation};
-use crate::ciphertext::KeyId;
 use crate::cluster::held;
 use crate::error::{INCORRECT_MATERIAL, Result, bail, internal};
 use crate::key::{ImportedMaterial, Key, PUBLIC};
@@ -24,7 +23,7 @@ const ROTATION_DAYS: u64 = 365;
 /// The parts of a new key that are not left to chance.
 #[derive(Default)]
 pub(crate) struct KeyFixture {
-    pub(crate) id: Option<KeyId>,
+    pub(crate) id: Option<String>,
     /// Secret keys from the oldest on, or one private key as PKCS#8.
     pub(crate) materials: Vec<SecretBytes>,
     /// Turns on automatic rotation, with the first one at this time.

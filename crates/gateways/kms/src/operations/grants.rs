@@ -31,21 +31,7 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.named_by_id("KeyId")?;
     ctx.authorise_with(&key, None, |parent| parent.covers(&grant))?;
     key.check_state(&[])?;
-    if let Some(operation) =
-        grant.listed_operations().iter().find(|operation| !can_be_granted(&key, operation))
-    {
-        let operation = strongroom_aws::error::shown(operation);
-        bail!("{operation} is not a valid grant operation for this kind of key.");
-    }
-    if key.spec != KeySpec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
-        bail!("Encryption context constraints need a symmetric encryption key.");
-    }
-    let principals = KnownPrincipals::read(ctx.attempt, ctx.account)?;
-    let mut named =
-        [&grant.grantee, &grant.retiring].into_iter().filter(|name| name.starts_with("arn:"));
-    if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
-        bail!(INVALID_ARN, "The grant is invalid: {fault}.");
-    }
+    check_effective(ctx, &key, &grant)?;
     let name = ctx.account.record_name(&grant.record_name(key.id)?);
     let is_new = ctx.attempt.get::<Grant>(&name)?.is_none();
     let prefix = ctx.account.record_name(&Grant::prefix(key.id, &grant.grantee));
@@ -62,6 +48,32 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     Ok(DocumentBuilder::default()
         .text("GrantToken", grant::token(split_region(&name).1)?)
         .text_if("GrantId", name.rsplit('/').next()))
+}
+
+/// Refuses a grant with a part that could never apply. An emulator, like LocalStack, refuses only an unknown operation.
+fn check_effective(ctx: &RequestContext<'_>, key: &Key, grant: &Grant) -> Result<()> {
+    let is_emulator = ctx.account.is_emulator;
+    if let Some(operation) = grant
+        .listed_operations()
+        .iter()
+        .find(|operation| !fits_key(key, operation).is_some_and(|fits| fits || is_emulator))
+    {
+        let operation = strongroom_aws::error::shown(operation);
+        bail!("{operation} is not a valid grant operation for this kind of key.");
+    }
+    if is_emulator {
+        return Ok(());
+    }
+    if key.spec != KeySpec::Aes && (grant.equals.is_some() || grant.subset.is_some()) {
+        bail!("Encryption context constraints need a symmetric encryption key.");
+    }
+    let principals = KnownPrincipals::read(ctx.attempt, ctx.account)?;
+    let mut named =
+        [&grant.grantee, &grant.retiring].into_iter().filter(|name| name.starts_with("arn:"));
+    if let Some(fault) = named.find_map(|arn| principals.fault(arn)) {
+        bail!(INVALID_ARN, "The grant is invalid: {fault}.");
+    }
+    Ok(())
 }
 
 /// The grant decides who may retire it, not the key's policy.
@@ -96,13 +108,19 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         [arn, service] => arn?.or(service?),
     };
     let prefix = format!("{GRANTS}{}/{}", key.id, id.unwrap_or_default());
-    page(ctx, &prefix, |grant| grantee.is_none_or(|grantee| grant.grantee == grantee))
+    page(ctx, &prefix, |grant| {
+        grantee.is_none_or(|grantee| {
+            ctx.account.in_partition(&grant.grantee) == ctx.account.in_partition(grantee)
+        })
+    })
 }
 
 pub(super) fn list_retirable(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     ctx.authorise_in_account()?;
-    let retiring = principal(ctx.input, RETIRING)?.ok_or_else(|| missing(RETIRING[0]))?;
-    page(ctx, GRANTS, |grant| grant.retiring == retiring)
+    let retiring = principal(ctx, RETIRING)?.ok_or_else(|| missing(RETIRING[0]))?;
+    page(ctx, GRANTS, |grant| {
+        ctx.account.in_partition(&grant.retiring) == ctx.account.in_partition(&retiring)
+    })
 }
 
 fn page(
@@ -139,7 +157,14 @@ fn page(
     };
     let prefix = ctx.account.record_name(prefix);
     let listing = RecordFilter::prefix(&prefix);
-    PageRequest::of_records(ctx, "Grants", listing, |record| fits(&record.value), show)
+    PageRequest::of_records(
+        ctx,
+        "Grants",
+        listing,
+        |record| fits(&record.value),
+        |grant| grant.created_ms,
+        show,
+    )
 }
 
 fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
@@ -161,13 +186,13 @@ fn requested(ctx: &RequestContext<'_>) -> Result<Grant> {
         operations: std::mem::take(&mut operations),
     });
     let grant = Grant {
-        grantee: principal(input, GRANTEE)?.ok_or_else(|| missing(GRANTEE[0]))?,
-        retiring: principal(input, RETIRING)?.unwrap_or_default(),
+        grantee: principal(ctx, GRANTEE)?.ok_or_else(|| missing(GRANTEE[0]))?,
+        retiring: principal(ctx, RETIRING)?.unwrap_or_default(),
         name: name.unwrap_or_default().to_owned(),
         operations,
         equals: equals?,
         subset: subset?,
-        created_ms: ctx.now_ms(),
+        created_ms: ctx.account.creation_ms(ctx.now_ms()),
         source,
         is_grantee_service: input.has(GRANTEE[1]),
         is_retiring_service: input.has(RETIRING[1]),
@@ -211,7 +236,7 @@ fn pairs(constraints: Input<'_>, name: &str) -> Result<Option<ContextPairs>> {
 }
 
 /// An ARN or a service's name. As at AWS, the member for ARNs also takes the names of AWS's own services.
-fn principal(input: Input<'_>, members: PrincipalMembers) -> Result<Option<String>> {
+fn principal(ctx: &RequestContext<'_>, members: PrincipalMembers) -> Result<Option<String>> {
     const PATTERN: &str = r"^([A-Za-z0-9\-]+)\.([A-Za-z0-9\-]+)(\.[A-Za-z0-9\-]+)+$";
     let is_service = |name: &str| {
         name.len() <= 128
@@ -219,10 +244,10 @@ fn principal(input: Input<'_>, members: PrincipalMembers) -> Result<Option<Strin
             && name.split('.').all(|label| is_word(label, 128, "-"))
     };
     let is_principal = |name: &str| {
-        (name.starts_with("arn:") && is_word(name, 256, "_+=,.@:/-"))
+        ((name.starts_with("arn:") || ctx.account.is_emulator) && is_word(name, 256, "_+=,.@:/-"))
             || (name.ends_with(".amazonaws.com") && is_service(name))
     };
-    match (input.text(members[0])?, input.matching(members[1], PATTERN, is_service)?) {
+    match (ctx.input.text(members[0])?, ctx.input.matching(members[1], PATTERN, is_service)?) {
         (Some(_), Some(_)) => Err(both(members)),
         (Some(name), None) if !is_principal(name) => refuse(
             INVALID_ARN,
@@ -236,8 +261,9 @@ fn both([arn, service]: PrincipalMembers) -> ApiError {
     ApiError::invalid(format!("Specify {arn} or {service}, not both."))
 }
 
-fn can_be_granted(key: &Key, operation: &str) -> bool {
-    match operation {
+/// `None` if no grant can have this operation.
+fn fits_key(key: &Key, operation: &str) -> Option<bool> {
+    Some(match operation {
         "CreateGrant" | "RetireGrant" | "DescribeKey" => true,
         "GetPublicKey" => key.spec.secret_bytes().is_none(),
         "Encrypt" | "Decrypt" | "ReEncryptFrom" | "ReEncryptTo" => key.usage == KeyUsage::Encrypt,
@@ -249,8 +275,8 @@ fn can_be_granted(key: &Key, operation: &str) -> bool {
         "GenerateMac" | "VerifyMac" => key.usage == KeyUsage::Mac,
         "DeriveSharedSecret" => key.usage == KeyUsage::Agree,
         "Encapsulate" | "Decapsulate" => key.usage == KeyUsage::Encapsulate,
-        _ => false,
-    }
+        _ => return None,
+    })
 }
 
 fn existing(ctx: &RequestContext<'_>, key: &Key, id: &str) -> Result<Arc<Record<Grant>>> {

@@ -41,17 +41,17 @@ pub(super) fn create(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 pub(crate) fn new_key(ctx: &RequestContext<'_>, fixture: &KeyFixture) -> Result<(Key, PutRecord)> {
     ctx.authorise_in_account()?;
     let value = requested(ctx)?;
-    let id = fixture.id.map_or_else(|| new_id(ctx, &value), |id| Ok(id.to_string()))?;
+    let id = fixture.id.clone().map_or_else(|| new_id(ctx, &value), Ok)?;
     let name = ctx.account.record_name(&format!("{KEYS}{id}"));
     if ctx.attempt.get::<KeyValue>(&name)?.is_some() {
         bail!(ALREADY_EXISTS, "A key with the id {id} already exists.");
     }
-    let key = Key::new(Arc::new(Record::unstored(name, value)), ctx.account, ctx.now_ms())?;
+    let mut key = Key::new(Arc::new(Record::unstored(name, value)), ctx.account, ctx.now_ms())?;
     if key.spec.algorithms(key.usage).next().is_none() {
         let KeyValue { spec, usage, .. } = key.value();
         bail!("KeyUsage {usage} is not compatible with KeySpec {spec}.");
     }
-    policies::check(ctx, &key, &key.value().policy)?;
+    policies::admit_new(ctx, &mut key)?;
     if !fixture.materials.is_empty() {
         return fixture.put(ctx, &key).map(|put| (key, put));
     }
@@ -84,7 +84,8 @@ fn new_id(ctx: &RequestContext<'_>, value: &KeyValue) -> Result<String> {
             uuid(bytes)
         });
     };
-    let id = KeyId::parse(chosen).filter(|id| id.is_multi_region == is_multi_region).ok_or_else(|| {
+    let parse = if ctx.account.is_emulator { KeyId::parse_free_form } else { KeyId::parse };
+    let id = parse(chosen).filter(|id| id.is_multi_region == is_multi_region).ok_or_else(|| {
         tag_error("_custom_id_ must be a UUID in lower case, or with MultiRegion mrk- and 32 hexadecimal digits.")
     })?;
     // The same id in another region would share this record.
@@ -102,11 +103,15 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
         Some(_) => return unsupported("custom key stores: every key is in your HSMs already"),
     };
     let spec = match (spec_name(input, "KeySpec")?, spec_name(input, "CustomerMasterKeySpec")?) {
-        (Some(_), Some(_)) => bail!("Specify KeySpec or CustomerMasterKeySpec, not both."),
+        (Some(_), Some(_)) if !ctx.account.is_emulator => {
+            bail!("Specify KeySpec or CustomerMasterKeySpec, not both.")
+        }
         (new, old) => new.or(old).unwrap_or(SYMMETRIC_DEFAULT),
     };
     let usage = input.one_of("KeyUsage", &KeyUsage::ALL.map(KeyUsage::name))?;
-    let usage = usage.or((spec == SYMMETRIC_DEFAULT).then_some(KeyUsage::Encrypt.name())).ok_or_else(|| {
+    let has_default =
+        spec == SYMMETRIC_DEFAULT || (ctx.account.is_emulator && spec.starts_with("RSA_"));
+    let usage = usage.or(has_default.then_some(KeyUsage::Encrypt.name())).ok_or_else(|| {
         ApiError::invalid("You must specify a KeyUsage value for all KMS keys except for symmetric encryption keys.")
     })?;
     Ok(KeyValue {
@@ -121,10 +126,13 @@ fn requested(ctx: &RequestContext<'_>) -> Result<KeyValue> {
 pub(super) fn own_properties(ctx: &RequestContext<'_>) -> Result<KeyValue> {
     let input = ctx.input;
     Ok(KeyValue {
-        created_ms: ctx.now_ms(),
+        created_ms: ctx.account.creation_ms(ctx.now_ms()),
         description: description(input)?.unwrap_or_default().to_owned(),
-        policy: input.text("Policy")?.map_or_else(|| policy::default(ctx.account), str::to_owned),
-        tags: tags::added(input, Default::default())?,
+        policy: input
+            .text("Policy")?
+            .filter(|text| !(text.is_empty() && ctx.account.is_emulator))
+            .map_or_else(|| policy::default(ctx.account), str::to_owned),
+        tags: tags::added(ctx, Default::default())?,
         is_policy_reviewed: true,
         ..KeyValue::default()
     })
@@ -151,7 +159,7 @@ pub(super) fn describe(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
 pub(super) fn public_key(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     let key = ctx.named("KeyId")?;
     ctx.authorise(&key, None)?;
-    key.check_state(&[])?;
+    key.check_state(if ctx.account.is_emulator { &[KeyState::Disabled] } else { &[] })?;
     if key.spec.secret_bytes().is_some() {
         bail!(UNSUPPORTED, "{} is symmetric, so it has no public key.", key.arn);
     }
@@ -170,7 +178,7 @@ pub(super) fn last_usage(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
     }
     let created_ms = key.value().created_ms;
     Ok(DocumentBuilder::default()
-        .text("KeyId", key.id.to_string())
+        .text("KeyId", key.record.id())
         .with("KeyLastUsage", usage.done())
         .with("TrackingStartDate", Document::Time(tracker.start_ms(ctx.attempt)?.max(created_ms)))
         .with("KeyCreationDate", Document::Time(created_ms)))
@@ -192,7 +200,14 @@ pub(super) fn list(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
             .text("KeyArn", ctx.account.arn(&key.name))
     };
     let prefix = ctx.account.record_name(KEYS);
-    PageRequest::of_records(ctx, "Keys", RecordFilter::prefix(&prefix), |_| true, show)
+    PageRequest::of_records(
+        ctx,
+        "Keys",
+        RecordFilter::prefix(&prefix),
+        |_| true,
+        |key| key.created_ms,
+        show,
+    )
 }
 
 pub(super) fn update_description(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
@@ -260,7 +275,7 @@ pub(super) fn metadata(ctx: &RequestContext<'_>, key: &Key, regions: &[String]) 
     let days = Document::Integer(key.value().days_after_replicas as i64);
     let all = DocumentBuilder::default()
         .text("AWSAccountId", &ctx.account.id)
-        .text("KeyId", key.id.to_string())
+        .text("KeyId", key.record.id())
         .text("Arn", &key.arn)
         .with("CreationDate", Document::Time(key.value().created_ms))
         .with("Enabled", Document::Bool(key.state() == KeyState::Enabled))

@@ -150,8 +150,10 @@ impl Operation {
             return unsupported(member);
         }
         let tokens = ctx.input.texts("GrantTokens", 0..=10)?.unwrap_or_default();
-        // DescribeKey takes tokens, but AWS's model gives it no InvalidGrantTokenException.
-        for token in tokens.into_iter().filter(|_| self.name != "DescribeKey") {
+        // DescribeKey takes tokens, but AWS's model gives it no InvalidGrantTokenException. LocalStack ignores them.
+        for token in
+            tokens.into_iter().filter(|_| self.name != "DescribeKey" && !ctx.account.is_emulator)
+        {
             grant::open_token(token)?;
         }
         // Cryptographic operations have no InvalidArnException: they don't find such a key.

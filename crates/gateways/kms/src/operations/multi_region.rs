@@ -38,7 +38,7 @@ pub(super) fn replicate(ctx: &RequestContext<'_>) -> Result<DocumentBuilder> {
         KeyValue { spec, usage, public_key, external, imported, ..keys::own_properties(&there)? };
     let mut replica = Key::new(Arc::new(Record::unstored(name, value)), &account, ctx.now_ms())?;
     replica.shared = Some(Arc::clone(shared));
-    policies::check(&there, &replica, &replica.value().policy)?;
+    policies::admit_new(&there, &mut replica)?;
     let mut regions = regions(ctx, &primary)?;
     regions.push(account.region.clone());
     let output = DocumentBuilder::default()

@@ -1,5 +1,7 @@
 //! KMS's pages: `Limit` and `Marker` in, `NextMarker` and `Truncated` out.
 
+use std::collections::BTreeMap;
+
 use strongroom_aws::document::{Document, DocumentBuilder};
 use strongroom_aws::page::PageTokenCodec;
 
@@ -47,14 +49,25 @@ impl PageRequest {
             .text_if("NextMarker", marker)
     }
 
-    /// The records of this page that fit, and one more if there is one.
+    /// The records that fit, by their place in the list: those of this page, and one more if there is one.
+    ///
+    /// An emulator lists in the order of creation, as LocalStack does, and so returns all.
     pub(super) fn records<T: RecordValue>(
         &self,
         ctx: &RequestContext<'_>,
         listing: RecordFilter<'_>,
         fits: impl Fn(&Record<T>) -> bool,
-    ) -> Result<Vec<Record<T>>> {
-        ctx.attempt.list(RecordFilter { after: &self.after, ..listing }, self.limit + 1, fits)
+        created_ms: fn(&T) -> u64,
+    ) -> Result<BTreeMap<String, Record<T>>> {
+        let is_by_time = ctx.account.is_emulator;
+        let (after, limit) =
+            if is_by_time { ("", usize::MAX) } else { (&*self.after, self.limit + 1) };
+        let place = |record: &Record<T>| match is_by_time {
+            true => format!("{:020}{}", created_ms(&record.value), record.name),
+            false => record.name.clone(),
+        };
+        let records = ctx.attempt.list(RecordFilter { after, ..listing }, limit, fits)?;
+        Ok(records.into_iter().map(|record| (place(&record), record)).collect())
     }
 
     /// The requested page of the records that fit.
@@ -63,10 +76,11 @@ impl PageRequest {
         member: &str,
         listing: RecordFilter<'_>,
         fits: impl Fn(&Record<T>) -> bool,
+        created_ms: fn(&T) -> u64,
         show: impl Fn(&Record<T>) -> DocumentBuilder,
     ) -> Result<DocumentBuilder> {
         let page = Self::of(ctx)?;
-        let records = page.records(ctx, listing, fits)?;
-        Ok(page.cut(member, records.iter().map(|record| (record.name.clone(), show(record)))))
+        let records = page.records(ctx, listing, fits, created_ms)?;
+        Ok(page.cut(member, records.into_iter().map(|(place, record)| (place, show(&record)))))
     }
 }

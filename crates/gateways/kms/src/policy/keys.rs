@@ -197,7 +197,11 @@ pub(super) fn exists_at_aws(name: &str) -> bool {
     match name.split_once(':') {
         Some(("aws", name)) => is_in(OF_AWS, name),
         Some(("kms", name)) => is_in(OF_KMS, name),
-        Some((service, _)) => ["ec2", "iam", "lambda", "s3", "sts"].contains(&service),
+        // An identity provider's keys begin with its host name, as in `cognito-identity.amazonaws.com:sub`.
+        Some((provider, _)) if provider.contains('.') => {
+            !provider.starts_with("kms.") && !provider.starts_with("aws.")
+        }
+        Some((service, _)) => ["ec2", "iam", "lambda", "s3", "saml", "sts"].contains(&service),
         None => false,
     }
 }

@@ -8,6 +8,7 @@
 mod condition;
 mod keys;
 mod operator;
+mod partition;
 mod pattern;
 mod principal;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use crate::key::KeyValue;
 use condition::Condition;
 use keys::ConditionKey;
 pub(crate) use keys::{PENDING_WINDOW, WRAPPING_ALGORITHM};
+pub(crate) use partition::{in_partition, partition_of};
 pub(crate) use pattern::matches_arn;
 use pattern::{ValueTemplate, VariableError, matches, matches_tokens};
 pub(crate) use principal::{KnownPrincipals, is_account_id};
@@ -88,11 +90,17 @@ pub(crate) struct Policy {
 
 impl Policy {
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let document =
+        Self::parse_in(text, strongroom_aws::partition::DEFAULT)
+    }
+
+    /// The policy of a key whose ARN has this partition.
+    pub(crate) fn parse_in(text: &str, partition: &str) -> Result<Self> {
+        let mut document =
             strongroom_files::json::value(text.as_bytes()).map_err(|e| malformed(e.to_string()))?;
         if let Some(member) = strongroom_files::json::repeated(text.as_bytes()).first() {
             return Err(malformed(format!("{} appears twice", shown(member))));
         }
+        partition::translate(&mut document, partition, false);
         let document = object(&document, &["Version", "Id", "Statement"])?;
         let version = document.get("Version");
         if version.is_some_and(|version| version != "2012-10-17" && version != "2008-10-17") {
@@ -190,7 +198,10 @@ impl Statement {
         // Naming the account denies all its users, allows those who have the right, and exempts none.
         let account_counts = !self.principals.negated && (self.denies || request.has_right);
         let is_account = |name: &str| {
-            name.strip_prefix("arn:aws:iam::")
+            name.strip_prefix("arn:")
+                .and_then(|rest| {
+                    rest.strip_prefix(partition_of(request.resource))?.strip_prefix(":iam::")
+                })
                 .and_then(|rest| rest.strip_suffix(":root"))
                 .unwrap_or(name)
                 == request.account

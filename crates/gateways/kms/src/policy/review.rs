@@ -90,8 +90,10 @@ impl Statement {
         {
             return Err(format!("'{}' matches no KMS action", shown(pattern)));
         }
-        let mut on_keys = operations::actions().filter(|(_, is_on_key)| *is_on_key);
-        if !on_keys.any(|(name, _)| actions.fits(|pattern| matches(pattern, &name))) {
+        // AWS's own examples allow actions such as `kms:CreateKey`. That does no harm, unlike a `Deny` without effect.
+        let mut possible =
+            operations::actions().filter(|(_, is_on_key)| *is_on_key || !self.denies);
+        if !possible.any(|(name, _)| actions.fits(|pattern| matches(pattern, &name))) {
             let listed = shown(&actions.values.join(", "));
             return Err(format!("its actions ({listed}) include none that a key policy decides"));
         }

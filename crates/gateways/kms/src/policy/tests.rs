@@ -202,6 +202,8 @@ fn rule_that_can_never_match_is_a_fault_that_names_the_cause() {
         (deny("Action", json!("kms:CreateKey")), "none that a key policy decides"),
         (json!({ "Action": null, "NotAction": "kms:Decrpyt" }), "kms:decrpyt"),
         (deny("Resource", json!("arn:aws:kms:r:111122223333:alias/shop")), "leave out this key"),
+        (json!({ "Action": "kms:ListAliasses" }), "kms:listaliasses"),
+        (when("StringEquals", "kms.EncryptionContext:tenant", json!("bob")), "not a condition key"),
         (when("StringEqual", tenant, json!("bob")), "StringEqual"),
         (when("StringEquals", "kms:EncryptionContex:tenant", json!("bob")), "not a condition key"),
         (when("StringEquals", tenant, json!("${aws:usrname}")), "aws:usrname"),
@@ -235,6 +237,8 @@ fn policy_that_was_written_for_aws_has_no_fault() {
     let statements = [
         json!({ "Effect": "Deny", "Principal": { "AWS": "arn:aws:iam::111122223333:user/later" } }),
         json!({ "Principal": { "AWS": ["999999999999", "arn:aws:iam::111122223333:role/aws-service-role/a.b/C"] } }),
+        json!({ "Action": "kms:ListAliases" }),
+        json!({ "Condition": { "StringEquals": { "kms:EncryptionContext:sub": "${cognito-identity.amazonaws.com:sub}" } } }),
         json!({ "Action": ["kms:Create*", "kms:ReEncrypt", "kms:ReplicateKey", "kms:ListKeys"] }),
         json!({
             "Principal": { "Service": "logs.eu-central-1.amazonaws.com" },
