@@ -29,6 +29,7 @@ pub(super) fn params<'a>(mechanism: &Mechanism, peer: &'a [u8]) -> Params<'a> {
         | ParameterForm::Eddsa
         | ParameterForm::Taproot
         | ParameterForm::Bip32
+        | ParameterForm::PublicValue
         | ParameterForm::SigningContext => match mechanism.kind {
             MechanismKind::AesGcmWithIv => Params::Gcm { iv: &[], aad: &[], tag_bits: 128 },
             _ => Params::None,
@@ -100,6 +101,7 @@ pub(super) fn with<T>(
         | ParameterForm::Eddsa
         | ParameterForm::Taproot
         | ParameterForm::Bip32
+        | ParameterForm::PublicValue
         | ParameterForm::SigningContext => body(plain(kind)),
         ParameterForm::Iv(length) => body(CK_MECHANISM {
             mechanism: kind,

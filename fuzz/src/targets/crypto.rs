@@ -4,8 +4,8 @@ use std::sync::OnceLock;
 
 use cryptoki_sys::*;
 use strongroom_crypto::{
-    Curve, Hash, Key, KeyKind, Mechanism, MechanismKind, Params, Scheme, SlhDsaSet, decrypt,
-    encrypt, mechanism, sign, unwrap, verify, wrap,
+    Curve, DomainParameters, Hash, Key, KeyKind, KeyRange, Mechanism, MechanismKind, Params,
+    Scheme, SlhDsaSet, decrypt, encrypt, mechanism, sign, unwrap, verify, wrap,
 };
 
 use strongroom_crypto::mechanism::ParameterForm;
@@ -34,12 +34,18 @@ fn keys() -> &'static [Key] {
         keys.extend(
             Scheme::ALL
                 .into_iter()
+                .chain(Scheme::SOFTHSM2_ONLY)
                 .filter(|scheme| !matches!(scheme, Scheme::SlhDsa(_)))
                 .map(|scheme| Key::from_scheme_seed(scheme, &vec![0x6f; scheme.seed_bytes()])),
         );
         // The fastest of the twelve; a kept key's root is not looked at.
         let slh_dsa = Scheme::SlhDsa(SlhDsaSet::Sha2_128f);
         keys.push(Key::from_stored(KeyKind::SchemePrivate(slh_dsa), &[0x6f; 64]));
+        keys.push(Key::from_secret(CKK_DES, (1..=8).collect()));
+        // Nothing tests these numbers for primality.
+        keys.extend([Some(&[0xff; 20][..]), None].map(|subprime| {
+            DomainParameters::new(&[0xff; 64], subprime, &[7])?.private_key(&[0x5e; 19])
+        }));
         let mut keys: Vec<Key> = keys.into_iter().map(|key| key.expect("a good key")).collect();
         let publics: Vec<Key> = keys.iter().filter_map(Key::public_key).collect();
         keys.extend(publics);
@@ -53,9 +59,10 @@ pub(super) fn key(data: &[u8]) -> bool {
     let mut fields = Fields(data);
     let form = usize::from(fields.byte()) % (KINDS.len() + 2);
     let bytes = fields.rest();
+    KeyRange::SoftHsm2.curve(bytes);
     let read = match form.checked_sub(2) {
-        None if form == 0 => Key::from_pkcs8(bytes),
-        None => Key::from_spki(bytes),
+        None if form == 0 => KeyRange::SoftHsm2.parse_pkcs8(bytes),
+        None => KeyRange::SoftHsm2.parse_spki(bytes),
         Some(kind) => Key::from_stored(KINDS[kind], bytes),
     };
     let Ok(key) = read else { return false };
@@ -63,7 +70,7 @@ pub(super) fn key(data: &[u8]) -> bool {
     true
 }
 
-const KINDS: [KeyKind; 41] = [
+const KINDS: [KeyKind; 50] = [
     KeyKind::Secret(CKK_AES),
     KeyKind::Secret(CKK_GENERIC_SECRET),
     KeyKind::RsaPrivate,
@@ -105,6 +112,15 @@ const KINDS: [KeyKind; 41] = [
     KeyKind::EcPublic(Curve::BrainpoolP256r1),
     KeyKind::EcPublic(Curve::BrainpoolP384r1),
     KeyKind::EcPublic(Curve::BrainpoolP512r1),
+    KeyKind::Secret(CKK_DES),
+    KeyKind::SchemePrivate(Scheme::Ed448),
+    KeyKind::SchemePublic(Scheme::Ed448),
+    KeyKind::SchemePrivate(Scheme::X448),
+    KeyKind::SchemePublic(Scheme::X448),
+    KeyKind::FiniteFieldPrivate(CKK_DSA),
+    KeyKind::FiniteFieldPublic(CKK_DSA),
+    KeyKind::FiniteFieldPrivate(CKK_DH),
+    KeyKind::FiniteFieldPublic(CKK_DH),
 ];
 
 fn exercise(key: &Key) {
@@ -116,7 +132,7 @@ fn exercise(key: &Key) {
     let again = Key::from_stored(key.kind(), stored.as_bytes()).expect("a key as it is stored");
     assert!(again.to_stored().ct_eq(stored.as_bytes()));
     if let Ok(pkcs8) = key.to_pkcs8() {
-        let again = Key::from_pkcs8(pkcs8.as_bytes());
+        let again = KeyRange::SoftHsm2.parse_pkcs8(pkcs8.as_bytes());
         // A stored SLH-DSA key's root is not checked; a wrapped key's root is.
         let unchecked = matches!(key.kind(), KeyKind::SchemePrivate(Scheme::SlhDsa(_)));
         if !unchecked || again.is_ok() {
@@ -126,13 +142,19 @@ fn exercise(key: &Key) {
     }
     if let Some(public) = key.public_key() {
         let spki = public.to_spki().expect("a public key as SubjectPublicKeyInfo");
-        let again = Key::from_spki(&spki).expect("a public key as it is shown");
+        let again = KeyRange::SoftHsm2.parse_spki(&spki).expect("a public key as it is shown");
         assert!(again.to_stored().ct_eq(public.to_stored().as_bytes()));
     }
 }
 
 pub(super) fn key_seeds() -> Vec<Vec<u8>> {
-    let mut seeds = Vec::new();
+    let p192 =
+        KeyRange::SoftHsm2.curve(b"\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x01").expect("a curve");
+    let custom = Key::from_ec_private(p192, &[0x5e; 23]).expect("a good key");
+    let mut seeds = vec![
+        [&[0][..], custom.to_pkcs8().expect("a private key").as_bytes()].concat(),
+        [vec![1], custom.to_spki().expect("a pair")].concat(),
+    ];
     for key in keys() {
         let kind = KINDS.iter().position(|kind| *kind == key.kind()).expect("a listed kind");
         let form = u8::try_from(kind + 2).expect("a byte");
@@ -362,6 +384,8 @@ fn counterpart(kind: KeyKind) -> Option<usize> {
         KeyKind::EcPublic(curve) => KeyKind::EcPrivate(curve),
         KeyKind::SchemePrivate(scheme) => KeyKind::SchemePublic(scheme),
         KeyKind::SchemePublic(scheme) => KeyKind::SchemePrivate(scheme),
+        KeyKind::FiniteFieldPrivate(key_type) => KeyKind::FiniteFieldPublic(key_type),
+        KeyKind::FiniteFieldPublic(key_type) => KeyKind::FiniteFieldPrivate(key_type),
     };
     keys().iter().position(|key| key.kind() == kind)
 }

@@ -263,13 +263,14 @@ class RandomCalls:
             name = self.random.choice(["VALUE_LEN", "CHECK_VALUE"])
             template.insert(0, (name, length if name == "VALUE_LEN" else b"bad"))
             faults = [f"with {name}"]
-        faults += ["key size"] * ("odd length" in tags) + ["no exponent"] * (
-            "no exponent" in tags and object_class == "PRIVATE_KEY"
-        )
+        faults += ["key size"] * ("odd length" in tags)
         pair = ObjectPair(object_class, algorithm, b"", [], family, True, traits=frozenset(tags))
         if any(name in CRT for fault in faults for name in fault.split()):
             pair.traits |= {"no CRT"}
         self.make("C_CreateObject", lambda *_: [], template, pair, faults=faults)
+        if pair in self.comparison.objects and pair.attributes["PUBLIC_EXPONENT"] == b"":
+            # SoftHSM2 creates such a key, but can't use it.
+            self.comparison.objects.remove(pair)
 
     def create_trusted_key(self):
         """Only the SO can, who is seldom logged in later."""

@@ -10,7 +10,7 @@ SIDES = THEIRS, OURS = 0, 1
 # Older ones leave the test, which keeps a login cheap.
 OBJECTS_MAX = 50
 # Values that follow from a key that each module has generated for itself.
-RANDOM_ATTRIBUTES = {*templates.MATERIAL, "CHECK_VALUE"} - {"EC_PARAMS", "PUBLIC_EXPONENT"}
+RANDOM_ATTRIBUTES = {*templates.MATERIAL, "CHECK_VALUE", "VALUE_BITS"} - {"EC_PARAMS", "PUBLIC_EXPONENT"}
 
 
 @dataclass(eq=False)

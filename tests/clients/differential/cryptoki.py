@@ -5,6 +5,7 @@ PyKCS11 lends only its numbers: its own calls would refuse or mend the odd templ
 
 import ctypes
 import struct
+from collections import deque
 from ctypes import byref, c_ulong, c_void_p, create_string_buffer
 
 from PyKCS11 import LowLevel
@@ -14,6 +15,14 @@ NUMBERS |= {
     "CKA_PUBLIC_KEY_INFO": 0x129,
     "CKA_NAME_HASH_ALGORITHM": 0x8C,
     "CKA_UNKNOWN": 0x7123,
+    "CKA_DIGEST_INPUT": 0xD3520006,
+    "CKK_MD5_HMAC": 0x27,
+    "CKK_SHA_1_HMAC": 0x28,
+    "CKK_SHA256_HMAC": 0x2B,
+    "CKK_SHA384_HMAC": 0x2C,
+    "CKK_SHA512_HMAC": 0x2D,
+    "CKK_SHA224_HMAC": 0x2E,
+    "CKM_DES3_CMAC": 0x138,
     "CKM_AES_KEY_WRAP": 0x2109,
     "CKM_AES_KEY_WRAP_PAD": 0x210A,
     "CKM_UNKNOWN": 0x7123,
@@ -46,7 +55,7 @@ class Module:
 
     def __init__(self, path):
         self.library = ctypes.CDLL(path)
-        self.buffers = []
+        self.buffers = deque(maxlen=500)
         assert self.call("C_Initialize", None) == "OK", path
         slots, count = (c_ulong * 16)(), c_ulong()
         assert self.call("C_GetSlotList", 1, None, byref(count)) == "OK"
@@ -61,7 +70,7 @@ class Module:
 
     def address(self, data):
         """A copy that lives through the next calls."""
-        self.buffers = [*self.buffers[-500:], create_string_buffer(data, max(len(data), 1))]
+        self.buffers.append(create_string_buffer(data, max(len(data), 1)))
         return ctypes.addressof(self.buffers[-1])
 
     def template(self, template):

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from templates import CRT, ED25519, ED25519_BY_NAME, X25519, X25519_BY_NAME
+from templates import CRT, EDWARDS_CURVES, P256
 
 CHANGERS = ("C_SetAttributeValue", "C_CopyObject")
 NO_SUCH_ATTRIBUTE = "ATTRIBUTE_TYPE_INVALID"
@@ -40,14 +40,30 @@ class Difference:
 
 # SoftHSM2 refuses to change these, or even to name them with their present value.
 FIXED_IN_SOFTHSM2 = ("COPYABLE", "WRAP_TEMPLATE", "UNWRAP_TEMPLATE", "APPLICATION", "OBJECT_ID", "WRAP_WITH_TRUSTED")
+DES = ("des", "des2", "des3")
+CURVES = ["secp224r1", "prime256v1", "secp384r1", "secp521r1", "secp256k1", "explicit"]
+CURVES += [f"brainpoolP{bits}{form}1" for bits in (160, 192, 224, 256, 320, 384, 512) for form in "rt"]
+CURVES += ["secp192k1", *(f"prime{bits}v{version}" for bits in (192, 239) for version in (1, 2, 3))]
 RSA_SECRETS = ("PRIVATE_EXPONENT", *CRT)
 
 ROWS = {
+    # Missing here
+    "curves": [
+        lambda d: d.function == "C_GenerateKeyPair" and d.ours == "CURVE_NOT_SUPPORTED" and d.has("ec") and not d.has_any(*CURVES),
+        lambda d: d.subject == "sizes" and (d.theirs, d.ours) == ((112, 521), (160, 521)),
+    ],
+    "RSA sizes": [lambda d: d.codes("OK", "KEY_SIZE_RANGE") and d.has("1000 bits")],
+    "DES key wrap": [lambda d: d.subject == "WRAP" and d.has_any("DES_ECB", "DES_CBC", "DES_CBC_PAD", "DES3_CBC")],
     # Return codes
     "several faults": [lambda d: d.both_fail() and d.fault_count > 1],
     "wrong lengths": [
+        lambda d: d.codes("GENERAL_ERROR", "MECHANISM_PARAM_INVALID") and d.has("SHA512_RSA_PKCS_PSS", "by 512 bits"),
         lambda d: d.codes("GENERAL_ERROR", "DATA_LEN_RANGE ENCRYPTED_DATA_LEN_RANGE") and d.has_any("by rsa", "AES_GCM"),
         lambda d: d.function == "C_DeriveKey" and d.both_fail() and d.has_any("key size", "no length"),
+    ],
+    "wrong curve": [
+        lambda d: d.codes("GENERAL_ERROR", "KEY_TYPE_INCONSISTENT") and d.has("EDDSA") and d.has_any("by x25519", "by x448"),
+        lambda d: d.codes("GENERAL_ERROR", "KEY_TYPE_INCONSISTENT") and d.has("ECDH1_DERIVE") and d.has_any("by ed25519", "by ed448"),
     ],
     # Refused here
     "malformed values": [
@@ -55,17 +71,11 @@ ROWS = {
         lambda d: d.codes("OK", "KEY_SIZE_RANGE") and d.function == "C_CreateObject" and d.has("odd length"),
         lambda d: d.codes("ATTRIBUTE_READ_ONLY", "ATTRIBUTE_VALUE_INVALID") and d.has("KEY_GEN_MECHANISM"),
     ],
-    "RSA key without its exponent": [
-        lambda d: (
-            d.codes("OK", "TEMPLATE_INCOMPLETE")
-            and d.has("PRIVATE_KEY")
-            and d.has_any("no exponent", "without PUBLIC_EXPONENT")
-        ),
-    ],
     "computed attributes": [
         lambda d: (
             d.function in CHANGERS and d.codes("OK", "ATTRIBUTE_READ_ONLY") and d.has_any("CHECK_VALUE", "PUBLIC_KEY_INFO")
         ),
+        lambda d: d.codes("ATTRIBUTE_VALUE_INVALID", "ATTRIBUTE_READ_ONLY") and d.has("CHECK_VALUE", "derived"),
     ],
     "empty input": [
         lambda d: d.codes("GENERAL_ERROR", "DATA_INVALID") and d.has("0 bytes", "RSA_X_509"),
@@ -75,7 +85,6 @@ ROWS = {
     "allowed mechanisms": [
         lambda d: d.function == "C_Encrypt" and d.ours == "MECHANISM_INVALID" and d.has("by rsa", "mechanism not allowed"),
     ],
-    "short derived keys": [lambda d: d.function == "C_DeriveKey" and d.ours == "KEY_SIZE_RANGE" and d.has("8 bytes")],
     "search by a secret": [lambda d: d.subject == "found" and d.theirs and d.has("unreadable")],
     "inherited protection": [
         lambda d: (
@@ -114,6 +123,7 @@ ROWS = {
             and d.has_any("unchanged", "not MODIFIABLE", "CERTIFICATE", "TRUSTED", *FIXED_IN_SOFTHSM2)
         ),
     ],
+    "short DSA keys": [lambda d: d.codes("GENERAL_ERROR", "OK") and d.has("dsa") and d.has_any("512 bits of side 0", "512 bits of side 1")],
     "short HMAC keys": [
         lambda d: d.theirs == "KEY_SIZE_RANGE" and d.function in ("C_Sign", "C_Verify") and d.has("by generic")
     ],
@@ -124,7 +134,7 @@ ROWS = {
         lambda d: (
             d.function == "C_WrapKey"
             and d.codes("KEY_NOT_WRAPPABLE", "OK KEY_SIZE_RANGE")
-            and d.has_any("ed25519", "x25519", "RSA wraps a private key", "no CRT", "empty CRT")
+            and d.has_any(*EDWARDS_CURVES, "RSA wraps a private key", "no CRT", "empty CRT")
         ),
         lambda d: d.function == "C_WrapKey" and d.codes("KEY_SIZE_RANGE", "OK") and d.has("generic", "AES_KEY_WRAP_PAD"),
     ],
@@ -136,14 +146,15 @@ ROWS = {
         lambda d: d.subject == "PUBLIC_KEY_INFO" and not d.theirs,
         lambda d: d.subject == "CHECK_VALUE" and d.theirs == NO_SUCH_ATTRIBUTE and d.has_any("PUBLIC_KEY", "PRIVATE_KEY"),
         lambda d: d.subject == "EC_POINT" and d.theirs == NO_SUCH_ATTRIBUTE and d.has("PRIVATE_KEY"),
-        lambda d: d.subject == "VALUE_LEN" and d.theirs == NO_SUCH_ATTRIBUTE and d.has("des3"),
+        lambda d: d.subject == "VALUE_LEN" and d.theirs == NO_SUCH_ATTRIBUTE and d.has_any(*DES),
+        lambda d: d.subject == "PUBLIC_EXPONENT" and d.theirs == b"" and d.has("PRIVATE_KEY"),
         lambda d: d.subject in CRT and d.theirs == b"" and d.has_any("no CRT", "empty CRT"),
     ],
     "dates of private objects": [lambda d: d.subject.endswith("_DATE") and d.theirs == "GENERAL_ERROR"],
     "unwrapped and derived keys": [
-        lambda d: d.subject == "VALUE_LEN" and d.theirs == bytes(8) and d.has_any("unwrapped", "derived"),
+        lambda d: d.subject in ("VALUE_LEN", "VALUE_BITS") and d.theirs == bytes(8) and d.has_any("unwrapped", "derived"),
         lambda d: d.subject == "CHECK_VALUE" and d.has("SECRET_KEY") and d.has_any("unwrapped", "derived"),
-        lambda d: d.subject == "VALUE" and d.has("des3", "derived") and without_parity(d.theirs) == without_parity(d.ours),
+        lambda d: d.subject == "VALUE" and d.has("derived") and d.has_any(*DES) and without_parity(d.theirs) == without_parity(d.ours),
     ],
     "zeros in front": [
         lambda d: d.subject == "VALUE" and d.has("ec") and isinstance(d.ours, bytes) and d.theirs == d.ours.lstrip(b"\x00"),
@@ -160,11 +171,12 @@ ROWS = {
             and d.has_any("RSA_PKCS_PSS", "SHA256_RSA_PKCS_PSS", "RSA_X_509")
         ),
     ],
-    "curve of an Edwards key": [
+    "curve of a private key": [
+        lambda d: d.subject == "EC_PARAMS" and d.has("PRIVATE_KEY", "explicit") and d.ours == P256,
         lambda d: (
             d.subject == "EC_PARAMS"
             and d.has("PRIVATE_KEY")
-            and (d.theirs, d.ours) in ((ED25519_BY_NAME, ED25519), (X25519_BY_NAME, X25519))
+            and (d.ours, d.theirs) in EDWARDS_CURVES.values()
         ),
     ],
     "wrapped bytes": [

@@ -1,7 +1,7 @@
-"""Sends the same random calls to SoftHSM2 and to personality `softhsm2`, and compares codes, attributes and outputs.
+"""Sends the same calls to SoftHSM2 and to personality `softhsm2`, and compares codes, attributes and outputs.
 
-main.py SOFTHSM2_MODULE OUR_MODULE MANUAL_PAGE FIRST_SEED END_SEED STEPS, in an empty directory.
-A seed fixes the calls; the keys that the modules generate are random.
+main.py SOFTHSM2_MODULE OUR_MODULE MANUAL_PAGE FIRST_SEED END_SEED STEPS [--mechanisms], in an empty directory.
+With the option, the run begins with SoftHSM2's list of mechanisms. A seed fixes the random calls; the keys that the modules generate are random.
 """
 
 import os
@@ -13,6 +13,18 @@ from calls import RandomCalls
 from comparison import Comparison
 from cryptoki import Module
 from differences import ROWS
+from mechanisms import MechanismCalls
+
+# SoftHSM2 lists single DES, which OpenSSL 3 has only in its legacy provider.
+OPENSSL_CONF = """openssl_conf = init
+[init]
+providers = providers
+[providers]
+default = active
+legacy = active
+[active]
+activate = 1
+"""
 
 
 def load(name, path):
@@ -25,13 +37,18 @@ def load(name, path):
     return Module(path)
 
 
-def main(their_path, our_path, page, first_seed, end_seed, steps):
+def main(their_path, our_path, page, first_seed, end_seed, steps, *options):
     documented = re.findall(r"^\| \*\*(.+?)\*\* \|", Path(page).read_text(), re.MULTILINE)
     missing = [row for row in ROWS if row not in documented]
     assert not missing, f"the test allows differences that {page} has no row for: {missing}"
 
+    Path("openssl.conf").write_text(OPENSSL_CONF)
+    os.environ["OPENSSL_CONF"] = str(Path("openssl.conf").resolve())
     comparison = Comparison([load("theirs", their_path), load("ours", our_path)])
     so_pin = b"87654321"
+    comparison.both("C_OpenSession", "free slot", lambda module, _: module.handle("C_OpenSession", module.slot, 6, None, None))
+    if "--mechanisms" in options:
+        MechanismCalls(comparison, RandomCalls(comparison, 0, so_pin).session).run()
     for seed in range(int(first_seed), int(end_seed)):
         calls = RandomCalls(comparison, seed, so_pin)
         for _ in range(int(steps)):

@@ -97,7 +97,7 @@ assert statuses(report("files legacy.key legacy.crt --label named --id 0x0a0b --
 assert "have 2" in sh("strongroom import files ca.key web.key --label both", fails=True)
 
 reasons = refusals(report("files bad p12/java.p12 --password-file password --apply"))
-expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damaged", "brainpool.pem": "curve",
+expected = {"cut.p12": "cut short", "altered.p12": "damaged", "line.pem": "damaged", "brainpool": "curve",
             "nothing.key": "no private key", "java.p12": "--password-file", "key4.db": "pk12util"}
 assert reasons.keys() == expected.keys() and all(words in reasons[name] for name, words in expected.items()), reasons
 

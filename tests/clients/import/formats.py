@@ -152,10 +152,11 @@ for path, message in reasons(expected).items():
 assert private_keys(report(f"files {' '.join(expected)} {PASSWORDS}")) == expected
 
 sh("""
-openssl genpkey -algorithm ed448 > Ed448; openssl genrsa -primes 3 1024 > primes; openssl genrsa 512 > 512
+openssl genpkey -algorithm ed448 > ed448; openssl genrsa -primes 3 1024 > primes; openssl genrsa 512 > 512
 openssl ecparam -genkey -name brainpoolP320r1 -param_enc explicit > curve
+openssl dsaparam -genkey -noout 1024 > DSA
 """)
-unsupported = ["Ed448", "primes", "512", "curve"]
+unsupported = ["ed448", "DSA",  "primes", "512", "curve"]
 found = reasons(unsupported)
 assert all(re.search(f"does not support.*{word}", found[word]) for word in unsupported), found
 

@@ -191,8 +191,8 @@ def openconnect():
 
 SETUPS = [step_ca, cosign, ghostunnel, autograph, rauc, teleport, openssh, libssh, ocicrypt, boulder, fabric, parsec, aws_c_io,
           bind, openconnect]
-# Strongroom has neither Ed448 nor DSA, and opens no token that SoftHSM2 wrote. Each fails at that step.
-EXPECTED_FAILURES = {bind: "ed448.pem", openconnect: "that SoftHSM2 wrote"}
+# Strongroom opens no token that SoftHSM2 wrote.
+EXPECTED_FAILURES = {openconnect: "that SoftHSM2 wrote"}
 
 copy_programs()
 unexpected = 0

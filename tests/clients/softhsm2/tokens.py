@@ -107,6 +107,37 @@ def softhsm2s_tokens_are_named_and_never_altered():
     assert sh(f"{SOFTHSM2.util} --show-slots").count("Label:            old") == 1, "SoftHSM2 sees only its own"
 
 
+def legacy_keys_are_imported_and_survive_a_restart():
+    sh("openssl dsaparam -genkey -noout 1024 | openssl pkey -out 01; openssl pkey -in 01 -traditional -out 02")
+    for name, algorithm in [("03", "ED448"), ("04", "X448"), ("05", "DH -pkeyopt group:ffdhe2048"),
+                            ("06", "RSA -pkeyopt rsa_keygen_bits:520"), ("07", "EC -pkeyopt ec_paramgen_curve:prime192v1")]:
+        key_file(name, algorithm)
+    sh(f"{SOFTHSM2.util} --init-token --free --label old {PINS}")
+    sh(f"{SOFTHSM2.util} --import 01 --token old --label dsa --id 01 --pin {PIN}")
+    init_token("new")
+    sh(f"echo {PIN} > pin; CLOUDHSM_PIN={PIN} {RELEASE}/strongroom import softhsm2 --tokens tokens --token old "
+       "--into-token new --pin-file pin --apply")
+    sh(f"for id in 0[2-7]; do $UTIL --import $id --token new --label $id --id $id --pin {PIN}; done")
+    stop_processes(9)
+    public_key_info = 0x129
+    with library() as module:
+        session = log_in(module, "new")
+        for number in range(1, 8):
+            sh(f"openssl pkey -in 0{number} -pubout -outform DER -out public.der")
+            halves = session.findObjects([(p11.CKA_ID, [number])])
+            found = [bytes(session.getAttributeValue(key, [public_key_info], allAsBinary=True)[0]) for key in halves]
+            assert found == [Path("public.der").read_bytes()] * 2, number
+
+
+def mechanisms_are_listed_in_the_configured_order():
+    names = ["CKM_RSA_X_509", "CKM_DSA", "CKM_RSA_PKCS"]
+    sh(f"echo slots.mechanisms = {','.join(names)} >> $SOFTHSM2_CONF")
+    with library() as module:
+        listed = module.getMechanismList(module.getSlotList()[0])
+        # PyKCS11 1.5.20 appends CKM_ML_DSA to every list.
+        assert listed[:-1] == names, listed
+
+
 def a_damaged_token_does_not_hide_the_others():
     init_token("damaged")
     [file] = Path("tokens").glob("*/strongroom.db")
@@ -155,4 +186,5 @@ def files_hold_no_key_and_no_destroyed_object():
 run_all([same_output_as_softhsm2, bad_arguments_leave_no_token, one_process_serves_all_tokens,
          configuration_is_found_in_the_usual_places, the_file_selects_the_personality, softhsm2s_tokens_are_named_and_never_altered,
          a_damaged_token_does_not_hide_the_others, a_running_program_outlives_the_process_but_not_its_token,
+         legacy_keys_are_imported_and_survive_a_restart, mechanisms_are_listed_in_the_configured_order,
          files_hold_no_key_and_no_destroyed_object], [OURS])

@@ -1,11 +1,11 @@
-//! The same random calls go to Debian's SoftHSM2 and to personality `softhsm2`: `tests/clients/differential`.
+//! The same calls go to Debian's SoftHSM2 and to personality `softhsm2`: `tests/clients/differential`.
 
 use std::path::Path;
 
 use strongroom_tests::{Scratch, debian_file, kept, program, python_with, release};
 
 /// Runs `steps` random steps for each of `seeds`.
-fn compare(seeds: std::ops::Range<u32>, steps: u32) {
+fn compare(seeds: std::ops::Range<u32>, steps: u32, options: &[&str]) {
     let python = python_with(&kept("pykcs11-1.5.20"), &["PyKCS11==1.5.20"]);
     let scratch = Scratch::new("differential");
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -16,6 +16,7 @@ fn compare(seeds: std::ops::Range<u32>, steps: u32) {
         .arg(release().join("libstrongroom_softhsm2.so"))
         .arg(tests.join("../docs/manual/develop/softhsm2-differences.md"))
         .args([seeds.start, seeds.end, steps].map(|number| number.to_string()))
+        .args(options)
         .dir(scratch.path())
         .ok();
     println!("{}", String::from_utf8_lossy(&output));
@@ -23,11 +24,17 @@ fn compare(seeds: std::ops::Range<u32>, steps: u32) {
 
 #[test]
 fn random_calls_get_softhsm2s_answers() {
-    compare(0..3, 400);
+    compare(0..3, 400, &[]);
 }
 
 #[test]
 #[ignore = "a long form: cargo xtask test --full"]
 fn random_calls_of_many_seeds_get_softhsm2s_answers() {
-    compare(3..33, 500);
+    compare(3..33, 500, &[]);
+}
+
+#[test]
+#[ignore = "a long form: cargo xtask test --full"]
+fn every_mechanism_that_softhsm2_lists_gets_its_answers() {
+    compare(0..3, 400, &["--mechanisms"]);
 }

@@ -165,6 +165,8 @@ impl TokenDirectory {
             umask: self.settings.umask,
         });
         config.personality = Some(Personality::SoftHsm2);
+        // A long RSA key or a safe prime takes minutes, and softhsm2.conf has no setting for this.
+        config.answer_timeout = std::time::Duration::from_secs(60 * 60);
         Client::open_with(config, self.options.clone())
     }
 }

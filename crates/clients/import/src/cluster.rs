@@ -160,6 +160,7 @@ impl TargetCluster<'_> {
                 None if equal(CKA_VALUE_LEN)? => return Ok(Comparison::Unknown),
                 None => false,
             },
+            Some(CKO_DOMAIN_PARAMETERS) => equal(CKA_PRIME)? && equal(CKA_BASE)?,
             _ => equal(CKA_VALUE)?,
         };
         Ok(if is_same { Comparison::Same } else { Comparison::Different })

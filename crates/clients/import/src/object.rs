@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cryptoki_sys::*;
 use der::asn1::AnyRef;
 use der::{Decode as _, Encode as _, Tag};
-use strongroom_crypto::{Curve, Key, KeyKind, Scheme};
+use strongroom_crypto::{DomainParameters, Key, KeyKind, KeyRange};
 use zeroize::Zeroizing;
 
 use crate::Result;
@@ -75,18 +75,32 @@ impl Object {
         self.public.as_ref()?.to_spki()
     }
 
+    /// The group, if it is a key of DSA or Diffie-Hellman.
+    pub(crate) fn domain(&self) -> Result<Option<DomainParameters>> {
+        let subprime = match self.number(CKA_KEY_TYPE) {
+            Some(CKK_DSA) => Some(self.bytes(CKA_SUBPRIME)),
+            Some(CKK_DH) => None,
+            _ => return Ok(None),
+        };
+        Ok(Some(DomainParameters::new(self.bytes(CKA_PRIME), subprime, self.bytes(CKA_BASE))?))
+    }
+
     /// The public key that the attributes describe.
     pub(crate) fn parse_public(&self) -> Result<Key> {
         if self.number(CKA_KEY_TYPE) == Some(CKK_RSA) {
             let (modulus, exponent) = (self.bytes(CKA_MODULUS), self.bytes(CKA_PUBLIC_EXPONENT));
-            return Ok(Key::from_rsa_public(modulus, exponent)?);
+            return Ok(KeyRange::SoftHsm2.rsa_public(modulus, exponent)?);
+        }
+        if let Some(domain) = self.domain()? {
+            return Ok(domain.public_key(self.bytes(CKA_VALUE))?);
         }
         let (params, point) = (self.bytes(CKA_EC_PARAMS), self.bytes(CKA_EC_POINT));
-        let parse = |point| match Curve::from_params(params) {
+        let parse = |point| match KeyRange::SoftHsm2.curve(params) {
             Some(curve) => Ok(Key::from_ec_public(curve, point)?),
-            None => {
-                Ok(Key::from_scheme_public(Scheme::from_params(params).ok_or(UNSUPPORTED)?, point)?)
-            }
+            None => Ok(Key::from_scheme_public(
+                KeyRange::SoftHsm2.scheme(params).ok_or(UNSUPPORTED)?,
+                point,
+            )?),
         };
         // Tokens disagree on whether an OCTET STRING surrounds the point.
         parse(point).or_else(|error| parse(AnyRef::from_der(point).map_err(|_| error)?.value()))
@@ -102,7 +116,10 @@ impl Object {
             KeyKind::SchemePublic(scheme) => (scheme.params(), scheme.parameter_set()),
             _ => (None, None),
         };
-        if let Some(parameter_set) = parameter_set {
+        if let Key::FiniteField(key) = &key {
+            key.domain().attributes().for_each(|(kind, number)| self.set(kind, number));
+            self.set(CKA_VALUE, key.value());
+        } else if let Some(parameter_set) = parameter_set {
             self.set_number(CKA_PARAMETER_SET, parameter_set);
             self.set(CKA_VALUE, value);
         } else if let Some(params) = params {
@@ -132,7 +149,7 @@ impl Object {
         let algorithm = match (public, self.number(CKA_KEY_TYPE)) {
             (Some((KeyKind::EcPublic(curve), _)), _) => curve.name(),
             (Some((KeyKind::SchemePublic(scheme), _)), _) => scheme.name(),
-            (Some((_, bits)), _) => &format!("RSA-{bits}"),
+            (Some((KeyKind::RsaPublic, bits)), _) => &format!("RSA-{bits}"),
             (_, Some(CKK_AES)) => "AES",
             (_, Some(CKK_DES2 | CKK_DES3)) => "3DES",
             (_, Some(CKK_DES)) => "DES",

@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cryptoki_sys::*;
 use serde::Serialize;
 use strongroom_client::Client;
+use strongroom_crypto::KeyRange;
 use strongroom_crypto::memory::LockedBytes;
 use strongroom_files::hex;
 use strongroom_vault::attributes::Attribute;
+use strongroom_wire::message::Personality;
 
 use crate::cluster::{Comparison, TargetCluster, UnwrappingKey};
 use crate::naming::{name_certificates, separate_aliases};
@@ -88,6 +90,12 @@ impl<'a> ImportPlan<'a> {
         let Inventory { mut objects, ignored, transport_key, unwrap_with, challenge } = inventory;
         let cluster = TargetCluster { client, challenge };
         let unwrapper = unwrap_with.map(|label| cluster.rsa_unwrapper(&label)).transpose()?;
+        if client.info().personality != Personality::SoftHsm2 {
+            // A cluster stores any certificate, but pairs none with a key that it can't hold.
+            for certificate in objects.iter_mut().filter(|object| object.is(CKO_CERTIFICATE)) {
+                certificate.public.take_if(|key| !KeyRange::Standard.contains(key));
+            }
+        }
         separate_aliases(&cluster, &mut objects)?;
         name_certificates(&cluster, &mut objects)?;
         note_mismatches(&mut objects);

@@ -3,8 +3,8 @@
 
 use cryptoki_sys::*;
 use strongroom_client::HsmIdentity;
-use strongroom_crypto::KeyKind;
 use strongroom_crypto::mechanism::RSA_BITS_MIN;
+use strongroom_crypto::{KeyKind, KeyRange};
 use strongroom_vault::Personality;
 use strongroom_vault::attributes::table::{self, AttributeStorage, ObjectKind, TemplateRule};
 use strongroom_vault::attributes::{Attribute, CreationMethod, draft};
@@ -20,6 +20,9 @@ pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attr
         message::Personality::SoftHsm2 => Personality::SoftHsm2,
         message::Personality::CloudHsm => Personality::CloudHsm,
     };
+    if personality != Personality::SoftHsm2 && needs_softhsm2(object) {
+        return Err(format!("Strongroom does not support the algorithm, size or curve of this {} outside personality softhsm2: generate a new key instead", object.describe()).into());
+    }
     if (personality == Personality::CloudHsm || cluster.fips_mode) && is_weak(object) {
         return Err("the cluster does not accept RSA keys below 2048 bits or two-key 3DES: generate a new key instead".into());
     }
@@ -31,7 +34,7 @@ pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attr
     let origin = if sort.is_secret() { CreationMethod::Unwrap } else { CreationMethod::Create };
     let mut template = vec![Attribute::boolean(CKA_TOKEN, true)];
     for (&kind, value) in &object.attributes {
-        let Some(row) = table::find(kind) else {
+        let Some(row) = table::find_for(sort, kind) else {
             object
                 .notes
                 .push(format!("its attribute {kind:#x} is left out: Strongroom does not know it"));
@@ -57,6 +60,16 @@ pub(crate) fn fit(object: &mut Object, cluster: &HsmIdentity) -> Result<Vec<Attr
     draft(origin, personality, None, None, None, &template)
         .map_err(|refusal| refusal.to_string())?;
     Ok(template)
+}
+
+fn needs_softhsm2(object: &Object) -> bool {
+    let Some(class) = object.number(CKA_CLASS).filter(|class| *class != CKO_CERTIFICATE) else {
+        return false;
+    };
+    let key_type = object.number(CKA_KEY_TYPE);
+    ObjectKind::of(class, key_type)
+        != ObjectKind::in_personality(Personality::Token, class, key_type)
+        || object.public.as_ref().is_some_and(|key| !KeyRange::Standard.contains(key))
 }
 
 fn is_weak(object: &Object) -> bool {

@@ -255,8 +255,7 @@ impl Key {
             Curve::BrainpoolP256r1 => c"brainpoolP256r1",
             Curve::BrainpoolP384r1 => c"brainpoolP384r1",
             Curve::BrainpoolP512r1 => c"brainpoolP512r1",
-            Curve::BrainpoolP224r1 => c"brainpoolP224r1",
-            Curve::BrainpoolP320r1 => c"brainpoolP320r1",
+            Curve::BrainpoolP224r1 | Curve::BrainpoolP320r1 | Curve::Custom(_) => return None,
         })
     }
 }

@@ -72,7 +72,7 @@ impl CipherOperation {
         given: &Mechanism<'_>,
         key: CK_OBJECT_HANDLE,
     ) -> Result<Self> {
-        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
+        let parsed = mechanism::parse(given, session.module.personality)?;
         let usage = match direction {
             Direction::Encrypt => CKF_ENCRYPT,
             Direction::Decrypt => CKF_DECRYPT,
@@ -172,10 +172,14 @@ impl CipherOperation {
         }
     }
 
-    /// Processes the buffered data and the final `input`. Changes nothing, so that it can be done again if the caller's
-    /// buffer is too small.
-    pub(crate) fn finish(&self, session: &Session<'_>, input: &[u8]) -> Result<Wiped> {
-        let all = self.held.len() + input.len();
+    /// Refuses `input` more bytes if a counter would wrap within them.
+    pub(crate) fn check_counter(&self, input: usize) -> Result<()> {
+        self.chain.clone().count(self.held.len() + input).ok_or(Ckr(self.direction.length_error()))
+    }
+
+    /// Refuses to finish with `input` more bytes if the mechanism can't take that length.
+    pub(crate) fn check_final_length(&self, input: usize) -> Result<()> {
+        let all = self.held.len() + input;
         let decrypts = self.direction == Direction::Decrypt;
         let whole_blocks = match self.cut {
             Chunking::Blocks(block) | Chunking::Chained(block) => all.is_multiple_of(block),
@@ -192,6 +196,14 @@ impl CipherOperation {
         if !whole_blocks || !as_expected || decrypts && all < self.more {
             return Err(Ckr(self.direction.length_error()));
         }
+        Ok(())
+    }
+
+    /// Processes the buffered data and the final `input`. Changes nothing, so that it can be done again if the caller's
+    /// buffer is too small.
+    pub(crate) fn finish(&self, session: &Session<'_>, input: &[u8]) -> Result<Wiped> {
+        let all = self.held.len() + input.len();
+        self.check_final_length(input.len())?;
         let mut chain = self.chain.clone();
         match self.cut {
             Chunking::Blocks(_)

@@ -5,6 +5,7 @@ use cryptoki_sys::*;
 use strongroom_client::Call;
 use strongroom_crypto::mechanism::MechanismKind;
 use strongroom_crypto::{Hash, Hasher, SecretBytes};
+use strongroom_wire::vendor::CKA_STRONGROOM_DIGEST_INPUT;
 
 use crate::abi::mechanism::Mechanism;
 use crate::abi::raw::{InputBuffer, OutputBuffer};
@@ -20,12 +21,14 @@ pub(crate) struct DigestOperation {
     hash: Hash,
     /// Set from the first C_DigestUpdate on.
     hasher: Option<Hasher>,
+    /// Whether the hasher may hold the bytes of a sensitive key.
+    holds_secret: bool,
 }
 
 impl DigestOperation {
     /// Resumes a digest from a saved state.
     pub(crate) fn going_on(hash: Hash, hasher: Hasher) -> Self {
-        Self { hash, hasher: Some(hasher) }
+        Self { hash, hasher: Some(hasher), holds_secret: false }
     }
 
     /// Its hash function.
@@ -36,6 +39,8 @@ impl DigestOperation {
     /// Its state, if the hash can export it.
     pub(crate) fn state(&self) -> Option<SecretBytes> {
         match &self.hasher {
+            // No saved state can name MD5.
+            _ if self.holds_secret || self.hash == Hash::Md5 => None,
             Some(hasher) => hasher.state(),
             None => Hasher::new(self.hash).state(),
         }
@@ -46,10 +51,12 @@ impl DigestOperation {
 pub(crate) fn init(session: &Session<'_>, given: Option<Mechanism<'_>>) -> Result<()> {
     let place = &mut session.operations().digest;
     operation::init(place, given, |given| {
-        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
+        let parsed = mechanism::parse(given, session.module.personality)?;
         session.module.mechanism(given.kind())?;
         match (parsed.entry.kind, parsed.entry.hash) {
-            (MechanismKind::Digest, Some(hash)) => Ok(DigestOperation { hash, hasher: None }),
+            (MechanismKind::Digest, Some(hash)) => {
+                Ok(DigestOperation { hash, hasher: None, holds_secret: false })
+            }
             _ => Err(Ckr(CKR_MECHANISM_INVALID)),
         }
     })
@@ -89,18 +96,26 @@ pub(crate) fn take(place: &mut Option<DigestOperation>, data: &[u8]) -> Result<(
 }
 
 /// C_DigestKey. Refuses a key whose value is unreadable: the digest of a short key, or of one after chosen data, leaks
-/// it.
+/// it. Personality `softhsm2` takes any object with a CKA_VALUE, but a sensitive key not for MD5.
 pub(crate) fn key(session: &Session<'_>, key: CK_OBJECT_HANDLE) -> Result<()> {
     let place = &mut session.operations().digest;
-    if place.is_none() {
-        return Err(Ckr(CKR_OPERATION_NOT_INITIALIZED));
-    }
-    let kinds = [CKA_CLASS, CKA_VALUE].map(wide).to_vec();
+    let digest = place.as_mut().ok_or(Ckr(CKR_OPERATION_NOT_INITIALIZED))?;
+    let is_softhsm2 = session.module.is_softhsm2();
+    let mut kinds = [CKA_CLASS, CKA_VALUE].map(wide).to_vec();
+    kinds.extend(
+        (is_softhsm2 && digest.hash != Hash::Md5).then_some(wide(CKA_STRONGROOM_DIGEST_INPUT)),
+    );
     let answer = session.hsm().get_attributes(wide(key), kinds).map_err(key_handle)?;
     let secret_key = wide(CKO_SECRET_KEY).to_le_bytes();
     match answer.as_slice() {
-        [class, value] if class.value == secret_key && value.status == wide(CKR_OK) => {
+        [class, value, ..]
+            if (is_softhsm2 || class.value == secret_key) && value.status == wide(CKR_OK) =>
+        {
             take(place, &value.value)
+        }
+        [_, _, secret] if secret.status == wide(CKR_OK) => {
+            digest.holds_secret = true;
+            take(place, &secret.value)
         }
         _ => Err(Ckr(CKR_KEY_INDIGESTIBLE)),
     }

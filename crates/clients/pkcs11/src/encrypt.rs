@@ -75,6 +75,9 @@ pub(crate) fn update_beside(
             return Err(Ckr(CKR_MECHANISM_INVALID));
         }
         operation::pin_given(cipher.waits_for_pin)?;
+        if session.module.is_softhsm2() {
+            cipher.check_counter(data.len())?;
+        }
         if !output.announce_part(cipher.update_length(data.len()), data.len())? {
             return Ok(StepOutcome::GoesOn);
         }
@@ -108,6 +111,11 @@ fn end(
     data: InputBuffer<'_>,
     output: &mut OutputBuffer<'_>,
 ) -> Result<StepOutcome> {
+    // SoftHSM2 already refuses the length query.
+    if session.module.is_softhsm2() {
+        cipher.check_final_length(data.len())?;
+        cipher.check_counter(data.len())?;
+    }
     let (most, exact) = cipher.finish_length(data.len());
     if (exact || output.is_query()) && !output.announce(most)? {
         return Ok(StepOutcome::GoesOn);

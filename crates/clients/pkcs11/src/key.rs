@@ -23,7 +23,7 @@ use crate::session::Session;
 
 /// A mechanism that the HSM offers for `usage` (one CKF_ flag).
 fn offered(module: &Module, given: &Mechanism<'_>, usage: CK_FLAGS) -> Result<ParsedMechanism> {
-    let parsed = mechanism::parse(given, module.is_cloudhsm())?;
+    let parsed = mechanism::parse(given, module.personality)?;
     module.check_offered(given.kind(), usage)?;
     Ok(parsed)
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, RwLock};
 use cryptoki_sys::*;
 use strongroom_client::Call;
 use strongroom_crypto::mechanism::{Mechanism, MechanismKind};
-use strongroom_crypto::{Curve, Scheme};
+use strongroom_crypto::{Curve, KeyRange, Scheme};
 use strongroom_wire::message::AttributeReply;
 
 use crate::error::{Ckr, Result};
@@ -37,7 +37,7 @@ pub(crate) struct KeyInfo {
     pub(crate) scheme: Option<Scheme>,
     /// The curve of the others.
     curve: Option<Curve>,
-    /// Bytes of an RSA modulus, or of an elliptic curve's field; 0 for other keys.
+    /// Bytes of an RSA modulus, of DSA's subprime, or of an elliptic curve's field; 0 for other keys.
     pub(crate) bytes: usize,
     /// CKA_ALLOWED_MECHANISMS. It is read only in personality `softhsm2`; elsewhere the use itself fails, not its Init call.
     allowed_mechanisms: Vec<u64>,
@@ -89,11 +89,11 @@ impl KeyInfo {
         if !is_key {
             return Err(Ckr(CKR_KEY_HANDLE_INVALID));
         }
-        let modulus = value(CKA_MODULUS).map(|modulus| {
+        let modulus = value(CKA_MODULUS).or(value(CKA_SUBPRIME)).map(|modulus| {
             let zeroes = modulus.iter().take_while(|&&byte| byte == 0).count();
             modulus.len() - zeroes
         });
-        let curve = value(CKA_EC_PARAMS).and_then(Curve::from_params);
+        let curve = value(CKA_EC_PARAMS).and_then(|params| KeyRange::SoftHsm2.curve(params));
         let key_type = number(CKA_KEY_TYPE).unwrap_or(u64::MAX);
         let of_set =
             number(CKA_PARAMETER_SET).and_then(|set| Scheme::from_parameter_set(key_type, set));
@@ -101,7 +101,9 @@ impl KeyInfo {
         Ok(Self {
             class,
             key_type,
-            scheme: of_set.or_else(|| value(CKA_EC_PARAMS).and_then(Scheme::from_params)),
+            scheme: of_set.or_else(|| {
+                value(CKA_EC_PARAMS).and_then(|params| KeyRange::SoftHsm2.scheme(params))
+            }),
             usages: USAGES
                 .iter()
                 .filter(|(attribute, _)| is_set(*attribute))
@@ -120,10 +122,10 @@ impl KeyInfo {
             return Err(Ckr(CKR_KEY_TYPE_INCONSISTENT));
         }
         // CloudHSM's Ed25519 keys are of the type CKK_EC, too.
-        let is_ed25519 = self.scheme == Some(Scheme::Ed25519);
+        let is_edwards = matches!(self.scheme, Some(Scheme::Ed25519 | Scheme::Ed448));
         let of_other_curve = match mechanism.kind {
-            MechanismKind::Eddsa => !is_ed25519,
-            MechanismKind::Ecdsa | MechanismKind::Ecdh => is_ed25519,
+            MechanismKind::Eddsa => !is_edwards,
+            MechanismKind::Ecdsa | MechanismKind::Ecdh => is_edwards,
             MechanismKind::Schnorr => self.curve != Some(Curve::Secp256k1),
             _ => false,
         };
@@ -188,13 +190,16 @@ pub(crate) fn usable(
     usage: CK_FLAGS,
 ) -> Result<Arc<KeyInfo>> {
     session.module.check_offered(narrow(mechanism.number), usage)?;
+    let mechanism = &Mechanism { is_lenient: session.module.is_softhsm2(), ..*mechanism };
     if let Some(known) = session.module.keys.get(handle)
         && known.check(mechanism, usage).is_ok()
     {
         return Ok(known);
     }
     let mut kinds = KeyInfo::kinds();
-    kinds.extend(session.module.is_softhsm2().then_some(wide(CKA_ALLOWED_MECHANISMS)));
+    if session.module.is_softhsm2() {
+        kinds.extend([CKA_ALLOWED_MECHANISMS, CKA_SUBPRIME].map(wide));
+    }
     let attributes = session.hsm().get_attributes(handle, kinds).map_err(key_handle)?;
     let fresh = Arc::new(KeyInfo::from_attributes(&attributes)?);
     session.module.keys.insert(handle, Arc::clone(&fresh));

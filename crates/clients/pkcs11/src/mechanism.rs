@@ -8,8 +8,8 @@ use strongroom_crypto::mechanism::{self, MechanismKind, ParameterForm};
 use strongroom_crypto::{CcmTagLengths, Hash};
 use strongroom_wire::limits::DATA_BYTES_MAX;
 use strongroom_wire::message::{
-    self, EcdhParameter, EddsaParameter, GcmParameter, OaepParameter, Parameter, PssParameter,
-    SigningContextParameter,
+    self, EcdhParameter, EddsaParameter, GcmParameter, OaepParameter, Parameter, Personality,
+    PssParameter, SigningContextParameter,
 };
 
 use crate::abi::mechanism::{Aead, Mechanism};
@@ -46,13 +46,16 @@ pub(crate) struct ParsedMechanism {
     pub(crate) data_bytes: Option<u64>,
 }
 
-/// Reads a mechanism. `cloudhsm` says that a zeroed GCM IV asks the HSM to generate one.
+/// Reads a mechanism. In personality `cloudhsm`, a zeroed GCM IV asks the HSM to generate one.
 ///
 /// # Errors
 /// CKR_MECHANISM_INVALID if the library doesn't know it, CKR_MECHANISM_PARAM_INVALID.
-pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMechanism> {
+pub(crate) fn parse(given: &Mechanism<'_>, personality: Personality) -> Result<ParsedMechanism> {
     let kind = wide(given.kind());
-    let entry = mechanism::find(kind).ok_or(Ckr(CKR_MECHANISM_INVALID))?;
+    let is_softhsm2 = personality == Personality::SoftHsm2;
+    let entry =
+        if is_softhsm2 { mechanism::find_for_softhsm2(kind) } else { mechanism::find(kind) };
+    let entry = entry.ok_or(Ckr(CKR_MECHANISM_INVALID))?;
     let mut iv_place = None;
     let mut iv_is_made = false;
     let mut counter_bits = 0;
@@ -63,6 +66,15 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
         ParameterForm::Pss => Some(Parameter::Pss(pss(given, entry.hash)?)),
         ParameterForm::Oaep => Some(Parameter::Oaep(oaep(given)?)),
         ParameterForm::Ecdh => Some(Parameter::Ecdh(ecdh(given)?)),
+        ParameterForm::PublicValue => {
+            let peer = given.parameter()?;
+            let peer = peer.at_most(LABEL_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?;
+            Some(Parameter::Ecdh(EcdhParameter {
+                kdf: wide(CKD_NULL),
+                shared_data: Vec::new(),
+                public_data: peer.to_vec(),
+            }))
+        }
         ParameterForm::Eddsa | ParameterForm::SigningContext | ParameterForm::Taproot
             if given.parameter().is_ok_and(|parameter| parameter.len() == 0) =>
         {
@@ -70,7 +82,7 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
         }
         ParameterForm::Eddsa => {
             let (prehash, context) = given.eddsa()?;
-            if !prehash && context.len() == 0 {
+            if !prehash && context.len() == 0 && !is_softhsm2 {
                 tell_of_empty_context();
             }
             Some(Parameter::Eddsa(EddsaParameter { prehash, context: signed_context(context)? }))
@@ -112,7 +124,8 @@ pub(crate) fn parse(given: &Mechanism<'_>, cloudhsm: bool) -> Result<ParsedMecha
         ParameterForm::Gcm => {
             let gcm = given.gcm()?;
             let mut iv = gcm.iv.at_most(IV_BYTES_MAX, CKR_MECHANISM_PARAM_INVALID)?.to_vec();
-            iv_is_made = entry.kind == MechanismKind::AesGcm && is_made(&iv, cloudhsm);
+            iv_is_made = entry.kind == MechanismKind::AesGcm
+                && is_made(&iv, personality == Personality::CloudHsm);
             if iv_is_made {
                 iv_place = gcm.iv_place;
             }
@@ -185,7 +198,7 @@ impl ParsedMechanism {
     ///
     /// # Errors
     /// CKR_MECHANISM_PARAM_INVALID.
-    pub(crate) fn check_aead(&self, direction: Direction, takes_short_tags: bool) -> Result<()> {
+    pub(crate) fn check_aead(&self, direction: Direction, is_lenient: bool) -> Result<()> {
         let Some(Parameter::Gcm(given)) = &self.wire.parameter else { return Ok(()) };
         let (nonce_bytes, tags) = match direction {
             Direction::Encrypt if self.iv_is_made => (MADE_IV_BYTES, CcmTagLengths::Strong),
@@ -193,7 +206,7 @@ impl ParsedMechanism {
             Direction::Decrypt => (given.iv.len(), CcmTagLengths::All),
         };
         let mut entry = *self.entry;
-        entry.takes_short_tags = takes_short_tags;
+        entry.is_lenient = is_lenient;
         if entry.takes_aead(nonce_bytes, given.tag_bits, tags) {
             Ok(())
         } else {
@@ -313,7 +326,7 @@ mod tests {
     fn read(raw: &CK_MECHANISM, cloudhsm: bool) -> Result<ParsedMechanism> {
         // SAFETY: a live mechanism whose pointers are live.
         let given = unsafe { Mechanism::required(raw) }?;
-        parse(&given, cloudhsm)
+        parse(&given, if cloudhsm { Personality::CloudHsm } else { Personality::Token })
     }
 
     fn code(result: Result<ParsedMechanism>) -> Option<CK_RV> {

@@ -31,7 +31,9 @@ pub(crate) struct Module {
     pub(crate) attributes: AttributeCache,
     /// Only in personality `softhsm2`.
     pub(crate) directory: Option<Arc<TokenDirectory>>,
-    personality: Personality,
+    pub(crate) personality: Personality,
+    /// Whether this was the free slot of personality `softhsm2` when the module last looked.
+    pub(crate) was_free: AtomicBool,
     mechanisms: OnceLock<Vec<MechanismReply>>,
     /// Each mechanism's place in that list.
     places: OnceLock<mechanism::MechanismIndex<usize>>,
@@ -47,6 +49,7 @@ impl Module {
             keys: KeyCache::default(),
             attributes: AttributeCache::default(),
             directory: None,
+            was_free: AtomicBool::new(false),
             mechanisms: OnceLock::new(),
             places: OnceLock::new(),
         }
@@ -92,8 +95,11 @@ impl Module {
         let mut list = self.on(0).list_mechanisms()?.mechanisms;
         let filter = self.directory.as_ref().map(|directory| &directory.settings().mechanisms);
         list.retain(|offered| {
-            mechanism::find(offered.kind)
+            mechanism::find_for_softhsm2(offered.kind)
                 .is_some_and(|row| filter.is_none_or(|filter| filter.allows(row.name)))
+        });
+        list.sort_by_key(|offered| {
+            filter?.position(mechanism::find_for_softhsm2(offered.kind)?.name)
         });
         Ok(self.mechanisms.get_or_init(|| list))
     }

@@ -6,6 +6,7 @@ use strongroom_wire::limits::ATTRIBUTE_TYPES_MAX;
 use strongroom_wire::message::{
     self, AttributeReply, CopyObject, CreateObject, DestroyObject, SetAttributes,
 };
+use strongroom_wire::vendor::CKA_STRONGROOM_DIGEST_INPUT;
 
 use crate::abi::raw::OutputArray;
 use crate::abi::template::{OutputTemplate, Template};
@@ -118,7 +119,11 @@ pub(crate) fn get_attributes(
     object: CK_OBJECT_HANDLE,
     wanted: &mut OutputTemplate<'_>,
 ) -> Result<()> {
-    let kinds = wanted.kinds();
+    let mut kinds = wanted.kinds();
+    // This one is for C_DigestKey alone. A program gets the answer for an unknown attribute.
+    for kind in kinds.iter_mut().filter(|kind| **kind == wide(CKA_STRONGROOM_DIGEST_INPUT)) {
+        *kind = wide(CKA_VENDOR_DEFINED);
+    }
     if kinds.is_empty() {
         return Ok(());
     }

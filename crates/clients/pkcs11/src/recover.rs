@@ -39,7 +39,7 @@ pub(crate) fn init(
         _ => &mut operations.verify_recover,
     };
     operation::init(place, given, |given| {
-        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
+        let parsed = mechanism::parse(given, session.module.personality)?;
         let key = wide(key);
         let info = key_info::usable(session, key, parsed.entry, usage)?;
         Ok(RecoverOperation {

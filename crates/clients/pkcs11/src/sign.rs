@@ -68,7 +68,7 @@ impl SignOperation {
         key: CK_OBJECT_HANDLE,
         usage: CK_FLAGS,
     ) -> Result<Self> {
-        let parsed = mechanism::parse(given, session.module.is_cloudhsm())?;
+        let parsed = mechanism::parse(given, session.module.personality)?;
         parsed.check_aead(Direction::Encrypt, false)?;
         let key = wide(key);
         let info = key_info::usable(session, key, parsed.entry, usage)?;
@@ -88,7 +88,7 @@ impl SignOperation {
             in_parts: parsed.entry.has_mac_state(),
             verifies: usage == CKF_VERIFY,
             state: Vec::new(),
-            block: if parsed.entry.key_type == Some(wide(CKK_DES3)) { 8 } else { 16 },
+            block: parsed.entry.block_bytes(),
             gathered: None,
         };
         signing.check_lengths()?;
@@ -125,7 +125,7 @@ impl SignOperation {
             (MechanismKind::Cmac, _) => self.block,
             // PKCS#11 2.40 mechanisms, section 2.3.1: r and s, each as long as the order of the
             // base point, which has the field's length for the curves offered.
-            (MechanismKind::Ecdsa, _) => 2 * self.info.bytes,
+            (MechanismKind::Ecdsa | MechanismKind::Dsa, _) => 2 * self.info.bytes,
             (MechanismKind::Schnorr, _) => strongroom_crypto::SCHNORR_SIGNATURE_BYTES,
             (
                 MechanismKind::Eddsa

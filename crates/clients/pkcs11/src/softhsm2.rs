@@ -10,7 +10,7 @@ use strongroom_client::softhsm2::{
 };
 use strongroom_client::{Call as _, ClientOptions, Config, Error};
 
-use crate::error::Result;
+use crate::error::{Ckr, Result};
 use crate::module::{Library, Module, narrow, wide};
 use crate::slot::padded;
 
@@ -42,14 +42,34 @@ pub(crate) fn connect(
         }
     }
     let used: Vec<_> = tokens.slots.iter().map(|slot| slot.id).collect();
-    let slots = tokens.slots.into_iter().chain([directory.open_free_slot(&used)?]);
-    Ok(Library::new(slots.map(|slot| module(&directory, slot)).collect()))
+    let modules = tokens.slots.into_iter().map(|slot| module(&directory, slot));
+    Ok(Library::new(modules.chain([free_module(&directory, &used)?]).collect()))
 }
 
 fn module(directory: &Arc<TokenDirectory>, slot: TokenSlot) -> Module {
     let mut module = Module::new(narrow(slot.id), Box::new(slot.client));
     module.directory = Some(Arc::clone(directory));
     module
+}
+
+fn free_module(
+    directory: &Arc<TokenDirectory>,
+    used: &[u64],
+) -> std::result::Result<Module, Error> {
+    let module = module(directory, directory.open_free_slot(used)?);
+    module.was_free.store(true, Ordering::Relaxed);
+    Ok(module)
+}
+
+/// Refuses a session on the free slot.
+pub(crate) fn check_initialized(module: &Module) -> Result<()> {
+    if module.was_free.load(Ordering::Relaxed) {
+        if !module.on(0).token_info()?.initialized {
+            return Err(Ckr(CKR_TOKEN_NOT_RECOGNIZED));
+        }
+        module.was_free.store(false, Ordering::Relaxed);
+    }
+    Ok(())
 }
 
 /// Adds a free slot if C_InitToken has used the last one.
@@ -60,7 +80,7 @@ pub(crate) fn ensure_free_slot(library: &Library) -> Result<()> {
             return Ok(None);
         }
         let used: Vec<_> = library.modules().map(|module| wide(module.slot)).collect();
-        Ok(Some(module(directory, directory.open_free_slot(&used)?)))
+        Ok(Some(free_module(directory, &used)?))
     })
 }
 

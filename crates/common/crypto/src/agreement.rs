@@ -5,7 +5,7 @@
 
 use cryptoki_sys as ck;
 
-use crate::backend::{digest, ec::EcKey};
+use crate::backend::{curve448, digest, ec::EcKey};
 use crate::key::scheme;
 use crate::{Error, Hash, Key, Params, Scheme, SecretBytes};
 
@@ -74,6 +74,10 @@ pub(crate) fn derive(
         Key::SchemePrivate(key) if key.scheme() == Scheme::X25519 => {
             scheme::agree(key.seed().as_bytes(), peer)?
         }
+        Key::SchemePrivate(key) if key.scheme() == Scheme::X448 => {
+            curve448::agree(key.seed().as_bytes(), peer).map_err(|_| Error::ParameterInvalid)?
+        }
+        Key::FiniteField(key) => key.agree(peer)?,
         _ => return Err(Error::KeyType),
     };
     match (kdf, length) {

@@ -103,7 +103,7 @@ pub(crate) fn encrypt_any(
         (MechanismKind::RsaOaep, Key::RsaPublic(key)) => {
             let oaep = oaep(params)?;
             let key = key.backend();
-            // RFC 8017, 7.1.1: "mLen <= k - 2hLen - 2". The largest hash leaves room in all keys.
+            // RFC 8017, 7.1.1: "mLen <= k - 2hLen - 2".
             if data.len() + 2 * oaep.hash.len() + 2 > key.size() {
                 return Err(Error::DataLength);
             }
@@ -212,7 +212,7 @@ impl Mechanism {
         // The lengths that SP 800-38D allows for general use.
         let strong = matches!(tag_bits, 96 | 104 | 112 | 120 | 128);
         match self.kind {
-            MechanismKind::AesGcm if self.takes_short_tags => {
+            MechanismKind::AesGcm if self.is_lenient => {
                 nonce_bytes > 0 && (8..=128).contains(&tag_bits) && tag_bits.is_multiple_of(8)
             }
             MechanismKind::AesGcm | MechanismKind::Gmac => nonce_bytes > 0 && strong,
@@ -367,7 +367,7 @@ impl<'a> BlockMode<'a> {
             MechanismKind::AesXts => (CipherMode::Xts, false),
             MechanismKind::Des3Ecb => (CipherMode::Des3Ecb, false),
             MechanismKind::Des3Cbc => (CipherMode::Des3Cbc, false),
-            MechanismKind::Des3CbcPad => (CipherMode::Des3Cbc, true),
+            MechanismKind::Des3CbcPad | MechanismKind::DesCbcPad => (CipherMode::Des3Cbc, true),
             _ => return None,
         })
     }

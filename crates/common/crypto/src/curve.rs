@@ -1,5 +1,7 @@
 //! The elliptic curves that keys may be on.
 
+use crate::CustomCurve;
+
 /// A named curve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Curve {
@@ -19,10 +21,19 @@ pub enum Curve {
     BrainpoolP384r1,
     /// RFC 5639's brainpoolP512r1.
     BrainpoolP512r1,
+    /// RFC 5639's brainpoolP224r1.
+    BrainpoolP224r1,
+    /// RFC 5639's brainpoolP320r1.
+    BrainpoolP320r1,
+    /// One that aws-lc has no name for. Only [`crate::KeyRange::SoftHsm2`] has these.
+    Custom(CustomCurve),
 }
 
 impl Curve {
-    /// All curves.
+    /// aws-lc's curves that only [`crate::KeyRange::SoftHsm2`] has. The validated module lacks them.
+    pub const SOFTHSM2_ONLY: [Self; 2] = [Self::BrainpoolP224r1, Self::BrainpoolP320r1];
+
+    /// All curves of the standard range.
     #[cfg(not(feature = "fips"))]
     pub const ALL: [Self; 8] = [
         Self::P224,
@@ -40,7 +51,14 @@ impl Curve {
 
     /// Whether it is one of RFC 5639's.
     pub fn is_brainpool(self) -> bool {
-        matches!(self, Self::BrainpoolP256r1 | Self::BrainpoolP384r1 | Self::BrainpoolP512r1)
+        matches!(
+            self,
+            Self::BrainpoolP224r1
+                | Self::BrainpoolP320r1
+                | Self::BrainpoolP256r1
+                | Self::BrainpoolP384r1
+                | Self::BrainpoolP512r1
+        )
     }
 
     /// The curve of a `CKA_EC_PARAMS` value: a DER object identifier, or a name as a PrintableString
@@ -67,21 +85,26 @@ impl Curve {
             Self::P521 => &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23],
             // 1.3.132.0.10
             Self::Secp256k1 => &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a],
-            // 1.3.36.3.3.2.8.1.1.7, .11 and .13
+            // 1.3.36.3.3.2.8.1.1.5, .7, .9, .11 and .13
+            Self::BrainpoolP224r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x05",
             Self::BrainpoolP256r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x07",
+            Self::BrainpoolP320r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x09",
             Self::BrainpoolP384r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x0b",
             Self::BrainpoolP512r1 => b"\x06\x09\x2b\x24\x03\x03\x02\x08\x01\x01\x0d",
+            Self::Custom(curve) => curve.definition().identifier,
         }
     }
 
     /// Size of the field and of the order, in bits.
     pub fn bits(self) -> u32 {
         match self {
-            Self::P224 => 224,
+            Self::P224 | Self::BrainpoolP224r1 => 224,
+            Self::BrainpoolP320r1 => 320,
             Self::P256 | Self::Secp256k1 | Self::BrainpoolP256r1 => 256,
             Self::P384 | Self::BrainpoolP384r1 => 384,
             Self::BrainpoolP512r1 => 512,
             Self::P521 => 521,
+            Self::Custom(curve) => curve.definition().bits,
         }
     }
 
@@ -109,6 +132,9 @@ impl Curve {
             Self::BrainpoolP256r1 => "brainpoolP256r1",
             Self::BrainpoolP384r1 => "brainpoolP384r1",
             Self::BrainpoolP512r1 => "brainpoolP512r1",
+            Self::BrainpoolP224r1 => "brainpoolP224r1",
+            Self::BrainpoolP320r1 => "brainpoolP320r1",
+            Self::Custom(curve) => curve.definition().name,
         }
     }
 }

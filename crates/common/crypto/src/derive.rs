@@ -4,9 +4,9 @@
 
 use cryptoki_sys as ck;
 
-use crate::backend::cipher::{BLOCK, CipherMode, Direction, run};
+use crate::backend::cipher::{CipherMode, Direction, run};
 use crate::mechanism::DERIVED_BYTES_MIN;
-use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes, SecretKey};
+use crate::{Error, Key, Mechanism, MechanismKind, Params, SecretBytes};
 use crate::{agreement, kdf};
 
 /// Derives a secret of `length` bytes from a key; without a length, all that the mechanism gives.
@@ -20,15 +20,21 @@ pub fn derive(
     length: Option<usize>,
 ) -> Result<SecretBytes, Error> {
     mechanism.ready_for(ck::CKF_DERIVE)?;
-    let least = if mechanism.derives_data() { 1 } else { DERIVED_BYTES_MIN };
+    let least =
+        if mechanism.derives_data() || mechanism.is_lenient { 1 } else { DERIVED_BYTES_MIN };
     if length.is_some_and(|length| length < least) {
         return Err(Error::KeySize);
     }
+    let encrypt = |mode| {
+        let key_type = mechanism.key_type.ok_or(Error::MechanismInvalid)?;
+        encrypted(key.secret()?.of_type(key_type)?, mode, params, length)
+    };
     match mechanism.kind {
-        MechanismKind::Ecdh => agreement::derive(key, params, length),
-        MechanismKind::AesEcbData | MechanismKind::AesCbcData => {
-            encrypted(key.secret()?, mechanism.kind, params, length)
-        }
+        MechanismKind::Ecdh | MechanismKind::Dh => agreement::derive(key, params, length),
+        MechanismKind::AesEcbData => encrypt(CipherMode::Ecb),
+        MechanismKind::AesCbcData => encrypt(CipherMode::Cbc),
+        MechanismKind::DesEcbData => encrypt(CipherMode::Des3Ecb),
+        MechanismKind::DesCbcData => encrypt(CipherMode::Des3Cbc),
         MechanismKind::CounterKdf
         | MechanismKind::Hkdf
         | MechanismKind::HashDerive
@@ -40,20 +46,18 @@ pub fn derive(
 
 /// The encryption of the caller's data (PKCS#11 v3.1, 6.27), of which the first bytes are the key.
 fn encrypted(
-    key: &SecretKey,
-    operation: MechanismKind,
+    key: &[u8],
+    mode: CipherMode,
     params: &Params<'_>,
     length: Option<usize>,
 ) -> Result<SecretBytes, Error> {
     let Params::EncryptData { iv, data } = *params else { return Err(Error::ParameterInvalid) };
-    let mode =
-        if operation == MechanismKind::AesCbcData { CipherMode::Cbc } else { CipherMode::Ecb };
     let length = length.unwrap_or(data.len());
-    let whole = !data.is_empty() && data.len().is_multiple_of(BLOCK);
+    let whole = !data.is_empty() && data.len().is_multiple_of(mode.block());
     if iv.len() != mode.iv() || !whole || length > data.len() {
         return Err(Error::ParameterInvalid);
     }
-    let mut secret = run(mode, Direction::Encrypt, key.aes()?, iv, data, false)
+    let mut secret = run(mode, Direction::Encrypt, key, iv, data, false)
         .map_err(Error::backend("encryption"))?;
     secret.truncate(length);
     Ok(secret)

@@ -30,7 +30,7 @@ pub enum Hash {
     Sha3_384,
     /// SHA3-512.
     Sha3_512,
-    /// MD5, which is broken: for HMAC alone, which is not. No parameter can name it.
+    /// MD5, which is broken: for HMAC, which is not, and for personality `softhsm2`. No parameter can name it.
     Md5,
 }
 
@@ -105,8 +105,8 @@ impl Hash {
             HashProperties { length, mechanism, hmac_key_type, mgf, prefix }
         }
         match self {
-            // CKM_MD5 and its mask function don't exist here, and nothing signs a DigestInfo of it.
-            Self::Md5 => row(16, ck::CKM_MD5, ck::CKK_MD5_HMAC, None, &[]),
+            Self::Md5 => row(16, ck::CKM_MD5, ck::CKK_MD5_HMAC, None,
+                &[0x30, 0x20, 0x30, 0x0c, 0x06, 0x08, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x02, 0x05, 0x05, 0x00, 0x04, 0x10]),
             Self::Sha1 => row(20, ck::CKM_SHA_1, ck::CKK_SHA_1_HMAC, Some(ck::CKG_MGF1_SHA1),
                 &[0x30, 0x21, 0x30, 0x09, 0x06, 0x05, 0x2b, 0x0e, 0x03, 0x02, 0x1a, 0x05, 0x00, 0x04, 0x14]),
             Self::Sha224 => row(28, ck::CKM_SHA224, ck::CKK_SHA224_HMAC, Some(ck::CKG_MGF1_SHA224), &const { prefix(4, 28) }),

@@ -1,5 +1,5 @@
 //! What the importer needs to open password-protected key files, beyond the table of mechanisms. DES and RC4 are
-//! broken: no mechanism offers them, and nothing may be encrypted with them.
+//! broken: no cluster offers them, and nothing may be encrypted with them.
 
 use crate::backend::cipher::{self, CipherMode, Direction};
 use crate::backend::digest;

@@ -5,7 +5,7 @@
 //! the table with its [`Params`], and data; out go signatures, ciphertexts and secrets. Parsed
 //! keys are immutable, `Send + Sync`, and made to be kept and used from many threads at once.
 //!
-//! It must never implement a primitive (aws-lc does, k256 signs for secp256k1, and RustCrypto resumes MACs across
+//! It must never implement a primitive (aws-lc does, k256 signs for secp256k1, and RustCrypto has Curve448 and resumes MACs across
 //! requests), decide who may use a key (the vault does), keep state between two calls, or do any I/O.
 //!
 //! This is the only crate of the HSM with `unsafe` code, and it is confined to `backend` (calls into
@@ -22,6 +22,7 @@ mod backend;
 pub mod bip32;
 mod cipher;
 mod curve;
+mod custom_curves;
 mod derive;
 #[allow(unsafe_code)]
 pub mod descriptors;
@@ -55,21 +56,22 @@ mod wrap;
 pub use agreement::AgreementKdf;
 pub use cipher::{CcmTagLengths, decrypt, encrypt};
 pub use curve::Curve;
+pub use custom_curves::CustomCurve;
 pub use derive::derive;
 pub use error::Error;
 pub use hash::{Hash, Hasher};
 pub use kdf::{CounterKdf, Hkdf, NumberField, Prf, pbkdf2};
 pub use key::{
-    EcPrivate, EcPublic, Key, KeyKind, RsaImport, RsaParts, RsaPrivate, RsaPublic, SchemePrivate,
-    SchemePublic, SecretKey, fixed_length, generate_ec, generate_rsa, generate_scheme,
-    generate_secret,
+    DomainParameters, EcPrivate, EcPublic, FiniteFieldKey, Key, KeyKind, KeyRange, RsaImport,
+    RsaParts, RsaPrivate, RsaPublic, SchemePrivate, SchemePublic, SecretKey, bit_length,
+    fixed_length, generate_ec, generate_rsa, generate_scheme, generate_secret,
 };
 pub use mac::{MAC_PART_BYTES, mac_check, mac_finish, mac_update};
 pub use mechanism::{Mechanism, MechanismKind};
 pub use params::Params;
 pub use random::random;
 pub use scheme::{Scheme, SlhDsaSet};
-pub use schemes::{decapsulate, encapsulate};
+pub use schemes::{decapsulate, encapsulate, ml_dsa_mu};
 pub use schnorr::SCHNORR_SIGNATURE_BYTES;
 pub use secret::SecretBytes;
 pub use self_test::{broken, self_test, test_all_mechanisms};

@@ -27,10 +27,17 @@ pub enum Scheme {
     MlKem1024,
     /// SLH-DSA (FIPS 205).
     SlhDsa(SlhDsaSet),
+    /// Ed448 (RFC 8032).
+    Ed448,
+    /// X448 (RFC 7748).
+    X448,
 }
 
 impl Scheme {
-    /// All of them.
+    /// Those that only [`crate::KeyRange::SoftHsm2`] has.
+    pub const SOFTHSM2_ONLY: [Self; 2] = [Self::Ed448, Self::X448];
+
+    /// All of the standard range.
     pub const ALL: [Self; 20] = [
         Self::Ed25519,
         Self::X25519,
@@ -59,6 +66,8 @@ impl Scheme {
         match self {
             Self::Ed25519 => "ed25519",
             Self::X25519 => "x25519",
+            Self::Ed448 => "ed448",
+            Self::X448 => "x448",
             Self::MlDsa44 => "ml-dsa-44",
             Self::MlDsa65 => "ml-dsa-65",
             Self::MlDsa87 => "ml-dsa-87",
@@ -71,14 +80,14 @@ impl Scheme {
 
     /// Looks up a name.
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|scheme| scheme.name() == name)
+        Self::ALL.into_iter().chain(Self::SOFTHSM2_ONLY).find(|scheme| scheme.name() == name)
     }
 
     /// `CKK_…`.
     pub fn key_type(self) -> u64 {
         match self {
-            Self::Ed25519 => ck::CKK_EC_EDWARDS,
-            Self::X25519 => ck::CKK_EC_MONTGOMERY,
+            Self::Ed25519 | Self::Ed448 => ck::CKK_EC_EDWARDS,
+            Self::X25519 | Self::X448 => ck::CKK_EC_MONTGOMERY,
             Self::MlDsa44 | Self::MlDsa65 | Self::MlDsa87 => ck::CKK_ML_DSA,
             Self::MlKem512 | Self::MlKem768 | Self::MlKem1024 => ck::CKK_ML_KEM,
             Self::SlhDsa(_) => ck::CKK_SLH_DSA,
@@ -88,7 +97,7 @@ impl Scheme {
     /// CKA_PARAMETER_SET (`CKP_…`); `None` if CKA_EC_PARAMS names the curve.
     pub fn parameter_set(self) -> Option<u64> {
         match self {
-            Self::Ed25519 | Self::X25519 => None,
+            Self::Ed25519 | Self::X25519 | Self::Ed448 | Self::X448 => None,
             Self::MlDsa44 => Some(ck::CKP_ML_DSA_44),
             Self::MlDsa65 => Some(ck::CKP_ML_DSA_65),
             Self::MlDsa87 => Some(ck::CKP_ML_DSA_87),
@@ -111,6 +120,8 @@ impl Scheme {
         match self {
             Self::Ed25519 => Some(&[0x06, 0x03, 0x2b, 0x65, 0x70]),
             Self::X25519 => Some(&[0x06, 0x03, 0x2b, 0x65, 0x6e]),
+            Self::Ed448 => Some(&[0x06, 0x03, 0x2b, 0x65, 0x71]),
+            Self::X448 => Some(&[0x06, 0x03, 0x2b, 0x65, 0x6f]),
             _ => None,
         }
     }
@@ -131,6 +142,7 @@ impl Scheme {
             // d || z (FIPS 203, algorithm 19).
             Self::MlKem512 | Self::MlKem768 | Self::MlKem1024 => 64,
             Self::SlhDsa(set) => set.private_bytes(),
+            Self::Ed448 | Self::X448 => self.public_bytes(),
             _ => 32,
         }
     }
@@ -139,6 +151,8 @@ impl Scheme {
     pub fn public_bytes(self) -> usize {
         match self {
             Self::Ed25519 | Self::X25519 => 32,
+            Self::Ed448 => 57,
+            Self::X448 => 56,
             Self::MlDsa44 => 1312,
             Self::MlDsa65 => 1952,
             Self::MlDsa87 => 2592,
@@ -153,6 +167,7 @@ impl Scheme {
     pub fn signature_bytes(self) -> usize {
         match self {
             Self::Ed25519 => 64,
+            Self::Ed448 => 114,
             Self::MlDsa44 => 2420,
             Self::MlDsa65 => 3309,
             Self::MlDsa87 => 4627,

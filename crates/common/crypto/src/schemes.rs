@@ -4,9 +4,9 @@
 
 use cryptoki_sys as ck;
 
-use crate::backend::digest;
 use crate::backend::raw_key::{EddsaVariant, RawKey};
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
+use crate::backend::{curve448, digest};
 use crate::hash::Digest;
 use crate::module::FIPS_BUILD;
 use crate::{Error, Hash, Key, Mechanism, MechanismKind, Params, Scheme, SecretBytes};
@@ -47,6 +47,7 @@ pub(crate) fn sign(
                 .get()
                 .sign(key.seed().as_bytes(), key_public)
                 .and_then(|made| input.get().verify(key_public, &made).map(|()| made)),
+            SchemeInput::Ed448(context) => curve448::sign(key.seed().as_bytes(), context, data),
             SchemeInput::Message(context) => key.backend().ml_dsa_sign(data, context),
             SchemeInput::Mu(mu) => key.backend().ml_dsa_sign_mu(&mu),
             SchemeInput::SlhDsa(context) => {
@@ -75,6 +76,7 @@ pub(crate) fn verify(
     }
     match input {
         SchemeInput::Eddsa(input) => input.get().verify(key.public(), signature),
+        SchemeInput::Ed448(context) => curve448::verify(key.public(), context, data, signature),
         SchemeInput::Message(context) => key.backend().ml_dsa_verify(data, context, signature),
         SchemeInput::Mu(mu) => key.backend().ml_dsa_verify_mu(&mu, signature),
         SchemeInput::SlhDsa(context) => {
@@ -90,6 +92,8 @@ pub(crate) fn verify(
 /// The backend's input.
 enum SchemeInput<'a> {
     Eddsa(EddsaInput<'a>),
+    /// The message itself for Ed448, in this context.
+    Ed448(&'a [u8]),
     /// The message itself, in this context.
     Message(&'a [u8]),
     /// ML-DSA's representative of the message.
@@ -148,6 +152,15 @@ impl<'a> SchemeInput<'a> {
     ) -> Result<Self, Error> {
         match mechanism.kind {
             MechanismKind::Eddsa if scheme == Scheme::Ed25519 => eddsa(params, data, prehashed),
+            MechanismKind::Eddsa if scheme == Scheme::Ed448 => match (*params, prehashed) {
+                (Params::None, false) => Ok(Self::Ed448(&[])),
+                (Params::Eddsa { prehash: false, context }, false)
+                    if context.len() <= CONTEXT_BYTES_MAX =>
+                {
+                    Ok(Self::Ed448(context))
+                }
+                _ => Err(Error::ParameterInvalid),
+            },
             MechanismKind::MlDsa if scheme.is_ml_dsa() => {
                 pure(params, prehashed).map(Self::Message)
             }
@@ -242,6 +255,14 @@ fn signing_context<'a>(params: &Params<'a>) -> Result<(&'a [u8], Option<Hash>), 
         }
         _ => Err(Error::ParameterInvalid),
     }
+}
+
+/// Mu of pure ML-DSA (FIPS 204, algorithms 2 and 7), with which the HSM signs a message that is too long to send.
+pub fn ml_dsa_mu(key: &Key, context: &[u8], message: &[u8]) -> Result<Vec<u8>, Error> {
+    let length = u8::try_from(context.len()).map_err(|_| Error::ParameterInvalid)?;
+    let of_key = digest::shake256(key.scheme_public().ok_or(Error::KeyType)?, MU_BYTES);
+    let input = [of_key.as_bytes(), &[0, length], context, message].concat();
+    Ok(digest::shake256(&input, MU_BYTES).as_bytes().to_vec())
 }
 
 /// Mu of HashML-DSA (FIPS 204, algorithms 4 and 7): `SHAKE256(SHAKE256(pk) || M')`, where M' is

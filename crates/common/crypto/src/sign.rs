@@ -1,4 +1,4 @@
-//! Signing and verifying: RSA, ECDSA, Schnorr and MACs.
+//! Signing and verifying: RSA, DSA, ECDSA, Schnorr and MACs.
 
 use cryptoki_sys as ck;
 use subtle::ConstantTimeEq;
@@ -53,6 +53,11 @@ pub fn sign(
                 None if data.is_empty() => Err(Error::DataLength),
                 None => key.sign(data),
             }
+        }
+        (MechanismKind::Dsa, Key::FiniteField(key)) => {
+            params.expect_none()?;
+            let digest = mechanism.hash.map(|hash| hashed(hash, data, prehashed)).transpose()?;
+            key.sign(digest.as_ref().map_or(data, Digest::as_bytes))
         }
         (MechanismKind::Schnorr, Key::EcPrivate(key)) => schnorr::sign(key, params, data),
         (operation, Key::Secret(key)) if operation.is_mac() => {
@@ -154,6 +159,11 @@ pub fn verify(
             let (r, s) = signature.split_at(signature.len() / 2);
             key.verify(hashed, r, s).map_err(|_| Error::SignatureInvalid)
         }
+        (MechanismKind::Dsa, Key::FiniteField(key)) => {
+            params.expect_none()?;
+            let digest = mechanism.hash.map(|hash| hashed(hash, data, prehashed)).transpose()?;
+            key.verify(digest.as_ref().map_or(data, Digest::as_bytes), signature)
+        }
         (MechanismKind::Schnorr, Key::EcPublic(key)) => {
             schnorr::verify(key, params, data, signature)
         }
@@ -196,6 +206,7 @@ fn is_signature(operation: MechanismKind) -> bool {
             MechanismKind::RsaPkcs
                 | MechanismKind::RsaRaw
                 | MechanismKind::RsaPss
+                | MechanismKind::Dsa
                 | MechanismKind::Ecdsa
                 | MechanismKind::Schnorr
         )

@@ -109,6 +109,13 @@ impl MechanismFilter {
         }
     }
 
+    /// A mechanism's place in a positive list, whose order C_GetMechanismList keeps.
+    #[must_use]
+    pub fn position(&self, name: &str) -> Option<usize> {
+        let Self::Only(names) = self else { return None };
+        names.iter().position(|listed| listed == name)
+    }
+
     /// Whether tokens offer the mechanism of this name.
     #[must_use]
     pub fn allows(&self, name: &str) -> bool {

@@ -26,6 +26,9 @@ pub const CKA_STRONGROOM_TAG: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0003;
 
 /// Ours: a CKK_BIP32 public key as text, `xpub…`. C_CreateObject takes it in place of the key's parts.
 pub const CKA_STRONGROOM_XPUB: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0004;
+/// CKA_VALUE even of a sensitive key, which the module needs for SoftHSM2's C_DigestKey. Only personality `softhsm2` has
+/// it, whose clients can read the token's file anyway. The module never shows it to a program.
+pub const CKA_STRONGROOM_DIGEST_INPUT: CK_ATTRIBUTE_TYPE = VENDOR | 0x5352_0006;
 /// Thales Luna's: the first four bytes of an extended key's serialisation.
 pub const CKA_BIP32_VERSION_BYTES: CK_ATTRIBUTE_TYPE = VENDOR | 0x1101;
 /// Thales Luna's: the last step of an extended key's path (CK_ULONG).

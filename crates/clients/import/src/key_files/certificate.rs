@@ -1,7 +1,7 @@
 //! A certificate as a PKCS#11 object. It is stored and not judged, so any algorithm and extension will do.
 
 use cryptoki_sys::*;
-use strongroom_crypto::{Key, KeyKind};
+use strongroom_crypto::{Key, KeyKind, KeyRange};
 
 use super::ber::{BerElement, CONTEXT_0, DAMAGED, INTEGER};
 use super::private_key;
@@ -30,7 +30,7 @@ pub(super) fn common_name(der: &[u8]) -> Option<String> {
 pub(crate) fn public_key(der: &[u8]) -> Option<Key> {
     let [.., spki] = fields(der).ok()?;
     if !private_key::RSA.contains(&spki.child(0).and_then(BerElement::identifier).ok()?.as_str()) {
-        return Key::from_spki(spki.encoded).ok();
+        return KeyRange::SoftHsm2.parse_spki(spki.encoded).ok();
     }
     // The backend takes neither RSA-PSS nor a missing NULL parameter.
     let pkcs1 = spki.child(1).ok()?.content.strip_prefix(&[0])?;

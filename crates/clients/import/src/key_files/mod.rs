@@ -339,7 +339,7 @@ impl<'a> KeyFileReader<'a> {
         let (private_uses, public_uses): (&[u64], &[u64]) = match key.kind().key_type() {
             CKK_RSA if !is_pss_only => (&[CKA_SIGN, CKA_DECRYPT], &[CKA_VERIFY, CKA_ENCRYPT]),
             CKK_EC => (&[CKA_SIGN, CKA_DERIVE], &[CKA_VERIFY]),
-            CKK_EC_MONTGOMERY => (&[CKA_DERIVE], &[]),
+            CKK_EC_MONTGOMERY | CKK_DH => (&[CKA_DERIVE], &[]),
             CKK_ML_KEM => (&[CKA_DECAPSULATE], &[CKA_ENCAPSULATE]),
             _ => (&[CKA_SIGN], &[CKA_VERIFY]),
         };

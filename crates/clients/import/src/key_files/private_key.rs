@@ -1,7 +1,6 @@
 //! Parses a plaintext private key. A key that Strongroom can't hold is told apart from a damaged one.
 
-use strongroom_crypto::mechanism::{RSA_BITS_MAX, RSA_BITS_MIN_TOKEN};
-use strongroom_crypto::{Curve, Key, RsaImport, Scheme};
+use strongroom_crypto::{DomainParameters, Key, KeyRange, RsaImport, Scheme, bit_length};
 
 use super::ber::{BerElement, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::{Error, Result};
@@ -21,11 +20,11 @@ const SEEDED_SCHEMES: [(&str, Scheme); 6] = [
     ("2.16.840.1.101.3.4.4.3", Scheme::MlKem1024),
 ];
 const UNSUPPORTED_ALGORITHMS: [(&str, &str); 5] = [
-    ("1.2.840.10040.4.1", "DSA"),
-    ("1.2.840.113549.1.3.1", "DH"),
-    ("1.2.840.10046.2.1", "DH"),
-    ("1.3.101.111", "X448"),
-    ("1.3.101.113", "Ed448"),
+    ("1.2.840.10040.4.1", "such DSA"),
+    ("1.2.840.113549.1.3.1", "such DH"),
+    ("1.2.840.10046.2.1", "X9.42 DH"),
+    ("1.3.101.111", "this encoding of X448"),
+    ("1.3.101.113", "this encoding of Ed448"),
 ];
 
 /// A private key, and what its file allows it to do.
@@ -40,12 +39,16 @@ impl From<Key> for ParsedKey {
     }
 }
 
-/// From PKCS#8, PKCS#1 or SEC 1.
+/// From PKCS#8, PKCS#1, SEC 1 or OpenSSL's form for DSA. [`crate::template::fit`] refuses what the target lacks.
 pub(super) fn parse(der: &[u8]) -> Result<ParsedKey> {
     let fields = BerElement::parse(der)?.children()?;
     match fields.iter().map(|field| field.tag).collect::<Vec<_>>()[..] {
         [INTEGER, SEQUENCE, ..] => pkcs8(der),
-        [INTEGER, INTEGER, INTEGER, INTEGER, INTEGER, INTEGER] => Err(unsupported("DSA keys")),
+        [INTEGER, INTEGER, INTEGER, INTEGER, INTEGER, INTEGER] => {
+            let [p, q, g, x] = [1, 2, 3, 5].map(|at| fields[at].content);
+            let key = DomainParameters::new(p, Some(q), g).and_then(|domain| domain.private_key(x));
+            Ok(key.map_err(|_| unsupported("such DSA keys"))?.into())
+        }
         [INTEGER, INTEGER, ..] => pkcs1(der).map(ParsedKey::from),
         _ => pkcs8(&strongroom_files::key::private(der).map_err(|_| DAMAGED_KEY)?),
     }
@@ -58,7 +61,7 @@ fn pkcs8(der: &[u8]) -> Result<ParsedKey> {
     if RSA.contains(&identifier.as_str()) {
         return Ok(ParsedKey { key: pkcs1(&inner)?, is_pss_only: identifier == RSA_PSS });
     }
-    if let Ok(key) = Key::from_pkcs8(der) {
+    if let Ok(key) = KeyRange::SoftHsm2.parse_pkcs8(der) {
         return Ok(key.into());
     }
     if let Some(&(_, scheme)) = SEEDED_SCHEMES.iter().find(|(known, _)| *known == identifier) {
@@ -101,7 +104,7 @@ fn from_seed(scheme: Scheme, choice: BerElement<'_>) -> Result<Key> {
 
 fn ec_failure(parameters: BerElement<'_>) -> Error {
     match parameters.object_identifier() {
-        Ok(curve) if Curve::from_params(parameters.encoded).is_none() => {
+        Ok(curve) if KeyRange::SoftHsm2.curve(parameters.encoded).is_none() => {
             unsupported(&format!("the curve {curve}"))
         }
         Err(_) if parameters.tag == SEQUENCE => {
@@ -122,11 +125,7 @@ fn pkcs1(der: &[u8]) -> Result<Key> {
 
 /// From big-endian numbers. Some writers store zero for the primes and CRT numbers that they do not know.
 pub(super) fn rsa<'a>([n, e, d, p, q]: [&'a [u8]; 5], crt: Option<[&'a [u8]; 3]>) -> Result<Key> {
-    let bits = |number: &[u8]| {
-        let first = number.iter().position(|&byte| byte != 0);
-        first.map_or(0, |at| 8 * (number.len() - at) - number[at].leading_zeros() as usize)
-    };
-    let known = |number: &'a [u8]| Some(number).filter(|number| bits(number) > 0);
+    let known = |number: &'a [u8]| Some(number).filter(|number| bit_length(number) > 0);
     let [exponent_1, exponent_2, coefficient] = crt.unwrap_or_default().map(known);
     let numbers = RsaImport {
         modulus: n,
@@ -138,12 +137,11 @@ pub(super) fn rsa<'a>([n, e, d, p, q]: [&'a [u8]; 5], crt: Option<[&'a [u8]; 3]>
         exponent_2,
         coefficient,
     };
-    Key::from_rsa_private_parts(&numbers).map_err(|error| match error {
-        strongroom_crypto::Error::KeySize => unsupported(&format!(
-            "RSA keys of {} bits, only of {RSA_BITS_MIN_TOKEN} to {RSA_BITS_MAX}",
-            bits(n)
-        )),
-        _ if bits(e) > 33 => unsupported("RSA keys with a public exponent above 33 bits"),
+    KeyRange::SoftHsm2.rsa_private(&numbers).map_err(|error| match error {
+        strongroom_crypto::Error::KeySize => {
+            unsupported(&format!("RSA keys of {} bits", bit_length(n)))
+        }
+        _ if bit_length(e) > 33 => unsupported("RSA keys with a public exponent above 33 bits"),
         _ => DAMAGED_KEY.into(),
     })
 }

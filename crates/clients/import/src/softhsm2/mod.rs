@@ -11,7 +11,7 @@ use std::time::SystemTime;
 
 use cryptoki_sys::*;
 use strongroom_crypto::memory::LockedBytes;
-use strongroom_crypto::{Curve, Hash, Hasher, Key, Params, RsaImport, Scheme, SecretBytes};
+use strongroom_crypto::{Hash, Hasher, Key, KeyRange, Params, RsaImport, SecretBytes};
 use strongroom_files::softhsm2::{DATABASE_FILE, SQLITE_BACKEND_FILE, TOKEN_OBJECT_FILE};
 use strongroom_vault::attributes::table::ObjectKind;
 
@@ -226,7 +226,7 @@ fn secret_key(object: &Object) -> Result<Key> {
 fn private_key(object: &Object) -> Result<Key> {
     if object.number(CKA_KEY_TYPE) == Some(CKK_RSA) {
         let part = |kind| Some(object.bytes(kind)).filter(|value| !value.is_empty());
-        return Ok(Key::from_rsa_private_parts(&RsaImport {
+        return Ok(KeyRange::SoftHsm2.rsa_private(&RsaImport {
             modulus: object.bytes(CKA_MODULUS),
             public_exponent: object.bytes(CKA_PUBLIC_EXPONENT),
             private_exponent: object.bytes(CKA_PRIVATE_EXPONENT),
@@ -237,9 +237,14 @@ fn private_key(object: &Object) -> Result<Key> {
             coefficient: part(CKA_COEFFICIENT),
         })?);
     }
+    if let Some(domain) = object.domain()? {
+        return Ok(domain.private_key(object.bytes(CKA_VALUE))?);
+    }
     let (params, value) = (object.bytes(CKA_EC_PARAMS), object.bytes(CKA_VALUE));
-    Ok(match Curve::from_params(params) {
+    Ok(match KeyRange::SoftHsm2.curve(params) {
         Some(curve) => Key::from_ec_private(curve, value)?,
-        None => Key::from_scheme_seed(Scheme::from_params(params).ok_or(UNSUPPORTED)?, value)?,
+        None => {
+            Key::from_scheme_seed(KeyRange::SoftHsm2.scheme(params).ok_or(UNSUPPORTED)?, value)?
+        }
     })
 }

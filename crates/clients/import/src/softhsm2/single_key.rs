@@ -13,7 +13,7 @@ use crate::object::Object;
 use crate::{Error, Inventory, Passwords, Result, key_files, read_file};
 
 /// The attributes that hold a key's type and its public value.
-const KEY_ATTRIBUTES: [u64; 8] = [
+const KEY_ATTRIBUTES: [u64; 11] = [
     CKA_CLASS,
     CKA_KEY_TYPE,
     CKA_MODULUS,
@@ -21,6 +21,9 @@ const KEY_ATTRIBUTES: [u64; 8] = [
     CKA_EC_PARAMS,
     CKA_EC_POINT,
     CKA_PARAMETER_SET,
+    CKA_PRIME,
+    CKA_SUBPRIME,
+    CKA_BASE,
     CKA_VALUE,
 ];
 

@@ -35,14 +35,16 @@ macro_rules! init {
 }
 
 /// Unwraps an argument, or ends the operation: "a call … which results in an error other than CKR_BUFFER_TOO_SMALL
-/// terminates the current operation", bad pointers too.
+/// terminates the current operation", bad pointers too. SoftHSM2's digests go on.
 macro_rules! ending {
     ($session:ident, [$($place:ident)+], $given:expr) => {
         match $given {
             Ok(given) => given,
             Err(error) => {
                 let mut operations = $session.operations();
+                let kept = operations.digest.take_if(|_| $session.module.is_softhsm2());
                 $(operations.$place = None;)+
+                operations.digest = kept.or(operations.digest.take());
                 return Err(error);
             }
         }

@@ -132,8 +132,9 @@ pub(crate) unsafe extern "C" fn C_WaitForSlotEvent(
     slot: CK_SLOT_ID_PTR,
     reserved: CK_VOID_PTR,
 ) -> CK_RV {
-    with_library("C_WaitForSlotEvent", |_| {
-        if slot.is_null() || !reserved.is_null() {
+    with_library("C_WaitForSlotEvent", |library| {
+        let is_softhsm2 = library.modules().any(|module| module.is_softhsm2());
+        if !is_softhsm2 && (slot.is_null() || !reserved.is_null()) {
             return Err(Ckr(CKR_ARGUMENTS_BAD));
         }
         if flags & CKF_DONT_BLOCK != 0 {

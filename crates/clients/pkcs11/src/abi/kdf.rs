@@ -129,10 +129,15 @@ impl<'a> Mechanism<'a> {
         Ok((raw.ulAESKeyBits, unsafe { Self::with_parameter(CKM_RSA_PKCS_OAEP, oaep) }.oaep()?))
     }
 
-    /// The parameter as CK_KEY_DERIVATION_STRING_DATA, or with an IV as CK_AES_CBC_ENCRYPT_DATA_PARAMS: the
+    /// The parameter as CK_KEY_DERIVATION_STRING_DATA, or with an IV as CK_…_CBC_ENCRYPT_DATA_PARAMS: the
     /// IV and the data.
     pub(crate) fn encrypt_data(&self, iv: bool) -> Result<(Vec<u8>, InputBuffer<'a>)> {
-        let (iv, start, length) = if iv {
+        let is_des = matches!(self.kind(), CKM_DES_CBC_ENCRYPT_DATA | CKM_DES3_CBC_ENCRYPT_DATA);
+        let (iv, start, length) = if is_des {
+            // SAFETY: a C structure of bytes, an integer and a pointer.
+            let raw: CK_DES_CBC_ENCRYPT_DATA_PARAMS = unsafe { self.parameter()?.as_structure()? };
+            (raw.iv.to_vec(), raw.pData, raw.length)
+        } else if iv {
             // SAFETY: a C structure of bytes, an integer and a pointer.
             let raw: CK_AES_CBC_ENCRYPT_DATA_PARAMS = unsafe { self.parameter()?.as_structure()? };
             (raw.iv.to_vec(), raw.pData, raw.length)

@@ -1,5 +1,6 @@
 //! Big numbers, as keys hold them.
 
+use std::ffi::CStr;
 use std::ptr;
 
 use super::{BackendError, OwnedPointer, ok, sys};
@@ -12,6 +13,16 @@ pub(crate) type BigNum = OwnedPointer<sys::BIGNUM>;
 pub(crate) fn number(bytes: &[u8]) -> Result<BigNum, BackendError> {
     // SAFETY: the bytes are read by their length; a null result makes a new number, ours.
     unsafe { OwnedPointer::new(sys::BN_bin2bn(bytes.as_ptr(), bytes.len(), ptr::null_mut())) }
+}
+
+/// Parses hex digits.
+pub(super) fn from_hex(digits: &CStr) -> Result<BigNum, BackendError> {
+    let mut number = ptr::null_mut();
+    // SAFETY: the string ends with a zero. The result is a new number, ours, or stays null.
+    unsafe {
+        sys::BN_hex2bn(&mut number, digits.as_ptr());
+        OwnedPointer::new(number)
+    }
 }
 
 /// A new number, 0.

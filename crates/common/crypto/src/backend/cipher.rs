@@ -78,6 +78,9 @@ fn description(mode: CipherMode, key_bytes: usize) -> Option<*const sys::EVP_CIP
             (CipherMode::Xts, 64) => sys::EVP_aes_256_xts(),
             (CipherMode::Des3Ecb, 24) => sys::EVP_des_ede3_ecb(),
             (CipherMode::Des3Cbc, 24) => sys::EVP_des_ede3_cbc(),
+            // One key is the same as three equal ones.
+            (CipherMode::Des3Ecb, 8) => sys::EVP_des_ecb(),
+            (CipherMode::Des3Cbc, 8) => sys::EVP_des_cbc(),
             _ => return None,
         })
     }

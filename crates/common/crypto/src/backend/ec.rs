@@ -7,8 +7,9 @@ use std::ffi::c_int;
 use std::ptr;
 
 use super::bn;
+use super::bytes::from_der;
 use super::{BackendError, OwnedPointer, failed, ok, sys};
-use crate::{Curve, SecretBytes};
+use crate::{Curve, CustomCurve, SecretBytes};
 
 fn nid(curve: Curve) -> c_int {
     match curve {
@@ -20,6 +21,60 @@ fn nid(curve: Curve) -> c_int {
         Curve::BrainpoolP256r1 => sys::NID_brainpoolP256r1,
         Curve::BrainpoolP384r1 => sys::NID_brainpoolP384r1,
         Curve::BrainpoolP512r1 => sys::NID_brainpoolP512r1,
+        Curve::BrainpoolP224r1 => sys::NID_brainpoolP224r1,
+        Curve::BrainpoolP320r1 => sys::NID_brainpoolP320r1,
+        Curve::Custom(_) => sys::NID_undef,
+    }
+}
+
+fn curve_of(name: c_int) -> Result<Curve, BackendError> {
+    Curve::ALL
+        .into_iter()
+        .chain(Curve::SOFTHSM2_ONLY)
+        .find(|curve| nid(*curve) == name)
+        .ok_or(BackendError)
+}
+
+/// The named curve that ECParameters (RFC 3279) identify or spell out.
+pub(crate) fn parse_curve(der: &[u8]) -> Result<Curve, BackendError> {
+    from_der(der, |reader| {
+        // SAFETY: the reader covers `der`; a returned group is ours.
+        unsafe {
+            let group = OwnedPointer::new(sys::EC_KEY_parse_parameters(reader))?;
+            curve_of(sys::EC_GROUP_get_curve_name(group.as_ptr()))
+        }
+    })
+}
+
+fn empty_custom_key(curve: CustomCurve) -> Result<OwnedPointer<sys::EC_KEY>, BackendError> {
+    let [p, a, b, x, y, order] = curve.definition().numbers.map(bn::from_hex);
+    let [p, a, b, x, y, order] = [p?, a?, b?, x?, y?, order?];
+    let scratch = bn::scratch()?;
+    // SAFETY: all objects are valid and ours. Numbers and generator are copied, and the key takes its own reference to the group.
+    unsafe {
+        let group = OwnedPointer::new(sys::EC_GROUP_new_curve_GFp(
+            p.as_ptr(),
+            a.as_ptr(),
+            b.as_ptr(),
+            scratch.as_ptr(),
+        ))?;
+        let generator = OwnedPointer::new(sys::EC_POINT_new(group.as_ptr()))?;
+        ok(sys::EC_POINT_set_affine_coordinates_GFp(
+            group.as_ptr(),
+            generator.as_ptr(),
+            x.as_ptr(),
+            y.as_ptr(),
+            scratch.as_ptr(),
+        ))?;
+        ok(sys::EC_GROUP_set_generator(
+            group.as_ptr(),
+            generator.as_ptr(),
+            order.as_ptr(),
+            sys::BN_value_one(),
+        ))?;
+        let key = OwnedPointer::new(sys::EC_KEY_new())?;
+        ok(sys::EC_KEY_set_group(key.as_ptr(), group.as_ptr()))?;
+        Ok(key)
     }
 }
 
@@ -38,6 +93,9 @@ unsafe impl Sync for EcKey {}
 
 impl EcKey {
     fn empty(curve: Curve) -> Result<Self, BackendError> {
+        if let Curve::Custom(custom) = curve {
+            return Ok(Self { key: empty_custom_key(custom)?, curve });
+        }
         // SAFETY: a new key is ours.
         let key = unsafe { OwnedPointer::new(sys::EC_KEY_new_by_curve_name(nid(curve)))? };
         Ok(Self { key, curve })
@@ -53,8 +111,7 @@ impl EcKey {
             }
             sys::EC_GROUP_get_curve_name(group)
         };
-        let curve = Curve::ALL.into_iter().find(|curve| nid(*curve) == name).ok_or(BackendError)?;
-        Ok(Self { key, curve })
+        Ok(Self { key, curve: curve_of(name)? })
     }
 
     pub(super) fn as_ptr(&self) -> *mut sys::EC_KEY {

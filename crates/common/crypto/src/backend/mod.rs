@@ -9,8 +9,10 @@ pub(crate) mod aead;
 pub(crate) mod bn;
 pub(crate) mod bytes;
 pub(crate) mod cipher;
+pub(crate) mod curve448;
 pub(crate) mod digest;
 pub(crate) mod ec;
+pub(crate) mod finite_field;
 pub(crate) mod kem;
 pub(crate) mod key_wrap;
 pub(crate) mod pkey;
@@ -71,6 +73,10 @@ release! {
     BN_CTX by BN_CTX_free,
     BN_MONT_CTX by BN_MONT_CTX_free,
     CMAC_CTX by CMAC_CTX_free,
+    DH by DH_free,
+    DSA by DSA_free,
+    DSA_SIG by DSA_SIG_free,
+    EC_GROUP by EC_GROUP_free,
     EC_KEY by EC_KEY_free,
     EC_POINT by EC_POINT_free,
     ECDSA_SIG by ECDSA_SIG_free,

@@ -3,12 +3,13 @@
 use std::ptr;
 
 use super::bytes::{from_der, to_der};
+use super::curve448::Curve448Key;
 use super::ec::EcKey;
 use super::raw_key::RawKey;
 use super::rsa::RsaKey;
 use super::slh_dsa::SlhDsaKey;
 use super::{BackendError, OwnedPointer, digest, ok, sys};
-use crate::{Hash, Scheme, SecretBytes};
+use crate::{Hash, KeyRange, Scheme, SecretBytes};
 
 /// A key of a type that this crate knows.
 pub(crate) enum AnyKey {
@@ -18,7 +19,10 @@ pub(crate) enum AnyKey {
 }
 
 /// A private key from PKCS#8 (RFC 5208), checked for consistency by the backend.
-pub(crate) fn from_pkcs8(der: &[u8]) -> Result<AnyKey, BackendError> {
+pub(crate) fn from_pkcs8(range: KeyRange, der: &[u8]) -> Result<AnyKey, BackendError> {
+    if let Some(key) = range.if_softhsm2(|| Curve448Key::from_pkcs8(der)) {
+        return Ok(AnyKey::Raw(RawKey::of_curve448(key)));
+    }
     if let Ok((set, key)) = SlhDsaKey::from_pkcs8(der) {
         return Ok(AnyKey::Raw(RawKey::of_slh_dsa(Scheme::SlhDsa(set), key)));
     }
@@ -30,7 +34,10 @@ pub(crate) fn from_pkcs8(der: &[u8]) -> Result<AnyKey, BackendError> {
 }
 
 /// A public key from SubjectPublicKeyInfo (RFC 5280).
-pub(crate) fn from_spki(der: &[u8]) -> Result<AnyKey, BackendError> {
+pub(crate) fn from_spki(range: KeyRange, der: &[u8]) -> Result<AnyKey, BackendError> {
+    if let Some(key) = range.if_softhsm2(|| Curve448Key::from_spki(der)) {
+        return Ok(AnyKey::Raw(RawKey::of_curve448(key)));
+    }
     if let Ok((set, key)) = SlhDsaKey::from_spki(der) {
         return Ok(AnyKey::Raw(RawKey::of_slh_dsa(Scheme::SlhDsa(set), key)));
     }

@@ -1,9 +1,10 @@
-//! Keys that are a string of bytes to the backend: Ed25519, X25519, ML-DSA, ML-KEM and SLH-DSA.
+//! Keys that are a string of bytes to the backend: Edwards and Montgomery curves, ML-DSA, ML-KEM and SLH-DSA.
 
 use std::ffi::c_int;
 use std::ptr;
 
 use super::bytes::{from_der, to_der};
+use super::curve448::Curve448Key;
 use super::slh_dsa::SlhDsaKey;
 use super::{BackendError, OwnedPointer, ok, sys, written};
 use crate::module::FIPS_BUILD;
@@ -19,6 +20,7 @@ pub(crate) struct RawKey {
 enum KeyBackend {
     AwsLc(OwnedPointer<sys::EVP_PKEY>),
     SlhDsa(SlhDsaKey),
+    Curve448(Curve448Key),
     /// This build lacks the scheme, so every operation fails.
     Nobody,
 }
@@ -40,7 +42,7 @@ fn nid(scheme: Scheme) -> Option<c_int> {
         Scheme::MlKem512 => sys::NID_MLKEM512,
         Scheme::MlKem768 => sys::NID_MLKEM768,
         Scheme::MlKem1024 => sys::NID_MLKEM1024,
-        Scheme::SlhDsa(_) => return None,
+        Scheme::SlhDsa(_) | Scheme::Ed448 | Scheme::X448 => return None,
     })
 }
 
@@ -54,7 +56,7 @@ fn seed_prefix(scheme: Scheme) -> [u8; 22] {
         Scheme::MlKem1024 => (0x04, 0x03),
         Scheme::MlDsa44 => (0x03, 0x11),
         Scheme::MlDsa65 => (0x03, 0x12),
-        Scheme::MlDsa87 | Scheme::Ed25519 | Scheme::X25519 | Scheme::SlhDsa(_) => (0x03, 0x13),
+        Scheme::MlDsa87 | Scheme::Ed25519 | Scheme::X25519 | Scheme::Ed448 | Scheme::X448 | Scheme::SlhDsa(_) => (0x03, 0x13),
     };
     let seed = scheme.seed_bytes() as u8;
     [
@@ -71,6 +73,9 @@ impl RawKey {
             return Err(BackendError);
         }
         let key = match scheme {
+            Scheme::Ed448 | Scheme::X448 => {
+                return Curve448Key::from_private(scheme, seed).map(Self::of_curve448);
+            }
             Scheme::SlhDsa(set) => {
                 return Ok(Self::of_slh_dsa(scheme, SlhDsaKey::from_private(set, seed)?));
             }
@@ -109,8 +114,12 @@ impl RawKey {
     /// The place of a stored key, if this build lacks its scheme. Such a key must still be listed, masked again and
     /// restored, so that another build can use it later.
     pub(crate) fn left_out(scheme: Scheme) -> Option<Self> {
-        (nid(scheme).is_none() && !scheme.is_slh_dsa())
+        (nid(scheme).is_none() && (scheme.is_ml_dsa() || scheme.is_ml_kem()))
             .then_some(Self { key: KeyBackend::Nobody, scheme })
+    }
+
+    pub(super) fn of_curve448(key: Curve448Key) -> Self {
+        Self { scheme: key.scheme, key: KeyBackend::Curve448(key) }
     }
 
     /// A key of SLH-DSA.
@@ -122,14 +131,16 @@ impl RawKey {
     pub(crate) fn slh_dsa(&self) -> Option<&SlhDsaKey> {
         match &self.key {
             KeyBackend::SlhDsa(key) => Some(key),
-            KeyBackend::AwsLc(_) | KeyBackend::Nobody => None,
+            KeyBackend::AwsLc(_) | KeyBackend::Curve448(_) | KeyBackend::Nobody => None,
         }
     }
 
     fn aws_lc(&self) -> Result<*mut sys::EVP_PKEY, BackendError> {
         match &self.key {
             KeyBackend::AwsLc(key) => Ok(key.as_ptr()),
-            KeyBackend::SlhDsa(_) | KeyBackend::Nobody => Err(BackendError),
+            KeyBackend::SlhDsa(_) | KeyBackend::Curve448(_) | KeyBackend::Nobody => {
+                Err(BackendError)
+            }
         }
     }
 
@@ -140,6 +151,9 @@ impl RawKey {
         }
         if let Scheme::SlhDsa(set) = scheme {
             return Ok(Self::of_slh_dsa(scheme, SlhDsaKey::from_public(set, public)?));
+        }
+        if matches!(scheme, Scheme::Ed448 | Scheme::X448) {
+            return Curve448Key::from_public(scheme, public).map(Self::of_curve448);
         }
         let nid = nid(scheme).ok_or(BackendError)?;
         let (start, length) = (public.as_ptr(), public.len());
@@ -178,6 +192,9 @@ impl RawKey {
 
     /// The public key.
     pub(crate) fn public(&self) -> Result<Vec<u8>, BackendError> {
+        if let KeyBackend::Curve448(key) = &self.key {
+            return Ok(key.public.clone());
+        }
         if let Some(key) = self.slh_dsa() {
             return Ok(key.public().to_vec());
         }
@@ -195,6 +212,9 @@ impl RawKey {
 
     /// The seed of a private key that was parsed; a failure if it came without one.
     pub(crate) fn seed(&self) -> Result<SecretBytes, BackendError> {
+        if let KeyBackend::Curve448(key) = &self.key {
+            return key.private().map(SecretBytes::copied);
+        }
         if let Some(key) = self.slh_dsa() {
             return key.private();
         }
@@ -232,6 +252,9 @@ impl RawKey {
 
     /// PKCS#8 of a private key: its seed.
     pub(crate) fn to_pkcs8(&self) -> Result<SecretBytes, BackendError> {
+        if let KeyBackend::Curve448(key) = &self.key {
+            return key.to_pkcs8();
+        }
         if let Some(key) = self.slh_dsa() {
             return key.to_pkcs8();
         }
@@ -241,6 +264,9 @@ impl RawKey {
 
     /// SubjectPublicKeyInfo.
     pub(crate) fn to_spki(&self) -> Result<Vec<u8>, BackendError> {
+        if let KeyBackend::Curve448(key) = &self.key {
+            return Ok(key.to_spki());
+        }
         if let Some(key) = self.slh_dsa() {
             return Ok(key.to_spki());
         }

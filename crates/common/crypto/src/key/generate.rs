@@ -3,13 +3,10 @@
 use cryptoki_sys as ck;
 
 use super::secret::set_des_parity;
-use super::{EcPrivate, Key, RsaPrivate, SchemePrivate, SecretKey, trim};
+use super::{EcPrivate, Key, KeyRange, RsaPrivate, SchemePrivate, SecretKey, trim};
 use crate::backend::ec::EcKey;
 use crate::backend::rsa::RsaKey;
-use crate::mechanism::{
-    GENERIC_SECRET_BYTES_MAX_TOKEN, RSA_BITS_MAX, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN,
-    RSA_BITS_STEP_TOKEN,
-};
+use crate::mechanism::{GENERIC_SECRET_BYTES_MAX_TOKEN, RSA_BITS_MIN, RSA_BITS_STEP_TOKEN};
 use crate::{Curve, Error, MechanismKind, Scheme, SecretBytes, random, self_test};
 
 /// 65537, the public exponent that everybody uses.
@@ -24,7 +21,7 @@ pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
     self_test::before_kind(MechanismKind::GenerateGeneric, None)?;
     let mut bytes = SecretBytes::zeroed(length);
     random(bytes.as_mut_bytes())?;
-    if matches!(key_type, ck::CKK_DES2 | ck::CKK_DES3) {
+    if matches!(key_type, ck::CKK_DES | ck::CKK_DES2 | ck::CKK_DES3) {
         set_des_parity(bytes.as_mut_bytes());
     }
     SecretKey::new(key_type, bytes).map(Key::Secret)
@@ -41,9 +38,11 @@ pub fn generate_secret(key_type: u64, length: usize) -> Result<Key, Error> {
 /// generator with X9.31's auxiliary primes (FIPS 186-5, A.1.6), so both use its FIPS generator of
 /// probable primes (A.1.3) with the pairwise consistency test.
 pub fn generate_rsa(bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
-    if !(RSA_BITS_MIN_TOKEN..=RSA_BITS_MAX).contains(&bits)
-        || !bits.is_multiple_of(RSA_BITS_STEP_TOKEN)
-    {
+    rsa(KeyRange::Standard, bits, public_exponent)
+}
+
+pub(super) fn rsa(range: KeyRange, bits: u32, public_exponent: &[u8]) -> Result<Key, Error> {
+    if !range.rsa_bits().contains(&bits) || !bits.is_multiple_of(RSA_BITS_STEP_TOKEN) {
         return Err(Error::KeySize);
     }
     self_test::before_kind(MechanismKind::GenerateRsa, None)?;

@@ -3,8 +3,11 @@
 //! Key material comes in and goes out through the constructors and [`Key::to_stored`] here; operations with keys are in
 //! the crate's `sign`, `cipher` and `wrap` modules.
 
+mod custom_ec;
 mod ec;
+mod finite_field;
 mod generate;
+mod range;
 mod rsa;
 pub(crate) mod scheme;
 mod secret;
@@ -12,13 +15,15 @@ mod secret;
 use cryptoki_sys as ck;
 
 pub use ec::{EcPrivate, EcPublic};
+pub use finite_field::{DomainParameters, FiniteFieldKey};
 pub use generate::{generate_ec, generate_rsa, generate_scheme, generate_secret};
+pub use range::KeyRange;
 pub use rsa::{RsaImport, RsaParts, RsaPrivate, RsaPublic};
 pub use scheme::{SchemePrivate, SchemePublic};
 pub use secret::{SecretKey, fixed_length};
 
-use crate::backend::pkey::{self, AnyKey};
 use crate::backend::rsa::RsaKey;
+use crate::backend::{BackendError, pkey};
 use crate::{Curve, Error, Hash, Scheme, SecretBytes};
 
 /// A parsed key. No Debug, Clone or comparison: share it in an `Arc`.
@@ -37,6 +42,8 @@ pub enum Key {
     SchemePrivate(SchemePrivate),
     /// A public key of another scheme.
     SchemePublic(SchemePublic),
+    /// A private or public key of DSA or Diffie-Hellman.
+    FiniteField(FiniteFieldKey),
 }
 
 /// A key's type without its material, as [`Key::from_stored`] needs it.
@@ -56,13 +63,19 @@ pub enum KeyKind {
     SchemePrivate(Scheme),
     /// A public key of this scheme.
     SchemePublic(Scheme),
+    /// A private key of type `CKK_DSA` or `CKK_DH`.
+    FiniteFieldPrivate(u64),
+    /// A public key of one of these types.
+    FiniteFieldPublic(u64),
 }
 
 impl KeyKind {
     /// `CKK_…`.
     pub fn key_type(self) -> u64 {
         match self {
-            Self::Secret(key_type) => key_type,
+            Self::Secret(key_type)
+            | Self::FiniteFieldPrivate(key_type)
+            | Self::FiniteFieldPublic(key_type) => key_type,
             Self::RsaPrivate | Self::RsaPublic => ck::CKK_RSA,
             Self::EcPrivate(_) | Self::EcPublic(_) => ck::CKK_EC,
             Self::SchemePrivate(scheme) | Self::SchemePublic(scheme) => scheme.key_type(),
@@ -73,8 +86,14 @@ impl KeyKind {
     pub fn class(self) -> u64 {
         match self {
             Self::Secret(_) => ck::CKO_SECRET_KEY,
-            Self::RsaPrivate | Self::EcPrivate(_) | Self::SchemePrivate(_) => ck::CKO_PRIVATE_KEY,
-            Self::RsaPublic | Self::EcPublic(_) | Self::SchemePublic(_) => ck::CKO_PUBLIC_KEY,
+            Self::RsaPrivate
+            | Self::EcPrivate(_)
+            | Self::SchemePrivate(_)
+            | Self::FiniteFieldPrivate(_) => ck::CKO_PRIVATE_KEY,
+            Self::RsaPublic
+            | Self::EcPublic(_)
+            | Self::SchemePublic(_)
+            | Self::FiniteFieldPublic(_) => ck::CKO_PUBLIC_KEY,
         }
     }
 }
@@ -88,12 +107,12 @@ impl Key {
 
     /// An RSA private key from its numbers; see [`RsaImport`] for what is checked.
     pub fn from_rsa_private_parts(parts: &RsaImport<'_>) -> Result<Self, Error> {
-        RsaPrivate::import(parts).map(Self::RsaPrivate)
+        KeyRange::Standard.rsa_private(parts)
     }
 
     /// An RSA public key from its modulus (1024 to 4096 bits) and exponent (odd, from 3 to 33 bits), big-endian.
     pub fn from_rsa_public(modulus: &[u8], public_exponent: &[u8]) -> Result<Self, Error> {
-        RsaPublic::import(modulus, public_exponent).map(Self::RsaPublic)
+        KeyRange::Standard.rsa_public(modulus, public_exponent)
     }
 
     /// An EC private key from its scalar, big-endian, from 1 to the curve's order less 1.
@@ -128,6 +147,7 @@ impl Key {
             Self::EcPublic(key) => KeyKind::EcPublic(key.curve()),
             Self::SchemePrivate(key) => KeyKind::SchemePrivate(key.scheme()),
             Self::SchemePublic(key) => KeyKind::SchemePublic(key.scheme()),
+            Self::FiniteField(key) => key.kind(),
         }
     }
 
@@ -142,6 +162,7 @@ impl Key {
             Self::EcPublic(key) => key.curve().bits(),
             Self::SchemePrivate(key) => 8 * key.public().len() as u32,
             Self::SchemePublic(key) => 8 * key.public().len() as u32,
+            Self::FiniteField(key) => key.domain().bits(),
         }
     }
 
@@ -160,13 +181,14 @@ impl Key {
             Self::SchemePrivate(key) if key.public().is_empty() => return None,
             Self::SchemePrivate(key) => Ok(key.public().to_vec()),
             Self::SchemePublic(key) => Ok(key.public().to_vec()),
+            Self::FiniteField(key) => Ok(key.public.clone()),
         };
         Hash::Sha1.digest_on_stack(&bytes.ok()?).as_bytes().first_chunk().copied()
     }
 
     /// The form in which it is kept, sealed: the raw bytes of a secret, PKCS#1 DER of an RSA key,
     /// the scalar of an EC private key, the uncompressed point of an EC public one, the seed and the
-    /// public bytes of other schemes' keys.
+    /// public bytes of other schemes' keys, PKCS#8 and SubjectPublicKeyInfo of DSA and Diffie-Hellman.
     pub fn to_stored(&self) -> SecretBytes {
         let stored = match self {
             Self::Secret(key) => Ok(SecretBytes::copied(key.bytes().as_bytes())),
@@ -176,12 +198,15 @@ impl Key {
             Self::EcPublic(key) => key.backend().point().map(SecretBytes::new),
             Self::SchemePrivate(key) => Ok(SecretBytes::copied(key.seed().as_bytes())),
             Self::SchemePublic(key) => Ok(SecretBytes::copied(key.public())),
+            Self::FiniteField(key) => {
+                key.to_pkcs8().or_else(|| key.to_spki().map(SecretBytes::new)).ok_or(BackendError)
+            }
         };
         // Each constructor made sure that the numbers are there and fit.
         stored.expect("writing a parsed key: out of memory")
     }
 
-    /// The key that [`Key::to_stored`] wrote. Everything is checked again except SLH-DSA's root.
+    /// The key that [`Key::to_stored`] wrote, of any [`KeyRange`]. Everything is checked again except SLH-DSA's root.
     pub fn from_stored(kind: KeyKind, bytes: &[u8]) -> Result<Self, Error> {
         match kind {
             KeyKind::Secret(key_type) => {
@@ -197,6 +222,11 @@ impl Key {
             KeyKind::SchemePublic(scheme) => {
                 SchemePublic::kept(scheme, bytes).map(Self::SchemePublic)
             }
+            KeyKind::FiniteFieldPrivate(_) | KeyKind::FiniteFieldPublic(_) => {
+                let key =
+                    finite_field::from_pkcs8(bytes).or_else(|| finite_field::from_spki(bytes));
+                key.filter(|key| key.kind() == kind).ok_or(Error::KeyInvalid)
+            }
         }
     }
 
@@ -205,8 +235,13 @@ impl Key {
     pub fn to_pkcs8(&self) -> Result<SecretBytes, Error> {
         match self {
             Self::RsaPrivate(key) => pkey::rsa_to_pkcs8(key.backend()),
+            Self::EcPrivate(key) if matches!(key.curve(), Curve::Custom(_)) => {
+                custom_ec::to_pkcs8(key.curve(), self.to_stored().as_bytes())
+                    .map_err(|_| BackendError)
+            }
             Self::EcPrivate(key) => pkey::ec_to_pkcs8(key.backend()),
             Self::SchemePrivate(key) => key.backend().to_pkcs8(),
+            Self::FiniteField(key) => return key.to_pkcs8().ok_or(Error::KeyType),
             _ => return Err(Error::KeyType),
         }
         .map_err(Error::backend("writing PKCS#8"))
@@ -215,16 +250,17 @@ impl Key {
     /// A private key from PKCS#8 DER, all of which must be the key. An RSA key without its primes
     /// is completed; a curve or algorithm that isn't offered is [`Error::KeyInvalid`].
     pub fn from_pkcs8(der: &[u8]) -> Result<Self, Error> {
-        match pkey::from_pkcs8(der).map_err(|_| Error::KeyInvalid)? {
-            AnyKey::Rsa(key) => RsaPrivate::checked(key).map(Self::RsaPrivate),
-            AnyKey::Ec(key) => EcPrivate::checked(key).map(Self::EcPrivate),
-            AnyKey::Raw(key) => SchemePrivate::checked(key).map(Self::SchemePrivate),
-        }
+        KeyRange::Standard.parse_pkcs8(der)
     }
 
     /// The public key as SubjectPublicKeyInfo DER (CKA_PUBLIC_KEY_INFO, `openssl -pubin`), of
     /// either half of a pair; `None` for secret keys.
     pub fn to_spki(&self) -> Option<Vec<u8>> {
+        if let KeyKind::EcPrivate(curve) | KeyKind::EcPublic(curve) = self.kind()
+            && matches!(curve, Curve::Custom(_))
+        {
+            return custom_ec::to_spki(curve, &self.ec_point()?).ok();
+        }
         match self {
             Self::Secret(_) => return None,
             Self::RsaPrivate(key) => pkey::rsa_to_spki(key.backend()),
@@ -233,17 +269,14 @@ impl Key {
             Self::EcPublic(key) => pkey::ec_to_spki(key.backend()),
             Self::SchemePrivate(key) => key.backend().to_spki(),
             Self::SchemePublic(key) => key.backend().to_spki(),
+            Self::FiniteField(key) => return key.to_spki(),
         }
         .ok()
     }
 
     /// A public key from SubjectPublicKeyInfo DER, all of which must be the key.
     pub fn from_spki(der: &[u8]) -> Result<Self, Error> {
-        match pkey::from_spki(der).map_err(|_| Error::KeyInvalid)? {
-            AnyKey::Rsa(key) => RsaPublic::checked(key).map(Self::RsaPublic),
-            AnyKey::Ec(key) => Ok(Self::EcPublic(EcPublic::adopt(key))),
-            AnyKey::Raw(key) => SchemePublic::checked(key).map(Self::SchemePublic),
-        }
+        KeyRange::Standard.parse_spki(der)
     }
 
     /// The public half of a pair, from either half; `None` for secret keys.
@@ -261,6 +294,7 @@ impl Key {
             }
             Self::SchemePrivate(key) => Self::from_scheme_public(key.scheme(), key.public()).ok(),
             Self::SchemePublic(key) => Self::from_scheme_public(key.scheme(), key.public()).ok(),
+            Self::FiniteField(key) => key.domain().clone().public_key(&key.public).ok(),
         }
     }
 
@@ -326,6 +360,12 @@ impl Key {
             _ => None,
         }
     }
+}
+
+/// The size of a big-endian number.
+pub fn bit_length(number: &[u8]) -> usize {
+    let number = trim(number);
+    number.first().map_or(0, |first| 8 * number.len() - first.leading_zeros() as usize)
 }
 
 /// A big-endian number without its leading zeros.

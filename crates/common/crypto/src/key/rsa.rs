@@ -2,11 +2,10 @@
 
 use std::sync::OnceLock;
 
-use super::trim;
+use super::{KeyRange, bit_length, trim};
 use crate::backend::bn;
 use crate::backend::rsa::{RsaComponent, RsaKey};
 use crate::backend::rsa_import::{self, RsaComponents};
-use crate::mechanism::{RSA_BITS_MAX, RSA_BITS_MIN_TOKEN};
 use crate::{Error, SecretBytes, pkcs1};
 
 /// An RSA private key, with the primes and CRT numbers that make it fast.
@@ -22,7 +21,7 @@ pub struct RsaPublic(RsaKey);
 /// The numbers of an RSA private key to import (C_CreateObject), big-endian; leading zeros don't
 /// matter.
 ///
-/// Refused with [`Error::KeySize`]: a modulus that isn't of 1024 to 4096 bits. Refused with [`Error::KeyInvalid`]: a
+/// Refused with [`Error::KeySize`]: a modulus that is outside the [`KeyRange`]. Refused with [`Error::KeyInvalid`]: a
 /// public exponent that is even, 1, or above 33 bits, and numbers that don't belong together. The primes are recovered
 /// if they are missing, the CRT numbers computed; one of a pair or triple alone counts as missing.
 pub struct RsaImport<'a> {
@@ -61,12 +60,8 @@ pub struct RsaParts {
 }
 
 /// Checks the public numbers of a key to import, before anything is computed with them.
-fn check_public(modulus: &[u8], public_exponent: &[u8]) -> Result<(), Error> {
-    let bits = match modulus.first() {
-        None => 0,
-        Some(first) => 8 * modulus.len() - first.leading_zeros() as usize,
-    };
-    if !(RSA_BITS_MIN_TOKEN as usize..=RSA_BITS_MAX as usize).contains(&bits) {
+fn check_public(range: KeyRange, modulus: &[u8], public_exponent: &[u8]) -> Result<(), Error> {
+    if !u32::try_from(bit_length(modulus)).is_ok_and(|bits| range.rsa_bits().contains(&bits)) {
         return Err(Error::KeySize);
     }
     let odd = |number: &[u8]| number.last().is_some_and(|last| last & 1 == 1);
@@ -83,9 +78,9 @@ fn check_public(modulus: &[u8], public_exponent: &[u8]) -> Result<(), Error> {
 }
 
 /// Checks a key that the backend parsed.
-fn check_parsed(key: &RsaKey) -> Result<(), Error> {
+fn check_parsed(range: KeyRange, key: &RsaKey) -> Result<(), Error> {
     let read = Error::backend("reading an RSA key");
-    check_public(&key.modulus().map_err(&read)?, &key.public_exponent().map_err(&read)?)
+    check_public(range, &key.modulus().map_err(&read)?, &key.public_exponent().map_err(&read)?)
 }
 
 impl RsaPrivate {
@@ -107,9 +102,9 @@ impl RsaPrivate {
         Ok(self.rejection_secret.get_or_init(|| secret))
     }
 
-    pub(super) fn import(parts: &RsaImport<'_>) -> Result<Self, Error> {
+    pub(super) fn import(range: KeyRange, parts: &RsaImport<'_>) -> Result<Self, Error> {
         let (modulus, public_exponent) = (trim(parts.modulus), trim(parts.public_exponent));
-        check_public(modulus, public_exponent)?;
+        check_public(range, modulus, public_exponent)?;
         let bounded = |number| {
             let number = trim(number);
             if number.is_empty() || number.len() > modulus.len() {
@@ -140,30 +135,36 @@ impl RsaPrivate {
     }
 
     pub(super) fn from_der(der: &[u8]) -> Result<Self, Error> {
-        Self::checked(RsaKey::from_private_der(der).map_err(|_| Error::KeyInvalid)?)
+        Self::checked(
+            KeyRange::SoftHsm2,
+            RsaKey::from_private_der(der).map_err(|_| Error::KeyInvalid)?,
+        )
     }
 
     /// Accepts a key that the backend parsed, completing it if it came without primes.
-    pub(super) fn checked(key: RsaKey) -> Result<Self, Error> {
-        check_parsed(&key)?;
+    pub(super) fn checked(range: KeyRange, key: RsaKey) -> Result<Self, Error> {
+        check_parsed(range, &key)?;
         let complete = key.part(RsaComponent::Coefficient).is_ok_and(|number| !number.is_empty());
         if complete {
             return Ok(Self::adopt(key));
         }
         let read = Error::backend("reading an RSA key");
-        Self::import(&RsaImport {
-            modulus: &key.modulus().map_err(&read)?,
-            public_exponent: &key.public_exponent().map_err(&read)?,
-            private_exponent: key
-                .part(RsaComponent::PrivateExponent)
-                .map_err(|_| Error::KeyInvalid)?
-                .as_bytes(),
-            prime_1: None,
-            prime_2: None,
-            exponent_1: None,
-            exponent_2: None,
-            coefficient: None,
-        })
+        Self::import(
+            range,
+            &RsaImport {
+                modulus: &key.modulus().map_err(&read)?,
+                public_exponent: &key.public_exponent().map_err(&read)?,
+                private_exponent: key
+                    .part(RsaComponent::PrivateExponent)
+                    .map_err(|_| Error::KeyInvalid)?
+                    .as_bytes(),
+                prime_1: None,
+                prime_2: None,
+                exponent_1: None,
+                exponent_2: None,
+                coefficient: None,
+            },
+        )
     }
 
     pub(super) fn parts(&self) -> Result<RsaParts, Error> {
@@ -184,9 +185,13 @@ impl RsaPublic {
         &self.0
     }
 
-    pub(super) fn import(modulus: &[u8], public_exponent: &[u8]) -> Result<Self, Error> {
+    pub(super) fn import(
+        range: KeyRange,
+        modulus: &[u8],
+        public_exponent: &[u8],
+    ) -> Result<Self, Error> {
         let (modulus, public_exponent) = (trim(modulus), trim(public_exponent));
-        check_public(modulus, public_exponent)?;
+        check_public(range, modulus, public_exponent)?;
         let number = |bytes| bn::number(bytes).map_err(Error::backend("out of memory"));
         RsaKey::public(&number(modulus)?, &number(public_exponent)?)
             .map(Self)
@@ -194,12 +199,15 @@ impl RsaPublic {
     }
 
     pub(super) fn from_der(der: &[u8]) -> Result<Self, Error> {
-        Self::checked(RsaKey::from_public_der(der).map_err(|_| Error::KeyInvalid)?)
+        Self::checked(
+            KeyRange::SoftHsm2,
+            RsaKey::from_public_der(der).map_err(|_| Error::KeyInvalid)?,
+        )
     }
 
     /// Accepts a key that the backend parsed.
-    pub(super) fn checked(key: RsaKey) -> Result<Self, Error> {
-        check_parsed(&key)?;
+    pub(super) fn checked(range: KeyRange, key: RsaKey) -> Result<Self, Error> {
+        check_parsed(range, &key)?;
         Ok(Self(key))
     }
 }

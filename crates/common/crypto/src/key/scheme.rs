@@ -1,5 +1,6 @@
 //! Keys of a [`Scheme`].
 
+use crate::backend::curve448;
 use crate::backend::raw_key::{EddsaVariant, RawKey};
 use crate::backend::slh_dsa::{SlhDsaInput, SlhDsaKey};
 use crate::{Error, Scheme, SecretBytes, random};
@@ -57,6 +58,11 @@ impl SchemePrivate {
                 let signature = message.sign(key.seed().as_bytes(), &key.public);
                 signature.and_then(|s| message.verify(&public.public, &s)).map_err(failed)?;
             }
+            Scheme::Ed448 => curve448::sign(key.seed().as_bytes(), &[], b"pairwise")
+                .and_then(|s| curve448::verify(&public.public, &[], b"pairwise", &s))
+                .map_err(failed)?,
+            // The library has one function, which has just computed the public value.
+            Scheme::X448 => {}
             // Its public value is the private one times the base point; another function checks it.
             Scheme::X25519 => {
                 let mut one = [0; 32];

@@ -94,7 +94,7 @@ impl SecretKey {
     }
 
     pub(super) fn check_value(&self) -> Option<[u8; 3]> {
-        if let Ok(key) = self.of_type(ck::CKK_DES3) {
+        if let Ok(key) = self.of_type(ck::CKK_DES3).or(self.of_type(ck::CKK_DES)) {
             let block =
                 run(CipherMode::Des3Ecb, Direction::Encrypt, key, &[], &[0; 8], false).ok()?;
             return block.as_bytes().first_chunk().copied();
@@ -107,6 +107,7 @@ impl SecretKey {
 /// The length in bytes of keys whose type has only one.
 pub fn fixed_length(key_type: u64) -> Option<usize> {
     match key_type {
+        ck::CKK_DES => Some(8),
         ck::CKK_DES2 => Some(16),
         ck::CKK_DES3 => Some(24),
         ck::CKK_CHACHA20 => Some(32),

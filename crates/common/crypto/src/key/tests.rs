@@ -121,6 +121,9 @@ fn each_kind_of_key_comes_back_from_its_stored_form() {
         assert_eq!(back.ec_point(), key.ec_point());
         assert_eq!(back.rsa_modulus(), key.rsa_modulus());
         match key.kind() {
+            KeyKind::FiniteFieldPrivate(_) | KeyKind::FiniteFieldPublic(_) => {
+                unreachable!("not in the standard range")
+            }
             KeyKind::RsaPrivate | KeyKind::EcPrivate(_) => {
                 works(&back);
                 let pkcs8 = key.to_pkcs8().expect("a private key");

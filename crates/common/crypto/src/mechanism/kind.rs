@@ -6,7 +6,7 @@
 
 use cryptoki_sys as ck;
 
-use super::{GENERIC_SECRET_BYTES_MAX, RSA_BITS_MAX, RSA_BITS_MIN};
+use super::{GENERIC_SECRET_BYTES_MAX, PRIME_BITS_MAX, PRIME_BITS_MIN, RSA_BITS_MAX, RSA_BITS_MIN};
 use crate::bip32::{CKK_BIP32, SEED_BYTES_MAX, SEED_BYTES_MIN};
 
 /// The implementation that a mechanism selects.
@@ -133,6 +133,20 @@ pub enum MechanismKind {
     Bip32Master,
     /// [`crate::bip32::descendant`].
     Bip32Child,
+    /// DES in CBC mode with PKCS#7 padding. Its other modes share triple-DES's kinds.
+    DesCbcPad,
+    /// Data that the caller gives, encrypted by DES or triple-DES in ECB mode.
+    DesEcbData,
+    /// The same in CBC mode.
+    DesCbcData,
+    /// [`crate::DomainParameters::generate`].
+    GenerateParameters,
+    /// [`crate::DomainParameters::generate_key`].
+    GenerateFiniteField,
+    /// DSA (FIPS 186-4), signatures as r || s. Without a hash: the data is the hash.
+    Dsa,
+    /// Diffie-Hellman (PKCS #3).
+    Dh,
 }
 
 /// The keys of a kind: their type, and their sizes in the unit that PKCS#11 gives the mechanism.
@@ -151,6 +165,7 @@ const fn keys(key_type: u64, min: u64, max: u64) -> KeyConstraints {
 }
 
 const RSA: KeyConstraints = keys(ck::CKK_RSA, RSA_BITS_MIN as u64, RSA_BITS_MAX as u64);
+const DSA: KeyConstraints = keys(ck::CKK_DSA, PRIME_BITS_MIN, PRIME_BITS_MAX);
 const EC: KeyConstraints = keys(ck::CKK_EC, 224, 521);
 const SECP256K1: KeyConstraints = keys(ck::CKK_EC, 256, 256);
 const BIP32: KeyConstraints = keys(CKK_BIP32, 256, 256);
@@ -203,6 +218,8 @@ pub enum ParameterForm {
     Hkdf,
     /// CK_PKCS5_PBKD2_PARAMS2.
     Pbkdf2,
+    /// The other side's Diffie-Hellman public value.
+    PublicValue,
     /// CK_ECDH1_DERIVE_PARAMS.
     Ecdh,
     /// CK_KEY_DERIVATION_STRING_DATA, or CK_AES_CBC_ENCRYPT_DATA_PARAMS if there is an IV: data to encrypt.
@@ -277,6 +294,8 @@ pub enum MechanismFamily {
     ChaCha20,
     /// Triple-DES.
     Des3,
+    /// Kinds that only [`super::SOFTHSM2_MECHANISMS`] have.
+    SoftHsm2,
 }
 
 impl MechanismFamily {
@@ -296,6 +315,7 @@ impl MechanismFamily {
         (Self::AesKeyWrap, "AES key wrap"),
         (Self::ChaCha20, "ChaCha20"),
         (Self::Des3, "Triple-DES"),
+        (Self::SoftHsm2, "Only in personality `softhsm2`"),
     ];
 }
 
@@ -364,10 +384,10 @@ impl MechanismKind {
             Self::Bip32Child => facts(MechanismFamily::Wallets, BIP32, ParameterForm::Bip32, Whole, ""),
             Self::GenerateEdwards => facts(MechanismFamily::Generation, EDWARDS, ParameterForm::None, Whole,
                 "CKM_EC_EDWARDS_KEY_PAIR_GEN: CKA_EC_PARAMS names Ed25519, by object identifier or as `edwards25519`. \
-                 Ed448 is not supported: the backend lacks it."),
+                 Ed448 is only in personality `softhsm2`."),
             Self::GenerateMontgomery => facts(MechanismFamily::Generation, MONTGOMERY, ParameterForm::None, Whole,
                 "CKM_EC_MONTGOMERY_KEY_PAIR_GEN: CKA_EC_PARAMS names X25519, by object identifier or as \
-                 `curve25519`. X448 is not supported: the backend lacks it."),
+                 `curve25519`. X448 is only in personality `softhsm2`."),
             Self::GenerateMlDsa => facts(MechanismFamily::Generation, ML_DSA, ParameterForm::None, Whole,
                 "CKM_ML_DSA_KEY_PAIR_GEN and CKM_ML_KEM_KEY_PAIR_GEN: put CKA_PARAMETER_SET in the public key's \
                  template. Sizes are of the public key, in bytes. A private key is kept as its seed (CKA_SEED)."),
@@ -474,6 +494,11 @@ impl MechanismKind {
                 "Triple-DES is for legacy data: FIPS mode decrypts with it and does nothing else. Adjacent subkeys must differ. Existing two-key keys (CKK_DES2) work too."),
             Self::Des3Cbc => facts(MechanismFamily::Des3, DES3, ParameterForm::Iv(8), Chained(8), ""),
             Self::Des3CbcPad => facts(MechanismFamily::Des3, DES3, ParameterForm::Iv(8), Padded(8, ck::CKM_DES3_CBC), ""),
+            Self::DesCbcPad => facts(MechanismFamily::SoftHsm2, DES3, ParameterForm::Iv(8), Padded(8, ck::CKM_DES_CBC), ""),
+            Self::DesEcbData => facts(MechanismFamily::SoftHsm2, DES3, ParameterForm::EncryptData { iv: false }, Whole, ""),
+            Self::DesCbcData => facts(MechanismFamily::SoftHsm2, DES3, ParameterForm::EncryptData { iv: true }, Whole, ""),
+            Self::GenerateParameters | Self::GenerateFiniteField | Self::Dsa => facts(MechanismFamily::SoftHsm2, DSA, ParameterForm::None, Whole, ""),
+            Self::Dh => facts(MechanismFamily::SoftHsm2, DSA, ParameterForm::PublicValue, Whole, ""),
             Self::AesKeyWrap => facts(MechanismFamily::AesKeyWrap, AES, ParameterForm::KeyWrapIv, Whole,
                 "CKM_AES_KEY_WRAP (RFC 3394): the wrapped key must have whole blocks of 8 bytes. Key wrap works on keys only: a key \
                  that could also C_Decrypt would reveal the keys that it wrapped."),

@@ -5,6 +5,7 @@
 
 mod chain;
 mod kind;
+mod softhsm2;
 
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -19,6 +20,7 @@ pub use chain::ChainingState;
 pub use kind::{
     Chunking, KeyConstraints, MechanismFamily, MechanismKind, MechanismProperties, ParameterForm,
 };
+pub use softhsm2::{PRIME_BITS_MAX, PRIME_BITS_MIN, SOFTHSM2_MECHANISMS, find_for_softhsm2};
 
 // AWS CloudHSM's own numbers, as its public header `cloudhsm_pkcs11_vendor_defs.h` names them.
 // The wire crate's `vendor` module has the same ones for everybody else: this crate depends on
@@ -71,8 +73,9 @@ pub struct Mechanism {
     pub weak: bool,
     /// The `flags` that it has only where [`Self::weak`] mechanisms are offered.
     pub weak_flags: u64,
-    /// Whether CKM_AES_GCM takes tags below 96 bits. It is false in the table; personality `softhsm2` sets it in a copy.
-    pub takes_short_tags: bool,
+    /// Whether it takes GCM tags below 96 bits, derives keys of any length, and takes a two-key triple-DES key for CMAC.
+    /// It is false in the table; personality `softhsm2` sets it in a copy.
+    pub is_lenient: bool,
     /// Smallest key, in the unit that PKCS#11 gives the mechanism: bits for RSA, EC and generic
     /// secret generation, bytes for AES and HMAC, 0 for digests.
     pub min_size: u64,
@@ -93,6 +96,7 @@ impl Mechanism {
     /// Whether it works with keys of the type `CKK_…`. A key for one HMAC (`CKK_SHA256_HMAC`) is for
     /// no other.
     pub fn takes(&self, key_type: u64) -> bool {
+        let is_two_key = self.key_type == Some(ck::CKK_DES3) && key_type == ck::CKK_DES2;
         self.key_type == Some(key_type)
             || match self.kind {
                 // CloudHSM's Ed25519 keys are of this type.
@@ -107,9 +111,12 @@ impl Mechanism {
                 | MechanismKind::Shake128Derive
                 | MechanismKind::Shake256Derive => key_type == ck::CKK_AES,
                 MechanismKind::Hkdf => key_type == ck::CKK_HKDF,
-                MechanismKind::Des3Ecb | MechanismKind::Des3Cbc | MechanismKind::Des3CbcPad => {
-                    key_type == ck::CKK_DES2
-                }
+                MechanismKind::Des3Ecb
+                | MechanismKind::Des3Cbc
+                | MechanismKind::Des3CbcPad
+                | MechanismKind::DesEcbData
+                | MechanismKind::DesCbcData => is_two_key,
+                MechanismKind::Cmac => self.is_lenient && is_two_key,
                 kind => {
                     kind.is_mac() && self.hash.is_some_and(|hash| hash.hmac_key_type() == key_type)
                 }
@@ -124,6 +131,11 @@ impl Mechanism {
             }
             kind => kind.facts().parameter,
         }
+    }
+
+    /// The block of its cipher, in bytes.
+    pub fn block_bytes(&self) -> usize {
+        if matches!(self.key_type, Some(ck::CKK_DES | ck::CKK_DES3)) { 8 } else { 16 }
     }
 
     /// Whether it derives readable data instead of a key.
@@ -200,7 +212,7 @@ impl std::hash::Hasher for NumberHasher {
 
 /// Smallest RSA modulus of CloudHSM, and in FIPS mode, in bits.
 pub const RSA_BITS_MIN: u32 = 2048;
-/// Smallest RSA modulus of all, in bits: too short for anything new. Generic programs' tests use it. Likewise
+/// Smallest RSA modulus of a token, in bits: too short for anything new. Generic programs' tests use it. Likewise
 /// they make keys with a public exponent of 3.
 pub const RSA_BITS_MIN_TOKEN: u32 = 1024;
 /// Largest RSA modulus that is generated or imported, in bits.
@@ -241,7 +253,7 @@ const fn line(number: u64, name: &'static str, kind: MechanismKind, flags: u64) 
         not_fips: 0,
         weak: false,
         weak_flags: 0,
-        takes_short_tags: false,
+        is_lenient: false,
         min_size: min,
         max_size: max,
         hash: None,

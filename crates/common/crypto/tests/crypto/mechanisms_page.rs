@@ -8,20 +8,21 @@ use std::path::Path;
 
 use cryptoki_sys::*;
 use strongroom_crypto::Hash;
-use strongroom_crypto::mechanism::{MECHANISMS, Mechanism, MechanismFamily};
+use strongroom_crypto::mechanism::{MECHANISMS, Mechanism, MechanismFamily, SOFTHSM2_MECHANISMS};
 
 const HEAD: &str = "\
 # Mechanisms
 
 <!-- Written by crates/common/crypto/tests/crypto/mechanisms_page.rs out of the one table of mechanisms. -->
 
-C_GetMechanismList shows these, in both personalities. Key sizes are in the unit of
+C_GetMechanismList shows these. Key sizes are in the unit of
 C_GetMechanismInfo: bits for RSA, EC, ChaCha20 and the generation of generic secrets, bytes for AES, DES3 and MACs.
 
-- Keys: RSA of 2,048 to 4,096 bits in steps of 256 (personalities `token` and `softhsm2`, for tests
-  of others: from 1,024); curves P-224, P-256, P-384, P-521, secp256k1, brainpoolP256r1, P384r1 and P512r1, Ed25519 and X25519; ML-DSA-44, 65
+- Keys: RSA of 2,048 to 4,096 bits in steps of 256 (personality `token`, for tests of others: from 1,024); curves P-224, P-256, P-384, P-521, secp256k1, brainpoolP256r1, P384r1 and P512r1, Ed25519 and X25519; ML-DSA-44, 65
   and 87; ML-KEM-512, 768 and 1024; SLH-DSA's twelve sets; AES of
   128, 192 and 256 bits; generic secrets of 1 to 800 bytes (personalities `token` and `softhsm2`: to 8,192).
+- Personality `softhsm2` also has RSA of 512 to 16,384 bits, 18 more prime curves, Ed448, X448, CKK_MD5_HMAC, and
+  [more mechanisms](#only-in-personality-softhsm2).
 - Brainpool curves use aws-lc's generic code: Montgomery arithmetic, and a fixed window whose table it reads in full. That is
   written to be constant-time, but we have not measured it. FIPS mode and the FIPS build don't have these curves.
 - [Wallets](../use/wallets.md) describes BIP-32 and Schnorr signatures. ECDSA signatures on secp256k1 have a low S.
@@ -34,6 +35,8 @@ C_GetMechanismInfo: bits for RSA, EC, ChaCha20 and the generation of generic sec
 
 const FOOT: &str = "
 ## Left out
+
+Personality `softhsm2` has [some of these](../develop/softhsm2.md#mechanisms-and-keys).
 
 | what | why |
 |---|---|
@@ -54,7 +57,7 @@ const FOOT: &str = "
 | TR-31 key blocks | PKCS#11 has no mechanism, and their users need certified payment HSMs |
 | ML-DSA without hedging (CKH_DETERMINISTIC_REQUIRED) | aws-lc has no such function, and a fault in a signature would reveal its key |
 | ML-DSA and ML-KEM private keys without their seed | the seed is what is kept and wrapped (RFC 9881 and 9935) |
-| RSA of less than 2,048 bits in personality `cloudhsm` and in FIPS mode, and anywhere of less than 1,024 | too short |
+| RSA of less than 2,048 bits in personality `cloudhsm` and in FIPS mode, and in `token` of less than 1,024 | too short |
 | public exponents below 65,537 for new RSA keys in personality `cloudhsm` and in FIPS mode | FIPS 186-5 (A.1.1); keys that come from elsewhere may have 3 |
 | CKM_RSA_9796, CKM_RSA_X9_31, CKM_RSA_PKCS_TPM_1_1 | CloudHSM has none, and nobody should begin with them |
 | DSA and Diffie-Hellman over integers, with the making of their parameters | withdrawn (FIPS 186-5) and on the way out (RFC 9325, 4.1); CloudHSM has none |
@@ -75,6 +78,8 @@ fn the_mechanisms_page_equals_the_table() {
         write!(text, "\n## {title}\n\n").expect("a string");
         text.push_str("| mechanism | number | key | size | functions |\n|---|---|---|---|---|\n");
         let rows = MECHANISMS.iter().filter(|row| row.kind.facts().family == *family);
+        let rows =
+            rows.chain(SOFTHSM2_MECHANISMS.iter().filter(|_| *family == MechanismFamily::SoftHsm2));
         for row in rows.clone() {
             writeln!(
                 text,
@@ -89,7 +94,8 @@ fn the_mechanisms_page_equals_the_table() {
         }
         text.push('\n');
         let mut told: Vec<&str> = Vec::new();
-        for row in rows {
+        // The kinds that DES and MD5 share have their notes in other sections.
+        for row in rows.filter(|row| row.kind.facts().family == *family) {
             let note = row.kind.facts().note;
             if !note.is_empty() && !told.contains(&note) {
                 told.push(note);
@@ -134,6 +140,9 @@ fn key_type(mechanism: &Mechanism) -> &'static str {
         Some(CKK_ML_KEM) => "ML-KEM",
         Some(CKK_AES) => "AES",
         Some(CKK_GENERIC_SECRET) => "generic secret",
+        Some(CKK_DSA) => "DSA",
+        Some(CKK_DH) => "DH",
+        Some(CKK_DES) => "DES",
         Some(CKK_DES2) => "DES2",
         Some(CKK_DES3) => "DES3",
         Some(CKK_CHACHA20) => "ChaCha20",

@@ -1,6 +1,7 @@
 //! User management, and the HSM's description.
 
 use cryptoki_sys::*;
+use strongroom_crypto::mechanism::{MECHANISMS, SOFTHSM2_MECHANISMS};
 use strongroom_vault::level::PASSWORDS_ROTATE;
 use strongroom_vault::quorum::SignerChange;
 use strongroom_vault::{
@@ -184,12 +185,16 @@ impl Connection {
         } else {
             CKF_SIGN_RECOVER | CKF_VERIFY_RECOVER
         };
-        let mechanisms = strongroom_crypto::mechanism::MECHANISMS
+        let is_softhsm2 = self.personality() == strongroom_vault::Personality::SoftHsm2;
+        let mechanisms = MECHANISMS
             .iter()
+            .chain(SOFTHSM2_MECHANISMS.iter().filter(|_| is_softhsm2))
             .map(|mechanism| MechanismReply {
                 kind: mechanism.number,
                 min_key_size: match mechanism.key_type {
                     Some(CKK_RSA) => self.rsa_bits_min().into(),
+                    // brainpoolP160r1. Schnorr signatures have one curve.
+                    Some(CKK_EC) if is_softhsm2 && mechanism.min_size < mechanism.max_size => 160,
                     _ => mechanism.min_size,
                 },
                 max_key_size: self.max_key_size(mechanism),

@@ -7,7 +7,9 @@ use cryptoki_sys::*;
 use der::asn1::AnyRef;
 use der::{Decode as _, Encode as _, SliceReader};
 use strongroom_crypto::mechanism::{GENERIC_SECRET_BYTES_MAX, GENERIC_SECRET_BYTES_MAX_TOKEN};
-use strongroom_crypto::{Hash, Key, KeyKind, Mechanism, MechanismKind, Scheme, SecretBytes};
+use strongroom_crypto::{
+    Hash, Key, KeyKind, KeyRange, Mechanism, MechanismKind, Scheme, SecretBytes,
+};
 use strongroom_vault::Personality;
 use strongroom_vault::attributes::Attribute;
 use strongroom_vault::level::TAKES_SOFTHSM2_KEYS;
@@ -30,6 +32,14 @@ pub(crate) const AES_BLOCK: usize = 16;
 impl Connection {
     /// A mechanism's largest key here, in the mechanism's unit.
     pub(crate) fn max_key_size(&self, mechanism: &Mechanism) -> u64 {
+        let range = key_range(self.personality());
+        match (mechanism.key_type, range) {
+            (Some(CKK_RSA), _) => return (*range.rsa_bits().end()).into(),
+            // SoftHSM2 counts the 57 bytes of an Ed448 key.
+            (Some(CKK_EC_EDWARDS), KeyRange::SoftHsm2) => return 456,
+            (Some(CKK_EC_MONTGOMERY), KeyRange::SoftHsm2) => return 448,
+            _ => {}
+        }
         // No other type of key has these limits.
         let (listed, here) =
             (GENERIC_SECRET_BYTES_MAX as u64, secret_bytes_max(self.personality()) as u64);
@@ -40,9 +50,9 @@ impl Connection {
         }
     }
 
-    /// A cipher as this personality has it: `softhsm2` takes GCM tags of any length.
-    pub(crate) fn cipher(&self, mechanism: &Mechanism) -> Mechanism {
-        Mechanism { takes_short_tags: self.personality() == Personality::SoftHsm2, ..*mechanism }
+    /// A mechanism as this personality has it: see [`Mechanism::is_lenient`].
+    pub(crate) fn adapted(&self, mechanism: &Mechanism) -> Mechanism {
+        Mechanism { is_lenient: self.personality() == Personality::SoftHsm2, ..*mechanism }
     }
 
     /// Takes an RSA key's empty CRT attributes for missing ones.
@@ -50,6 +60,33 @@ impl Connection {
         if self.personality().is_generic_token() {
             given.retain(|given| !(given.value.is_empty() && CRT_ATTRIBUTES.contains(&given.kind)));
         }
+    }
+
+    /// SoftHSM2 takes a private RSA key without its public exponent. The import's checks show whether the usual one fits.
+    pub(crate) fn assume_public_exponent(&self, given: &mut Vec<Attribute>) {
+        let has = |kind| given.iter().any(|given| given.kind == kind);
+        if self.personality() == Personality::SoftHsm2
+            && has(CKA_PRIVATE_EXPONENT)
+            && !has(CKA_PUBLIC_EXPONENT)
+        {
+            given.push(Attribute::new(CKA_PUBLIC_EXPONENT, [1, 0, 1]));
+        }
+    }
+
+    /// The empty CKA_CHECK_VALUE by which C_GenerateKey's template asks SoftHSM2 for a key without one.
+    pub(crate) fn empty_check_value(
+        &self,
+        given: &[Attribute],
+    ) -> Result<Option<Attribute>, Error> {
+        let is_softhsm2 = self.personality() == Personality::SoftHsm2;
+        let found = given.iter().find(|given| is_softhsm2 && given.kind == CKA_CHECK_VALUE);
+        if found.is_some_and(|found| !found.value.is_empty()) {
+            bail!(
+                CKR_ATTRIBUTE_VALUE_INVALID,
+                "a new key's CKA_CHECK_VALUE must be empty or absent"
+            );
+        }
+        Ok(found.cloned())
     }
 
     /// Takes an agreement's CKA_VALUE_LEN of 0 for the whole secret.
@@ -122,10 +159,20 @@ impl Connection {
             meta.check_value = Hash::Sha1.digest(key.to_stored().as_bytes()).first_chunk().copied();
         }
         let given = template::take(attributes, CKA_CHECK_VALUE);
-        if given.is_some_and(|given| meta.check_value.is_none_or(|own| given != own)) {
+        if given.as_ref().is_some_and(Vec::is_empty) {
+            meta.check_value = None;
+        } else if given.is_some_and(|given| meta.check_value.is_none_or(|own| given != own)) {
             bail!(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_CHECK_VALUE does not match CKA_VALUE");
         }
         Ok(())
+    }
+}
+
+/// The key types, sizes and curves of a personality.
+pub(crate) fn key_range(personality: Personality) -> KeyRange {
+    match personality {
+        Personality::CloudHsm | Personality::Token => KeyRange::Standard,
+        Personality::SoftHsm2 => KeyRange::SoftHsm2,
     }
 }
 

@@ -6,9 +6,7 @@
 
 use cryptoki_sys::*;
 use strongroom_crypto::bip32::CKK_BIP32;
-use strongroom_crypto::mechanism::{
-    DERIVED_BYTES_MIN, RSA_BITS_MIN, RSA_BITS_MIN_TOKEN, RSA_BITS_STEP,
-};
+use strongroom_crypto::mechanism::{DERIVED_BYTES_MIN, RSA_BITS_MIN, RSA_BITS_STEP};
 use strongroom_crypto::{Hash, Key, KeyKind, Mechanism, MechanismKind, Params, Scheme};
 use strongroom_vault::attributes::{self, Attribute, CreationMethod, ObjectDraft};
 use strongroom_vault::level::HAS_WALLETS;
@@ -22,8 +20,8 @@ use strongroom_wire::message::{
 
 use crate::connection::Connection;
 use crate::error::{Error, bail};
-use crate::keys::compatibility::secret_bytes_max;
-use crate::keys::{extended, material, template};
+use crate::keys::compatibility::{key_range, secret_bytes_max};
+use crate::keys::{extended, finite_field, material, template};
 use crate::masking::content::{ENCAPSULATED, ObjectContent};
 use crate::mechanisms::{operations, parameters};
 use crate::sessions::objects::SessionObject;
@@ -42,19 +40,26 @@ impl Connection {
         if mechanism.kind == MechanismKind::Pbkdf2 {
             return self.key_of_password(mechanism, request);
         }
+        let given = template::attributes(request.template)?;
+        let empty_check_value = self.empty_check_value(&given)?;
+        let makes_parameters = mechanism.kind == MechanismKind::GenerateParameters;
         let mut draft = attributes::draft(
             CreationMethod::Generate,
             self.personality(),
-            Some(CKO_SECRET_KEY),
+            Some(if makes_parameters { CKO_DOMAIN_PARAMETERS } else { CKO_SECRET_KEY }),
             mechanism.key_type,
             Some(mechanism.number),
-            &template::attributes(request.template)?,
+            &given,
         )?;
+        draft.given.extend(empty_check_value);
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return object_reply(&made);
         }
         self.may_create(&draft.meta)?;
         let key_type = draft.meta.key_type.ok_or(Error::Bug("the new key has no key type"))?;
+        if makes_parameters {
+            return self.generate_parameters(key_type, draft);
+        }
         let length = material::value_length(key_type, &mut draft.given)?;
         self.engine.self_tested()?;
         let key = strongroom_crypto::generate_secret(material::stored_type(key_type), length)?;
@@ -151,6 +156,7 @@ impl Connection {
         let mut params = || template::require(public, CKA_EC_PARAMS, "CKA_EC_PARAMS");
         Ok(match mechanism.kind {
             MechanismKind::GenerateRsa => self.generate_rsa(public)?,
+            MechanismKind::GenerateFiniteField => finite_field::generate(public, private)?,
             MechanismKind::GenerateEc => {
                 let params = params()?;
                 match Scheme::from_params(&params) {
@@ -159,7 +165,10 @@ impl Connection {
                     Some(Scheme::Ed25519) if !self.engine.identity.fips_mode => {
                         strongroom_crypto::generate_scheme(Scheme::Ed25519)?
                     }
-                    _ => strongroom_crypto::generate_ec(material::curve(&params)?)?,
+                    _ => strongroom_crypto::generate_ec(material::curve(
+                        self.personality(),
+                        &params,
+                    )?)?,
                 }
             }
             MechanismKind::GenerateEdwards | MechanismKind::GenerateMontgomery => {
@@ -195,6 +204,7 @@ impl Connection {
     ) -> Result<message::Outcome, Error> {
         let mut given = template::attributes(request.template)?;
         extended::expand_xpub(&mut given)?;
+        self.assume_public_exponent(&mut given);
         let draft = self.draft(CreationMethod::Create, None, &given)?;
         drop(given);
         if let Some(made) = self.made_before(&[&draft.meta])? {
@@ -211,6 +221,9 @@ impl Connection {
             Some(key) => {
                 material::check_public_key_info(&mut attributes, key)?;
                 describe(&mut meta, key);
+            }
+            None if meta.class == CKO_DOMAIN_PARAMETERS => {
+                finite_field::add_prime_bits(&mut attributes)
             }
             None if meta.class == CKO_CERTIFICATE => {
                 // "CKA_CHECK_VALUE … the first three bytes of the SHA-1 hash of the certificate
@@ -400,7 +413,11 @@ impl Connection {
 
     /// The smallest RSA modulus here, in bits.
     pub(crate) fn rsa_bits_min(&self) -> u32 {
-        if self.allows_weak_keys() { RSA_BITS_MIN_TOKEN } else { RSA_BITS_MIN }
+        if self.allows_weak_keys() {
+            *key_range(self.personality()).rsa_bits().start()
+        } else {
+            RSA_BITS_MIN
+        }
     }
 
     /// Refuses Brainpool and BIP-32 keys in FIPS mode, and all that HSMs of version 0.2.0 could not read while the
@@ -410,6 +427,13 @@ impl Connection {
         meta: &ObjectMetadata,
         key: Option<&Key>,
     ) -> Result<(), Error> {
+        // Templates and wrapped keys are refused earlier. This is for keys that arrive in their stored form.
+        if key.is_some_and(|key| !key_range(self.personality()).contains(key)) {
+            bail!(
+                CKR_TEMPLATE_INCONSISTENT,
+                "only personality softhsm2 has keys of this type, size or curve"
+            );
+        }
         let is_unapproved = meta.key_type == Some(CKK_BIP32)
             || matches!(key.map(Key::kind), Some(KeyKind::EcPrivate(curve) | KeyKind::EcPublic(curve)) if curve.is_brainpool());
         if is_unapproved && self.engine.identity.fips_mode {
@@ -455,9 +479,7 @@ impl Connection {
         let bits = template::require(given, CKA_MODULUS_BITS, "CKA_MODULUS_BITS")?;
         let bits = template::ulong(&bits, "CKA_MODULUS_BITS")?;
         let bits = u32::try_from(bits).unwrap_or(u32::MAX);
-        if !weak_too && (bits < RSA_BITS_MIN || !bits.is_multiple_of(RSA_BITS_STEP))
-            || bits < RSA_BITS_MIN_TOKEN
-        {
+        if bits < self.rsa_bits_min() || !weak_too && !bits.is_multiple_of(RSA_BITS_STEP) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
         let exponent = template::require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
@@ -471,7 +493,8 @@ impl Connection {
         if below_65537 && !weak_too {
             return Err(invalid());
         }
-        self.yielding_if(true, || strongroom_crypto::generate_rsa(bits, &exponent)).map_err(
+        let range = key_range(self.personality());
+        self.yielding_if(true, || range.generate_rsa(bits, &exponent)).map_err(
             |error| match error {
                 // The exponent comes in the template here, not as a parameter.
                 strongroom_crypto::Error::ParameterInvalid => invalid(),

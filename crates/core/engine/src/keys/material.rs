@@ -8,9 +8,9 @@ use strongroom_vault::{ObjectMetadata, Personality};
 use zeroize::Zeroizing;
 
 use crate::error::{Error, bail};
-use crate::keys::compatibility::{AES_BLOCK, secret_bytes_max};
+use crate::keys::compatibility::{AES_BLOCK, key_range, secret_bytes_max};
 use crate::keys::template::{require, take, ulong};
-use crate::keys::{der, extended};
+use crate::keys::{der, extended, finite_field};
 
 /// The key that C_CreateObject's template gives, whose attributes are taken out of `given`; `None` for an object that
 /// is not a key.
@@ -31,9 +31,12 @@ pub(crate) fn imported(
         (CKO_PUBLIC_KEY, Some(CKK_RSA)) => {
             let modulus = require(given, CKA_MODULUS, "CKA_MODULUS")?;
             let exponent = require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
-            Key::from_rsa_public(&modulus, &exponent)?
+            key_range(personality).rsa_public(&modulus, &exponent)?
         }
-        (CKO_PRIVATE_KEY, Some(CKK_RSA)) => rsa_private(given)?,
+        (CKO_PRIVATE_KEY, Some(CKK_RSA)) => rsa_private(personality, given)?,
+        (CKO_PUBLIC_KEY | CKO_PRIVATE_KEY, Some(CKK_DSA | CKK_DH)) => {
+            finite_field::imported(meta.class, given)?
+        }
         (CKO_PUBLIC_KEY, Some(key_type @ (CKK_EC | CKK_EC_EDWARDS | CKK_EC_MONTGOMERY))) => {
             ec_public(any_curve(personality, key_type, given)?, given)?
         }
@@ -83,7 +86,7 @@ pub(crate) fn check_public_key_info(given: &mut Vec<Attribute>, key: &Key) -> Re
     }
 }
 
-fn rsa_private(given: &mut Vec<Attribute>) -> Result<Key, Error> {
+fn rsa_private(personality: Personality, given: &mut Vec<Attribute>) -> Result<Key, Error> {
     let modulus = require(given, CKA_MODULUS, "CKA_MODULUS")?;
     let public_exponent = require(given, CKA_PUBLIC_EXPONENT, "CKA_PUBLIC_EXPONENT")?;
     let private_exponent =
@@ -92,7 +95,7 @@ fn rsa_private(given: &mut Vec<Attribute>) -> Result<Key, Error> {
     let parts = kinds.map(|kind| take(given, kind).map(Zeroizing::new));
     let [prime_1, prime_2, exponent_1, exponent_2, coefficient] =
         parts.each_ref().map(|part| part.as_ref().map(|value| value.as_slice()));
-    Ok(Key::from_rsa_private_parts(&RsaImport {
+    Ok(key_range(personality).rsa_private(&RsaImport {
         modulus: &modulus,
         public_exponent: &public_exponent,
         private_exponent: &private_exponent,
@@ -117,9 +120,9 @@ fn any_curve(
     given: &mut Vec<Attribute>,
 ) -> Result<AnyCurve, Error> {
     let params = require(given, CKA_EC_PARAMS, "CKA_EC_PARAMS")?;
-    match Scheme::from_params(&params) {
+    match key_range(personality).scheme(&params) {
         Some(scheme) if fits(personality, scheme, key_type) => Ok(AnyCurve::Scheme(scheme)),
-        _ if key_type == CKK_EC => curve(&params).map(AnyCurve::Curve),
+        _ if key_type == CKK_EC => curve(personality, &params).map(AnyCurve::Curve),
         _ => Err(curve_unknown()),
     }
 }
@@ -185,7 +188,8 @@ pub(crate) fn scheme_of_curve(
     key_type: Option<u64>,
     params: &[u8],
 ) -> Result<Scheme, Error> {
-    Scheme::from_params(params)
+    key_range(personality)
+        .scheme(params)
         .filter(|scheme| key_type.is_some_and(|key_type| fits(personality, *scheme, key_type)))
         .ok_or_else(curve_unknown)
 }
@@ -194,7 +198,7 @@ pub(crate) fn scheme_of_curve(
 fn fits(personality: Personality, scheme: Scheme, key_type: u64) -> bool {
     match (scheme, key_type) {
         (Scheme::Ed25519, CKK_EC) => true,
-        (Scheme::X25519, CKK_EC_EDWARDS) => personality.is_generic_token(),
+        (Scheme::X25519 | Scheme::X448, CKK_EC_EDWARDS) => personality.is_generic_token(),
         _ => scheme.key_type() == key_type,
     }
 }
@@ -234,7 +238,8 @@ pub(crate) fn unwrapped(
             })
         }
         (CKO_PRIVATE_KEY, Some(key_type)) => {
-            let key = Key::from_pkcs8(bytes.as_bytes()).map_err(|_| invalid())?;
+            let key =
+                key_range(personality).parse_pkcs8(bytes.as_bytes()).map_err(|_| invalid())?;
             let has_type = match key.kind() {
                 KeyKind::SchemePrivate(scheme) => fits(personality, scheme, key_type),
                 kind => kind.key_type() == key_type,
@@ -276,7 +281,7 @@ pub(crate) fn cut_to_length(
 /// purpose.
 pub(crate) fn stored_type(key_type: u64) -> u64 {
     match key_type {
-        CKK_AES | CKK_DES2 | CKK_DES3 | CKK_CHACHA20 | CKK_AES_XTS => key_type,
+        CKK_AES | CKK_DES | CKK_DES2 | CKK_DES3 | CKK_CHACHA20 | CKK_AES_XTS => key_type,
         _ => CKK_GENERIC_SECRET,
     }
 }
@@ -318,8 +323,8 @@ pub(crate) fn take_length(given: &mut Vec<Attribute>) -> Result<Option<usize>, E
 ///
 /// # Errors
 /// CKR_CURVE_NOT_SUPPORTED.
-pub(crate) fn curve(params: &[u8]) -> Result<Curve, Error> {
-    Curve::from_params(params).ok_or_else(curve_unknown)
+pub(crate) fn curve(personality: Personality, params: &[u8]) -> Result<Curve, Error> {
+    key_range(personality).curve(params).ok_or_else(curve_unknown)
 }
 
 fn curve_unknown() -> Error {

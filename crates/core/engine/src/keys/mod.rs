@@ -6,6 +6,7 @@ pub(crate) mod copy;
 pub(crate) mod create;
 pub(crate) mod der;
 pub(crate) mod extended;
+pub(crate) mod finite_field;
 pub(crate) mod leases;
 pub(crate) mod material;
 pub(crate) mod objects;

@@ -12,7 +12,7 @@ use strongroom_wire::limits;
 use strongroom_wire::message::{
     AttributeReply, AttributesReply, DestroyObject, GetAttributes, Outcome, SetAttributes,
 };
-use strongroom_wire::vendor::CKA_STRONGROOM_OWNER;
+use strongroom_wire::vendor::{CKA_STRONGROOM_DIGEST_INPUT, CKA_STRONGROOM_OWNER};
 
 use crate::connection::{Connection, RequestHeader};
 use crate::error::{Error, bail};
@@ -110,14 +110,27 @@ impl Connection {
             let readings = request.kinds.iter().map(|kind| state.read(who, object, *kind));
             Ok(readings.collect::<Vec<_>>())
         })?;
+        let is_softhsm2 = self.personality() == Personality::SoftHsm2;
         let mut content = None;
         let mut bytes = 0;
         let mut attributes = Vec::with_capacity(request.kinds.len());
         for (kind, reading) in request.kinds.iter().zip(readings) {
             let (status, value) = match reading {
                 _ if *kind == CKA_STRONGROOM_OWNER => (CKR_OK, self.owner_name(&object)),
+                _ if *kind == CKA_STRONGROOM_DIGEST_INPUT && is_softhsm2 => {
+                    match object.content(self)?.attribute(CKA_VALUE) {
+                        Some(mut value) => (CKR_OK, std::mem::take(&mut *value)),
+                        None => (CKR_ATTRIBUTE_TYPE_INVALID, Vec::new()),
+                    }
+                }
                 AttributeValue::Value(value) => (CKR_OK, value),
                 AttributeValue::Sensitive => (CKR_ATTRIBUTE_SENSITIVE, Vec::new()),
+                AttributeValue::Invalid
+                    if is_softhsm2
+                        && (*kind, object.meta().class) == (CKA_CHECK_VALUE, CKO_SECRET_KEY) =>
+                {
+                    (CKR_OK, Vec::new())
+                }
                 AttributeValue::Invalid => (CKR_ATTRIBUTE_TYPE_INVALID, Vec::new()),
                 AttributeValue::Body => {
                     if content.is_none() {

@@ -219,7 +219,11 @@ fn generate_like(old: &Key) -> Result<Key, Error> {
         }
         KeyKind::EcPrivate(curve) => strongroom_crypto::generate_ec(curve)?,
         KeyKind::SchemePrivate(scheme) => strongroom_crypto::generate_scheme(scheme)?,
-        KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => {
+        KeyKind::FiniteFieldPrivate(_) => return Err(strongroom_crypto::Error::KeyType.into()),
+        KeyKind::FiniteFieldPublic(_)
+        | KeyKind::RsaPublic
+        | KeyKind::EcPublic(_)
+        | KeyKind::SchemePublic(_) => {
             return Err(Error::Bug("cannot generate a public key alone"));
         }
     })

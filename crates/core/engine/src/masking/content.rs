@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::keys::compatibility::SPELLED_ATTRIBUTES;
-use crate::keys::{der, extended};
+use crate::keys::{der, extended, finite_field};
 
 /// Flags that are set when an object is made and never change.
 pub(crate) const IMMUTABLE_FLAGS: AttributeFlags = AttributeFlags(
@@ -120,6 +120,11 @@ impl ObjectContent {
 
 /// An attribute derived from the key itself.
 fn of_key(key: &Key, kind: u64) -> Option<Zeroizing<Vec<u8>>> {
+    if let Key::FiniteField(key) = key
+        && let Some(value) = finite_field::attribute(key, kind)
+    {
+        return Some(Zeroizing::new(value));
+    }
     let value = match kind {
         CKA_VALUE => match key.kind() {
             KeyKind::Secret(_) | KeyKind::EcPrivate(_) => return Some(plain(key.to_stored())),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use strongroom_crypto::symmetric::{self, AeadKey};
-use strongroom_crypto::{Curve, Key, KeyKind, Scheme, SecretBytes};
+use strongroom_crypto::{Key, KeyKind, KeyRange, Scheme, SecretBytes};
 use strongroom_vault::attributes::Attribute;
 use strongroom_vault::{AttributeFlags, ObjectId, ObjectMetadata};
 use zeroize::{Zeroize, Zeroizing};
@@ -66,7 +66,7 @@ struct BodyKey {
     form: u32,
     /// CKK_ of a secret key.
     #[prost(uint64, tag = "2")]
-    secret_type: u64,
+    key_type: u64,
     /// CKA_EC_PARAMS of an EC key.
     #[prost(bytes = "vec", tag = "3")]
     curve: Vec<u8>,
@@ -84,6 +84,8 @@ const EC_PRIVATE: u32 = 4;
 const EC_PUBLIC: u32 = 5;
 const SCHEME_PRIVATE: u32 = 6;
 const SCHEME_PUBLIC: u32 = 7;
+const FINITE_FIELD_PRIVATE: u32 = 8;
+const FINITE_FIELD_PUBLIC: u32 = 9;
 
 impl Drop for BodyAttribute {
     fn drop(&mut self) {
@@ -204,7 +206,7 @@ pub(crate) fn encode(content: &ObjectContent) -> MaskedPayload {
 }
 
 fn encode_key(key: &Key) -> BodyKey {
-    let (form, secret_type, curve) = match key.kind() {
+    let (form, key_type, curve) = match key.kind() {
         KeyKind::Secret(key_type) => (SECRET, key_type, Vec::new()),
         KeyKind::RsaPrivate => (RSA_PRIVATE, 0, Vec::new()),
         KeyKind::RsaPublic => (RSA_PUBLIC, 0, Vec::new()),
@@ -212,12 +214,14 @@ fn encode_key(key: &Key) -> BodyKey {
         KeyKind::EcPublic(curve) => (EC_PUBLIC, 0, curve.params().to_vec()),
         KeyKind::SchemePrivate(_) => (SCHEME_PRIVATE, 0, Vec::new()),
         KeyKind::SchemePublic(_) => (SCHEME_PUBLIC, 0, Vec::new()),
+        KeyKind::FiniteFieldPrivate(key_type) => (FINITE_FIELD_PRIVATE, key_type, Vec::new()),
+        KeyKind::FiniteFieldPublic(key_type) => (FINITE_FIELD_PUBLIC, key_type, Vec::new()),
     };
     let scheme = match key.kind() {
         KeyKind::SchemePrivate(scheme) | KeyKind::SchemePublic(scheme) => scheme.name().to_owned(),
         _ => String::new(),
     };
-    BodyKey { form, secret_type, curve, scheme, material: key.to_stored().into_plain() }
+    BodyKey { form, key_type, curve, scheme, material: key.to_stored().into_plain() }
 }
 
 pub(crate) fn decode(mut body: MaskedPayload) -> Result<ObjectContent, Error> {
@@ -234,16 +238,18 @@ pub(crate) fn decode(mut body: MaskedPayload) -> Result<ObjectContent, Error> {
 
 fn decode_key(key: &BodyKey) -> Result<Key, Error> {
     let damaged = || Error::Damaged("a stored key has an unknown format");
-    let curve = || Curve::from_params(&key.curve).ok_or_else(damaged);
+    let curve = || KeyRange::SoftHsm2.curve(&key.curve).ok_or_else(damaged);
     let scheme = || Scheme::from_name(&key.scheme).ok_or_else(damaged);
     let kind = match key.form {
-        SECRET => KeyKind::Secret(key.secret_type),
+        SECRET => KeyKind::Secret(key.key_type),
         RSA_PRIVATE => KeyKind::RsaPrivate,
         RSA_PUBLIC => KeyKind::RsaPublic,
         EC_PRIVATE => KeyKind::EcPrivate(curve()?),
         EC_PUBLIC => KeyKind::EcPublic(curve()?),
         SCHEME_PRIVATE => KeyKind::SchemePrivate(scheme()?),
         SCHEME_PUBLIC => KeyKind::SchemePublic(scheme()?),
+        FINITE_FIELD_PRIVATE => KeyKind::FiniteFieldPrivate(key.key_type),
+        FINITE_FIELD_PUBLIC => KeyKind::FiniteFieldPublic(key.key_type),
         _ => return Err(damaged()),
     };
     Key::from_stored(kind, &key.material).map_err(|_| damaged())
@@ -330,7 +336,7 @@ mod tests {
     fn every_kind_of_key_survives_masking() {
         let rsa = strongroom_crypto::generate_rsa(2048, &[1, 0, 1]).unwrap();
         let mut keys = vec![rsa.public_key().unwrap(), rsa];
-        for curve in Curve::ALL {
+        for curve in strongroom_crypto::Curve::ALL {
             let key = strongroom_crypto::generate_ec(curve).unwrap();
             keys.push(key.public_key().unwrap());
             keys.push(key);

@@ -62,7 +62,8 @@ impl Connection {
         if length.is_some_and(|length| length > secret_bytes_max(self.personality())) {
             return Err(strongroom_crypto::Error::KeySize.into());
         }
-        let secret = strongroom_crypto::derive(base.key()?, mechanism, &params, length)?;
+        let secret =
+            strongroom_crypto::derive(base.key()?, &self.adapted(mechanism), &params, length)?;
         let key = Key::from_secret(material::stored_type(key_type), secret.into_plain())?;
         self.make_key(draft, key)
     }

@@ -77,7 +77,11 @@ impl Connection {
         given: Option<&message::Mechanism>,
     ) -> Result<&'static Mechanism, Error> {
         let given = given.ok_or_else(|| Error::arguments("the request has no mechanism"))?;
-        let found = mechanism::find(given.kind).filter(|found| self.offered(found) & function != 0);
+        let found = match self.personality() {
+            Personality::SoftHsm2 => mechanism::find_for_softhsm2(given.kind),
+            Personality::CloudHsm | Personality::Token => mechanism::find(given.kind),
+        };
+        let found = found.filter(|found| self.offered(found) & function != 0);
         found.ok_or_else(mechanism_invalid)
     }
 
@@ -193,7 +197,7 @@ impl Connection {
         let params = parameters::with_iv(params, fresh.as_ref());
         let data = strongroom_crypto::encrypt(
             content.key()?,
-            &self.cipher(mechanism),
+            &self.adapted(mechanism),
             &params,
             &request.data,
         )?;
@@ -218,7 +222,7 @@ impl Connection {
         check_length(&request.data, CKR_ENCRYPTED_DATA_LEN_RANGE)?;
         let plain = strongroom_crypto::decrypt(
             content.key()?,
-            &self.cipher(mechanism),
+            &self.adapted(mechanism),
             &params,
             &request.data,
         )?;
@@ -260,7 +264,7 @@ impl Connection {
         if let Some((content, authorizations)) =
             self.authorizations.get(handle, purpose.permission, index, session_changes)
         {
-            check_key(purpose, mechanism, &authorizations.meta)?;
+            check_key(purpose, &self.adapted(mechanism), &authorizations.meta)?;
             self.header.short = is_short(mechanism, &content, authorizations.terms.as_deref());
             if !self.header.short {
                 self.leave_batch()?;
@@ -272,7 +276,7 @@ impl Connection {
             return Ok((mechanism, content));
         }
         let (content, authorizations) = self
-            .authorise(purpose, mechanism, handle)
+            .authorise(purpose, &self.adapted(mechanism), handle)
             .map_err(|error| error.renamed(CKR_OBJECT_HANDLE_INVALID, CKR_KEY_HANDLE_INVALID))
             .map_err(|error| error.renamed(CKR_KEY_HANDLE_INVALID, purpose.handle_invalid))?;
         if let Some(authorizations) = authorizations {

@@ -28,7 +28,7 @@ const GCM_IV_BYTES: usize = 12;
 /// The longest GCM IV that is taken, in bytes.
 const GCM_IV_BYTES_MAX: usize = 1024;
 /// The longest salt: longer than any RSA modulus has room for, in bytes.
-const SALT_BYTES_MAX: u64 = 512;
+const SALT_BYTES_MAX: u64 = 2048;
 /// The longest data that both sides of an agreement put into their key derivation, in bytes.
 const SHARED_DATA_BYTES_MAX: usize = 16 * 1024;
 
@@ -77,14 +77,16 @@ pub(crate) fn read<'a>(
             Ok(Params::MacLength(usize::try_from(*length).map_err(|_| wrong())?))
         }
         (ParameterForm::EncryptData { iv }, Some(Parameter::EncryptData(given)))
-            if given.iv.len() == if iv { BLOCK_BYTES } else { 0 }
+            if given.iv.len() == if iv { mechanism.block_bytes() } else { 0 }
                 && given.data.len() <= KDF_BYTES_MAX =>
         {
             Ok(Params::EncryptData { iv: &given.iv, data: &given.data })
         }
         (ParameterForm::Pss, Some(Parameter::Pss(pss))) => read_pss(mechanism, pss),
         (ParameterForm::Oaep, Some(Parameter::Oaep(oaep))) => read_oaep(oaep),
-        (ParameterForm::Ecdh, Some(Parameter::Ecdh(ecdh))) => read_ecdh(ecdh),
+        (ParameterForm::Ecdh | ParameterForm::PublicValue, Some(Parameter::Ecdh(ecdh))) => {
+            read_ecdh(ecdh)
+        }
         (ParameterForm::Eddsa | ParameterForm::SigningContext | ParameterForm::Taproot, None) => {
             Ok(Params::None)
         }

@@ -180,10 +180,14 @@ fn with_unwrap_template(
 fn exported(key: &Key) -> Result<SecretBytes, Error> {
     match key.kind() {
         KeyKind::Secret(_) => Ok(key.to_stored()),
-        KeyKind::RsaPrivate | KeyKind::EcPrivate(_) | KeyKind::SchemePrivate(_) => {
-            Ok(key.to_pkcs8()?)
-        }
-        KeyKind::RsaPublic | KeyKind::EcPublic(_) | KeyKind::SchemePublic(_) => Err(Error::caller(
+        KeyKind::RsaPrivate
+        | KeyKind::EcPrivate(_)
+        | KeyKind::SchemePrivate(_)
+        | KeyKind::FiniteFieldPrivate(_) => Ok(key.to_pkcs8()?),
+        KeyKind::RsaPublic
+        | KeyKind::EcPublic(_)
+        | KeyKind::SchemePublic(_)
+        | KeyKind::FiniteFieldPublic(_) => Err(Error::caller(
             CKR_KEY_NOT_WRAPPABLE,
             "cannot wrap a public key: read its attributes",
         )),

@@ -9,7 +9,7 @@ use crate::support::*;
 const X25519: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x6e];
 
 /// Runs `test` as the user of each personality, at the newest level.
-fn in_each_personality(test: impl Fn(&mut Client, Personality)) {
+pub(crate) fn in_each_personality(test: impl Fn(&mut Client, Personality)) {
     let cloudhsm = Hsm::raised();
     test(&mut cloudhsm.alice(), Personality::CloudHsm);
     for personality in [Personality::Token, Personality::SoftHsm2] {

@@ -31,6 +31,7 @@ mod retries;
 mod rules;
 mod search;
 mod sessions;
+mod softhsm2_only;
 mod supervisor;
 mod support;
 mod token;

@@ -32,7 +32,7 @@ pub fn change(
     let mut new = meta.clone();
     no_contradiction(template)?;
     for attribute in template {
-        let row = table::find(attribute.kind).ok_or_else(unknown)?;
+        let row = table::find_for(object_kind, attribute.kind).ok_or_else(unknown)?;
         row.check(personality, attribute)?;
         match row.storage {
             // A boolean that such an object does not have is false: saying so changes nothing.

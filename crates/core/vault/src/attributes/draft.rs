@@ -91,9 +91,10 @@ pub fn draft(
     if key_type.is_none() && matches!(class, CKO_SECRET_KEY | CKO_PUBLIC_KEY | CKO_PRIVATE_KEY) {
         return Err(incomplete("CKA_KEY_TYPE"));
     }
-    let object_kind = ObjectKind::of(class, key_type).ok_or_else(|| {
-        inconsistent("this combination of CKA_CLASS and CKA_KEY_TYPE is not supported")
-    })?;
+    let object_kind =
+        ObjectKind::in_personality(personality, class, key_type).ok_or_else(|| {
+            inconsistent("this combination of CKA_CLASS and CKA_KEY_TYPE is not supported")
+        })?;
     if !exists(origin, object_kind) {
         return Err(inconsistent("this function cannot create an object of this class"));
     }
@@ -103,7 +104,7 @@ pub fn draft(
         given: Vec::new(),
     };
     for attribute in &template {
-        let row = table::find(attribute.kind).ok_or_else(|| {
+        let row = table::find_for(object_kind, attribute.kind).ok_or_else(|| {
             Refusal::new(
                 CKR_ATTRIBUTE_TYPE_INVALID,
                 format!("attribute {:#x} is not known", attribute.kind),
@@ -123,7 +124,7 @@ pub fn draft(
             draft.put(row, attribute)?;
         }
     }
-    for row in table::TABLE {
+    for row in table::TABLE.iter().chain(table::own_rows(object_kind)) {
         let absent = !template.iter().any(|attribute| attribute.kind == row.kind);
         match row.rule(personality, origin, object_kind) {
             TemplateRule::Mandatory if absent => return Err(incomplete(row.name)),
@@ -227,22 +228,20 @@ impl ObjectDraft {
 /// Whether an operation can make objects of this sort.
 fn exists(origin: CreationMethod, object_kind: ObjectKind) -> bool {
     match origin {
+        CreationMethod::Generate if object_kind.is_domain_parameters() => true,
         CreationMethod::Generate | CreationMethod::Derive => {
             matches!(object_kind, ObjectKind::Aes | ObjectKind::OneLength | ObjectKind::Generic)
         }
         CreationMethod::GeneratePublic => {
             matches!(
-                object_kind,
+                object_kind.column(),
                 ObjectKind::EcPublic | ObjectKind::RsaPublic | ObjectKind::PqPublic
             )
         }
         CreationMethod::GeneratePrivate => {
             matches!(
-                object_kind,
-                ObjectKind::EcPrivate
-                    | ObjectKind::RsaPrivate
-                    | ObjectKind::PqPrivate
-                    | ObjectKind::SlhPrivate
+                object_kind.column(),
+                ObjectKind::EcPrivate | ObjectKind::RsaPrivate | ObjectKind::PqPrivate
             )
         }
         CreationMethod::Create => true,
@@ -343,7 +342,7 @@ pub(super) fn inconsistent(what: impl Into<String>) -> Refusal {
 
 /// Checks metadata of a new object that comes with a command, whoever drafted it.
 pub(crate) fn check_new(meta: &ObjectMetadata, personality: Personality) -> Result<(), Refusal> {
-    let object_kind = ObjectKind::of(meta.class, meta.key_type)
+    let object_kind = ObjectKind::in_personality(personality, meta.class, meta.key_type)
         .ok_or_else(|| inconsistent("this object class and key type are not supported"))?;
     if let Some(what) = meta.over_limit() {
         return Err(Refusal::new(

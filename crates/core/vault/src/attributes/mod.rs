@@ -17,6 +17,7 @@ pub mod bip32;
 mod change;
 mod copy;
 mod draft;
+mod finite_field;
 mod object_kind;
 mod read;
 pub mod softhsm2;

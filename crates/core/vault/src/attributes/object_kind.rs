@@ -3,6 +3,7 @@
 use cryptoki_sys::*;
 
 use super::bip32::CKK_BIP32;
+use crate::Personality;
 
 /// A sort of object, as far as attributes differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,18 @@ pub enum ObjectKind {
     Certificate,
     /// CKO_DATA.
     Data,
+    /// CKO_PRIVATE_KEY, CKK_DSA.
+    DsaPrivate,
+    /// CKO_PUBLIC_KEY, CKK_DSA.
+    DsaPublic,
+    /// CKO_DOMAIN_PARAMETERS, CKK_DSA.
+    DsaParameters,
+    /// CKO_PRIVATE_KEY, CKK_DH.
+    DhPrivate,
+    /// CKO_PUBLIC_KEY, CKK_DH.
+    DhPublic,
+    /// CKO_DOMAIN_PARAMETERS, CKK_DH.
+    DhParameters,
 }
 
 impl ObjectKind {
@@ -52,13 +65,13 @@ impl ObjectKind {
             (CKO_PRIVATE_KEY, Some(CKK_SLH_DSA)) => Self::SlhPrivate,
             (CKO_PUBLIC_KEY, Some(CKK_ML_DSA | CKK_ML_KEM | CKK_SLH_DSA)) => Self::PqPublic,
             (CKO_SECRET_KEY, Some(CKK_AES)) => Self::Aes,
-            (CKO_SECRET_KEY, Some(CKK_DES2 | CKK_DES3 | CKK_CHACHA20 | CKK_AES_XTS)) => {
+            (CKO_SECRET_KEY, Some(CKK_DES | CKK_DES2 | CKK_DES3 | CKK_CHACHA20 | CKK_AES_XTS)) => {
                 Self::OneLength
             }
             (
                 CKO_SECRET_KEY,
                 Some(
-                    CKK_GENERIC_SECRET | CKK_HKDF | CKK_SHA_1_HMAC | CKK_SHA224_HMAC
+                    CKK_GENERIC_SECRET | CKK_HKDF | CKK_MD5_HMAC | CKK_SHA_1_HMAC | CKK_SHA224_HMAC
                     | CKK_SHA256_HMAC | CKK_SHA384_HMAC | CKK_SHA512_HMAC | CKK_SHA512_224_HMAC
                     | CKK_SHA512_256_HMAC | CKK_SHA3_224_HMAC | CKK_SHA3_256_HMAC
                     | CKK_SHA3_384_HMAC | CKK_SHA3_512_HMAC,
@@ -66,14 +79,42 @@ impl ObjectKind {
             ) => Self::Generic,
             (CKO_CERTIFICATE, Some(CKC_X_509)) => Self::Certificate,
             (CKO_DATA, None) => Self::Data,
+            (CKO_PRIVATE_KEY, Some(CKK_DSA)) => Self::DsaPrivate,
+            (CKO_PUBLIC_KEY, Some(CKK_DSA)) => Self::DsaPublic,
+            (CKO_DOMAIN_PARAMETERS, Some(CKK_DSA)) => Self::DsaParameters,
+            (CKO_PRIVATE_KEY, Some(CKK_DH)) => Self::DhPrivate,
+            (CKO_PUBLIC_KEY, Some(CKK_DH)) => Self::DhPublic,
+            (CKO_DOMAIN_PARAMETERS, Some(CKK_DH)) => Self::DhParameters,
             _ => return None,
         })
+    }
+
+    /// As [`ObjectKind::of`], but `None` also for a key type that the personality lacks.
+    #[must_use]
+    pub fn in_personality(
+        personality: Personality,
+        class: u64,
+        key_type: Option<u64>,
+    ) -> Option<Self> {
+        let needs_softhsm2 = matches!(key_type, Some(CKK_DSA | CKK_DH | CKK_DES | CKK_MD5_HMAC));
+        Self::of(class, key_type)
+            .filter(|_| !needs_softhsm2 || personality == Personality::SoftHsm2)
+    }
+
+    /// Whether it belongs to DSA or Diffie-Hellman.
+    pub(super) fn is_finite_field(self) -> bool {
+        self.is_domain_parameters()
+            || matches!(self, Self::DsaPrivate | Self::DsaPublic | Self::DhPrivate | Self::DhPublic)
+    }
+
+    pub(super) fn is_domain_parameters(self) -> bool {
+        matches!(self, Self::DsaParameters | Self::DhParameters)
     }
 
     /// Whether objects of this sort are keys.
     #[must_use]
     pub fn is_key(self) -> bool {
-        !matches!(self, Self::Certificate | Self::Data)
+        !matches!(self.column(), Self::Certificate | Self::Data)
     }
 
     /// Whether the key is one whose material is a secret.
@@ -85,6 +126,8 @@ impl ObjectKind {
                 | Self::RsaPrivate
                 | Self::PqPrivate
                 | Self::SlhPrivate
+                | Self::DsaPrivate
+                | Self::DhPrivate
                 | Self::Aes
                 | Self::OneLength
                 | Self::Generic
@@ -96,6 +139,9 @@ impl ObjectKind {
         match self {
             Self::OneLength => Self::Aes,
             Self::SlhPrivate => Self::PqPrivate,
+            Self::DsaPrivate | Self::DhPrivate => Self::EcPrivate,
+            Self::DsaPublic | Self::DhPublic => Self::EcPublic,
+            Self::DsaParameters | Self::DhParameters => Self::Data,
             other => other,
         }
     }

@@ -90,9 +90,10 @@ pub fn allows_mechanism(meta: &ObjectMetadata, mechanism: u64) -> bool {
 }
 
 fn view(meta: &ObjectMetadata, kind: u64) -> AttributeView<'_> {
-    let (Some(row), Some(object_kind)) =
-        (table::find(kind), ObjectKind::of(meta.class, meta.key_type))
-    else {
+    let Some(object_kind) = ObjectKind::of(meta.class, meta.key_type) else {
+        return AttributeView::Invalid;
+    };
+    let Some(row) = table::find_for(object_kind, kind) else {
         return AttributeView::Invalid;
     };
     if !row.is_of(object_kind) || bip32::is_misplaced(kind, meta.key_type) {

@@ -22,7 +22,7 @@ use super::draft::CreationMethod;
 pub use super::object_kind::ObjectKind;
 pub use super::template_rule::{AttributeSources, TemplateRule};
 pub use super::value::ValueType;
-use super::{Attribute, softhsm2};
+use super::{Attribute, finite_field, softhsm2};
 use crate::{AttributeFlags, Personality, Refusal};
 
 /// An attribute's storage place, which decides how it is read.
@@ -101,6 +101,27 @@ pub struct AttributeSpec {
 }
 
 impl AttributeSpec {
+    /// A public, fixed attribute whose rules are in [`finite_field`].
+    pub(super) const fn without_columns(
+        kind: u64,
+        name: &'static str,
+        value_type: ValueType,
+    ) -> Self {
+        let absent = uses(b"------", b"--", b"----------", b"-----", b"--");
+        Self {
+            kind,
+            name,
+            cli_name: "",
+            value_type,
+            storage: Public,
+            mutability: Mutability::Never,
+            cloudhsm: absent,
+            token: absent,
+            softhsm2: absent,
+            object_kinds: 0,
+        }
+    }
+
     /// Its source.
     #[must_use]
     pub fn uses(&self, personality: Personality) -> &AttributeSources {
@@ -119,6 +140,9 @@ impl AttributeSpec {
         origin: CreationMethod,
         object_kind: ObjectKind,
     ) -> TemplateRule {
+        if let Some(rule) = finite_field::rule(self.kind, origin, object_kind) {
+            return rule;
+        }
         match self.uses(personality).rule(origin, object_kind) {
             TemplateRule::Mandatory
                 if self.kind == CKA_VALUE_LEN && object_kind == ObjectKind::OneLength =>
@@ -154,6 +178,9 @@ impl AttributeSpec {
     /// Whether objects of this sort have it.
     #[must_use]
     pub fn is_of(&self, object_kind: ObjectKind) -> bool {
+        if let Some(rule) = finite_field::rule(self.kind, CreationMethod::Create, object_kind) {
+            return rule != TemplateRule::Absent;
+        }
         self.object_kinds & object_kind.bit() != 0
             && !(self.kind == CKA_SEED && object_kind == ObjectKind::SlhPrivate)
     }
@@ -164,6 +191,17 @@ impl AttributeSpec {
 pub fn find(kind: u64) -> Option<&'static AttributeSpec> {
     let at = TABLE.binary_search_by_key(&kind, |row| row.kind).ok()?;
     TABLE.get(at)
+}
+
+/// As [`find`], with the rows that only this sort of object has.
+#[must_use]
+pub fn find_for(object_kind: ObjectKind, kind: u64) -> Option<&'static AttributeSpec> {
+    find(kind).or_else(|| own_rows(object_kind).iter().find(|row| row.kind == kind))
+}
+
+/// The rows that a sort of object has beyond [`TABLE`].
+pub(super) fn own_rows(object_kind: ObjectKind) -> &'static [AttributeSpec] {
+    if object_kind.is_finite_field() { &finite_field::ROWS } else { &[] }
 }
 
 /// The row of an attribute by CloudHSM CLI's name or PKCS#11's.

@@ -74,6 +74,7 @@ impl AttributeSources {
             place.and_then(|place| letters.get(place)).copied()
         };
         let letter = match origin {
+            _ if object_kind.is_domain_parameters() => at(&ALL, self.create),
             CreationMethod::GeneratePublic | CreationMethod::GeneratePrivate => {
                 at(&PAIR, self.pair)
             }
