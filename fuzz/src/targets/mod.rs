@@ -3,6 +3,7 @@
 mod answers;
 mod audit;
 mod aws;
+mod certificate_files;
 mod client;
 mod connection;
 mod crypto;
@@ -86,6 +87,7 @@ targets! {
     "bip32-path", 20_000: wallets::path, wallets::path_seeds;
     "bip32-xpub", 10_000: wallets::xpub, wallets::xpub_seeds;
     "engine-ticket", 5_000: engine::ticket, engine::ticket_seeds;
+    "certificate-files", 10_000: certificate_files::read, certificate_files::seeds;
     "login-token", 5_000: tokens::token, tokens::token_seeds;
     "issuer-keys", 5_000: tokens::key_set, tokens::key_set_seeds;
     "engine-body", 10_000: engine::body, engine::body_seeds;
@@ -108,8 +110,10 @@ targets! {
     "softhsm2-conf", 20_000: client::softhsm2_conf, client::softhsm2_conf_seeds;
     "client-answers", 2_000: answers::answers, answers::answers_seeds;
     "aws-sigv4", 10_000: aws::sigv4, aws::sigv4_seeds;
+    "aws-profile", 5_000: aws::profile, aws::profile_seeds;
     "aws-cbor", 20_000: aws::cbor, aws::cbor_seeds;
     "kmip-request", 20_000: kmip::request, kmip::seeds;
+    "kmip-client-file", 5_000: kmip::client_file, kmip::client_file_seeds;
     "kms-policy", 3_000: kms::policy, kms::policy_seeds;
     "kms-kubernetes", 20_000: kms::kubernetes, kms::kubernetes_seeds;
     "kms-seed", 3_000: kms::seed_file, kms::seed_file_seeds;

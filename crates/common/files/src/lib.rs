@@ -12,6 +12,7 @@ pub mod json;
 pub mod key;
 pub mod pem;
 pub mod softhsm2;
+mod structure;
 pub mod text;
 
 use std::fs::File;

@@ -1,18 +1,21 @@
 //! Binary content in a file: PEM, bare Base64, or DER.
 //!
-//! As in `openssl`, lines may have any length, and text or blocks of other kinds may stand around a block.
+//! As in `openssl`, lines may have any length, and text or blocks of other kinds may stand around a block. PEM may
+//! be inside a JSON string, or in Base64 once more, and certificates may be in a PKCS#7 bundle.
 
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use der::{Reader as _, SliceReader};
 use zeroize::Zeroizing;
 
+use crate::structure::{DerKind, bundled_certificates};
 use crate::{ParseError, text};
 
 /// Content that may be a key.
 pub type Bytes = Zeroizing<Vec<u8>>;
 
 const CERTIFICATE: &[&str] = &["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
+const BUNDLE: &[&str] = &["PKCS7", "PKCS #7 SIGNED DATA", "CMS", "CERTIFICATE CHAIN"];
 const DASHES: &str = "-----";
 
 /// DER as strict PEM (RFC 7468), under a label such as `CERTIFICATE`. No DER gives no text.
@@ -115,19 +118,57 @@ pub fn base64(text: &str) -> Option<Bytes> {
     ENGINE.decode_vec(&*digits, &mut bytes).ok().map(|()| bytes)
 }
 
+/// The wanted content of a file. A label may be missing or wrong, so the structure counts too: Microsoft's CA labels its
+/// PKCS#7 bundles CERTIFICATE.
 fn all(file: &[u8], labels: &[&str]) -> Result<Vec<Bytes>, ParseError> {
+    let wanted = match labels.first().copied() {
+        Some("CERTIFICATE") => DerKind::Certificate,
+        Some("CERTIFICATE REQUEST") => DerKind::Request,
+        _ => return decode_all(file, labels),
+    };
+    let mut found = Vec::new();
+    for der in decode_all(file, labels)? {
+        match DerKind::of(&der).filter(|it| *it != wanted) {
+            None => found.push(der),
+            Some(bundle @ DerKind::Pkcs7) if wanted == DerKind::Certificate => {
+                let chain =
+                    bundled_certificates(&der).ok_or_else(|| bundle.mismatch(&kind(labels)))?;
+                found.extend(chain.into_iter().map(|it| it.to_vec().into()));
+            }
+            Some(other) => return Err(other.mismatch(&kind(labels))),
+        }
+    }
+    Ok(found)
+}
+
+fn decode_all(file: &[u8], labels: &[&str]) -> Result<Vec<Bytes>, ParseError> {
+    let text = text::decode_lossy(file);
+    // Kubernetes and some appliances' APIs put a whole PEM file into Base64.
+    let decoded = base64(&text);
+    let file = decoded.as_ref().map_or(file, |it| it);
+    let structure = DerKind::of(file);
     // DER first: a certificate may quote PEM in a name or an extension.
-    if let Some(found) = sequences(file) {
+    if let Some(found) = sequences(file).filter(|_| structure != Some(DerKind::Pkcs12)) {
         return Ok(found);
     }
-    let text = text::decode_lossy(file);
+    if let Some(other) = structure {
+        return Err(other.mismatch(&kind(labels)));
+    }
+    let text = if decoded.is_some() { text::decode_lossy(file) } else { text };
     let blocks = blocks(&text)?;
-    let Some(first) = blocks.first() else {
-        let none = || ParseError(format!("it has no {} in PEM, Base64 or DER form", kind(labels)));
-        return base64(&text).and_then(|der| sequences(&der)).ok_or_else(none);
+    let none = || ParseError(format!("it has no {} in PEM, Base64 or DER form", kind(labels)));
+    let first = blocks.first().ok_or_else(none)?;
+    let with = |labels: &[&str]| {
+        blocks
+            .iter()
+            .filter(|block| labels.contains(&block.label))
+            .map(PemBlock::content)
+            .collect::<Result<Vec<_>, _>>()
     };
-    let wanted = blocks.iter().filter(|block| labels.contains(&block.label));
-    let found = wanted.map(PemBlock::content).collect::<Result<Vec<_>, _>>()?;
+    let mut found = with(labels)?;
+    if found.is_empty() && labels == CERTIFICATE {
+        found = with(BUNDLE)?;
+    }
     if found.is_empty() {
         return Err(ParseError(format!("it has a {} block, and no {}", first.label, kind(labels))));
     }
@@ -149,7 +190,19 @@ impl PemBlock<'_> {
             let cure = "it is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE`";
             return Err(ParseError(cure.into()));
         }
-        self.decode(self.body)
+        // A JSON string has `\n` for a line end, and some writers escape a slash too.
+        let mut body = Zeroizing::new(String::with_capacity(self.body.len()));
+        body.extend(
+            self.body
+                .split("\\n")
+                .flat_map(|line| line.split("\\r"))
+                .flat_map(|line| line.split_inclusive('/'))
+                .flat_map(|part| match part.strip_suffix("\\/") {
+                    Some(start) => [start, "/"],
+                    None => [part, ""],
+                }),
+        );
+        self.decode(&body)
     }
 
     /// Headers (RFC 1421) are read by words, so that lost line ends and indentation do no harm.
@@ -179,7 +232,7 @@ fn blocks(mut text: &str) -> Result<Vec<PemBlock<'_>>, ParseError> {
     // Errors show the label, so a damaged line must not pass the key behind it for one.
     let is_label = |label: &str| {
         label.len() <= 40
-            && label.bytes().all(|b| matches!(b, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'-'))
+            && label.bytes().all(|b| matches!(b, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'-' | b'#'))
     };
     let mut blocks = Vec::new();
     while let Some((before, rest)) = text.split_once("-----BEGIN ") {

@@ -3,7 +3,7 @@
 use cryptoki_sys::*;
 use serde_json::{Value, json};
 use strongroom_client::Call as _;
-use strongroom_crypto::bip32::{TreeCurve, VersionBytes};
+use strongroom_crypto::bip32::{TreeCurve, VersionBytes, find_public};
 use strongroom_crypto::mechanism::{CKM_BIP32_CHILD_DERIVE, CKM_BIP32_MASTER_DERIVE};
 use strongroom_wire::message::{DeriveKeyPair, Template};
 use strongroom_wire::vendor::{CKA_BIP32_VERSION_BYTES, CKA_STRONGROOM_XPUB};
@@ -12,7 +12,7 @@ use super::Session;
 use crate::attributes::{
     AttributeAssignment, KeyKind, attribute, template, template_without_defaults,
 };
-use crate::error::{Result, bail};
+use crate::error::{Result, bail, usage};
 use crate::grammar::{Bip32Args, WalletCurve};
 
 pub(super) fn derive(session: &mut Session, args: &Bip32Args) -> Result<Value> {
@@ -66,6 +66,8 @@ pub(super) fn import_xpub(
     label: &str,
     assignments: &[AttributeAssignment],
 ) -> Result<Value> {
+    // Here too, so that a private key is not sent, and an older HSM gets the form that it knows.
+    let xpub = find_public(xpub).map_err(|why| usage!("Invalid extended public key: {why}"))?;
     let mut attributes = template(KeyKind::Public, label, false, assignments);
     attributes.push(attribute(CKA_STRONGROOM_XPUB, xpub.into()));
     let handle = session.create(attributes)?;

@@ -90,6 +90,11 @@ pub(super) fn suspicion(path: &Path, file: &[u8]) -> Option<&'static str> {
     if let Some((_, reason)) = TEXT_FORMS.iter().find(|(marker, _)| has(marker)) {
         return Some(reason);
     }
+    if strongroom_crypto::bip32::has_private(text) {
+        return Some(
+            "it has a wallet's private key or recovery phrase: bring in the wallet's seed as the manual's page on wallets says, or move the file away",
+        );
+    }
     is_bare_value(path, text)
         .then_some("the file holds raw hex or Base64, which may be a key: wrap it and import it with `cloudhsm-cli key unwrap`, or move the file away")
 }

@@ -2,11 +2,13 @@
 //!
 //! An extended key is an ordinary [`Key`] and its public [`NodeInfo`]. The numbers are those of Thales Luna.
 
+mod exports;
 mod path;
 mod serialisation;
 
 use cryptoki_sys::{CKK_VENDOR_DEFINED, CKR_VENDOR_DEFINED};
 
+pub use exports::{find_public, has_private};
 pub use path::{DerivationPath, HARDENED};
 pub use serialisation::{VersionBytes, decode_public, encode_public};
 

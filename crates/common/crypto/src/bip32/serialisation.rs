@@ -1,6 +1,6 @@
 //! Extended public keys as text: `xpub…`, in Base58Check.
 
-use super::{NodeInfo, TreeCurve, serialised_point};
+use super::{NodeInfo, TreeCurve, find_public, serialised_point};
 use crate::{Curve, Hash, Key};
 
 const PAYLOAD_BYTES: usize = 78;
@@ -54,13 +54,23 @@ pub fn encode_public(key: &Key, info: &NodeInfo, version: [u8; 4]) -> Option<Str
     Some(bs58::encode(bytes).into_string())
 }
 
-/// The key, position and version of an extended public key. The error says what is wrong with it.
+/// The key, position and version of the extended public key in a text. The error says what is wrong with it.
 pub fn decode_public(text: &[u8]) -> Result<(Key, NodeInfo, [u8; 4]), &'static str> {
-    let text = Some(text.trim_ascii()).filter(|text| text.len() <= TEXT_BYTES_MAX);
-    let bytes = text.and_then(|text| bs58::decode(text).into_vec().ok());
+    let text = String::from_utf8_lossy(text);
+    let text = find_public(&text)?;
+    if text.starts_with(['Y', 'Z', 'U', 'V']) {
+        return Err(
+            "it has a prefix for multisig wallets (SLIP-132): have the wallet show the key as an xpub",
+        );
+    }
+    if text.contains(['0', 'O', 'I', 'l']) {
+        return Err("it has a 0, O, I or l, which Base58 does not use, so it was mistyped");
+    }
+    let bytes =
+        (text.len() <= TEXT_BYTES_MAX).then(|| bs58::decode(text).into_vec().ok()).flatten();
     let bytes = bytes
         .filter(|bytes| bytes.len() == PAYLOAD_BYTES + CHECKSUM_BYTES)
-        .ok_or("it is not 82 bytes in Base58")?;
+        .ok_or("it does not have 111 characters: copy the whole key, on one line")?;
     let (payload, sum) = bytes.split_at(PAYLOAD_BYTES);
     if checksum(payload) != sum {
         return Err("its checksum is wrong, so it was mistyped");
