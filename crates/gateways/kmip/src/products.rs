@@ -145,7 +145,6 @@ rgw_crypt_kmip_client_cert = <client.crt>
 rgw_crypt_kmip_client_key = <client.key>
 rgw_crypt_kmip_kms_key_template = $keyid",
  note: "An S3 object's key id is the Name of a key that you make with this client.",
- ..DEFAULTS
  },
     Product {
  name: "ceph-csi",
@@ -216,7 +215,6 @@ client_cert_private_key_path = <client.key>"#,
  template: "SELECT pg_tde_add_global_key_provider_kmip('strongroom', kmip_host => <host>, kmip_port => <port>,
     kmip_cert_path => <client.crt>, kmip_key_path => <client.key>, kmip_ca_path => <ca.crt>);",
  note: "pg_tde 2.1 and 2.2 do not verify the gateway, and send new keys to whoever answers: use a trusted network or a tunnel.",
- ..DEFAULTS
  },
     Product {
  name: "pykmip",
