@@ -13,7 +13,6 @@ use crate::uri::Uri;
 const OBJECTS_MAX: u32 = 256;
 
 /// One object.
-#[expect(clippy::large_enum_variant, reason = "a URI names few objects, and most are keys")]
 pub(crate) enum Object {
     /// A key pair, or a public key.
     Key(Key),
