@@ -99,6 +99,17 @@ def cms(name):
     assert "a message" in software(f"cms -verify -in signed -CAfile {name}.crt")
 
 
+def cms_without_attributes(name):
+    preference = "\n[openssl_init]\nalg_section = algorithms\n[algorithms]\ndefault_properties = ?provider=cloudhsm\n"
+    Path("preferred.cnf").write_text(Path("provider.cnf").read_text() + preference)
+    sign = "cms -sign -noattr -binary -md sha512 -in message -outform DER -out signed"
+    if software("version").startswith("OpenSSL 3."):
+        software(f"{sign} -signer leaf.crt -inkey leaf.key", fails=True)
+        return
+    run([OPENSSL, *f"{sign} -signer {name}.crt -inkey {name}.key".split()], {**HSM, "OPENSSL_CONF": "preferred.cnf"})
+    software(f"cms -verify -binary -inform DER -in signed -content message -CAfile {name}.crt")
+
+
 def handshake(server, server_env, client, client_env):
     def options(own, peer):
         return f"-tls1_3 -key {own}.key -cert {own}.crt -CAfile {peer}.crt -verify_return_error".split()
@@ -206,7 +217,7 @@ def main():
     for names, checks in [
         (KINDS, [key_files, signatures, certificate_authority, cms, tls_server, tls_client]),
         (ML_DSA, [context_strings, external_mu, message_in_parts, unsupported_options_are_refused]),
-        (ML_DSA, [reference_is_no_software_key, software_keys_are_undisturbed]),
+        (ML_DSA, [reference_is_no_software_key, software_keys_are_undisturbed, cms_without_attributes]),
         (["rsa"], [decryption]),
         (["ec"], [key_agreement]),
     ]:

@@ -20,7 +20,10 @@ fn the_manuals_commands_lead_from_the_installation_to_a_certificate() {
     let region = Region::up("ossl-manual");
     let _ = provider_configuration(region.scratch.path());
     let blocks = manual_blocks("use/openssl.md", "sh");
-    let mine = blocks.iter().filter(|block| !block.contains("server.example"));
+    // The others need a server or an admin. The test of all pages runs them.
+    let mine = blocks
+        .iter()
+        .filter(|block| !block.contains("server.example") && !block.contains("--username"));
     let script: Vec<String> =
         mine.map(|block| block.replace("strongroom env", "strongroom env --dir region")).collect();
     let path = std::env::var("PATH").expect("a path");
