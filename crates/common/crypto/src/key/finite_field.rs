@@ -36,7 +36,13 @@ impl DomainParameters {
             return Err(Error::KeyInvalid);
         }
         let (prime, subprime) = (trim(prime).to_vec(), subprime.map(|q| trim(q).to_vec()));
-        Ok(Self { base: below(base, &prime)?.to_vec(), prime, subprime })
+        // The bases 1 and p - 1 generate at most two values, so anyone could sign for such a key.
+        let mut prime_minus_one = prime.clone();
+        prime_minus_one[prime.len() - 1] -= 1;
+        match below(base, &prime_minus_one)? {
+            [1] => Err(Error::KeyInvalid),
+            base => Ok(Self { base: base.to_vec(), prime, subprime }),
+        }
     }
 
     /// New parameters for `CKK_DSA` or `CKK_DH`. Diffie-Hellman's safe prime can take minutes.

@@ -195,6 +195,7 @@ impl Connection {
                     Some(CKK_RSA) => self.rsa_bits_min().into(),
                     // brainpoolP160r1. Schnorr signatures have one curve.
                     Some(CKK_EC) if is_softhsm2 && mechanism.min_size < mechanism.max_size => 160,
+                    Some(CKK_DES3) if is_softhsm2 && self.adapted(mechanism).takes(CKK_DES2) => 16,
                     _ => mechanism.min_size,
                 },
                 max_key_size: self.max_key_size(mechanism),

@@ -173,3 +173,26 @@ fn weak_uses_of_ordinary_keys_are_refused_elsewhere() {
         }
     });
 }
+
+#[test]
+fn bases_of_order_one_and_two_are_refused() {
+    let near_prime = |last| [&PRIME[1..], &[last]].concat();
+    for subprime in [Some(&PRIME[..20]), None] {
+        let is_taken = |base: &[u8]| DomainParameters::new(PRIME, subprime, base).is_ok();
+        assert!(!is_taken(&[1]) && !is_taken(&[0, 1]) && !is_taken(&near_prime(0xfe)));
+        assert!(is_taken(&[2]) && is_taken(&near_prime(0xfd)));
+    }
+}
+
+#[test]
+fn triple_des_lists_the_two_key_size_only_in_softhsm2() {
+    in_each_personality(|user, personality| {
+        let listed = user.call(Operation::ListMechanisms(ListMechanisms {})).unwrap();
+        let Some(Outcome::Mechanisms(listed)) = listed else { panic!("no list") };
+        let sizes = [CKM_DES3_CBC, CKM_DES3_CMAC, CKM_DES3_KEY_GEN].map(|kind| {
+            listed.mechanisms.iter().find(|row| row.kind == kind).unwrap().min_key_size
+        });
+        let smallest = if personality == Personality::SoftHsm2 { 16 } else { 24 };
+        assert_eq!(sizes, [smallest, smallest, 24]);
+    });
+}
