@@ -80,7 +80,7 @@ networkPolicy:
     - namespaceSelector: {}
   # Ports 2223 and 2226. `kubectl port-forward` needs no rule.
   owners: []
-  # Egress rules that apply with backup.s3.url. The default allows everything.
+  # Egress rules to S3, KMS and STS. They apply with backup.s3.url or a KMS seal. The default allows everything.
   s3Egress:
     - {}
   # Egress rules that always apply: to an issuer's --jwks-url, for example.

@@ -57,6 +57,9 @@ for value in json.loads((CHART / "values.schema.json").read_text())["required"]:
 run("helm", "lint", "--strict", CHART, *IMAGE)
 # `helm upgrade --reuse-values` from an older chart lacks this value.
 run("helm", "template", "prod", CHART, *IMAGE, "--set", "networkPolicy.extraEgress=null")
+for value in ["backup.s3.url=s3://bucket", "seal.kmsKey=alias/hsm", "seal.previousKmsKey=alias/hsm", "seal.existingSecret=seal"]:
+    rendered = run("helm", "template", "prod", CHART, *IMAGE, "--set", value, "--show-only", "templates/networkpolicy.yaml")
+    assert ("- {}" in rendered) == ("existingSecret" not in value), f"wrong egress with {value}"
 for mistake, words in MISTAKES.items():
     refused(words, "helm", "template", "prod", CHART, *IMAGE, "--set", mistake)
 refused("choose a release name", "helm", "template", "a" * 42, CHART, *IMAGE)

@@ -37,7 +37,7 @@ spec:
             matchLabels:
               kubernetes.io/metadata.name: openshift-dns
       ports: [{port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]
-    {{- if and .Values.backup.s3.url $policy.s3Egress }}
+    {{- if and (or .Values.backup.s3.url .Values.seal.kmsKey .Values.seal.previousKmsKey) $policy.s3Egress }}
     {{- toYaml $policy.s3Egress | nindent 4 }}
     {{- end }}
     {{- with $policy.extraEgress }}
