@@ -1,11 +1,12 @@
 """What LocalStack and local-kms take although AWS does not, their order in lists, and AWS's other partitions."""
 
 import json
+import subprocess
 from pathlib import Path
 
 import boto3
 import pytest
-from support import ENDPOINT, client, decrypted, described, encrypted, kms, new_alias, new_key, refused, run, send
+from support import ENDPOINT, client, decrypted, described, encrypted, kms, new_alias, new_key, owner, refused, run, send
 
 ACCOUNT = "000000000000"
 ANYONE = {"Effect": "Allow", "Principal": "*", "Action": "kms:*", "Resource": "*"}
@@ -41,6 +42,7 @@ def test_free_form_key_id_works_everywhere(name):
     kms.retire_grant(GrantToken=kms.create_grant(KeyId=name, GranteePrincipal=arn, Operations=["Encrypt"])["GrantToken"])
     assert kms.list_grants(KeyId=name)["Grants"] == []
     refused("NotFound", described, key=name + "0")
+    assert "64 letters" in refused("Tag", new_key, Tags=[{"TagKey": "_custom_id_", "TagValue": name + "."}])
 
 
 def test_lax_requests_are_accepted():
@@ -65,6 +67,28 @@ def test_unusable_policy_is_stored_and_the_next_one_applies(text):
     refused("AccessDenied", encrypted, key=key)
     kms.put_key_policy(KeyId=key, Policy=text)
     encrypted(key)
+
+
+def policy_faults():
+    output = subprocess.run(["strongroom", "kms", "check-policies"], capture_output=True).stdout
+    return {it["KeyArn"]: " ".join(it["WouldBeRefused"]) for it in json.loads(output)}
+
+
+@pytest.mark.parametrize(("region", "text", "cause", "is_ignored"), [
+    ("us-east-1", "my policy", "not JSON", True),
+    ("us-gov-east-1", policy({"Effect": "Deny"}), "locks its author out", True),
+    ("eu-west-3", policy({}, {"Effect": "Deny", "Action": "kms:Mistyped"}), "matches no KMS action", False),
+])
+def test_faulty_policy_is_reported_until_it_is_reset(region, text, cause, is_ignored):
+    by, before = client(region_name=region), policy_faults()
+    # Sound policies, and records of another kind, give no finding.
+    by.describe_key(KeyId="alias/aws/sqs")
+    by.create_key(Policy=policy({"Resource": "arn:aws:kms:*"}))
+    arn = by.create_key(Policy=text)["KeyMetadata"]["Arn"]
+    fault = policy_faults()[arn]
+    assert cause in fault and ("applies the default policy" in fault) == is_ignored
+    owner("reset-policy", arn)
+    assert policy_faults() == before
 
 
 def test_seed_takes_references_and_members_without_effect():

@@ -13,7 +13,7 @@ use strongroom_aws::sigv4::SecretAccessKey;
 use strongroom_wire::message::RecordContent;
 use zeroize::Zeroizing;
 
-use crate::cluster::{Attempt, Cluster, RecordSource, RecordValue};
+use crate::cluster::{Attempt, Cluster, RecordFilter, RecordSource, RecordValue};
 use crate::credential::{self, AccessKey, ListenerKind, UserRights};
 use crate::error::{self, ApiError, Error, bail};
 use crate::events::RequestEvent;
@@ -80,6 +80,26 @@ impl Account {
         Ok(Self { region: region.to_owned(), ..self.clone() })
     }
 
+    /// The account as seen from each region in which it has records.
+    pub(crate) fn in_each_region(&self, attempt: &Attempt<'_>) -> error::Result<Vec<Self>> {
+        if !self.is_emulator {
+            return Ok(vec![self.clone()]);
+        }
+        let mut found: Vec<Self> = Vec::new();
+        loop {
+            // `~` sorts after all records of a region.
+            let after = found.last().map(|it| it.record_name("~")).unwrap_or_default();
+            let listing = RecordFilter { prefix: REGIONS, parent: "", after: &after };
+            let next = attempt.list::<IgnoredValue>(listing, 1, |_| true)?;
+            match next.first().and_then(|record| split_region(&record.name).0) {
+                Some(region) if found.iter().all(|it| it.region != region) => {
+                    found.push(self.in_region(region)?)
+                }
+                _ => return Ok(found),
+            }
+        }
+    }
+
     /// The name of the record `key/…`, `alias/…` or `grant/…` in this region.
     pub(crate) fn record_name(&self, resource: &str) -> String {
         if self.is_emulator {
@@ -123,6 +143,14 @@ impl Account {
         NEXT_MS.fetch_max(now_ms, Ordering::Relaxed);
         NEXT_MS.fetch_add(1, Ordering::Relaxed)
     }
+}
+
+/// The value of a record of any kind, when only its name matters.
+#[derive(Clone, PartialEq, Message)]
+struct IgnoredValue {}
+
+impl RecordValue for IgnoredValue {
+    type Derived = ();
 }
 
 /// The region in a record's name, if it has one, and the rest of the name.
@@ -271,10 +299,17 @@ impl AccountOwner {
     pub fn reset_policy(&self, key: &str) -> Result<(), Error> {
         let event = RequestEvent { name: "PutKeyPolicy", ..RequestEvent::begin() };
         self.run(|attempt| {
-            let account = Account::read(attempt)?;
+            let mut account = Account::read(attempt)?;
+            if account.is_emulator
+                && let Some(region) = key.strip_prefix("arn:").and_then(|it| it.split(':').nth(2))
+            {
+                account = account.in_region(region)?;
+            }
             let caller = Caller::root(&account);
             let key = RequestContext::new(attempt, &account, &caller, &event).find(key)?;
-            attempt.put(key.record.changed(|value, _| value.policy = policy::default(&account)))
+            attempt.put(key.record.changed(|value, _| {
+                (value.policy, value.is_policy_ignored) = (policy::default(&account), false);
+            }))
         })
     }
 

@@ -36,8 +36,11 @@ pub(crate) fn review_keys(gateway: &Weak<Gateway>) {
         {
             let findings = stored_keys::mark_disabled(&gateway.cluster)
                 .and_then(|()| stored_keys::review_policies(&gateway.cluster, &gateway.account));
-            let is_clean = findings.as_ref().is_ok_and(Vec::is_empty);
-            let interval = if is_clean { REVIEW_INTERVAL } else { REVIEW_INTERVAL_WITH_FINDINGS };
+            // Only an emulator stores new policies that have findings.
+            let stays_clean =
+                findings.as_ref().is_ok_and(Vec::is_empty) && !gateway.account.is_emulator;
+            let interval =
+                if stays_clean { REVIEW_INTERVAL } else { REVIEW_INTERVAL_WITH_FINDINGS };
             next = Some((Instant::now() + interval, level));
             if let Ok(findings) = findings {
                 *lock(&gateway.policy_problem) = stored_keys::problem(&findings);

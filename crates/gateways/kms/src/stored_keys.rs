@@ -13,8 +13,10 @@ use crate::policy::{KnownPrincipals, Policy};
 const LEVEL_WITH_DISABLED_RECORDS: u32 = 2;
 /// Keys that are in memory at once.
 const PAGE_KEYS: usize = 256;
+const LOCKS_OUT: &str =
+    "The key policy locks its author out, and BypassPolicyLockoutSafetyCheck was not set.";
 
-/// A stored policy that its owner should look at. It stays in force.
+/// A stored policy that its owner should look at. It stays in force, unless a fault says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyFinding {
     /// Its key's ARN.
@@ -27,13 +29,29 @@ pub struct PolicyFinding {
 
 /// The findings of all keys that are not pending deletion.
 pub(crate) fn review_policies(cluster: &Cluster, account: &Account) -> Result<Vec<PolicyFinding>> {
+    let mut findings = Vec::new();
+    for account in cluster.run(RecordSource::Fresh, |attempt| account.in_each_region(attempt))? {
+        findings.extend(review_region(cluster, &account)?);
+    }
+    Ok(findings)
+}
+
+fn review_region(cluster: &Cluster, account: &Account) -> Result<Vec<PolicyFinding>> {
     let principals =
         cluster.run(RecordSource::Fresh, |attempt| KnownPrincipals::read(attempt, account))?;
     let mut findings = Vec::new();
-    for_each_key(cluster, |key| {
-        let (key_arn, policy) = (account.arn(&key.name), Policy::parse(&key.value.policy));
+    for_each_key(cluster, &account.record_name(KEYS), |key| {
+        let key_arn = account.arn(&key.name);
+        let policy = Policy::parse_in(&key.value.policy, account.partition());
         let (faults, changes) = match policy {
             _ if key.content.ends_ms != 0 => return Ok(()),
+            parsed if key.value.is_policy_ignored => {
+                let cause = parsed.map_or_else(|e| e.message, |_| LOCKS_OUT.to_owned());
+                (
+                    vec![format!("{cause} The emulator applies the default policy instead.")],
+                    Vec::new(),
+                )
+            }
             Ok(policy) if key.value.is_policy_reviewed => {
                 (policy.faults(&key_arn, &principals), Vec::new())
             }
@@ -70,7 +88,7 @@ pub(crate) fn mark_disabled(cluster: &Cluster) -> Result<()> {
         return Ok(());
     }
     let is_unmarked = |key: &Record<KeyValue>| key.value.disabled && !key.content.disabled;
-    for_each_key(cluster, |key| {
+    for_each_key(cluster, KEYS, |key| {
         let rewrite =
             |attempt: &Attempt<'_>| match attempt.get(&key.name)?.filter(|key| is_unmarked(key)) {
                 Some(key) => attempt.put(key.changed(|_, _| {})),
@@ -82,11 +100,12 @@ pub(crate) fn mark_disabled(cluster: &Cluster) -> Result<()> {
 
 fn for_each_key(
     cluster: &Cluster,
+    prefix: &str,
     mut visit: impl FnMut(&Record<KeyValue>) -> Result<()>,
 ) -> Result<()> {
     let mut after = String::new();
     loop {
-        let listing = RecordFilter { prefix: KEYS, parent: "", after: &after };
+        let listing = RecordFilter { prefix, parent: "", after: &after };
         let page = cluster
             .run(RecordSource::Fresh, |attempt| attempt.list(listing, PAGE_KEYS, |_| true))?;
         page.iter().try_for_each(&mut visit)?;

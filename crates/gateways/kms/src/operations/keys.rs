@@ -86,7 +86,14 @@ fn new_id(ctx: &RequestContext<'_>, value: &KeyValue) -> Result<String> {
     };
     let parse = if ctx.account.is_emulator { KeyId::parse_free_form } else { KeyId::parse };
     let id = parse(chosen).filter(|id| id.is_multi_region == is_multi_region).ok_or_else(|| {
-        tag_error("_custom_id_ must be a UUID in lower case, or with MultiRegion mrk- and 32 hexadecimal digits.")
+        let form = if ctx.account.is_emulator {
+            "1 to 64 letters, digits and _-"
+        } else {
+            "a UUID in lower case"
+        };
+        tag_error(&format!(
+            "_custom_id_ must be {form}, or with MultiRegion mrk- and 32 hexadecimal digits."
+        ))
     })?;
     // The same id in another region would share this record.
     if is_multi_region && ctx.attempt.get::<KeyValue>(&shared_record_name(id))?.is_some() {

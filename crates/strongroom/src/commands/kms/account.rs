@@ -108,7 +108,7 @@ fn check_policies(owner: &AccountOwner) -> Result {
         return Ok(());
     }
     Err(usage!(
-        "these policies stay in force: correct each one, or confirm it, with `aws kms put-key-policy`"
+        "these policies stay in force, except as noted: correct each one, or confirm it, with `aws kms put-key-policy`"
     ))
 }
 
