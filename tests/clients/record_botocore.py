@@ -22,6 +22,7 @@ BASE = f"source_profile=base\n[profile base]\n{KEY}BASE"
 ENV_KEY = {"AWS_ACCESS_KEY_ID": "ENV", "AWS_SECRET_ACCESS_KEY": "s"}
 ENV_TOKEN = {"AWS_WEB_IDENTITY_TOKEN_FILE": "/dev/null", "AWS_ROLE_ARN": "arn:aws:iam::111122223333:role/pod"}
 VIRTUAL = "s3=\n  addressing_style=virtual"
+SERVICES = "services=own\n[services own]\n" + "".join(f"{it} =\n# a: b\n  endpoint_url = https://{it}.example\n" for it in ["kms", "s3", "sts"])
 REGIONS = ["eu-central-1", "us-gov-west-1", "cn-north-1", "eusc-de-east-1", "us-iso-east-1", "us-isob-east-1"]
 
 # The variables, the default profile, and the bucket.
@@ -35,6 +36,9 @@ URL_CASES = [
     *(({"AWS_ENDPOINT_URL_S3": url}, VIRTUAL, bucket) for bucket in ["logs", "old.logs"]
       for url in ["https://store.example:9000/s3", "http://store.example"]),
     ({"AWS_ENDPOINT_URL_S3": "http://127.0.0.1:9000"}, VIRTUAL, "logs"),
+    ({}, f"endpoint_url=https://store.example\n{SERVICES}", "logs"),
+    ({"AWS_ENDPOINT_URL": "https://store.example"}, SERVICES, "logs"),
+    ({}, "services=own\n[services own]\nkms=\n  other=1\ns3=\n  endpoint_url=https://s3.example", "logs"),
 ]
 # The variables, and the default profile in `config` and in `credentials`.
 IDENTITY_CASES = [
@@ -49,6 +53,7 @@ IDENTITY_CASES = [
     (ENV_KEY, f"{ROLE}a\n{BASE}", ""),
     (ENV_TOKEN, f"{ROLE}a\n{BASE}", ""),
     (ENV_TOKEN, "", f"{KEY}OWN"),
+    ({"AWS_DEFAULT_PROFILE": "base"}, BASE, f"{KEY}OWN"),
     ({"AWS_PROFILE": "base"}, f"{ROLE}a\n{BASE}", ""),
     ({}, "credential_process=/bin/false", f"{KEY}OWN"),
     ({}, f"credential_process=/bin/false\n{KEY}CONFIG", ""),

@@ -79,12 +79,15 @@ pub(super) fn cbor_seeds() -> Vec<Vec<u8>> {
 pub(super) fn profile(data: &[u8]) -> bool {
     let text = String::from_utf8_lossy(data);
     let value = strongroom_aws::profile::setting(&text, "profile a b", "role_arn");
+    let value = strongroom_aws::profile::nested_setting(&text, "services a", "s3", "endpoint_url")
+        .or(value);
     assert!(value.is_none_or(|value| !value.is_empty() && !value.contains('\n')));
     value.is_some()
 }
 
 pub(super) fn profile_seeds() -> Vec<Vec<u8>> {
     vec![
+        b"[services a]\ns3 =\n# c\n  endpoint_url = b\nkms =\n".to_vec(),
         b"[default]\ns3 =\n  addressing_style = path\n[profile  'a b'] # c\nROLE_ARN: arn:aws\n"
             .to_vec(),
     ]

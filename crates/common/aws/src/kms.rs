@@ -31,6 +31,7 @@ pub struct KmsClient {
     region: String,
     credentials: Arc<Credentials>,
     long_term_key_id: Option<String>,
+    provider: CredentialProvider,
 }
 
 impl KmsClient {
@@ -44,7 +45,10 @@ impl KmsClient {
             return Err(io::Error::other(format!("`{region}` is not a region's name")));
         }
         let url = env("AWS_ENDPOINT_URL_KMS").or_else(|| env("AWS_ENDPOINT_URL"));
-        let is_fips = profile::AwsProfile::current(env).uses_fips_endpoint(env);
+        let profile = profile::AwsProfile::current(env);
+        // Not the profile's general `endpoint_url`: that is often a storage provider, which must not get the seal's key.
+        let url = url.map_or_else(|| profile.service_endpoint("kms"), |url| Ok(Some(url)))?;
+        let is_fips = profile.uses_fips_endpoint(env);
         let url = url.unwrap_or_else(|| partition::endpoint("kms", &region, is_fips));
         let endpoint = parse_endpoint(&url).map_err(io::Error::other)?;
         let http = HttpSettings::for_aws(env)?;
@@ -67,6 +71,7 @@ impl KmsClient {
             region,
             credentials,
             long_term_key_id: provider.long_term_key_id(),
+            provider,
         })
     }
 
@@ -125,7 +130,13 @@ impl KmsClient {
         let body =
             body.into_with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(unreachable)?;
         parse_response(head.status.as_u16(), &Zeroizing::new(body), member).map_err(|problem| {
-            io::Error::other(format!("{operation} at {} failed: {problem}", self.endpoint))
+            let error =
+                io::Error::other(format!("{operation} at {} failed: {problem}", self.endpoint));
+            if problem.contains("AccessDenied") {
+                self.provider.explain_denial(error)
+            } else {
+                error
+            }
         })
     }
 }

@@ -12,6 +12,8 @@ use crate::sigv4::SecretAccessKey;
 /// The region of AWS's tools if nothing names one.
 pub const DEFAULT_REGION: &str = "us-east-1";
 
+/// The first wins, as in version 0.3.0. botocore prefers the second.
+pub(crate) const NAME_VARIABLES: [&str; 2] = ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
 /// Ways to get credentials that we lack, and that win over any access key in AWS's tools.
 const SSO_SETTINGS: [&str; 2] = ["sso_account_id", "sso_role_name"];
 /// Those that win only over a key in the configuration file.
@@ -30,8 +32,8 @@ pub fn region(env: Environment<'_>) -> String {
 /// One profile. Each question reads its files again, because other tools renew temporary keys in them.
 #[derive(Clone)]
 pub(crate) struct AwsProfile {
-    /// `AWS_PROFILE`, or a `source_profile`.
-    chosen_name: Option<String>,
+    /// The variable or setting that names the profile, and that name.
+    chosen: Option<(&'static str, String)>,
     config_file: Option<PathBuf>,
     credentials_file: Option<PathBuf>,
 }
@@ -45,7 +47,7 @@ impl AwsProfile {
                 .or_else(|| Some(PathBuf::from(env("HOME")?).join(in_home)))
         };
         Self {
-            chosen_name: env("AWS_PROFILE"),
+            chosen: NAME_VARIABLES.into_iter().find_map(|it| Some((it, env(it)?))),
             config_file: path("AWS_CONFIG_FILE", ".aws/config"),
             credentials_file: path("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
         }
@@ -57,9 +59,25 @@ impl AwsProfile {
             .find_map(|(text, section)| setting(&text, &section, name).map(str::to_owned))
     }
 
-    /// Another profile in the same files.
-    pub(crate) fn with_name(&self, name: String) -> Self {
-        Self { chosen_name: Some(name), ..self.clone() }
+    /// The profile in the same files that a `source_profile` names.
+    pub(crate) fn source_profile(&self, name: String) -> Self {
+        Self { chosen: Some(("source_profile", name)), ..self.clone() }
+    }
+
+    /// A service's `endpoint_url` in the profile's `services` section.
+    ///
+    /// # Errors
+    /// If that section is missing. Requests would go to a server that was not meant.
+    pub(crate) fn service_endpoint(&self, service: &str) -> io::Result<Option<String>> {
+        let Some(name) = self.setting("services") else { return Ok(None) };
+        let section = format!("services {name}");
+        let (text, _) =
+            self.sections().find(|(text, _)| has_section(text, &section)).ok_or_else(|| {
+                self.error(&format!(
+                    "has `services = {name}`: add [{section}] to its file, or remove that line"
+                ))
+            })?;
+        Ok(nested_setting(&text, &section, service, "endpoint_url").map(str::to_owned))
     }
 
     pub(crate) fn uses_fips_endpoint(&self, env: Environment<'_>) -> bool {
@@ -102,13 +120,10 @@ impl AwsProfile {
         )))
     }
 
-    /// Fails if the variable or setting `chosen_by` names a profile that no file has.
-    pub(crate) fn check_exists(&self, chosen_by: &str) -> io::Result<()> {
-        let Some(name) = &self.chosen_name else { return Ok(()) };
-        if self
-            .sections()
-            .any(|(text, section)| text.lines().filter_map(title).any(|it| it == section))
-        {
+    /// Fails if a variable or setting names a profile that no file has.
+    pub(crate) fn check_exists(&self) -> io::Result<()> {
+        let Some((chosen_by, name)) = &self.chosen else { return Ok(()) };
+        if self.sections().any(|(text, section)| has_section(&text, &section)) {
             return Ok(());
         }
         Err(io::Error::other(format!(
@@ -129,8 +144,8 @@ impl AwsProfile {
         })
     }
 
-    fn name(&self) -> &str {
-        self.chosen_name.as_deref().unwrap_or("default")
+    pub(crate) fn name(&self) -> &str {
+        self.chosen.as_ref().map_or("default", |(_, name)| name)
     }
 
     /// The files' texts with the titles that the profile may have in them. The credentials file wins.
@@ -154,25 +169,53 @@ impl AwsProfile {
 fn title(line: &str) -> Option<String> {
     let title = line.trim().strip_prefix('[')?.split_once(']')?.0.trim();
     Some(match title.split_once([' ', '\t']) {
-        Some(("profile", name)) => format!("profile {}", name.trim().trim_matches(['"', '\''])),
+        Some((kind @ ("profile" | "services"), name)) => {
+            format!("{kind} {}", name.trim().trim_matches(['"', '\'']))
+        }
         _ => title.to_owned(),
     })
 }
 
 /// A value in a section of an INI file. A nested one, as below `s3 =`, is found by its own name. An empty one is unset.
 pub fn setting<'a>(text: &'a str, section: &str, name: &str) -> Option<&'a str> {
+    value_of(entries(text, section), name)
+}
+
+/// A value among the indented lines below `parent =`.
+pub fn nested_setting<'a>(
+    text: &'a str,
+    section: &str,
+    parent: &str,
+    name: &str,
+) -> Option<&'a str> {
+    let indent = |key: &str| key.len() - key.trim_start().len();
+    let mut entries = entries(text, section);
+    let (parent, _) = entries.find(|(key, _)| key.trim().eq_ignore_ascii_case(parent))?;
+    value_of(entries.take_while(|(key, _)| indent(key) > indent(parent)), name)
+}
+
+fn has_section(text: &str, section: &str) -> bool {
+    text.lines().filter_map(title).any(|it| it == section)
+}
+
+/// A section's names and values, with their blanks.
+fn entries<'a>(text: &'a str, section: &str) -> impl Iterator<Item = (&'a str, &'a str)> {
     let mut inside = false;
-    for line in text.lines().map(str::trim) {
+    text.lines().filter_map(move |line| {
         if let Some(title) = title(line) {
             inside = title == section;
-        } else if inside
-            && let Some((key, value)) = line.split_once(['=', ':'])
-            && key.trim().eq_ignore_ascii_case(name)
-        {
-            return Some(value.trim()).filter(|value| !value.is_empty());
+            return None;
         }
-    }
-    None
+        line.split_once(['=', ':']).filter(|_| inside && !line.trim_start().starts_with(['#', ';']))
+    })
+}
+
+fn value_of<'a>(
+    mut entries: impl Iterator<Item = (&'a str, &'a str)>,
+    name: &str,
+) -> Option<&'a str> {
+    let (_, value) = entries.find(|(key, _)| key.trim().eq_ignore_ascii_case(name))?;
+    Some(value.trim()).filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]

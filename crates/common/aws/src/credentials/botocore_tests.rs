@@ -14,7 +14,7 @@ const OWN_KEY: &str = "aws_access_key_id=OWN\naws_secret_access_key=s";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Case {
+struct ProfileCase {
     env: BTreeMap<String, String>,
     config: String,
     credentials: Option<String>,
@@ -25,7 +25,7 @@ struct Case {
     calls: Vec<Vec<String>>,
 }
 
-impl Case {
+impl ProfileCase {
     fn recorded() -> impl Iterator<Item = Self> {
         include_str!("botocore.jsonl").lines().map(|line| serde_json::from_str(line).unwrap())
     }
@@ -71,7 +71,7 @@ fn role(id: &str, expiry_year: u32) -> MockResponse {
 
 #[test]
 fn urls_match_botocore() {
-    for case in Case::recorded().filter(|case| !case.urls.is_empty()) {
+    for case in ProfileCase::recorded().filter(|case| !case.urls.is_empty()) {
         let env = case.environment(None);
         let settings = serde_json::from_value(json!({ "name": case.bucket })).unwrap();
         let s3 = Bucket::open(&settings, &env).ok().map(|bucket| bucket.url("k"));
@@ -86,7 +86,7 @@ fn urls_match_botocore() {
 
 #[test]
 fn identities_match_botocore() {
-    for case in Case::recorded().filter(|case| case.urls.is_empty()) {
+    for case in ProfileCase::recorded().filter(|case| case.urls.is_empty()) {
         let server = MockServer::start(vec![role("ROLE1", 2999), role("ROLE2", 2999)]);
         let env = case.environment(Some(&server));
         assert_eq!(provider(&env).credentials().ok().map(|it| it.id.clone()), case.key, "{case:?}");
@@ -101,7 +101,7 @@ fn identities_match_botocore() {
 fn key_beside_role_arn_only_assumes_the_role() {
     let denied = (403, "<Message>Not authorized\nx-amz-security-token:t</Message>".to_owned());
     let server = MockServer::start(vec![denied, role("EXPIRED", 2020), role("RENEWED", 2999)]);
-    let env = Case::with_config("role_arn=a").environment(Some(&server));
+    let env = ProfileCase::with_config("role_arn=a").environment(Some(&server));
     let provider = provider(&env);
     let message = provider.credentials().map(drop).unwrap_err().to_string();
     assert!(message.contains("OWN cannot assume a") && !message.contains("x-amz"), "{message}");
@@ -116,8 +116,8 @@ fn credential_source_assumes_the_role() {
     let task =
         r#"{"AccessKeyId": "TASK", "SecretAccessKey": "s", "Expiration": "2999-01-01T00:00:00Z"}"#;
     let server = MockServer::start(vec![ok(task), role("ROLE", 2999)]);
-    let env =
-        Case::with_config("role_arn=a\ncredential_source=EcsContainer").environment(Some(&server));
+    let env = ProfileCase::with_config("role_arn=a\ncredential_source=EcsContainer")
+        .environment(Some(&server));
     assert_eq!(provider(&env).credentials().unwrap().id, "ROLE");
     assert!(server.requests()[1].contains("Credential=TASK/"));
 }
@@ -127,12 +127,13 @@ fn unusable_setting_is_named_even_beside_a_key() {
     let server = MockServer::start(vec![role("ROLE", 2999)]);
     for (config, cause) in [
         ("sso_session=s\nsso_role_name=r", "sso_role_name"),
+        ("role_arn=a\nservices=absent", "add [services absent]"),
         ("role_arn=a\nmfa_serial=m", "mfa_serial"),
         ("role_arn=a\nsource_profile=b", "source_profile is `b`"),
         ("role_arn=a\nsource_profile=b\n[profile b] # comment\nsso_session=s", "sso_session"),
         ("role_arn=a\nsource_profile=b\n[profile b]\nrole_arn=b\nsource_profile=b", "loop"),
     ] {
-        let env = Case::with_config(config).environment(Some(&server));
+        let env = ProfileCase::with_config(config).environment(Some(&server));
         let message = provider(&env).credentials().map(drop).unwrap_err().to_string();
         assert!(message.contains(cause), "{message}");
     }
@@ -140,7 +141,8 @@ fn unusable_setting_is_named_even_beside_a_key() {
 
 #[test]
 fn bucket_settings_win_over_fips_and_the_profiles_style() {
-    let env = Case::with_config("use_fips_endpoint=true\naddressing_style=path").environment(None);
+    let env =
+        ProfileCase::with_config("use_fips_endpoint=true\naddressing_style=path").environment(None);
     let url = |style| {
         let settings =
             json!({ "name": "logs", "endpoint": "https://s3.example", "addressing_style": style });
@@ -148,4 +150,45 @@ fn bucket_settings_win_over_fips_and_the_profiles_style() {
     };
     assert_eq!(url("virtual").unwrap(), "https://logs.s3.example/");
     assert!(url("host").unwrap_err().to_string().contains("addressing_style"));
+}
+
+#[test]
+fn denial_of_a_role_beside_a_key_names_cause_and_cure() {
+    let denied = |status| (status, r#"{"__type": "AccessDeniedException"}"#.to_owned());
+    let assumed = || role("ROLE", 2999);
+    let server =
+        MockServer::start(vec![denied(403), assumed(), denied(403), assumed(), denied(400)]);
+    let mut case = ProfileCase::with_config("role_arn=backup");
+    case.env.insert("AWS_ENDPOINT_URL".to_owned(), server.url());
+    let env = case.environment(Some(&server));
+    let bucket =
+        Bucket::open(&serde_json::from_value(json!({ "name": "logs" })).unwrap(), &env).unwrap();
+    for (error, cure) in [
+        (bucket.read("k").unwrap_err(), "trust policy"),
+        (bucket.read("k").unwrap_err(), "give the role access"),
+        (KmsClient::new(&env).unwrap().encrypt("k", b"x", "").unwrap_err(), "give the role access"),
+    ] {
+        for part in ["`default`", "backup signs instead of its key OWN", cure, "remove role_arn"] {
+            assert!(error.to_string().contains(part), "{error}");
+        }
+    }
+}
+
+#[test]
+fn missing_profile_is_reported_with_the_variable_that_wins() {
+    let mut case = ProfileCase::default();
+    for variable in ["AWS_DEFAULT_PROFILE", "AWS_PROFILE"] {
+        case.env.insert(variable.to_owned(), "absent".to_owned());
+        let error = provider(&case.environment(None)).credentials().map(drop).unwrap_err();
+        assert!(error.to_string().starts_with(variable), "{error}");
+    }
+}
+
+#[test]
+fn missing_services_section_is_an_error() {
+    let env = ProfileCase::with_config("services=absent").environment(None);
+    let settings = serde_json::from_value(json!({ "name": "logs" })).unwrap();
+    for opened in [Bucket::open(&settings, &env).map(drop), KmsClient::new(&env).map(drop)] {
+        assert!(opened.unwrap_err().to_string().contains("add [services absent]"));
+    }
 }

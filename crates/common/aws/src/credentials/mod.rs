@@ -19,7 +19,6 @@ use crate::encoding::sha256_hex;
 use crate::http_client::HttpSettings;
 use crate::profile;
 use crate::sigv4::{Request, S3, SecretAccessKey, Signer};
-use role::RoleSource;
 use source::{CredentialSource, SourceResolver};
 
 /// Credentials are renewed this long before they expire.
@@ -125,6 +124,13 @@ impl CredentialProvider {
             }
         };
         let resolver = Box::new(SourceResolver::new(&region, is_service, env));
+        if let [Some(used), Some(other)] = profile::NAME_VARIABLES.map(env)
+            && used != other
+        {
+            tracing::warn!(
+                "AWS_PROFILE `{used}` wins over AWS_DEFAULT_PROFILE `{other}`: unset one of them"
+            );
+        }
         if fixed.is_none() {
             if let Some(problem) = resolver.profile.unreadable_file() {
                 tracing::warn!("{problem}; its AWS profiles are not used");
@@ -141,6 +147,15 @@ impl CredentialProvider {
     pub(crate) fn long_term_key_id(&self) -> Option<String> {
         let source = self.source().ok()??;
         source.first_key().filter(|key| key.token.is_none()).map(|key| key.id.clone())
+    }
+
+    /// A service's refusal, with its cause and cure if a profile's role has signed the request.
+    pub(crate) fn explain_denial(&self, denial: io::Error) -> io::Error {
+        let Ok(Some(CredentialSource::Role(role))) = self.source() else { return denial };
+        match self.resolver.role_advice(&role, "give the role access") {
+            Some(advice) => io::Error::new(denial.kind(), format!("{denial}; {advice}")),
+            None => denial,
+        }
     }
 
     /// The current credentials.
@@ -167,12 +182,11 @@ impl CredentialProvider {
         let http = self.http.clone().map_err(io::Error::other)?;
         let (credentials, expiry) = role.fetch(&http).map_err(|e| {
             let unreadable = unreadable().map(|problem| format!("{problem}; ")).unwrap_or_default();
-            let cure = if matches!(role, RoleSource::AssumeRole { .. }) {
-                "check the role's trust policy, or remove role_arn from the AWS profile"
-            } else {
+            let advice = self.resolver.role_advice(&role, "check the role's trust policy and the route to STS");
+            let cure = advice.as_deref().unwrap_or(
                 "set an access key in a control plane's region file, the environment or ~/.aws/credentials, or give \
-                 the machine an IAM role"
-            };
+                 the machine an IAM role",
+            );
             io::Error::other(format!("{unreadable}{e}; {cure}"))
         })?;
         Ok(Arc::clone(&cached.insert((Arc::new(credentials), expiry)).0))

@@ -59,12 +59,18 @@ impl SourceResolver {
         let profile = AwsProfile::current(env);
         let at_aws = partition::endpoint("sts", region, profile.uses_fips_endpoint(env));
         let for_sts = env("AWS_ENDPOINT_URL_STS");
-        let general = env("AWS_ENDPOINT_URL").or_else(|| profile.setting("endpoint_url"));
-        let endpoint = for_sts.clone().or(general).unwrap_or_else(|| at_aws.clone());
+        // `resolve` reports a missing section, if STS is needed.
+        let in_services = profile.service_endpoint("sts").unwrap_or_default();
+        let endpoint = for_sts
+            .clone()
+            .or_else(|| env("AWS_ENDPOINT_URL"))
+            .or_else(|| in_services.clone())
+            .or_else(|| profile.setting("endpoint_url"))
+            .unwrap_or_else(|| at_aws.clone());
         Self {
             profile,
             sts: TokenService { endpoint, region: region.to_owned() },
-            web_identity_endpoint: for_sts.unwrap_or(at_aws),
+            web_identity_endpoint: for_sts.or(in_services).unwrap_or(at_aws),
             token_file: env("AWS_WEB_IDENTITY_TOKEN_FILE").filter(|_| is_service),
             role_arn: env("AWS_ROLE_ARN"),
             session_name: env("AWS_ROLE_SESSION_NAME"),
@@ -81,13 +87,16 @@ impl SourceResolver {
     /// `None` if there is no web identity, and the profile says nothing about credentials.
     pub(super) fn resolve(&self) -> io::Result<Option<CredentialSource>> {
         let profile = &self.profile;
+        let role = self.role_arn.clone().or_else(|| profile.setting("role_arn"));
+        if role.is_some() {
+            profile.service_endpoint("sts")?;
+        }
         if assumes_role(profile) {
             return self.assume_role(profile, 1).map(Some);
         }
         let from_profile = profile.setting("web_identity_token_file");
         let endpoint =
             if from_profile.is_some() { &self.sts.endpoint } else { &self.web_identity_endpoint };
-        let role = self.role_arn.clone().or_else(|| profile.setting("role_arn"));
         if let Some((token_file, role)) = self.token_file.clone().or(from_profile).zip(role) {
             let session = self.session_name.clone().unwrap_or_else(|| session_name(profile));
             let endpoint = endpoint.clone();
@@ -95,8 +104,27 @@ impl SourceResolver {
                 RoleSource::WebIdentity { endpoint, role, session, token_file }.into(),
             ));
         }
-        profile.check_exists("AWS_PROFILE")?;
+        profile.check_exists()?;
         self.own_source(profile)
+    }
+
+    /// The cause and cure of a refusal, if `role` is the profile's. Version 0.3.0 signed with a key beside it.
+    pub(super) fn role_advice(&self, role: &RoleSource, cure: &str) -> Option<String> {
+        let (arn, settings) = match role {
+            RoleSource::AssumeRole { role, .. } => (role, "role_arn"),
+            RoleSource::WebIdentity { role, .. } if self.token_file.is_none() => {
+                (role, "role_arn and web_identity_token_file")
+            }
+            _ => return None,
+        };
+        let name = self.profile.name();
+        Some(match self.profile.setting("aws_access_key_id") {
+            Some(id) => format!(
+                "AWS profile `{name}` has role_arn, so {arn} signs instead of its key {id}: {cure}, or remove \
+                 {settings} to sign with the key"
+            ),
+            None => format!("AWS profile `{name}` has role_arn, so {arn} signs: {cure}"),
+        })
     }
 
     /// The web identity or access key in the profile itself.
@@ -134,8 +162,8 @@ impl SourceResolver {
                 Err(profile.error("has both source_profile and credential_source: remove one"))
             }
             (Some(name), None) => {
-                let source = profile.with_name(name);
-                source.check_exists("source_profile")?;
+                let source = profile.source_profile(name);
+                source.check_exists()?;
                 // In a source the key comes first, so that a profile can be its own source.
                 if assumes_role(&source) && source.setting("aws_access_key_id").is_none() {
                     return self.assume_role(&source, depth + 1);

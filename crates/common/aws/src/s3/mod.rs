@@ -125,6 +125,7 @@ impl Bucket {
             .clone()
             .or_else(|| env("AWS_ENDPOINT_URL_S3"))
             .or_else(|| env("AWS_ENDPOINT_URL"))
+            .map_or_else(|| profile.service_endpoint("s3"), |url| Ok(Some(url)))?
             .or_else(|| profile.setting("endpoint_url"));
         let http = HttpSettings::for_aws(env)?;
         let provider = CredentialProvider::new(

@@ -154,6 +154,9 @@ impl S3Client {
                     if !is_last
                         && (self.follow_region(&location, &response)?
                             || response.is_transient()) => {}
+                Ok(response @ S3Response { status: 403, .. }) => {
+                    return Err(self.provider.explain_denial(response.to_error(request)));
+                }
                 Ok(response) => return Err(response.to_error(request)),
                 Err(e) if is_last => return Err(e),
                 Err(_) => {}

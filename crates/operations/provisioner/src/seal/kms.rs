@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use strongroom_aws::env_var;
 use strongroom_aws::http_client::parse_endpoint;
 use strongroom_aws::kms::KmsClient;
+use strongroom_aws::{Environment, env_var};
 use strongroom_crypto::SecretBytes;
 use strongroom_hsm::secret_on_disk;
 
@@ -63,7 +63,8 @@ impl KmsSetting {
         if let Some(file) = self.credentials_file() {
             std::fs::File::open(file).map_err(failed(file))?;
         }
-        let client = KmsClient::new(&|name| self.variable(name)).map_err(|e| e.to_string())?;
+        let client =
+            KmsClient::new(&|name| self.variable(name, &env_var)).map_err(|e| e.to_string())?;
         Ok(KmsWrapper { setting: self, client, cluster_id })
     }
 
@@ -71,20 +72,24 @@ impl KmsSetting {
         self.credentials.as_ref().filter(|it| *it != ROLE)
     }
 
-    fn variable(&self, name: &str) -> Option<String> {
+    fn variable(&self, name: &str, env: Environment<'_>) -> Option<String> {
         let (has_credentials, file) = (self.credentials.is_some(), self.credentials_file());
         let own = match name {
-            "AWS_REGION" => &self.region,
+            "AWS_REGION" | "AWS_DEFAULT_REGION" => &self.region,
             "AWS_ENDPOINT_URL_KMS" => &self.endpoint,
             "AWS_CA_BUNDLE" => &self.ca,
             "AWS_SHARED_CREDENTIALS_FILE" if has_credentials => return file.cloned(),
             // A profile that is named must have a key, so no role is tried in its place.
             "AWS_PROFILE" if has_credentials => return file.map(|_| "default".to_owned()),
-            "AWS_ACCESS_KEY_ID" | "AWS_CONFIG_FILE" | "HOME" if has_credentials => return None,
+            "AWS_ACCESS_KEY_ID" | "AWS_CONFIG_FILE" | "AWS_DEFAULT_PROFILE" | "HOME"
+                if has_credentials =>
+            {
+                return None;
+            }
             "AWS_WEB_IDENTITY_TOKEN_FILE" if file.is_some() => return None,
             _ => &None,
         };
-        own.clone().or_else(|| env_var(name))
+        own.clone().or_else(|| env(name))
     }
 }
 
@@ -106,16 +111,51 @@ impl KeyWrapper for KmsWrapper<'_> {
     }
 
     fn weakness(&self) -> Option<String> {
-        let (id, variable) = (self.client.long_term_key_id()?, |name| self.setting.variable(name));
+        let id = self.client.long_term_key_id()?;
+        let variable = |name: &str| self.setting.variable(name, &env_var);
         let place = if variable("AWS_ACCESS_KEY_ID").is_some() {
             // A container's variables are not on its volume.
             (!is_in_container()).then(|| "is in its service's variables".to_owned())
         } else {
-            let default = || Some(PathBuf::from(variable("HOME")?).join(".aws/credentials"));
-            secret_on_disk(
-                &variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(default)?,
-            )
+            files_with_key(id, &variable).find_map(|file| secret_on_disk(&file))
         };
         place.map(|place| format!("uses the access key {id}, which {place}"))
+    }
+}
+
+/// Those of AWS's two shared files that have this access key.
+fn files_with_key(id: &str, env: Environment<'_>) -> impl Iterator<Item = PathBuf> {
+    [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
+        .into_iter()
+        .filter_map(move |(variable, in_home)| {
+            env(variable)
+                .map(PathBuf::from)
+                .or_else(|| Some(PathBuf::from(env("HOME")?).join(in_home)))
+        })
+        .filter(move |file| {
+            strongroom_files::read(file, strongroom_files::text::decode)
+                .is_ok_and(|text| text.contains(id))
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_win_over_variables_meant_for_s3() {
+        let setting: KmsSetting = "alias/a,region=eu-west-2,credentials=role".parse().unwrap();
+        let env = |name: &str| setting.variable(name, &|_| Some("for-s3".to_owned()));
+        assert_eq!(strongroom_aws::profile::region(&env), "eu-west-2");
+        assert_eq!(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].map(env), [None, None]);
+    }
+
+    #[test]
+    fn access_key_in_the_config_file_is_found() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "[default]\naws_access_key_id = STORED\n").unwrap();
+        let env =
+            |name: &str| (name == "AWS_CONFIG_FILE").then(|| file.path().display().to_string());
+        assert_eq!(["STORED", "OTHER"].map(|id| files_with_key(id, &env).count()), [1, 0]);
     }
 }
