@@ -7,6 +7,7 @@ import socket
 import ssl
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -39,6 +40,16 @@ def make_request(name, key=P256, options=""):
     sh(f"openssl req -new -newkey {key} -noenc -subj /CN={name} -keyout {name}/client.key -out {name}.csr {options}")
 
 
+def sequence(content):
+    """DER, for 256 bytes or more."""
+    return b"\x30\x82" + len(content).to_bytes(2) + content
+
+
+def chain_of_new_gateway(port, *options):
+    with gateway(port, *options) as at:
+        return shown_chain(at)
+
+
 def log():
     return Path(os.environ["STRONGROOM_DIR"], "kmip/kmip.log").read_text()
 
@@ -57,6 +68,28 @@ with case("shown_certificates_survive_a_restart"):
             assert shown_chain(at, "-verify_return_error -partial_chain -CAfile leaf.crt") == chain
     leaf, ca = x509.load_pem_x509_certificates("".join(chain).encode())
     assert (leaf.not_valid_before_utc, leaf.not_valid_after_utc) == (ca.not_valid_before_utc, ca.not_valid_after_utc)
+
+with case("gateways_that_start_together_show_one_certificate"):
+    with ThreadPoolExecutor() as pool:
+        first, second = pool.map(lambda port: chain_of_new_gateway(port, "--name", HOST, "--name", "both.example"), [5696, 5697])
+    assert first == second != chain
+    assert log().count("making a new certificate") == 1
+
+with case("request_with_sha1_or_without_attributes_is_accepted"):
+    make_request("old", "rsa:2048", "-sha1 -outform DER")
+    request = Path("old.csr").read_bytes()
+    info = request[8:8 + int.from_bytes(request[6:8])]
+    assert info.endswith(b"\xa0\x00")
+    Path("info").write_bytes(sequence(info[:-2]))
+    sh("openssl dgst -sha1 -sign old/client.key -out signature info")
+    unsigned = sequence(info[:-2]) + request[8 + len(info):-256]
+    Path("bare.csr").write_bytes(sequence(unsigned + Path("signature").read_bytes()))
+    Path("changed.csr").write_bytes(sequence(unsigned + request[-256:]))
+    shutil.copytree("old", "bare")
+    for name in ["old", "bare"]:
+        add_client(name, "--csr", f"{name}.csr")
+        assert Client(name).locate() == []
+    assert "signature is wrong" in strongroom("kmip", "client", "add", "changed", "--csr", "changed.csr", fails=True)
 
 with case("x509_v1_works_in_both_tls_versions"):
     # OpenSSL 3.2 and later make version 3 unless they are told otherwise.
@@ -88,8 +121,10 @@ with case("certificate_is_found_in_chains_and_bundles"):
 with case("wrong_file_is_named_with_its_cause"):
     sh("truncate -s 2G huge; cat nas/client.crt app/client.crt > two")
     sh("openssl pkcs12 -export -in nas/client.crt -inkey nas/client.key -passout pass:test -out nas.pfx")
+    make_request("long", options="-x509 -set_serial 0x" + "11" * 32)
     for option, file, cause in [("--certificate", "huge", "4 MiB"), ("--csr", "huge", "4 MiB"), ("--certificate", "two", "not one chain"),
-                                ("--certificate", "nas.pfx", "PKCS#12"), ("--certificate", "nas.csr", "request")]:
+                                ("--certificate", "nas.pfx", "PKCS#12"), ("--certificate", "nas.csr", "request"),
+                                ("--certificate", "long.csr", "serial number")]:
         message = strongroom("kmip", "client", "add", "wrong", option, file, fails=True)
         assert file in message and cause in message, message
     assert not Path("wrong").exists()
@@ -111,4 +146,20 @@ with case("long_message_of_unknown_certificate_is_refused_unread"):
     header_of_1_mib = bytes.fromhex("4200780100100000")
     assert Refused(one(Client("stranger").exchange(header_of_1_mib), "BATCH_ITEM")).reason == "AUTHENTICATION_NOT_SUCCESSFUL"
     Client("app").create(attribute("x-large", bytes(20_000)))
+
+with case("new_ca_replaces_the_stored_certificate"):
+    rotate, trusted, key = ["kmip", "rotate-ca", "--out", "app/ca.crt"], Path("app/ca.crt"), Client("app").create()
+    assert "leave out --finish" in strongroom(*rotate, "--finish", fails=True)
+    strongroom(*rotate)
+    both = trusted.read_text()
+    strongroom(*rotate)
+    strongroom("kmip", "rotate-ca", "--finish", "--out", "app/ca.crt/impossible", fails=True)
+    assert chain_of_new_gateway(5696) == chain
+    strongroom(*rotate, "--finish")
+    assert both == chain[1] + trusted.read_text()
+    with gateway(5696) as at:
+        assert key in Client("app", at=at).locate()
+        renewed = shown_chain(at)
+    assert x509.load_pem_x509_certificate(renewed[0].encode()).public_key() != leaf.public_key()
+    assert chain_of_new_gateway(5696) == renewed
 finish("appliances")

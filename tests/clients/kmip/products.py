@@ -17,6 +17,7 @@ with case("settings_name_the_gateway_and_existing_files"):
     products = re.search(r"possible values: (.*?)]", strongroom("kmip", "client", "add", "x", "--for", "?", fails=True), re.DOTALL)[1]
     settings = {name: add_product(name, name) for name in products.replace(",", " ").split()}
     for name, text in settings.items():
+        assert Path(name, "kmip-settings.txt").read_text() == text
         files = re.findall(r"/[\w./-]+", text)
         assert name == "ceph-csi" or (files and all(Path(file).is_file() for file in files)), text
         assert all(str(part) in text for part in address()), text

@@ -50,6 +50,7 @@ assert output.count("stored the backup") == 2 and len(objects(f"hsm/{cluster}/")
 
 # KMS and KMIP, on every server.
 strongroom("kmip", "client", "add", "db", "--may-fetch", "--out", "db", "--dir", "prod", *KIT)
+refused("kit rotate", "kmip", "rotate-ca", "--out", "ca.crt", "--dir", "prod", *KIT)
 with kmip(first) as opened:
     kmip_key = opened.create(enums.CryptographicAlgorithm.AES, 256)
     kmip_value = opened.get(kmip_key).value
@@ -143,7 +144,7 @@ refused("damaged", "restore", "altered.backup", *restore, "--yes")
 shown = refused("--yes", "restore", "saved.backup", *restore)
 assert all(it in shown for it in [f"key sequence  {sequence}", "crypto_user (crypto user)", "made "]), shown
 assert attempt("cloudhsm-cli", "user", "list", env={"STRONGROOM_CONFIG": "new/client.json"}).returncode != 0
-strongroom("restore", "saved.backup", *restore, "--yes")
+assert "--kmip-name" in strongroom("restore", "saved.backup", *restore, "--yes")
 assert json.loads(Path("new/client.json").read_text())["cluster_key_sequence"] > sequence
 assert labels("new") >= {"kept"}
 assert_decrypts([new], "new")

@@ -1,10 +1,11 @@
 //! Key files in the forms that `openssl` writes. The structure tells the form, because DER has no label.
 
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
-use der::{Decode as _, Encode as _, Sequence, Tag, Tagged as _};
+use der::{Decode as _, Encode as _, Sequence, Tag};
 
 use crate::ParseError;
 use crate::pem::{self, Bytes};
+use crate::structure::{BIT_STRING, INTEGER, OCTET_STRING, SEQUENCE, children, tags};
 
 const RSA: Algorithm<'_> = Algorithm {
     id: ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1"),
@@ -18,9 +19,9 @@ const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 /// The file has no public key, or several.
 pub fn public(file: &[u8]) -> Result<Vec<u8>, ParseError> {
     let der = pem::one(file, &["PUBLIC KEY", "RSA PUBLIC KEY"])?;
-    let info = match fields(&der).as_slice() {
-        [(Tag::Sequence, _), (Tag::BitString, _)] => Some(der.to_vec()),
-        [(Tag::Integer, _), (Tag::Integer, _)] => BitStringRef::from_bytes(&der)
+    let info = match tags(&children(&der))[..] {
+        [SEQUENCE, BIT_STRING] => Some(der.to_vec()),
+        [INTEGER, INTEGER] => BitStringRef::from_bytes(&der)
             .and_then(|key| PublicKeyInfo { algorithm: RSA, key }.to_der())
             .ok(),
         _ => None,
@@ -39,22 +40,18 @@ pub fn private(file: &[u8]) -> Result<Bytes, ParseError> {
         let key = AnyRef::new(Tag::OctetString, &der).ok()?;
         PrivateKeyInfo { version: 0, algorithm, key }.to_der().ok()
     };
-    let info = match fields(&der).as_slice() {
-        [(Tag::Integer, _), (Tag::Sequence, _), (Tag::OctetString, _), ..] => Some(der.to_vec()),
-        [(Tag::Integer, _), (Tag::Integer, _), (Tag::Integer, _), ..] => pkcs8(RSA),
-        [(Tag::Integer, _), (Tag::OctetString, _), (_, curve), ..] => AnyRef::from_der(curve)
+    let fields = children(&der);
+    let info = match tags(&fields)[..] {
+        [INTEGER, SEQUENCE, OCTET_STRING, ..] => Some(der.to_vec()),
+        [INTEGER, INTEGER, INTEGER, ..] => pkcs8(RSA),
+        [INTEGER, OCTET_STRING, _, ..] => AnyRef::from_der(fields[2])
+            .and_then(|curve| AnyRef::from_der(curve.value()))
             .ok()
             .and_then(|parameters| pkcs8(Algorithm { id: EC, parameters })),
         _ => None,
     };
     let cure = "it has no unencrypted private key: `openssl pkey -in FILE` writes one";
     info.map(Bytes::new).ok_or_else(|| ParseError(cure.into()))
-}
-
-/// Tag and content of each field of a sequence; empty for anything else.
-fn fields(der: &[u8]) -> Vec<(Tag, &[u8])> {
-    let fields = Vec::<AnyRef<'_>>::from_der(der).unwrap_or_default();
-    fields.into_iter().map(|field| (field.tag(), field.value())).collect()
 }
 
 #[derive(Sequence)]

@@ -190,19 +190,7 @@ impl PemBlock<'_> {
             let cure = "it is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE`";
             return Err(ParseError(cure.into()));
         }
-        // A JSON string has `\n` for a line end, and some writers escape a slash too.
-        let mut body = Zeroizing::new(String::with_capacity(self.body.len()));
-        body.extend(
-            self.body
-                .split("\\n")
-                .flat_map(|line| line.split("\\r"))
-                .flat_map(|line| line.split_inclusive('/'))
-                .flat_map(|part| match part.strip_suffix("\\/") {
-                    Some(start) => [start, "/"],
-                    None => [part, ""],
-                }),
-        );
-        self.decode(&body)
+        self.decode(&without_json_escapes(self.body))
     }
 
     /// Headers (RFC 1421) are read by words, so that lost line ends and indentation do no harm.
@@ -226,6 +214,25 @@ impl PemBlock<'_> {
             || ParseError(format!("its {} block is not Base64: copy it again", self.label));
         base64(body).filter(|bytes| !bytes.is_empty()).ok_or_else(damaged)
     }
+}
+
+/// Besides line ends, PHP escapes `/`, .NET `+` and Gson `=`. An unknown escape stays, and is no Base64.
+fn without_json_escapes(body: &str) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(body.len()));
+    let mut parts = body.split('\\');
+    text.extend(parts.next());
+    for part in parts {
+        let code = || u8::from_str_radix(part.get(1..5)?, 16).ok().filter(u8::is_ascii);
+        let (character, length) = match part.bytes().next() {
+            Some(b'n' | b'r' | b't') => (b' ', 1),
+            Some(b'/') => (b'/', 1),
+            Some(b'u') => code().map_or((b'\\', 0), |code| (code, 5)),
+            _ => (b'\\', 0),
+        };
+        text.push(character.into());
+        text.push_str(&part[length..]);
+    }
+    text
 }
 
 fn blocks(mut text: &str) -> Result<Vec<PemBlock<'_>>, ParseError> {
@@ -284,6 +291,15 @@ mod tests {
         let file = format!("words\n{old}{BLOCK}{key}\u{feff}{BLOCK}more");
         assert_eq!(strict_certificates(file.as_bytes()), Ok(BLOCK.repeat(2)));
         assert!(certificates(file.as_bytes(), 1).is_err());
+    }
+
+    #[test]
+    fn json_escapes_are_decoded() {
+        let read = |body| certificate(BLOCK.replace("AQID", body).as_bytes());
+        assert_eq!(read(r"\u002B\/\r\n8\u003d"), Ok(vec![0xfb, 0xff]));
+        for damaged in [r"AQ\ID", r"AQID\u00", r"AQID\u000é", r"AQI\u0144"] {
+            assert!(read(damaged).is_err(), "{damaged}");
+        }
     }
 
     #[test]

@@ -5,10 +5,10 @@ use der::{Decode as _, Reader as _, SliceReader};
 
 use crate::ParseError;
 
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
-const OCTET_STRING: u8 = 0x04;
-const SEQUENCE: u8 = 0x30;
+pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const SEQUENCE: u8 = 0x30;
 const CONTEXT_0: u8 = 0xa0;
 /// The start of the identifiers of PKCS#7's content types, with tag and length.
 const PKCS7_ARC: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07";
@@ -115,15 +115,17 @@ fn names(certificate: &[u8]) -> Option<[&[u8]; 2]> {
 }
 
 /// The elements inside one, each with its tag and length; none if it is not DER.
-fn children(element: &[u8]) -> Vec<&[u8]> {
+pub(crate) fn children(element: &[u8]) -> Vec<&[u8]> {
     let Ok(mut reader) = AnyRef::from_der(element).and_then(|it| SliceReader::new(it.value()))
     else {
         return Vec::new();
     };
-    std::iter::from_fn(|| reader.tlv_bytes().ok()).collect()
+    std::iter::from_fn(|| (!reader.is_finished()).then(|| reader.tlv_bytes()))
+        .collect::<Result<_, _>>()
+        .unwrap_or_default()
 }
 
-fn tags(elements: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn tags(elements: &[&[u8]]) -> Vec<u8> {
     elements.iter().map(|element| element[0]).collect()
 }
 

@@ -105,7 +105,10 @@ impl Certificate {
     /// # Errors
     /// [`MalformedCertificate`].
     pub fn from_der(der: &[u8]) -> Result<Self, MalformedCertificate> {
-        let certificate = x509_cert::Certificate::from_der(der)?;
+        let certificate = x509_cert::Certificate::from_der(der).map_err(|e| match e.kind() {
+ der::ErrorKind::Value { tag: der::Tag::Integer } => MalformedCertificate(
+ "its serial number has more than 20 bytes, or its version is unknown: have it issued again".to_owned()),
+ _ => e.into(), })?;
         let tbs = certificate.tbs_certificate();
         // RFC 5280, section 4.1.1.2: "This field MUST contain the same algorithm identifier as the
         // signature field in the sequence tbsCertificate".

@@ -1,12 +1,14 @@
-//! A cluster's signing request (PKCS#10, RFC 2986), and names as they appear in such requests and in certificates.
+//! A signing request (PKCS#10, RFC 2986), and names as they appear in such requests and in certificates.
 
-use der::asn1::{AnyRef, ObjectIdentifier};
-use der::{Decode, Encode, Tag, Tagged};
+use der::asn1::{AnyRef, BitString, ObjectIdentifier};
+use der::{Decode, Encode, Sequence, Tag, Tagged};
 use strongroom_files::pem;
+use x509_cert::attr::Attributes;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::name::Name;
-use x509_cert::request::CertReq;
+use x509_cert::request::Version;
+use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 
 use crate::certificate::{MalformedCertificate, SUBJECT_ALT_NAME, signed_bytes};
 use crate::signature;
@@ -59,13 +61,10 @@ impl CertificateRequest {
         // The second label is Microsoft's and old OpenSSL's.
         let labels = ["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"];
         let der = pem::one(file, &labels).map_err(|e| bad(e.to_string()))?;
-        let request = CertReq::from_der(&der).map_err(|e| {
-            let is_certificate = crate::Certificate::from_der(&der).is_ok();
-            bad(if is_certificate { "it is a certificate".to_owned() } else { e.to_string() })
-        })?;
+        let request = SignedRequest::from_der(&der).map_err(|e| bad(e.to_string()))?;
         let public_key = request.info.public_key.to_der()?;
         let signature = request.signature.as_bytes().unwrap_or_default();
-        signature::verify(&request.algorithm, &public_key, &signed_bytes(&der)?, signature)
+        signature::verify_request(&request.algorithm, &public_key, &signed_bytes(&der)?, signature)
             .map_err(|e| bad(e.to_string()))?;
         let alternative_names = alternative_names(&request)
             .map_err(|e| bad(format!("its extensions are malformed: {e}")))?;
@@ -73,9 +72,31 @@ impl CertificateRequest {
     }
 }
 
-fn alternative_names(request: &CertReq) -> der::Result<Option<Vec<u8>>> {
-    let attributes =
-        request.info.attributes.iter().filter(|it| EXTENSION_REQUESTS.contains(&it.oid));
+/// RFC 2986, section 4.2.
+#[derive(Sequence)]
+struct SignedRequest {
+    info: RequestInfo,
+    algorithm: AlgorithmIdentifierOwned,
+    signature: BitString,
+}
+
+#[derive(Sequence)]
+struct RequestInfo {
+    version: Version,
+    subject: Name,
+    public_key: SubjectPublicKeyInfoOwned,
+    /// The standard and x509-cert require this field. Some appliances omit an empty one, which `openssl` accepts.
+    #[asn1(context_specific = "0", tag_mode = "IMPLICIT", optional = "true")]
+    attributes: Option<Attributes>,
+}
+
+fn alternative_names(request: &SignedRequest) -> der::Result<Option<Vec<u8>>> {
+    let attributes = request
+        .info
+        .attributes
+        .iter()
+        .flat_map(Attributes::iter)
+        .filter(|it| EXTENSION_REQUESTS.contains(&it.oid));
     for value in attributes.flat_map(|attribute| attribute.values.iter()) {
         let extensions = Vec::<Extension>::from_der(&value.to_der()?)?;
         if let Some(found) = extensions.iter().find(|it| it.extn_id == SUBJECT_ALT_NAME) {

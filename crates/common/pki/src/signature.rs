@@ -1,6 +1,6 @@
 //! The allow-list of signature algorithms and keys, and the check itself.
 //!
-//! Anything that is not on the list, SHA-1 above all, is refused by name.
+//! Anything that is not on the list, SHA-1 above all, is refused by name. [`verify_request`] has the one exception.
 
 use std::ops::RangeInclusive;
 
@@ -8,9 +8,10 @@ use aws_lc_rs::digest;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA384_ASN1, ECDSA_P256_SHA512_ASN1, ECDSA_P384_SHA256_ASN1,
     ECDSA_P384_SHA384_ASN1, ECDSA_P384_SHA512_ASN1, ECDSA_P521_SHA256_ASN1, ECDSA_P521_SHA384_ASN1,
-    ECDSA_P521_SHA512_ASN1, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
-    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384,
-    RSA_PSS_2048_8192_SHA512, UnparsedPublicKey, VerificationAlgorithm,
+    ECDSA_P521_SHA512_ASN1, RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY,
+    RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512,
+    RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
+    UnparsedPublicKey, VerificationAlgorithm,
 };
 use der::asn1::{AnyRef, ObjectIdentifier, UintRef};
 use der::{Decode, Sequence};
@@ -23,6 +24,7 @@ pub const ALLOWED: &str = "RSA of 2048 to 8192 bits (PKCS#1 v1.5 or PSS) and ECD
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 
 const RSA_ENCRYPTION: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
+const RSA_SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.5");
 const MGF1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.8");
 const RSASSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
 const RSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.11");
@@ -129,6 +131,24 @@ pub(crate) fn verify(
     UnparsedPublicKey::new(verification, raw)
         .verify(signed, signature)
         .map_err(|_| SignatureError::Wrong)
+}
+
+/// Checks a request's signature by its own key. Appliances still use SHA-1 with RSA. This signature shows only that
+/// the requester has the key, so a collision gains nothing.
+pub(crate) fn verify_request(
+    algorithm: &AlgorithmIdentifierOwned,
+    key: &[u8],
+    signed: &[u8],
+    signature: &[u8],
+) -> Result<(), SignatureError> {
+    match (algorithm.oid, Key::parse(key)?) {
+        (RSA_SHA1, Key::Rsa(raw)) => {
+            UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, raw)
+                .verify(signed, signature)
+                .map_err(|_| SignatureError::Wrong)
+        }
+        _ => verify(algorithm, key, signed, signature),
+    }
 }
 
 /// Checks a bare signature over a message with a SubjectPublicKeyInfo, DER: RSA by PKCS#1 v1.5 with

@@ -117,6 +117,10 @@ impl<'a> Authority<'a> {
         both.map(|it| pem::encode("CERTIFICATE", &it.certificate)).collect()
     }
 
+    pub(crate) fn has_successor(&self) -> bool {
+        self.stored.successor.is_some()
+    }
+
     /// Makes a successor, unless this rotation has made one. Returns whether it did.
     pub(crate) fn prepare_successor(&self, rotation_id: &str) -> Result<bool> {
         self.cluster.run(RecordSource::Fresh, |attempt| {

@@ -196,7 +196,7 @@ fn response(minor: i32, correlation: Option<Item>, results: Vec<Item>) -> Vec<u8
 pub mod fuzzing {
     use super::*;
     use crate::objects::attributes::AttributeList;
-    use crate::products::Dialect;
+    use crate::products::KmipDialect;
 
     /// Whether an item of this message content was well-formed.
     ///
@@ -222,7 +222,7 @@ pub mod fuzzing {
                 Ok(template
                     .0
                     .iter()
-                    .map(|attribute| attribute.to_item(Dialect::Standard))
+                    .map(|attribute| attribute.to_item(KmipDialect::Standard))
                     .take(1)
                     .collect())
             },

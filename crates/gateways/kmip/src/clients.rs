@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::authority::{self, Authority, SubjectKey};
 use crate::error::{Error, Result, ResultReason, bail, quoted};
-use crate::products::{Dialect, Product};
+use crate::products::{ClientProduct, KmipDialect};
 use crate::{Attempt, Cluster};
 
 pub(crate) const CLIENTS: &str = "client/";
@@ -38,7 +38,7 @@ pub struct ClientInfo {
     /// When that expires, in seconds since 1970.
     #[prost(uint64, tag = "5")]
     pub expires: u64,
-    /// The name of its [`Product`]; empty if it has none.
+    /// The name of its [`ClientProduct`]; empty if it has none.
     #[prost(string, tag = "6")]
     pub product: String,
 }
@@ -48,8 +48,8 @@ impl RecordValue for ClientInfo {
 }
 
 impl ClientInfo {
-    pub(crate) fn dialect(&self) -> Dialect {
-        Product::find(&self.product).map_or(Dialect::Standard, |product| product.dialect)
+    pub(crate) fn dialect(&self) -> KmipDialect {
+        ClientProduct::find(&self.product).map_or(KmipDialect::Standard, |product| product.dialect)
     }
 
     /// The client with this certificate. The attempt depends on its record, so a removal takes effect at once.
@@ -104,7 +104,7 @@ pub struct NewClient<'a> {
     /// Whether the group's keys may leave the HSM.
     pub may_fetch: bool,
     /// What it is, if not the product of its group's first client.
-    pub product: Option<&'static Product>,
+    pub product: Option<&'static ClientProduct>,
 }
 
 impl NewClient<'_> {
@@ -217,6 +217,21 @@ impl KmipOwner {
     /// call with this id has done that.
     pub fn prepare_new_ca(&self, rotation_id: &str) -> Result<bool> {
         Authority::open(&self.0)?.prepare_successor(rotation_id)
+    }
+
+    /// Makes a new CA unless one is waiting, which clients may already trust.
+    pub fn ensure_new_ca(&self) -> Result<()> {
+        let authority = Authority::open(&self.0)?;
+        if !authority.has_successor() {
+            // Concurrent calls have the same id, and so make one CA.
+            authority.prepare_successor(&fingerprint(authority.certificate()))?;
+        }
+        Ok(())
+    }
+
+    /// Whether a new CA is waiting.
+    pub fn has_new_ca(&self) -> Result<bool> {
+        Ok(Authority::open(&self.0)?.has_successor())
     }
 
     /// Replaces the CA by that one. Gateways use it from their next start on, and clients keep their certificates.

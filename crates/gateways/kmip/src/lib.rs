@@ -24,7 +24,7 @@ mod tls;
 
 pub use clients::{ClientCertificate, ClientInfo, KmipOwner, NewClient, read_client_certificate};
 pub use error::Error;
-pub use products::{ConnectionSettings, PRODUCTS, Product};
+pub use products::{ClientProduct, ConnectionSettings, PRODUCTS};
 pub use server::{BoundGateway, Config};
 pub use tls::ServerIdentity;
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 /// How the gateway's answers differ for a product.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum KmipDialect {
     Standard,
     /// A Name that another object of the group has is refused.
     UniqueNames,
@@ -15,8 +15,8 @@ pub(crate) enum Dialect {
     PyKmipServer,
 }
 
-/// One product.
-pub struct Product {
+/// A database, appliance or library that is a KMIP client.
+pub struct ClientProduct {
     /// Its name in commands and records.
     pub name: &'static str,
     /// Other names that commands accept.
@@ -25,10 +25,10 @@ pub struct Product {
     pub must_fetch: bool,
     /// What its operator must know. May be empty.
     pub note: &'static str,
-    pub(crate) dialect: Dialect,
+    pub(crate) dialect: KmipDialect,
     /// Its settings, with `<host>`, `<port>`, `<address>`, and `<FILE>` for the client's files.
     template: &'static str,
-    quoting: Quoting,
+    quoting: SettingsQuoting,
 }
 
 /// How a client reaches a gateway.
@@ -41,7 +41,7 @@ pub struct ConnectionSettings<'a> {
     pub dir: &'a Path,
 }
 
-impl Product {
+impl ClientProduct {
     /// The product with this name or alias.
     pub fn find(name: &str) -> Option<&'static Self> {
         PRODUCTS.iter().find(|it| it.name == name || it.aliases.contains(&name))
@@ -73,7 +73,7 @@ impl Product {
 }
 
 #[derive(Clone, Copy)]
-enum Quoting {
+enum SettingsQuoting {
     None,
     /// YAML, TOML, HCL and Python read such a string too.
     Json,
@@ -81,7 +81,7 @@ enum Quoting {
     Shell,
 }
 
-impl Quoting {
+impl SettingsQuoting {
     fn quote(self, text: &str) -> String {
         match self {
             Self::None => text.to_owned(),
@@ -92,14 +92,14 @@ impl Quoting {
     }
 }
 
-const DEFAULTS: Product = Product {
+const DEFAULTS: ClientProduct = ClientProduct {
     name: "",
     aliases: &[],
     must_fetch: false,
     note: "",
-    dialect: Dialect::Standard,
+    dialect: KmipDialect::Standard,
     template: "",
-    quoting: Quoting::Json,
+    quoting: SettingsQuoting::Json,
 };
 
 /// For appliances with a web form.
@@ -110,51 +110,51 @@ Client certificate: <client.crt>
 Private key: <client.key>";
 
 /// All products, by name.
-pub static PRODUCTS: &[Product] = &[
-    Product {
- name: "barbican",
- must_fetch: true,
- quoting: Quoting::None,
- template: "[kmip_plugin]
+pub static PRODUCTS: &[ClientProduct] = &[
+    ClientProduct {
+        name: "barbican",
+        must_fetch: true,
+        quoting: SettingsQuoting::None,
+        template: "[kmip_plugin]
 host = <host>
 port = <port>
 ca_certs = <ca.crt>
 certfile = <client.crt>
 keyfile = <client.key>",
- note: "Barbican needs client.key to have the mode 0400.",
- ..DEFAULTS
- },
-    Product {
- name: "cascade",
- dialect: Dialect::Cascade,
- quoting: Quoting::Shell,
- template: "cascade hsm add strongroom <host> --port <port> --client-cert <client.crt> --client-key <client.key> --ca-cert <ca.der>",
- note: "The daemon of Cascade 0.1.0-beta7-dev ignores these three files, and so can't connect. Its library uses them.",
- ..DEFAULTS
- },
-    Product {
- name: "ceph",
- aliases: &["ceph-rgw"],
- must_fetch: true,
- dialect: Dialect::UniqueNames,
- quoting: Quoting::None,
- template: "rgw_crypt_s3_kms_backend = kmip
+        note: "Barbican needs client.key to have the mode 0400.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "cascade",
+        dialect: KmipDialect::Cascade,
+        quoting: SettingsQuoting::Shell,
+        template: "cascade hsm add strongroom <host> --port <port> --client-cert <client.crt> --client-key <client.key> --ca-cert <ca.der>",
+        note: "The daemon of Cascade 0.1.0-beta7-dev ignores these three files, and so can't connect. Its library uses them.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "ceph",
+        aliases: &["ceph-rgw"],
+        must_fetch: true,
+        dialect: KmipDialect::UniqueNames,
+        quoting: SettingsQuoting::None,
+        template: "rgw_crypt_s3_kms_backend = kmip
 rgw_crypt_kmip_addr = <address>
 rgw_crypt_kmip_ca_path = <ca.crt>
 rgw_crypt_kmip_client_cert = <client.crt>
 rgw_crypt_kmip_client_key = <client.key>
 rgw_crypt_kmip_kms_key_template = $keyid",
- note: "An S3 object's key id is the Name of a key that you make with this client.",
- },
-    Product {
- name: "ceph-csi",
- template: r#"{"KMS_PROVIDER": "kmip", "KMIP_ENDPOINT": <address>, "TLS_SERVER_NAME": <host>, "KMIP_SECRET_NAME": "ceph-csi-kmip-credentials"}"#,
- note: "That Secret needs CA_CERT, CLIENT_CERT, CLIENT_KEY, and the UNIQUE_IDENTIFIER of a key that you make with this client.",
- ..DEFAULTS
- },
-    Product {
- name: "krill",
- template: r#"[[signers]]
+        note: "An S3 object's key id is the Name of a key that you make with this client.",
+    },
+    ClientProduct {
+        name: "ceph-csi",
+        template: r#"{"KMS_PROVIDER": "kmip", "KMIP_ENDPOINT": <address>, "TLS_SERVER_NAME": <host>, "KMIP_SECRET_NAME": "ceph-csi-kmip-credentials"}"#,
+        note: "That Secret needs CA_CERT, CLIENT_CERT, CLIENT_KEY, and the UNIQUE_IDENTIFIER of a key that you make with this client.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "krill",
+        template: r#"[[signers]]
 type = "KMIP"
 name = "strongroom"
 host = <host>
@@ -162,24 +162,24 @@ port = <port>
 server_ca_cert_path = <ca.crt>
 client_cert_path = <client.crt>
 client_cert_private_key_path = <client.key>"#,
- ..DEFAULTS
- },
-    Product {
- name: "mongodb",
- aliases: &["percona-mongodb"],
- must_fetch: true,
- template: "security:
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "mongodb",
+        aliases: &["percona-mongodb"],
+        must_fetch: true,
+        template: "security:
   enableEncryption: true
   kmip:
     serverName: <host>
     port: <port>
     serverCAFile: <ca.crt>
     clientCertificateFile: <client.pem>",
- ..DEFAULTS
- },
-    Product {
- name: "openbao",
- template: r#"seal "kmip" {
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "openbao",
+        template: r#"seal "kmip" {
   endpoint = <address>
   ca_cert = <ca.crt>
   client_cert = <client.crt>
@@ -187,14 +187,14 @@ client_cert_private_key_path = <client.key>"#,
   encrypt_alg = "AES_GCM"
   kms_key_id = "KEY_ID"
 }"#,
- note: "Replace KEY_ID with the identifier of a key that you make with this client. FIPS mode needs an RSA key and RSA_OAEP_SHA256.",
- ..DEFAULTS
- },
-    Product {
- name: "percona-mysql",
- aliases: &["mysql"],
- must_fetch: true,
- template: r#"{
+        note: "Replace KEY_ID with the identifier of a key that you make with this client. FIPS mode needs an RSA key and RSA_OAEP_SHA256.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "percona-mysql",
+        aliases: &["mysql"],
+        must_fetch: true,
+        template: r#"{
   "server_addr": <host>,
   "server_port": "<port>",
   "client_ca": <client.crt>,
@@ -203,71 +203,71 @@ client_cert_private_key_path = <client.key>"#,
   "tls_peer_verification": true,
   "tls_hostname_verification": true
 }"#,
- note: "This is component_keyring_kmip.cnf. A version without the two tls_ settings does not verify the gateway: use a trusted network or a tunnel.",
- ..DEFAULTS
- },
-    Product {
- name: "pg-tde",
- aliases: &["pg_tde"],
- must_fetch: true,
- dialect: Dialect::UniqueNames,
- quoting: Quoting::Sql,
- template: "SELECT pg_tde_add_global_key_provider_kmip('strongroom', kmip_host => <host>, kmip_port => <port>,
+        note: "This is component_keyring_kmip.cnf. A version without the two tls_ settings does not verify the gateway: use a trusted network or a tunnel.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "pg-tde",
+        aliases: &["pg_tde"],
+        must_fetch: true,
+        dialect: KmipDialect::UniqueNames,
+        quoting: SettingsQuoting::Sql,
+        template: "SELECT pg_tde_add_global_key_provider_kmip('strongroom', kmip_host => <host>, kmip_port => <port>,
     kmip_cert_path => <client.crt>, kmip_key_path => <client.key>, kmip_ca_path => <ca.crt>);",
- note: "pg_tde 2.1 and 2.2 do not verify the gateway, and send new keys to whoever answers: use a trusted network or a tunnel.",
- },
-    Product {
- name: "pykmip",
- dialect: Dialect::PyKmipServer,
- quoting: Quoting::None,
- template: "[client]
+        note: "pg_tde 2.1 and 2.2 do not verify the gateway, and send new keys to whoever answers: use a trusted network or a tunnel.",
+    },
+    ClientProduct {
+        name: "pykmip",
+        dialect: KmipDialect::PyKmipServer,
+        quoting: SettingsQuoting::None,
+        template: "[client]
 host = <host>
 port = <port>
 certfile = <client.crt>
 keyfile = <client.key>
 ca_certs = <ca.crt>",
- note: "This is ~/.pykmip/pykmip.conf. Only a client with --may-fetch can get a secret.",
- ..DEFAULTS
- },
-    Product {
- name: "pymongo",
- template: r#"kms_providers = {"kmip": {"endpoint": <address>}}
+        note: "This is ~/.pykmip/pykmip.conf. Only a client with --may-fetch can get a secret.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "pymongo",
+        template: r#"kms_providers = {"kmip": {"endpoint": <address>}}
 kms_tls_options = {"kmip": {"tlsCAFile": <ca.crt>, "tlsCertificateKeyFile": <client.pem>}}"#,
- note: "Without --may-fetch, master keys must be delegated.",
- ..DEFAULTS
- },
-    Product {
- name: "scylladb",
- must_fetch: true,
- template: "kmip_hosts:
+        note: "Without --may-fetch, master keys must be delegated.",
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "scylladb",
+        must_fetch: true,
+        template: "kmip_hosts:
   strongroom:
     hosts: <address>
     certificate: <client.crt>
     keyfile: <client.key>
     truststore: <ca.crt>",
- ..DEFAULTS
- },
-    Product {
- name: "synology",
- must_fetch: true,
- quoting: Quoting::None,
- template: UPLOAD_TEMPLATE,
- ..DEFAULTS
- },
-    Product {
- name: "truenas",
- must_fetch: true,
- quoting: Quoting::None,
- template: UPLOAD_TEMPLATE,
- ..DEFAULTS
- },
-    Product {
- name: "vsphere",
- aliases: &["vcenter"],
- must_fetch: true,
- quoting: Quoting::None,
- template: UPLOAD_TEMPLATE,
- note: "Add a standard key provider, and upload ca.crt as the KMS certificate: it is valid for every gateway.",
- ..DEFAULTS
- },
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "synology",
+        must_fetch: true,
+        quoting: SettingsQuoting::None,
+        template: UPLOAD_TEMPLATE,
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "truenas",
+        must_fetch: true,
+        quoting: SettingsQuoting::None,
+        template: UPLOAD_TEMPLATE,
+        ..DEFAULTS
+    },
+    ClientProduct {
+        name: "vsphere",
+        aliases: &["vcenter"],
+        must_fetch: true,
+        quoting: SettingsQuoting::None,
+        template: UPLOAD_TEMPLATE,
+        note: "Add a standard key provider, and upload ca.crt as the KMS certificate: it is valid for every gateway.",
+        ..DEFAULTS
+    },
 ];

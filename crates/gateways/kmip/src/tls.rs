@@ -99,6 +99,10 @@ impl ServerCertificate {
                 })? {
                     Some(stored) => (stored.certified_key()?, None),
                     None => {
+                        tracing::info!(
+                            "making a new certificate for {}: an appliance that trusts an earlier one, and not ca.crt, must accept it",
+                            hosts.join(", ")
+                        );
                         let key = authority::generate_key()?;
                         let certificate = authority.certify_gateway(&hosts, &key)?;
                         let new = StoredIdentity {

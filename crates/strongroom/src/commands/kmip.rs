@@ -1,6 +1,7 @@
-//! `strongroom kmip`: a KMIP gateway in this process, or a command on its clients.
+//! `strongroom kmip`: a KMIP gateway in this process, or a command on its clients or its CA.
 
 mod add_client;
+mod rotate_ca;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use strongroom_provisioner::directory::{GatewayKind, Region};
 use strongroom_provisioner::{Error, Result, bail};
 
 use self::add_client::AddOptions;
+use self::rotate_ca::RotateOptions;
 use super::arguments::KitOptions;
 use super::gateway::{GatewayProcess, ProcessOptions, given_pin};
 use super::print;
@@ -53,6 +55,8 @@ pub(crate) enum KmipCommand {
     /// Add, list or remove clients
     #[command(subcommand)]
     Client(ClientCommand),
+    /// Replace the CA and the gateways' certificates, in two steps. For servers, `kit rotate` does that
+    RotateCa(RotateOptions),
 }
 
 #[derive(Subcommand)]
@@ -75,8 +79,12 @@ pub(crate) fn run(options: &KmipOptions) -> Result {
         dir => Some(dir.as_deref().map_or_else(Region::default, Region::at)),
     };
     let process = GatewayProcess::new(GatewayKind::Kmip, region, &options.kit)?;
-    let Some(KmipCommand::Client(command)) = &options.command else {
-        return process.serve(&options.process, || bind(options, &process), BoundGateway::serve);
+    let command = match &options.command {
+        Some(KmipCommand::Client(command)) => command,
+        Some(KmipCommand::RotateCa(options)) => return rotate_ca::run(options, &process),
+        None => {
+            return process.serve(&options.process, || bind(options, &process), BoundGateway::serve);
+        }
     };
     let owner = process.log_in(KmipOwner::open)?;
     let shown = match command {

@@ -268,6 +268,12 @@ pub(crate) fn restore(options: RestoreOptions) -> Result {
     let progress = progress();
     volume::prepare(region.dir())?;
     restore::run(&region, &cluster, &settings, &prompts, &progress)?;
+    if !options.copy && region.description()?.kmip.is_some_and(|kmip| kmip.names.is_empty()) {
+        progress.step(format_args!(
+            "! the KMIP gateways have only their servers' names. If the old ones had a --kmip-name, clients may refuse \
+             these: run `strongroom init` with it, and with the same servers, --dir and --kit"
+        ));
+    }
     print_next_steps(&region, &cluster, &progress)
 }
 

@@ -20,7 +20,9 @@ pub fn find_public(text: &str) -> Result<&str, &'static str> {
     let is_range = |after: &str| {
         let ends_path =
             |rest: &str| !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "/*".contains(c));
-        let after = after.chars().take(KEY_CHARS_MIN).collect::<String>().replace("\\/", "/");
+        let after = after.chars().take(KEY_CHARS_MIN).collect::<String>().to_ascii_lowercase();
+        // JSON writers escape these.
+        let after = after.replace("\\/", "/").replace("\\u003c", "<").replace("\\u003e", ">");
         ADDRESS_RANGES.iter().any(|range| after.strip_prefix(range).is_some_and(ends_path))
     };
     if !text.split(key).skip(1).all(is_range) {
@@ -66,6 +68,7 @@ mod tests {
     fn exported_forms_give_the_same_key() {
         for form in [
             "\u{feff}KEY\r\n",
+            r#"{"desc": "wpkh(KEY/\u003c0;1\u003E/*)"}"#,
             "[3442193e/84'/0'/0']KEY",
             "tr([3442193e/86h/0h/0h]KEY/<0;1>/*)#8fhd9pwu",
             "# Receive\nsh(wpkh(KEY/0/*))\n# Change\nsh(wpkh(KEY/1/*))",

@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use crate::error::{Result, bail, quoted};
-use crate::products::Dialect;
+use crate::products::KmipDialect;
 use crate::protocol::{Item, Value, tag};
 
 /// When a client may set an attribute.
@@ -127,8 +127,8 @@ impl Attribute {
         Ok(Self { index, ..Self::new(name, value.clone()) })
     }
 
-    pub(crate) fn to_item(&self, dialect: Dialect) -> Item {
-        let index = (self.index != 0 || dialect == Dialect::PyKmipServer)
+    pub(crate) fn to_item(&self, dialect: KmipDialect) -> Item {
+        let index = (self.index != 0 || dialect == KmipDialect::PyKmipServer)
             .then(|| tag::ATTRIBUTE_INDEX.integer(self.index));
         let fields = [
             Some(tag::ATTRIBUTE_NAME.text(&self.name)),

@@ -17,7 +17,7 @@ use strongroom_wire::message::{HeldKey, PutRecord, RecordContent};
 use self::attributes::*;
 use crate::Attempt;
 use crate::error::{Error, Result, bail, quoted};
-use crate::products::Dialect;
+use crate::products::KmipDialect;
 use crate::protocol::enums::{
     CryptographicAlgorithm, KeyFormatType, ObjectState, ObjectType, usage,
 };
@@ -264,7 +264,7 @@ impl ManagedObject {
 pub(crate) struct ObjectStore<'a> {
     pub(crate) attempt: &'a Attempt<'a>,
     pub(crate) group: &'a str,
-    pub(crate) dialect: Dialect,
+    pub(crate) dialect: KmipDialect,
 }
 
 impl ObjectStore<'_> {
@@ -309,7 +309,7 @@ impl ObjectStore<'_> {
     pub(crate) fn save(self, objects: impl IntoIterator<Item = ManagedObject>) -> Result<()> {
         let (mut puts, mut deletes) = (Vec::new(), Vec::new());
         let objects: Vec<ManagedObject> = objects.into_iter().collect();
-        if self.dialect == Dialect::UniqueNames {
+        if self.dialect == KmipDialect::UniqueNames {
             puts.extend(self.reserve_names(&objects)?);
         }
         for mut object in objects {

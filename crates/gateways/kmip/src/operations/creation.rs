@@ -5,7 +5,7 @@ use super::OperationContext;
 use crate::error::{Result, bail};
 use crate::objects::attributes::*;
 use crate::objects::{ManagedObject, formats};
-use crate::products::Dialect;
+use crate::products::KmipDialect;
 use crate::protocol::enums::{CryptographicAlgorithm, KeyFormatType, ObjectType, link, usage};
 use crate::protocol::{Item, Value, tag};
 
@@ -119,7 +119,7 @@ pub(super) fn new_object(
             "the only {OPERATION_POLICY_NAME} is \"default\": the owner shares objects by putting clients in a group"
         );
     }
-    if context.store.dialect == Dialect::PyKmipServer {
+    if context.store.dialect == KmipDialect::PyKmipServer {
         attributes.set(OPERATION_POLICY_NAME, Value::Text("default".to_owned()));
     }
     if !kind.is_public() {

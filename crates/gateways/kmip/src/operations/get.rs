@@ -10,7 +10,7 @@ use crate::error::{Result, bail};
 use crate::objects::attributes::*;
 use crate::objects::material::plain;
 use crate::objects::{FIRST_KEY, ManagedObject};
-use crate::products::Dialect;
+use crate::products::KmipDialect;
 use crate::protocol::enums::{
     BlockCipherMode, CryptographicAlgorithm, KeyFormatType, ObjectType, usage,
 };
@@ -86,7 +86,7 @@ fn key_block(context: &OperationContext<'_>, object: &ManagedObject) -> Result<I
         }
         None => {
             let format = asked.unwrap_or(match (context.store.dialect, object.format) {
-                (Dialect::Cascade, KeyFormatType::X509) => KeyFormatType::Raw,
+                (KmipDialect::Cascade, KeyFormatType::X509) => KeyFormatType::Raw,
                 (_, own) => own,
             });
             (format, tag::KEY_VALUE.structure([context.store.key_material(object, format)?]), None)

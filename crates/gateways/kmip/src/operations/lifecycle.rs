@@ -4,7 +4,7 @@ use super::{OperationContext, response};
 use crate::error::{Result, bail};
 use crate::objects::ManagedObject;
 use crate::objects::attributes::*;
-use crate::products::Dialect;
+use crate::products::KmipDialect;
 use crate::protocol::enums::ObjectState;
 use crate::protocol::{Item, Value, tag};
 
@@ -34,7 +34,7 @@ pub(super) fn revoke(context: &OperationContext<'_>) -> Result<Vec<Item>> {
     let code =
         tag::REVOCATION_REASON_CODE.require(reason.enumeration(tag::REVOCATION_REASON_CODE)?)?;
     let needs_activation =
-        !(context.store.dialect == Dialect::Cascade && object.kind()?.is_public());
+        !(context.store.dialect == KmipDialect::Cascade && object.kind()?.is_public());
     let state = match (object.state(), code) {
         (ObjectState::Compromised, _) => {
             bail!(PermissionDenied, "object {} is Compromised already", object.id)

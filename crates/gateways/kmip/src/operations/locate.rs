@@ -3,7 +3,7 @@
 use super::OperationContext;
 use crate::error::{Result, bail};
 use crate::objects::attributes::*;
-use crate::products::Dialect;
+use crate::products::KmipDialect;
 use crate::protocol::{Item, Value, tag};
 
 const ON_LINE_STORAGE: i32 = 1;
@@ -28,7 +28,7 @@ pub(super) fn locate(context: &OperationContext<'_>) -> Result<Vec<Item>> {
         .count(tag::MAXIMUM_ITEMS)?
         .filter(|max| *max > 0)
         .map_or(usize::MAX, |max| offset.saturating_add(max));
-    let is_newest_first = context.store.dialect == Dialect::PyKmipServer;
+    let is_newest_first = context.store.dialect == KmipDialect::PyKmipServer;
     let read_max = if is_newest_first { usize::MAX } else { max };
     let mut found = context.store.find(filter.names().next(), read_max, |object| {
         matches(&filter, &object.current_attributes())

@@ -9,7 +9,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use strongroom_files::pem;
 use strongroom_kmip::{
-    ConnectionSettings, KmipOwner, NewClient, PRODUCTS, Product, read_client_certificate,
+    ClientProduct, ConnectionSettings, KmipOwner, NewClient, PRODUCTS, read_client_certificate,
 };
 use strongroom_pki::{Certificate, CertificateRequest};
 use strongroom_provisioner::directory::read_file;
@@ -63,7 +63,7 @@ fn product_names() -> PossibleValuesParser {
 
 /// The files come first, so that no client exists without its key.
 pub(super) fn run(owner: &KmipOwner, options: &AddOptions, process: &GatewayProcess) -> Result {
-    let product = options.product.as_deref().and_then(Product::find);
+    let product = options.product.as_deref().and_then(ClientProduct::find);
     let client = NewClient {
         name: &options.name,
         group: options.group.as_deref(),
@@ -84,12 +84,19 @@ pub(super) fn run(owner: &KmipOwner, options: &AddOptions, process: &GatewayProc
         // The file has room for one CA. While the CA is being replaced, the first is the one that signs.
         write(dir, "ca.der", &pem::certificates(ca.as_bytes(), 2).map_err(Error::other)?[0])?;
     }
+    let settings = product.zip(address).map(|(product, (host, port))| {
+        product.settings(&ConnectionSettings { host: &host, port, dir })
+    });
+    if let Some(settings) = &settings {
+        // No command prints them again.
+        write(dir, "kmip-settings.txt", format!("{settings}\n").as_bytes())?;
+    }
     let added = owner.add(&client, &certificate).map_err(Error::other)?;
-    match product.zip(address) {
-        Some((product, (host, port))) => {
+    match product.zip(settings) {
+        Some((product, settings)) => {
             let right = if added.may_fetch { "may fetch its keys" } else { "is use only" };
             eprintln!("Added {} to the group {}, which {right}.", added.name, added.group);
-            print_settings(product, &ConnectionSettings { host: &host, port, dir });
+            print_settings(product, &settings, dir);
         }
         None => print(format_args!("{:#}", super::describe(&added))),
     }
@@ -97,10 +104,10 @@ pub(super) fn run(owner: &KmipOwner, options: &AddOptions, process: &GatewayProc
 }
 
 /// Only the settings go to standard output, so that it can be saved as the product's file.
-fn print_settings(product: &Product, connection: &ConnectionSettings<'_>) {
-    print(product.settings(connection));
+fn print_settings(product: &ClientProduct, settings: &str, dir: &Path) {
+    print(settings);
     for file in ["client.crt", "client.key", "client.pem"] {
-        if product.needs_file(file) && !connection.dir.join(file).exists() {
+        if product.needs_file(file) && !dir.join(file).exists() {
             eprintln!("! {file} was not written: use the client's own.");
         }
     }
