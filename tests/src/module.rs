@@ -152,6 +152,12 @@ impl Module {
         call!(self, C_Finalize(ptr::null_mut()))
     }
 
+    /// C_GetTokenInfo.
+    pub fn token_info(&self) -> Called<CK_TOKEN_INFO> {
+        let mut info = CK_TOKEN_INFO::default();
+        call!(self, C_GetTokenInfo(self.slot, &mut info)).map(|()| info)
+    }
+
     /// C_OpenSession, read and write.
     ///
     /// # Errors

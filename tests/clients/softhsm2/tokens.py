@@ -171,6 +171,47 @@ def a_running_program_outlives_the_process_but_not_its_token():
             assert error.value == p11.CKR_DEVICE_REMOVED, error
 
 
+def many_tokens_are_listed_without_a_connection_each():
+    files = {}
+    for label in "abcdefghijkl":
+        init_token(label)
+        [files[label]] = set(Path("tokens").glob("*/strongroom.db")) - set(files.values())
+    generate("a")
+    stop_processes(9)
+    shown = sh("$UTIL --show-slots")
+    # As if an older release had written one token, and a backup had replaced another's database.
+    files["b"].with_suffix(".summary").unlink()
+    before = files["c"].read_bytes()
+    sh(f"$UTIL --init-token --token c --label renamed {PINS}")
+    stop_processes(9)
+    assert "renamed" in labels()
+    files["c"].write_bytes(before)
+    stop_processes(9)
+    assert sh("$UTIL --show-slots") == shown
+    files["d"].write_bytes(files["d"].read_bytes()[:4096].ljust(files["d"].stat().st_size))
+    assert "is damaged" in sh("$UTIL --show-slots 2>&1")
+
+    descriptors = len(os.listdir("/proc/self/fd"))
+    with library() as module:
+        slots = {module.getTokenInfo(slot).label.strip(): slot for slot in module.getSlotList()}
+        assert "".join(sorted(slots)) == "abcefghijkl", slots
+        assert all("CKM_ECDSA" in module.getMechanismList(slot) for slot in slots.values())
+        # The free slot's, and 8 that were connected in advance, for a program that gives up its rights.
+        assert len(os.listdir("/proc/self/fd")) - descriptors < len(slots)
+        user = os.geteuid()
+        os.seteuid(user or 65534)
+        try:
+            assert len(log_in(module, "a").findObjects([(p11.CKA_CLASS, p11.CKO_PRIVATE_KEY)])) == 1
+        finally:
+            os.seteuid(user)
+        sh("$UTIL --delete-token --token e")
+        try:
+            module.openSession(slots["e"])
+            raise AssertionError("a deleted token has a session")
+        except p11.PyKCS11Error as error:
+            assert error.value == p11.CKR_DEVICE_REMOVED, error
+
+
 def files_hold_no_key_and_no_destroyed_object():
     secret = os.urandom(32)
     Path("aes").write_bytes(secret)
@@ -187,4 +228,4 @@ run_all([same_output_as_softhsm2, bad_arguments_leave_no_token, one_process_serv
          configuration_is_found_in_the_usual_places, the_file_selects_the_personality, softhsm2s_tokens_are_named_and_never_altered,
          a_damaged_token_does_not_hide_the_others, a_running_program_outlives_the_process_but_not_its_token,
          legacy_keys_are_imported_and_survive_a_restart, mechanisms_are_listed_in_the_configured_order,
-         files_hold_no_key_and_no_destroyed_object], [OURS])
+         many_tokens_are_listed_without_a_connection_each, files_hold_no_key_and_no_destroyed_object], [OURS])

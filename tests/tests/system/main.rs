@@ -78,6 +78,7 @@ mod region_folder;
 mod released;
 mod restart;
 mod rotation;
+mod round_trips;
 mod salvage;
 mod scratch;
 mod secrets;

@@ -3,13 +3,17 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use strongroom_files::hex;
 use strongroom_files::softhsm2::{SoftHsm2Settings, TokenListing};
-use strongroom_wire::message::Personality;
+use strongroom_wire::message::{ClusterPhase, DescribeTokens, Personality, TokenInfoReply};
 
 use crate::config::{ConnectTarget, Environment};
-use crate::{Client, ClientOptions, Config, Error, system};
+use crate::lock::{lock, try_lock};
+use crate::pkcs11::CKR_DEVICE_REMOVED;
+use crate::transport::socket::Socket;
+use crate::{Call as _, Client, ClientOptions, Config, Error, system};
 
 /// The file name of the PKCS#11 module that selects this personality.
 pub const MODULE_NAME: &str = "libstrongroom_softhsm2.so";
@@ -23,6 +27,12 @@ const SYSTEM_CONFIGURATIONS: [&str; 3] =
     ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2.conf", "/usr/local/etc/softhsm2.conf"];
 /// SoftHSM2's default for `directories.tokendir`.
 const SYSTEM_TOKEN_DIR: &str = "/var/lib/softhsm/tokens";
+
+/// This many connections are made at once, so a program may give up its rights before it opens its sessions. With more
+/// tokens, they wait for the first ones that it uses.
+const EAGER_TOKENS_MAX: usize = 8;
+/// The names in one request, which keeps it and its reply within a frame.
+const DESCRIBED_TOKENS_MAX: usize = 1024;
 
 /// A token directory, as SoftHSM2's configuration describes it.
 #[derive(Clone, Debug)]
@@ -38,14 +48,78 @@ pub struct TokenSlot {
     pub id: u64,
     /// The token's subdirectory.
     pub name: String,
-    /// The connection to the token.
-    pub client: Client,
+    directory: TokenDirectory,
+    /// A client of the same directory's process, which can describe this token.
+    directory_client: Client,
+    /// Shared by all slots that have not connected.
+    spare_sockets: Arc<Mutex<Vec<Socket>>>,
+    client: OnceLock<Client>,
 }
 
-/// The initialised tokens of a directory.
+impl TokenSlot {
+    /// The token's client, if it has connected.
+    #[must_use]
+    pub fn connected(&self) -> Option<&Client> {
+        self.client.get()
+    }
+
+    /// The token's client. The first call may connect.
+    ///
+    /// # Errors
+    /// CKR_DEVICE_REMOVED if the token is gone since it was listed, or as [`Client::open_with`].
+    pub fn client(&self) -> Result<&Client, Error> {
+        if let Some(client) = self.connected() {
+            return Ok(client);
+        }
+        let socket = lock(&self.spare_sockets).pop();
+        let client = self.directory.connect(&self.name, socket)?;
+        let info = client.info();
+        if info.phase != ClusterPhase::Active || slot_of_serial_number(&info.hsm_id) != self.id {
+            let message = format!(
+                "token {}: it was deleted or replaced: call C_Finalize and C_Initialize",
+                self.directory.path.join(&self.name).display()
+            );
+            return Err(Error::Hsm { status: CKR_DEVICE_REMOVED, message });
+        }
+        Ok(self.client.get_or_init(|| client))
+    }
+
+    /// As [`Client::forget`]. The directory's client is the first free slot's, which forgets it.
+    pub fn forget(&self) {
+        self.connected().cloned().into_iter().for_each(Client::forget);
+        if let Some(mut sockets) = try_lock(&self.spare_sockets) {
+            sockets.clear();
+        }
+    }
+
+    /// A client for questions whose answer is the same for all tokens.
+    #[must_use]
+    pub fn directory_client(&self) -> &Client {
+        &self.directory_client
+    }
+
+    /// C_GetTokenInfo. It connects only if something is wrong with the token.
+    ///
+    /// # Errors
+    /// As [`TokenSlot::client`] and [`Client::call`].
+    pub fn token_info(&self) -> Result<TokenInfoReply, Error> {
+        if self.connected().is_none()
+            && let Some(Some(token)) =
+                describe(&self.directory_client, std::slice::from_ref(&self.name)).next()
+            && slot_of_serial_number(&token.serial_number) == self.id
+        {
+            return Ok(token);
+        }
+        self.client()?.session(0).token_info()
+    }
+}
+
+/// The slots of a directory.
 pub struct TokenSlots {
-    /// By rising slot number.
+    /// The initialised tokens, by rising slot number.
     pub slots: Vec<TokenSlot>,
+    /// The slot for a new token.
+    pub free: TokenSlot,
     /// A message about each token that is left out, with the cure.
     pub problems: Vec<String>,
 }
@@ -96,33 +170,49 @@ impl TokenDirectory {
         &self.settings
     }
 
-    /// Connects to each of our tokens. One that can't be read does not keep the others from working.
+    /// Lists our tokens, and opens the free slot. A token that can't be read does not keep the others from working.
     ///
     /// # Errors
     /// If the directory can't be listed, or its process does not start.
     pub fn open_tokens(&self) -> Result<TokenSlots, Error> {
         let listing = TokenListing::read(&self.path).map_err(|e| Error::in_file(&self.path, e))?;
         let (mut slots, mut problems) = (Vec::<TokenSlot>::new(), Vec::new());
-        for name in listing.own {
-            let client = match self.connect(&name) {
-                Ok(client) => client,
-                Err(error @ Error::Hsm { .. }) => {
-                    problems.push(error.to_string());
-                    continue;
-                }
-                Err(error) => return Err(error),
+        let mut free = self.open_free_slot(&[])?;
+        let postponed = if listing.own.len() > EAGER_TOKENS_MAX { &listing.own[..] } else { &[] };
+        let spare = |_| free.directory_client.0.endpoint.spare_socket();
+        lock(&free.spare_sockets).extend(postponed.iter().take(EAGER_TOKENS_MAX).filter_map(spare));
+        let mut described = describe(&free.directory_client, postponed);
+        for name in &listing.own {
+            let (serial_number, client) = match described.next().flatten() {
+                Some(token) => (token.serial_number, OnceLock::new()),
+                None => match self.connect(name, None) {
+                    Ok(client) => (client.info().hsm_id, client.into()),
+                    Err(error @ Error::Hsm { .. }) => {
+                        problems.push(error.to_string());
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                },
             };
-            let id = slot_of_serial_number(&client.info().hsm_id);
+            let id = slot_of_serial_number(&serial_number);
             match slots.iter().find(|slot| slot.id == id) {
                 Some(first) => problems.push(format!(
                     "token {} has the slot of {}: if it is a copy, move it to another directory",
                     self.path.join(name).display(),
                     first.name
                 )),
-                None => slots.push(TokenSlot { id, name, client }),
+                None => slots.push(TokenSlot {
+                    id,
+                    name: name.clone(),
+                    directory: self.clone(),
+                    directory_client: free.directory_client.clone(),
+                    spare_sockets: Arc::clone(&free.spare_sockets),
+                    client,
+                }),
             }
         }
         slots.sort_by_key(|slot| slot.id);
+        free.id = free_slot_id(&slots.iter().map(|slot| slot.id).collect::<Vec<_>>());
         problems.extend(listing.inaccessible.iter().map(|name| {
             format!(
                 "{} may be a token, but this user cannot enter it: give it access with `chown -R` or `chmod -R`",
@@ -138,7 +228,7 @@ impl TokenDirectory {
                 dir = self.path.display(),
             ));
         }
-        Ok(TokenSlots { slots, problems })
+        Ok(TokenSlots { slots, free, problems })
     }
 
     /// Connects to a new free slot, whose number is the first unused one from the number of `used` slots.
@@ -154,11 +244,18 @@ impl TokenDirectory {
         })?;
         // As in SoftHSM2, the name has the form of a UUID and ends with the serial number.
         let name = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&random[part])).join("-");
-        let id = (used.len() as u64..).find(|id| !used.contains(id)).unwrap_or_default();
-        Ok(TokenSlot { id, client: self.connect(&name)?, name })
+        let client = self.connect(&name, None)?;
+        Ok(TokenSlot {
+            id: free_slot_id(used),
+            name,
+            directory: self.clone(),
+            directory_client: client.clone(),
+            spare_sockets: Arc::default(),
+            client: client.into(),
+        })
     }
 
-    fn connect(&self, name: &str) -> Result<Client, Error> {
+    fn connect(&self, name: &str, socket: Option<Socket>) -> Result<Client, Error> {
         let mut config = Config::with_target(ConnectTarget::SoftHsm2Token {
             dir: self.path.clone(),
             name: name.to_owned(),
@@ -167,8 +264,23 @@ impl TokenDirectory {
         config.personality = Some(Personality::SoftHsm2);
         // A long RSA key or a safe prime takes minutes, and softhsm2.conf has no setting for this.
         config.answer_timeout = std::time::Duration::from_secs(60 * 60);
-        Client::open_with(config, self.options.clone())
+        Client::open_on(config, self.options.clone(), socket)
     }
+}
+
+fn free_slot_id(used: &[u64]) -> u64 {
+    (used.len() as u64..).find(|id| !used.contains(id)).unwrap_or_default()
+}
+
+/// One item for each name. It is `None` after any failure: connecting to that token then gives the cause.
+fn describe(client: &Client, names: &[String]) -> std::vec::IntoIter<Option<TokenInfoReply>> {
+    let mut described = Vec::with_capacity(names.len());
+    for names in names.chunks(DESCRIBED_TOKENS_MAX) {
+        let reply = client.session(0).describe_tokens(DescribeTokens { names: names.to_vec() });
+        let mut tokens = reply.unwrap_or_default().tokens.into_iter();
+        described.extend(names.iter().map(|_| tokens.next().filter(|token| token.initialized)));
+    }
+    described.into_iter()
 }
 
 /// The slot that a token has from the next C_Initialize on: the last 31 bits of its serial number.

@@ -326,6 +326,10 @@ impl FakeHsm {
 }
 
 impl Hsm for FakeHsm {
+    fn version(&self) -> String {
+        String::new()
+    }
+
     fn personality(&self) -> Personality {
         self.personality
     }

@@ -1,9 +1,10 @@
 //! The HSM as the module sees it: one request, one answer.
 //!
 //! A trait, so that the module's own rules (sessions, operations, templates) are tested without a
-//! process behind them. The one real implementation is [`strongroom_client::Client`].
+//! process behind them. The real implementations are [`Client`], and [`TokenSlot`], which makes a client when it needs one.
 
 use cryptoki_sys::*;
+use strongroom_client::softhsm2::TokenSlot;
 use strongroom_client::{Call, Client, Error, Pipeline};
 use strongroom_wire::message::{Operation, Outcome, Personality, Role};
 
@@ -16,6 +17,12 @@ pub(crate) const PROGRAM: &str = concat!("strongroom-pkcs11 ", env!("CARGO_PKG_V
 pub(crate) trait Hsm: Send + Sync {
     /// The token's personality.
     fn personality(&self) -> Personality;
+    /// The version of the HSM's software, from its greeting.
+    fn version(&self) -> String;
+    /// Makes the first connection, if that was postponed.
+    fn connect(&self) -> Result<()> {
+        Ok(())
+    }
     /// One request of session `session` (0: of none).
     fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>>;
     /// A way to have many requests of a session under way.
@@ -39,6 +46,10 @@ pub(crate) trait Hsm: Send + Sync {
 impl Hsm for Client {
     fn personality(&self) -> Personality {
         self.info().personality
+    }
+
+    fn version(&self) -> String {
+        self.info().version
     }
 
     fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>> {
@@ -84,6 +95,65 @@ impl Hsm for Client {
 
     fn forget(&self) {
         Client::forget(self.clone());
+    }
+}
+
+impl Hsm for TokenSlot {
+    fn personality(&self) -> Personality {
+        Personality::SoftHsm2
+    }
+
+    fn version(&self) -> String {
+        self.directory_client().version()
+    }
+
+    fn connect(&self) -> Result<()> {
+        Ok(self.client().map(drop)?)
+    }
+
+    fn call(&self, session: u64, operation: Operation) -> Result<Option<Outcome>> {
+        match operation {
+            // Programs ask every slot these two.
+            Operation::TokenInfo(_) => Ok(Some(Outcome::Token(self.token_info()?))),
+            Operation::ListMechanisms(_) if self.connected().is_none() => {
+                let list = |client: &Client| client.session(0).list_mechanisms();
+                let list = list(self.directory_client()).or_else(|_| list(self.client()?))?;
+                Ok(Some(Outcome::Mechanisms(list)))
+            }
+            _ => Hsm::call(self.client()?, session, operation),
+        }
+    }
+
+    fn pipeline(&self, session: u64) -> Result<Pipeline> {
+        Hsm::pipeline(self.client()?, session)
+    }
+
+    fn login(&self, user: &str, role: Role, password: &[u8]) -> Result<()> {
+        Hsm::login(self.client()?, user, role, password)
+    }
+
+    fn prove(&self, user: &str, role: Role, password: &[u8]) -> Result<()> {
+        Hsm::prove(self.client()?, user, role, password)
+    }
+
+    fn has_workload_credential(&self) -> bool {
+        false
+    }
+
+    fn login_workload(&self) -> Result<()> {
+        Hsm::login_workload(self.client()?)
+    }
+
+    fn logout(&self) -> Result<()> {
+        Hsm::logout(self.client()?)
+    }
+
+    fn role(&self) -> Option<Role> {
+        self.connected()?.logged_in()
+    }
+
+    fn forget(&self) {
+        TokenSlot::forget(self);
     }
 }
 

@@ -125,6 +125,7 @@ pub(crate) fn open(module: &Module, flags: CK_FLAGS) -> Result<CK_SESSION_HANDLE
     if flags & CKF_ASYNC_SESSION != 0 {
         return Err(Ckr(CKR_SESSION_ASYNC_NOT_SUPPORTED));
     }
+    module.hsm.connect()?;
     crate::softhsm2::check_initialized(module)?;
     let read_write = flags & CKF_RW_SESSION != 0;
     let sessions = &module.sessions;

@@ -108,12 +108,11 @@ pub(crate) fn token_info(module: &Module) -> Result<CK_TOKEN_INFO> {
 
 /// The HSM's own software version; the library's if it does not say.
 fn firmware(module: &Module) -> CK_VERSION {
-    match module.on(0).hsm_info() {
-        Ok(info) => CK_VERSION {
-            major: u8::try_from(info.version_major).unwrap_or(u8::MAX),
-            minor: u8::try_from(info.version_minor).unwrap_or(u8::MAX),
-        },
-        Err(_) => version(),
+    let text = module.hsm.version();
+    let mut numbers = text.split('.').map(str::parse);
+    match (numbers.next(), numbers.next()) {
+        (Some(Ok(major)), Some(Ok(minor))) => CK_VERSION { major, minor },
+        _ => version(),
     }
 }
 

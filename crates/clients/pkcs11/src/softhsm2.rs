@@ -26,7 +26,7 @@ pub(crate) fn is_selected(environment: &Environment) -> bool {
     IS_SELECTED.load(Ordering::Relaxed) || environment.personality.as_deref() == Some("softhsm2")
 }
 
-/// Connects to every token, and to the free slot.
+/// Makes a slot for every token, and the free slot.
 pub(crate) fn connect(
     environment: &Environment,
     options: ClientOptions,
@@ -41,24 +41,20 @@ pub(crate) fn connect(
             tracing::warn!("{problem}");
         }
     }
-    let used: Vec<_> = tokens.slots.iter().map(|slot| slot.id).collect();
     let modules = tokens.slots.into_iter().map(|slot| module(&directory, slot));
-    Ok(Library::new(modules.chain([free_module(&directory, &used)?]).collect()))
+    Ok(Library::new(modules.chain([free_module(&directory, tokens.free)]).collect()))
 }
 
 fn module(directory: &Arc<TokenDirectory>, slot: TokenSlot) -> Module {
-    let mut module = Module::new(narrow(slot.id), Box::new(slot.client));
+    let mut module = Module::new(narrow(slot.id), Box::new(slot));
     module.directory = Some(Arc::clone(directory));
     module
 }
 
-fn free_module(
-    directory: &Arc<TokenDirectory>,
-    used: &[u64],
-) -> std::result::Result<Module, Error> {
-    let module = module(directory, directory.open_free_slot(used)?);
+fn free_module(directory: &Arc<TokenDirectory>, slot: TokenSlot) -> Module {
+    let module = module(directory, slot);
     module.was_free.store(true, Ordering::Relaxed);
-    Ok(module)
+    module
 }
 
 /// Refuses a session on the free slot.
@@ -80,7 +76,7 @@ pub(crate) fn ensure_free_slot(library: &Library) -> Result<()> {
             return Ok(None);
         }
         let used: Vec<_> = library.modules().map(|module| wide(module.slot)).collect();
-        Ok(Some(free_module(directory, &used)?))
+        Ok(Some(free_module(directory, directory.open_free_slot(&used)?)))
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use crate::wipe::{Wiped, reserve_wiping, wipe};
+use crate::wipe::Wiped;
 
 /// Bytes of a frame's header.
 pub const HEADER_BYTES: usize = 4;
@@ -57,59 +57,25 @@ pub fn encode<M: prost::Message>(
     append(message, buffer, limit, Vec::reserve)
 }
 
-fn append<M: prost::Message>(
+/// The header for a payload of this length.
+pub(crate) fn header(bytes: usize, limit: usize) -> Result<[u8; HEADER_BYTES], FrameError> {
+    let length = u32::try_from(bytes).ok().filter(|_| bytes <= limit);
+    length.map(u32::to_be_bytes).ok_or(FrameError::TooLong { bytes, limit })
+}
+
+pub(crate) fn append<M: prost::Message>(
     message: &M,
     buffer: &mut Vec<u8>,
     limit: usize,
     reserve: impl FnOnce(&mut Vec<u8>, usize),
 ) -> Result<(), FrameError> {
     let bytes = message.encoded_len();
-    let header = u32::try_from(bytes)
-        .ok()
-        .filter(|_| bytes <= limit)
-        .ok_or(FrameError::TooLong { bytes, limit })?;
+    let header = header(bytes, limit)?;
     reserve(buffer, HEADER_BYTES + bytes);
-    buffer.extend_from_slice(&header.to_be_bytes());
+    buffer.extend_from_slice(&header);
     // `encode` would compute the length again.
     message.encode_raw(buffer);
     Ok(())
-}
-
-/// A connection's frames on their way out. They leave in one write, and are wiped.
-#[derive(Default)]
-pub struct WriteBuffer {
-    bytes: Wiped,
-}
-
-impl WriteBuffer {
-    /// The length of all frames that wait.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Adds `message` as one frame.
-    ///
-    /// # Errors
-    /// [`FrameError::TooLong`], and then nothing was added.
-    pub fn push<M: prost::Message>(&mut self, message: &M, limit: usize) -> Result<(), FrameError> {
-        append(message, &mut self.bytes, limit, reserve_wiping)
-    }
-
-    /// Hands the frames to `send`, if there are any, and wipes them.
-    ///
-    /// # Errors
-    /// Those of `send`.
-    pub fn flush<E>(&mut self, send: impl FnOnce(&[u8]) -> Result<(), E>) -> Result<(), E> {
-        if self.bytes.is_empty() {
-            return Ok(());
-        }
-        let sent = send(&self.bytes);
-        wipe(&mut self.bytes);
-        self.bytes.clear();
-        self.bytes.shrink_to(BYTES_KEPT);
-        sent
-    }
 }
 
 /// Writes `message` as one frame.
@@ -121,9 +87,9 @@ pub fn write<M: prost::Message>(
     message: &M,
     limit: usize,
 ) -> Result<(), FrameError> {
-    let mut outgoing = WriteBuffer::default();
-    outgoing.push(message, limit)?;
-    outgoing.flush(|frame| stream.write_all(frame))?;
+    let mut frame = Wiped::default();
+    encode(message, &mut frame, limit)?;
+    stream.write_all(&frame)?;
     Ok(stream.flush()?)
 }
 
@@ -171,7 +137,7 @@ pub fn read<M: prost::Message + Default>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::{Data, Operation, Ping, Request};
+    use crate::message::{Operation, Ping, Request};
 
     #[test]
     fn a_message_survives_the_frame() {
@@ -185,23 +151,6 @@ mod tests {
         let read: Request = read(&mut bytes.as_slice(), 1024).unwrap();
         assert_eq!(read.sequence, 7);
         assert!(matches!(read.operation, Some(Operation::Ping(_))));
-    }
-
-    #[test]
-    fn frames_leave_in_one_write_and_large_buffers_shrink() {
-        let message = Data { data: vec![7; BYTES_KEPT] };
-        let mut outgoing = WriteBuffer::default();
-        outgoing.push(&message, usize::MAX).unwrap();
-        assert!(matches!(outgoing.push(&message, 999), Err(FrameError::TooLong { .. })));
-        outgoing.push(&message, usize::MAX).unwrap();
-        let sent = outgoing.flush(|mut frames| {
-            for _ in 0..2 {
-                assert_eq!(read::<Data>(&mut frames, usize::MAX).unwrap(), message);
-            }
-            Err(frames.len())
-        });
-        assert_eq!((sent, outgoing.bytes()), (Err(0), 0));
-        assert!(outgoing.bytes.capacity() <= BYTES_KEPT);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! It must never trust a length before it has checked it against [`limits`], never panic on any
 //! input, and never keep a password or a value in memory longer than the message lives.
 //!
-//! - [`frame`], [`read_buffer`]: how messages are cut out of a byte stream.
+//! - [`frame`], [`read_buffer`], [`write_buffer`]: how messages travel in a byte stream.
 //! - [`spin`]: when both ends wait for a message without sleeping.
 //! - [`message`]: requests and replies of port 2223 (clients).
 //! - [`admin`]: requests and replies of port 2224 (administration).
@@ -43,6 +43,7 @@ mod status_problems;
 pub mod supervision;
 pub mod vendor;
 pub mod wipe;
+pub mod write_buffer;
 
 /// The newest message set that this build speaks.
 pub const API_LEVEL_MAX: u32 = 1;

@@ -72,6 +72,8 @@ pub struct Connection {
     pub(crate) login: Option<Arc<LoginContext>>,
     /// The ticket that the connection attached with.
     pub(crate) claim: Option<LoginClaim>,
+    /// The login that this request has opened, if it may be attached without a proof of its key.
+    pub(crate) opened_login: Option<LoginClaim>,
     /// For a login by token or key.
     pub(crate) age_limit: Option<LoginAgeLimit>,
     uses: Arc<UseBuffer>,
@@ -113,6 +115,7 @@ impl Connection {
             client: None,
             login: None,
             claim: None,
+            opened_login: None,
             age_limit: None,
             uses,
             authorizations: AuthorizationCache::default(),
@@ -157,6 +160,7 @@ impl Connection {
             conditions,
             pace,
             destroyed,
+            attach_as,
             operation,
         } = request;
         // First of all, and whatever the answer will be: the application takes them for gone.
@@ -178,12 +182,14 @@ impl Connection {
         };
         self.saw = LogIndex(0);
         self.conditions = conditions;
+        self.opened_login = None;
         let taken = self.take_approvals(approvals, access);
-        let result = match operation {
+        let mut result = match operation {
             Some(operation) => taken.and_then(|()| self.run(api_level, needs, operation)),
             None => Err(Error::arguments("this HSM does not know the operation: upgrade it")),
         };
-        self.reply(result)
+        let attached = !attach_as.is_empty() && self.attach_after(&attach_as, &mut result);
+        Reply { attached, ..self.reply(result) }
     }
 
     /// The reply to the running request.
@@ -220,6 +226,7 @@ impl Connection {
             destroyable: std::mem::take(&mut self.destroyable),
             short: self.header.short,
             renewal: self.header.renewal.into(),
+            attached: false,
         }
     }
 
@@ -239,7 +246,7 @@ impl Connection {
         if self.header.seen > self.durable() && self.attached() {
             self.engine.seen_by_client(self.header.seen);
         }
-        if needs > self.durable() || operation.batchable_mechanism().is_none() {
+        if needs > self.durable() || operation.short_mechanism().is_none() {
             self.leave_batch()?;
         }
         self.engine.catch_up(needs)?;
@@ -262,7 +269,7 @@ impl Connection {
         }
         match operation {
             Operation::Ping(_) | Operation::Hello(_) => Ok(None),
-            Operation::Topology(_) => Ok(Some(self.topology())),
+            Operation::Topology(_) => Ok(Some(Outcome::Topology(self.topology()))),
             Operation::ClusterInfo(_) => Ok(Some(self.cluster_info())),
             Operation::Attach(attach) => self.attach(&attach).map(|()| None),
             Operation::Login(login) => self.log_in(&login).map(Some),
@@ -270,6 +277,7 @@ impl Connection {
             Operation::HsmInfo(_) => self.hsm_info().map(Some),
             Operation::ListUsers(_) => self.list_users().map(Some),
             Operation::TokenInfo(_) => self.token_info().map(Some),
+            Operation::DescribeTokens(_) => bail!("only a token directory has other tokens"),
             Operation::ListMechanisms(_) => Ok(Some(self.list_mechanisms())),
             Operation::ListQuorumTokens(_) => self.list_tokens().map(Some),
             Operation::QuorumValues(_) => self.quorum_values().map(Some),
@@ -399,6 +407,7 @@ impl Connection {
             | Operation::HsmInfo(_)
             | Operation::ListUsers(_)
             | Operation::TokenInfo(_)
+            | Operation::DescribeTokens(_)
             | Operation::Topology(_)
             | Operation::ClusterInfo(_)
             | Operation::ListQuorumTokens(_)

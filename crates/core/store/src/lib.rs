@@ -44,6 +44,7 @@ mod snapshot;
 mod snapshot_inbox;
 mod store;
 mod token_database;
+mod token_summary;
 #[cfg(test)]
 mod vectors;
 mod write;
@@ -70,5 +71,6 @@ pub use store::Store;
 pub use token_database::{
     TokenContents, TokenDatabase, TokenDatabaseError, TokenRevision, TokenTransaction,
 };
+pub use token_summary::TokenSummary;
 
 use readers::ReaderPool;

@@ -25,13 +25,13 @@ const SCHEMA: &str = "
     CREATE TABLE records (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
     CREATE TABLE blobs (id BLOB PRIMARY KEY, blob BLOB NOT NULL);";
 /// The place of `PRAGMA user_version` in SQLite's file header.
-const USER_VERSION_OFFSET: u64 = 60;
+pub(crate) const USER_VERSION_OFFSET: u64 = 60;
 /// How long to wait for another process's transaction.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A random number that changes with each commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TokenRevision(i32);
+pub struct TokenRevision(pub(crate) i32);
 
 /// Everything in a token's file.
 pub struct TokenContents {

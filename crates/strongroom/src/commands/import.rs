@@ -103,7 +103,7 @@ pub(crate) fn run(options: &ImportOptions) -> Result {
     }
     let inventory = inventory.map_err(Error::other)?;
     let client = match &options.into_token {
-        Some(label) => softhsm2_util::open_token(label, PROGRAM)?.client,
+        Some(label) => softhsm2_util::open_token(label, PROGRAM)?.client()?.clone(),
         None => Client::open(Config::load()?, PROGRAM)?,
     };
     client.login_with_pin(pin.as_bytes())?;

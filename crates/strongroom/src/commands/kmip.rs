@@ -83,7 +83,11 @@ pub(crate) fn run(options: &KmipOptions) -> Result {
         Some(KmipCommand::Client(command)) => command,
         Some(KmipCommand::RotateCa(options)) => return rotate_ca::run(options, &process),
         None => {
-            return process.serve(&options.process, || bind(options, &process), BoundGateway::serve);
+            return process.serve(
+                &options.process,
+                || bind(options, &process),
+                BoundGateway::serve,
+            );
         }
     };
     let owner = process.log_in(KmipOwner::open)?;

@@ -173,9 +173,8 @@ fn locate(program: &str) -> Result<TokenDirectory> {
 /// The tokens and then the free slot, with the messages about tokens that are left out.
 fn open_slots(directory: &TokenDirectory) -> Result<(Vec<DescribedSlot>, Vec<String>)> {
     let tokens = directory.open_tokens()?;
-    let used: Vec<_> = tokens.slots.iter().map(|slot| slot.id).collect();
-    let slots = tokens.slots.into_iter().chain([directory.open_free_slot(&used)?]).map(|slot| {
-        let token = slot.client.session(0).token_info()?;
+    let slots = tokens.slots.into_iter().chain([tokens.free]).map(|slot| {
+        let token = slot.token_info()?;
         let serial_number = token.initialized.then(|| token.serial_number.clone());
         Ok(DescribedSlot { slot, token, serial_number: serial_number.unwrap_or_default() })
     });
@@ -288,7 +287,8 @@ fn show_slots(slots: &[DescribedSlot]) {
 }
 
 fn init_token(options: &UtilOptions, slots: &[DescribedSlot]) -> Result {
-    let TokenSlot { id, client, .. } = &select_slot(options, slots)?.slot;
+    let slot = &select_slot(options, slots)?.slot;
+    let (id, client) = (slot.id, slot.client()?);
     let mut label = options.label.clone().unwrap_or_default().into_bytes();
     if label.len() > LABEL_BYTES {
         bail!("--label has {} bytes, but a token's label holds {LABEL_BYTES}", label.len());
@@ -303,7 +303,7 @@ fn init_token(options: &UtilOptions, slots: &[DescribedSlot]) -> Result {
     session.init_pin(InitPin { pin: user_pin.as_bytes().to_vec() })?;
     client.logout()?;
     match slot_of_serial_number(&session.token_info()?.serial_number) {
-        slot if slot == *id => print(format_args!("The token has been initialized on slot {slot}")),
+        slot if slot == id => print(format_args!("The token has been initialized on slot {slot}")),
         slot => {
             print(format_args!("The token has been initialized and is reassigned to slot {slot}"))
         }
@@ -325,7 +325,7 @@ fn delete_token(
 }
 
 fn import(options: &UtilOptions, file: &Path, slots: &[DescribedSlot]) -> Result {
-    let client = &select_slot(options, slots)?.slot.client;
+    let client = select_slot(options, slots)?.slot.client()?;
     let read = || {
         if options.aes {
             return SingleKey::read_aes(file);

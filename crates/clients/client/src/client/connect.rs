@@ -8,8 +8,9 @@ use super::ClientState;
 use crate::{
     Error,
     load_balancer::{AttemptError, HsmGreeting, HsmKey, LineageOrder, Liveness, LoadBalancer},
+    lock::lock,
     transport::{
-        connection::{Connection, PingResult, RequestFailure, unsent},
+        connection::{ClientGreeting, Connection, PingResult, RequestFailure, unsent},
         endpoint::ConnectTimeout,
         pool::{AcquireResult, PooledConnection},
         socket::{IoDirection, Socket},
@@ -86,8 +87,11 @@ impl ClientState {
         let load = load.ok_or_else(|| unsent("the HSM is no longer in the cluster"))?;
         let target = self.targets.find(key, load);
         let deadlines = timeout.deadlines(round_trip);
+        // Later connections are for pings, or attach with a ticket. No HSM gets that before its greeting is checked.
+        let attach_as = if lock(&self.info).is_none() { &self.client_id[..] } else { &[] };
+        let greeting = ClientGreeting { program: &self.program, attach_as };
         let (mut connection, hello) =
-            self.endpoint.connect(target, address.as_ref(), deadlines, &self.program)?;
+            self.endpoint.connect(target, address.as_ref(), deadlines, greeting)?;
         self.check_identity(&hello).map_err(|error| match error {
             Error::Trust(_) if self.endpoint.is_cluster() => RequestFailure::Untrusted(error),
             other => RequestFailure::Final(other),

@@ -10,7 +10,7 @@ use std::{
 use strongroom_wire::limits::SESSION_OBJECTS_MAX;
 use strongroom_wire::message::{
     CloseSession, DestroyObject, Logout, Operation, Outcome, Reply, Request, RestoreObjects,
-    Topology,
+    Topology, TopologyReply,
 };
 
 use super::{ClientState, pending::BlockingWait};
@@ -237,6 +237,15 @@ impl ClientState {
         generation: LoginGeneration,
         login: Option<&Login>,
     ) -> Result<(), RequestFailure> {
+        let ticket = login.map(Login::ticket).unwrap_or_default();
+        if let Some(done) = connection.implicit_attach.take().filter(|done| *done.ticket == ticket)
+        {
+            connection.set_attached(generation, login.is_some());
+            if let Some(topology) = done.topology.filter(|it| self.is_new_topology(it.version)) {
+                self.learn_topology(connection, topology.version, Some(&topology));
+            }
+            return Ok(());
+        }
         let attach = login::attach(&self.client_id, &connection.binding, login);
         let reply = self.ask(connection, 0, Operation::Attach(attach))?;
         check_retry(&reply)?;
@@ -316,12 +325,20 @@ impl ClientState {
         request: &mut Request,
     ) -> Result<Reply, RequestFailure> {
         let indices = self.stamp(connection, request);
+        let is_login =
+            matches!(request.operation, Some(Operation::Login(_) | Operation::WorkloadLogin(_)));
+        if is_login {
+            request.attach_as = self.client_id.to_vec();
+        }
         let wait = &mut BlockingWait::new(self, connection.answers);
         let reply = if connection.short.has(request) {
             Arc::clone(&connection.target).batches.exchange(connection, request, wait)?
         } else {
             connection.exchange(request, wait)?
         };
+        if is_login {
+            connection.note_login(&reply);
+        }
         connection.target.objects.confirm_destructions(&request.destroyed);
         connection.short.learn(request, &reply);
         self.watermarks.answered(indices, &reply);
@@ -394,17 +411,36 @@ impl ClientState {
         connection: &mut Connection,
         version: u64,
     ) -> Result<(), RequestFailure> {
-        if version <= self.topology.load(Ordering::Relaxed) {
+        if !self.is_new_topology(version) {
             return Ok(());
         }
         let Some(_one_at_a_time) = try_lock(&self.topology_lock) else { return Ok(()) };
         let reply = self.ask(connection, 0, Operation::Topology(Topology {}))?;
+        let topology = match &reply.outcome {
+            Some(Outcome::Topology(topology)) => Some(topology),
+            _ => None,
+        };
+        self.learn_topology(connection, version, topology);
+        Ok(())
+    }
+
+    fn is_new_topology(&self, version: u64) -> bool {
+        version > self.topology.load(Ordering::Relaxed)
+    }
+
+    /// `topology` is `None` if the HSM has refused to give it. That version is not asked for again.
+    fn learn_topology(
+        &self,
+        connection: &Connection,
+        version: u64,
+        topology: Option<&TopologyReply>,
+    ) {
         let mut balancer = self.balancer();
         if balancer.is_abandoned(connection.target.key) {
-            return Ok(());
+            return;
         }
         self.topology.fetch_max(version, Ordering::Relaxed);
-        let Some(Outcome::Topology(topology)) = &reply.outcome else { return Ok(()) };
+        let Some(topology) = topology else { return };
         let learned = balancer.learn(topology);
         self.targets.retain(|key| balancer.load(key).is_some());
         drop(balancer);
@@ -412,7 +448,6 @@ impl ClientState {
             let (added, removed) = (learned.added.join(", "), learned.removed.join(", "));
             tracing::info!(%added, %removed, "the cluster's list of HSMs changed");
         }
-        Ok(())
     }
 
     /// Sends an HSM the session objects that it lacks.

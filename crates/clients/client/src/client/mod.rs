@@ -51,6 +51,7 @@ use crate::{
     transport::{
         endpoint::{ConnectTimeout, Endpoint},
         pool::ConnectionPool,
+        socket::Socket,
         target::HsmTargets,
     },
 };
@@ -83,6 +84,8 @@ pub struct HsmIdentity {
     pub fips_mode: bool,
     /// HSMs in the cluster.
     pub hsms: u32,
+    /// The version of the HSM's software, such as `0.3.0`.
+    pub version: String,
 }
 
 /// Extra data that accompanies an operation.
@@ -161,6 +164,15 @@ impl Client {
     /// [`Error::Config`], [`Error::Trust`], [`Error::Start`], or [`Error::Connection`] after two seconds (or the
     /// configured retry timeout, if that is less).
     pub fn open_with(config: Config, options: ClientOptions) -> Result<Self, Error> {
+        Self::open_on(config, options, None)
+    }
+
+    /// `socket` is from [`Endpoint::spare_socket`].
+    pub(crate) fn open_on(
+        config: Config,
+        options: ClientOptions,
+        socket: Option<Socket>,
+    ) -> Result<Self, Error> {
         let mut client_id = [0; 16];
         aws_lc_rs::rand::fill(&mut client_id).map_err(|_| {
             Error::Connection(
@@ -170,7 +182,7 @@ impl Client {
         if tracing::event_enabled!(tracing::Level::WARN) {
             config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
-        let (endpoint, balancer) = Endpoint::new(&config, options.library_dir)?;
+        let (endpoint, balancer) = Endpoint::new(&config, options.library_dir, socket)?;
         let inner = ClientState {
             endpoint,
             balancer: Mutex::new(balancer),
@@ -311,6 +323,7 @@ impl ClientState {
                 .map_err(|_| unknown("personality", hello.personality))?,
             fips_mode: hello.fips_mode,
             hsms: hello.hsms,
+            version: hello.version.clone(),
         };
         if let Some(expected) = self.config.personality
             && expected != info.personality

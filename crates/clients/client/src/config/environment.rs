@@ -274,7 +274,8 @@ fn read_checked(path: &Path) -> io::Result<Vec<u8>> {
         let why = format!("refusing this file because anyone may write to it: {remedy}");
         return Err(io::Error::other(why));
     }
-    let mut content = Vec::new();
+    // With room for all of it, one read is enough.
+    let mut content = Vec::with_capacity(metadata.len().min(FILE_BYTES_MAX) as usize + 1);
     if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("is longer than {FILE_BYTES_MAX} bytes")));
     }

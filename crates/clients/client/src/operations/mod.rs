@@ -166,6 +166,7 @@ operations! {
         read_audit(ReadAudit) -> AuditPage;
         prune_audit(PruneAudit) -> ();
         set_audit_policy(SetAuditPolicy) -> ();
+        describe_tokens(DescribeTokens) -> DescribedTokens;
     }
     without_arguments {
         close_session(CloseSession) -> ();

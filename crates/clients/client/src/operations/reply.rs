@@ -87,6 +87,7 @@ replies! {
     RecordsReply: Records(reply) => reply;
     SaltedReply: Salted(reply) => reply;
     SecurityDomainReply: SecurityDomain(reply) => reply;
+    DescribedTokens: DescribedTokens(reply) => reply;
     TokenInfoReply: Token(reply) => reply;
     TopologyReply: Topology(reply) => reply;
     TrustAnchorsReply: TrustAnchors(reply) => reply;

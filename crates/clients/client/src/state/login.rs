@@ -49,6 +49,10 @@ pub(crate) struct Login {
 }
 
 impl Login {
+    pub(crate) fn ticket(&self) -> &[u8] {
+        &self.ticket
+    }
+
     pub(crate) fn new(role: Role, ticket: Vec<u8>, key: LoginSigningKey) -> Self {
         Self { role, ticket: Zeroizing::new(ticket), key, workload_user: None }
     }

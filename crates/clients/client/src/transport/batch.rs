@@ -1,10 +1,13 @@
 //! Sends the short requests of several threads together.
 //!
 //! A round trip costs more than a short use of a key. While an HSM has a *lane* for each calling thread, roughly a
-//! core, each thread sends its own request and takes no lock here. With more threads, requests gather in a batch. Its
-//! first thread is the *carrier*. It waits until the threads of the last batch have woken up, and so had their turn to
-//! join. Then it sends the batch on its own connection, reads all replies, and wakes the others. It never waits for a
-//! thread that is outside this library.
+//! core, each thread sends its own request and takes no lock here. With more threads, requests gather in a batch, while
+//! the threads of the last batch wake up and have their turn to join. One thread, the *carrier*, then sends the batch on
+//! its own connection, reads all replies, and wakes the others.
+//!
+//! A batch never depends on a thread that is outside this library. So the last thread to wake up must wake a carrier
+//! before it leaves, which costs two context switches. It skips that if it will probably be back at once, and the
+//! neighbouring core has a batch under way: if it stays away, that batch's carrier does the waking.
 //!
 //! No connection is shared, and no reader needs a successor. If the carrier's connection fails, each thread gets that
 //! failure and retries its own request. The HSM hands back a request that would hold up the others.
@@ -13,14 +16,17 @@ use std::{
     mem,
     sync::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::{Duration, Instant},
 };
 
 use strongroom_wire::{
-    frame::WriteBuffer,
     message::{Pace, Reply, Request, Retry},
+    write_buffer::WriteBuffer,
 };
 
 use super::connection::{Connection, RequestFailure, WaitPolicy, broken};
@@ -36,6 +42,8 @@ pub(crate) const BATCH_BYTES_ENOUGH: usize = 64 * 1024;
 /// A batch waits no longer behind one that is stuck. This is more than a tick of the kernel: a shorter timer has to be
 /// set in the hardware, which cost a fifth of the throughput on a virtual machine.
 const GATHER_MAX: Duration = Duration::from_millis(5);
+/// A thread whose last pause between two requests was shorter will probably be back at once.
+const SHORT_PAUSE: Duration = Duration::from_micros(20);
 /// Each core needs one more lane for each such part of a round trip, or it would idle.
 const LANE_MICROSECONDS: u64 = 100;
 
@@ -63,9 +71,9 @@ struct CoreQueue {
     waking: AtomicUsize,
     /// Its batches under way.
     busy: AtomicUsize,
+    /// The open batch could leave, and no carrier was woken for it.
+    is_wake_deferred: AtomicBool,
     open: Mutex<Batch>,
-    /// Wakes the open batch's first thread.
-    gathered: Condvar,
 }
 
 /// Requests that are not sent yet.
@@ -84,8 +92,15 @@ type BatchReply = Result<Vec<Option<Reply>>, RequestFailure>;
 /// Where a batch's threads sleep.
 #[derive(Default)]
 struct ReplySlots {
-    carried: Mutex<Option<BatchReply>>,
-    ready: Condvar,
+    state: Mutex<SlotState>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct SlotState {
+    /// One of the threads must send the batch, unless that has happened meanwhile.
+    needs_carrier: bool,
+    carried: Option<BatchReply>,
 }
 
 impl BatchQueues {
@@ -145,37 +160,58 @@ impl BatchQueues {
         wait: &mut dyn WaitPolicy,
     ) -> Result<Option<Reply>, RequestFailure> {
         request.set_pace(Pace::Batched);
-        let group = &self.groups[crate::system::core() % self.lanes().min(GROUPS)];
+        let index = crate::system::core() % self.lanes().min(GROUPS);
+        let (group, neighbour) = (&self.groups[index], &self.groups[index ^ 1]);
+        let is_in_loop = own.last_used.elapsed() < SHORT_PAUSE;
         let _calling = CounterGuard::new(&group.calling);
         let mut batch = lock(&group.open);
         let place = batch.sequences.len();
-        if (place > 0 && batch.login != own.attached)
-            || batch.frames.push(request, REQUEST_BYTES_MAX).is_err()
-        {
+        if place > 0 && batch.login != own.attached {
             return Ok(None);
         }
+        let sequence = request.sequence;
+        let Ok(_data) = batch.frames.push_request(request, REQUEST_BYTES_MAX) else {
+            return Ok(None);
+        };
         batch.login = own.attached;
-        batch.sequences.push(request.sequence);
+        batch.sequences.push(sequence);
         let replies = Arc::clone(&batch.replies);
-        let is_open = |batch: &Batch| Arc::ptr_eq(&batch.replies, &replies);
-        if place == 0 {
-            let gathers = |batch: &mut Batch| is_open(batch) && self.expects_more(group);
-            let waited = group.gathered.wait_timeout_while(batch, GATHER_MAX, gathers);
-            batch = waited.unwrap_or_else(PoisonError::into_inner).0;
-        }
-        if is_open(&batch) && (place == 0 || self.is_full(group, &batch)) {
-            if place > 0 {
-                group.gathered.notify_all();
-            }
-            self.carry(group, batch, own, wait);
+        if self.may_leave(group) || (place > 0 && self.is_full(group, &batch)) {
+            self.carry(index, batch, own, wait);
         } else {
             drop(batch);
         }
-        let reply = replies.take(place);
-        if group.waking.fetch_sub(1, Relaxed) == 1 && !lock(&group.open).sequences.is_empty() {
-            group.gathered.notify_all();
+        let mut timeout = (place == 0).then_some(GATHER_MAX);
+        let reply = loop {
+            if let Some(reply) = replies.take(place, timeout.take()) {
+                break reply;
+            }
+            let batch = lock(&group.open);
+            if Arc::ptr_eq(&batch.replies, &replies) {
+                self.carry(index, batch, own, wait);
+            }
+        };
+        if group.waking.fetch_sub(1, Relaxed) == 1 {
+            let defers = is_in_loop && self.lanes_of(group) == 1;
+            // In this order, either we see that the neighbour's batch has ended, or its carrier sees the flag.
+            group.is_wake_deferred.store(defers, SeqCst);
+            if !defers || neighbour.busy.load(SeqCst) == 0 {
+                group.is_wake_deferred.store(false, Relaxed);
+                self.wake_carrier(group);
+            }
         }
         reply
+    }
+
+    /// If no lane is free, the last thread of the batch under way calls this again.
+    fn wake_carrier(&self, group: &CoreQueue) {
+        let batch = lock(&group.open);
+        if !batch.sequences.is_empty() && self.may_leave(group) {
+            let replies = Arc::clone(&batch.replies);
+            drop(batch);
+            lock(&replies.state).needs_carrier = true;
+            replies.changed.notify_one();
+        }
     }
 
     /// A group's part of the lanes, by its part of the threads.
@@ -184,9 +220,9 @@ impl BatchQueues {
         ((self.lanes() * group.calling.load(Relaxed) + all / 2) / all).max(1)
     }
 
-    /// Whether the open batch should wait for the threads of an earlier one.
-    fn expects_more(&self, group: &CoreQueue) -> bool {
-        group.waking.load(Relaxed) > 0 || group.busy.load(Relaxed) >= self.lanes_of(group)
+    /// Whether a lane is free, and all threads of earlier batches have woken up.
+    fn may_leave(&self, group: &CoreQueue) -> bool {
+        group.waking.load(Relaxed) == 0 && group.busy.load(Relaxed) < self.lanes_of(group)
     }
 
     /// A full batch leaves with the thread that has filled it. A group with several lanes splits its threads among
@@ -202,11 +238,13 @@ impl BatchQueues {
 
     fn carry(
         &self,
-        group: &CoreQueue,
+        index: usize,
         mut batch: MutexGuard<'_, Batch>,
         own: &mut Connection,
         wait: &mut dyn WaitPolicy,
     ) {
+        let (group, neighbour) = (&self.groups[index], &self.groups[index ^ 1]);
+        group.is_wake_deferred.store(false, Relaxed);
         mem::swap(&mut batch.frames, &mut own.outgoing);
         let sequences = mem::take(&mut batch.sequences);
         let mut delivery = WakeGuard {
@@ -215,7 +253,7 @@ impl BatchQueues {
             to: mem::take(&mut batch.replies),
             carried: None,
         };
-        let _lane = CounterGuard::new(&group.busy);
+        let lane = CounterGuard::new(&group.busy);
         drop(batch);
         delivery.carried = Some(own.send(wait).and_then(|()| {
             let mut replies = Vec::with_capacity(sequences.len());
@@ -224,20 +262,37 @@ impl BatchQueues {
             }
             Ok(replies)
         }));
+        drop(lane);
+        if neighbour.is_wake_deferred.load(SeqCst) {
+            self.wake_carrier(neighbour);
+        }
     }
 }
 
 impl ReplySlots {
-    /// Needs no time limit: the carrier has the one that this thread would have.
-    fn take(&self, place: usize) -> Result<Option<Reply>, RequestFailure> {
-        let mut carried = lock(&self.carried);
-        loop {
-            match &mut *carried {
-                Some(Ok(replies)) => return Ok(replies[place].take()),
-                Some(Err(failure)) => return Err(failure.clone()),
-                None => carried = self.ready.wait(carried).unwrap_or_else(PoisonError::into_inner),
+    /// `None` if this thread must see to it that the batch is sent. From then on it needs no timeout: the carrier has
+    /// the one that this thread would have.
+    fn take(
+        &self,
+        place: usize,
+        timeout: Option<Duration>,
+    ) -> Option<Result<Option<Reply>, RequestFailure>> {
+        let waits = |state: &mut SlotState| state.carried.is_none() && !state.needs_carrier;
+        let state = lock(&self.state);
+        let mut state = match timeout {
+            Some(timeout) => {
+                self.changed
+                    .wait_timeout_while(state, timeout, waits)
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .0
             }
-        }
+            None => self.changed.wait_while(state, waits).unwrap_or_else(PoisonError::into_inner),
+        };
+        state.needs_carrier = false;
+        Some(match state.carried.as_mut()? {
+            Ok(replies) => Ok(replies[place].take()),
+            Err(failure) => Err(failure.clone()),
+        })
     }
 }
 
@@ -255,8 +310,8 @@ impl Drop for WakeGuard<'_> {
             Err(broken("the thread that was sending this batch of requests exited"))
         });
         self.group.waking.fetch_add(self.threads, Relaxed);
-        *lock(&self.to.carried) = Some(carried);
-        self.to.ready.notify_all();
+        lock(&self.to.state).carried = Some(carried);
+        self.to.changed.notify_all();
     }
 }
 
@@ -272,7 +327,7 @@ impl<'a> CounterGuard<'a> {
 
 impl Drop for CounterGuard<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Relaxed);
+        self.0.fetch_sub(1, SeqCst);
     }
 }
 
@@ -296,5 +351,5 @@ impl ShortUses {
 }
 
 fn mechanism(request: &Request) -> Option<u64> {
-    request.operation.as_ref()?.batchable_mechanism()
+    request.operation.as_ref()?.short_mechanism()
 }

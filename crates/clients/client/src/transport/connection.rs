@@ -14,12 +14,16 @@ use std::{
 
 use strongroom_wire::{
     API_LEVEL_MAX, API_LEVEL_MIN,
-    frame::WriteBuffer,
+    frame::FrameError,
     limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX},
-    message::{Hello, HelloReply, Operation, Outcome, Pace, Ping, Reply, Request, Retry},
+    message::{
+        Hello, HelloReply, Operation, Outcome, Pace, Ping, Reply, Request, Retry, TopologyReply,
+    },
     read_buffer::ReadBuffer,
     spin::SpinBudget,
+    write_buffer::WriteBuffer,
 };
+use zeroize::Zeroizing;
 
 use super::{
     batch::ShortUses,
@@ -39,6 +43,8 @@ pub(crate) const SLICE: Duration = crate::load_balancer::OVERDUE;
 const LONG_IDLE: Duration = Duration::from_secs(2);
 /// After a longer pause the HSM sleeps, and the kernel may wake it on the core where the caller would spin.
 const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);
+/// A client spins only from this request on. A short program would lose more by learning whether it pays than it gains.
+const SPIN_FROM_SEQUENCE: u64 = 256;
 
 /// Why a request got no final answer.
 #[derive(Clone, Debug)]
@@ -124,6 +130,22 @@ impl WaitPolicy for Deadline {
     }
 }
 
+/// What the client says of itself in a connection's first request.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientGreeting<'a> {
+    pub(crate) program: &'a str,
+    /// As [`Request::attach_as`]; may be empty.
+    pub(crate) attach_as: &'a [u8],
+}
+
+/// An attachment that the HSM has made along with a greeting or a login.
+pub(crate) struct ImplicitAttach {
+    /// Empty after a greeting.
+    pub(crate) ticket: Zeroizing<Vec<u8>>,
+    /// Present after a greeting.
+    pub(crate) topology: Option<TopologyReply>,
+}
+
 /// A connection after its first request.
 pub(crate) struct Connection {
     stream: Stream,
@@ -159,6 +181,8 @@ pub(crate) struct Connection {
     pub(crate) attached: Option<LoginGeneration>,
     /// Whether that was with a ticket.
     pub(crate) with_ticket: bool,
+    /// Replaces the next Attach, if that has the same ticket.
+    pub(crate) implicit_attach: Option<ImplicitAttach>,
     /// An internal request has failed after the application got its answer. Its reply may still arrive.
     pub(crate) is_unusable: bool,
     /// When it last gave an answer.
@@ -171,14 +195,14 @@ impl Connection {
         target: Arc<HsmTarget>,
         server: &ServerAddress,
         tls: &TlsSettings,
-        program: &str,
+        greeting: ClientGreeting<'_>,
         deadlines: (Instant, Instant),
     ) -> Result<(Self, HelloReply), RequestFailure> {
         let (stream, identity, peer) = handshake(server, tls, deadlines)?;
         let binding = stream.binding()?;
         let mut connection = Self::new(target, Stream::Tls(Box::new(stream)), binding);
         connection.peer = Some(peer);
-        let hello = connection.hello(program, "", deadlines.1)?;
+        let hello = connection.hello(greeting, "", deadlines.1)?;
         if hello.cluster_id != identity.cluster_id || hello.hsm_id != identity.hsm_id {
             return Err(RequestFailure::Untrusted(Error::Trust(format!(
                 "{server}: name: the HSM identifies as {} of {}, but its certificate says {} of {}",
@@ -197,12 +221,12 @@ impl Connection {
     pub(crate) fn unix(
         target: Arc<HsmTarget>,
         socket: Socket,
-        program: &str,
+        greeting: ClientGreeting<'_>,
         token: &str,
         deadline: Instant,
     ) -> Result<(Self, HelloReply), RequestFailure> {
-        let mut connection = Self::new(target, Stream::unix(socket), [0; 32]);
-        let hello = connection.hello(program, token, deadline)?;
+        let mut connection = Self::new(target, Stream::Unix(socket), [0; 32]);
+        let hello = connection.hello(greeting, token, deadline)?;
         connection.binding = hello.server_nonce.as_slice().try_into().map_err(|_| {
             Error::Protocol(format!(
                 "expected a 32-byte nonce from the local HSM but got {} bytes",
@@ -234,6 +258,7 @@ impl Connection {
             binding,
             attached: None,
             with_ticket: false,
+            implicit_attach: None,
             is_unusable: false,
             last_used: now,
         }
@@ -254,16 +279,17 @@ impl Connection {
 
     fn hello(
         &mut self,
-        program: &str,
+        greeting: ClientGreeting<'_>,
         token: &str,
         deadline: Instant,
     ) -> Result<HelloReply, RequestFailure> {
         let request = Request {
             api_level: API_LEVEL_MIN,
+            attach_as: greeting.attach_as.to_vec(),
             operation: Some(Operation::Hello(Hello {
                 api_level_min: API_LEVEL_MIN,
                 api_level_max: API_LEVEL_MAX,
-                client_name: program.to_owned(),
+                client_name: greeting.program.to_owned(),
                 token: token.to_owned(),
             })),
             ..Request::default()
@@ -279,7 +305,7 @@ impl Connection {
         self.hello_round_trip = self.last_used - begun;
         self.socket().set_timeout(SLICE).map_err(unsent)?;
         check_status(&reply)?;
-        let Some(Outcome::Hello(hello)) = reply.outcome else {
+        let Some(Outcome::Hello(mut hello)) = reply.outcome else {
             return Err(Error::from(UnexpectedReply("Hello")).into());
         };
         if !(API_LEVEL_MIN..=API_LEVEL_MAX).contains(&hello.api_level) {
@@ -291,7 +317,22 @@ impl Connection {
         }
         self.api_level = hello.api_level;
         self.takes_destroyed = hello.takes_destroyed;
+        self.implicit_attach = reply.attached.then(|| ImplicitAttach {
+            ticket: Zeroizing::default(),
+            topology: hello.topology.take(),
+        });
         Ok(hello)
+    }
+
+    /// Notes the reply to a login that asked to be attached. The former attachment may be gone even if it failed.
+    pub(crate) fn note_login(&mut self, reply: &Reply) {
+        if reply.attached || reply.status == 0 {
+            self.attached = None;
+        }
+        if let (true, Some(Outcome::Login(login))) = (reply.attached, &reply.outcome) {
+            self.implicit_attach =
+                Some(ImplicitAttach { ticket: login.ticket.clone().into(), topology: None });
+        }
     }
 
     /// Records the login that the connection has attached with.
@@ -312,11 +353,16 @@ impl Connection {
         let begun = Instant::now();
         // No other thread has begun a request since this one's last, and none waits for this HSM.
         let alone = request.sequence == self.last_sequence + 1 && self.target.load.under_way() == 1;
-        let spins = alone && begun - self.last_used < SPIN_PAUSE_MAX && self.spin.pays(begun);
+        let spins = alone
+            && request.sequence >= SPIN_FROM_SEQUENCE
+            && begun - self.last_used < SPIN_PAUSE_MAX
+            && self.spin.pays(begun);
         self.last_sequence = request.sequence;
         request.set_pace(if spins { Pace::Spinning } else { Pace::Plain });
-        self.queue(request)?;
+        let limit = self.request_limit;
+        let data = self.outgoing.push_request(request, limit).map_err(|e| too_long(&e, limit))?;
         self.send(wait)?;
+        drop(data);
         if spins {
             SpinBudget::wait(begun, || self.socket().is_readable());
         }
@@ -340,10 +386,9 @@ impl Connection {
 
     /// Adds a request to the next write.
     pub(crate) fn queue(&mut self, request: &Request) -> Result<(), Error> {
-        self.outgoing.push(request, self.request_limit).map_err(|too_long| {
-            let hint = if self.request_limit < FRAME_BYTES_MAX { " (without a login)" } else { "" };
-            Error::caller(CKR_DATA_LEN_RANGE, format!("the request is too long{hint}: {too_long}"))
-        })
+        self.outgoing
+            .push(request, self.request_limit)
+            .map_err(|e| too_long(&e, self.request_limit))
     }
 
     /// Writes the queued requests.
@@ -449,6 +494,11 @@ pub(crate) enum PingResult {
     Silence,
     /// The other socket became ready first. The pong is still due, so this connection is now unusable.
     OtherReady,
+}
+
+fn too_long(error: &FrameError, limit: usize) -> Error {
+    let hint = if limit < FRAME_BYTES_MAX { " (without a login)" } else { "" };
+    Error::caller(CKR_DATA_LEN_RANGE, format!("the request is too long{hint}: {error}"))
 }
 
 /// Turns a reply that invites a retry into a failure.

@@ -2,15 +2,16 @@
 
 use std::{
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 
 use super::{
-    connection::{Connection, RequestFailure, unsent},
+    connection::{ClientGreeting, Connection, RequestFailure, unsent},
     local::LocalHsm,
+    socket::Socket,
     stream::TlsSettings,
     target::HsmTarget,
 };
@@ -18,6 +19,7 @@ use crate::{
     Config, Error,
     config::{ConnectTarget, ServerAddress},
     load_balancer::LoadBalancer,
+    lock::lock,
     trust::TrustAnchor,
 };
 
@@ -60,7 +62,8 @@ impl ConnectTimeout {
 /// A client's destination.
 pub(crate) enum Endpoint {
     Cluster(TlsSettings),
-    Local(LocalHsm),
+    /// With a socket for the first connection, if one was connected in advance.
+    Local(LocalHsm, Mutex<Option<Socket>>),
 }
 
 impl Endpoint {
@@ -68,6 +71,7 @@ impl Endpoint {
     pub(crate) fn new(
         config: &Config,
         library_dir: Option<PathBuf>,
+        socket: Option<Socket>,
     ) -> Result<(Self, LoadBalancer), Error> {
         Ok(match &config.target {
             ConnectTarget::Cluster(cluster) => {
@@ -81,11 +85,11 @@ impl Endpoint {
             }
             ConnectTarget::Local { dir } => {
                 let local = LocalHsm::new(dir, config.personality, library_dir)?;
-                (Self::Local(local), LoadBalancer::local())
+                (Self::Local(local, socket.into()), LoadBalancer::local())
             }
             ConnectTarget::SoftHsm2Token { dir, name, umask } => {
                 let local = LocalHsm::for_softhsm2_token(dir, name, *umask, library_dir)?;
-                (Self::Local(local), LoadBalancer::local())
+                (Self::Local(local, socket.into()), LoadBalancer::local())
             }
         })
     }
@@ -95,6 +99,14 @@ impl Endpoint {
         matches!(self, Self::Cluster(_))
     }
 
+    /// A socket to the same local process, for a client that is opened later.
+    pub(crate) fn spare_socket(&self) -> Option<Socket> {
+        match self {
+            Self::Local(local, _) => local.connect().ok(),
+            Self::Cluster(_) => None,
+        }
+    }
+
     /// One connection to the HSM at `address`. A peer that is not an HSM of the cluster gives
     /// [`RequestFailure::Untrusted`].
     pub(crate) fn connect(
@@ -102,14 +114,16 @@ impl Endpoint {
         target: Arc<HsmTarget>,
         address: Option<&ServerAddress>,
         deadlines: (Instant, Instant),
-        program: &str,
+        greeting: ClientGreeting<'_>,
     ) -> Result<(Connection, HelloReply), RequestFailure> {
         match (self, address) {
-            (Self::Local(local), _) => {
-                Connection::unix(target, local.connect()?, program, local.token(), deadlines.1)
+            (Self::Local(local, first), _) => {
+                let first = lock(first).take();
+                let socket = first.map_or_else(|| local.connect(), Ok)?;
+                Connection::unix(target, socket, greeting, local.token(), deadlines.1)
             }
             (Self::Cluster(tls), Some(address)) => {
-                Connection::tls(target, address, tls, program, deadlines).map_err(|failure| {
+                Connection::tls(target, address, tls, greeting, deadlines).map_err(|failure| {
                     match failure {
                         RequestFailure::Final(error) => RequestFailure::Untrusted(error),
                         other => other,

@@ -8,7 +8,7 @@ use std::{
 use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 
 use super::{
-    connection::{Connection, RequestFailure},
+    connection::{ClientGreeting, Connection, RequestFailure},
     stream::{TlsSettings, handshake},
     target::HsmTarget,
 };
@@ -71,8 +71,9 @@ pub fn greet(
     let target = balancer.keys().find_map(|key| Some(HsmTarget::new(key, balancer.load(key)?)));
     let target = target.ok_or_else(|| Error::Config("no HSM address is configured".to_owned()))?;
     let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
+    let greeting = ClientGreeting { program, attach_as: &[] };
     let (connection, hello) =
-        Connection::tls(Arc::new(target), server, &tls, program, (deadline, deadline))
+        Connection::tls(Arc::new(target), server, &tls, greeting, (deadline, deadline))
             .map_err(error_of)?;
     connection.close();
     Ok(hello)

@@ -44,12 +44,14 @@ pub(crate) struct ConnectionPool {
     returned: Condvar,
 }
 
+/// Boxed, because each request moves its connection several times.
+type IdleConnection = Box<Connection>;
+
 /// Alone on its cache line.
 #[repr(align(128))]
-struct PoolShard(Mutex<Vec<Connection>>);
+struct PoolShard(Mutex<Vec<IdleConnection>>);
 
 /// The result of [`ConnectionPool::take`].
-#[allow(clippy::large_enum_variant)] // It is matched at once, and never stored.
 pub(crate) enum AcquireResult<'a> {
     /// A connection that was idle.
     Idle(PooledConnection<'a>),
@@ -59,7 +61,7 @@ pub(crate) enum AcquireResult<'a> {
 
 /// A connection in use. Dropped, it is closed; [`PooledConnection::put_back`] keeps it.
 pub(crate) struct PooledConnection<'a> {
-    connection: Connection,
+    connection: Box<Connection>,
     permit: PoolPermit<'a>,
 }
 
@@ -160,10 +162,10 @@ impl ConnectionPool {
 
     /// Closes this thread's idle connections to one HSM.
     pub(crate) fn close_own(&self, key: HsmKey) {
-        let is_to_hsm = |connection: &mut Connection| connection.target.key == key;
+        let is_to_hsm = |connection: &mut IdleConnection| connection.target.key == key;
         let idle: Vec<_> = lock(&self.shards[own_shard()].0).extract_if(.., is_to_hsm).collect();
         self.gone(idle.len());
-        idle.into_iter().for_each(Connection::close);
+        idle.into_iter().for_each(|connection| connection.close());
     }
 
     /// Closes the idle connections that `keep` does not want.
@@ -171,7 +173,7 @@ impl ConnectionPool {
         for PoolShard(shard) in &self.shards {
             let mut idle = lock(shard);
             let before = idle.len();
-            idle.retain(&keep);
+            idle.retain(|connection| keep(connection));
             self.gone(before - idle.len());
         }
     }
@@ -181,7 +183,7 @@ impl ConnectionPool {
         for PoolShard(shard) in &self.shards {
             let idle = std::mem::take(&mut *lock(shard));
             self.gone(idle.len());
-            idle.into_iter().for_each(Connection::close);
+            idle.into_iter().for_each(|connection| connection.close());
         }
     }
 
@@ -195,7 +197,7 @@ impl ConnectionPool {
         }
     }
 
-    fn lease(&self, connection: Connection) -> PooledConnection<'_> {
+    fn lease(&self, connection: IdleConnection) -> PooledConnection<'_> {
         PooledConnection { connection, permit: PoolPermit(self) }
     }
 
@@ -205,12 +207,12 @@ impl ConnectionPool {
         own: usize,
         keys: Option<&[HsmKey]>,
         idle_for: Duration,
-    ) -> Option<Connection> {
+    ) -> Option<IdleConnection> {
         for step in 1..SHARDS {
             // A shard that is locked is in use.
             let Ok(mut idle) = self.shards[(own + step) % SHARDS].0.try_lock() else { continue };
             // The first has been idle for longest.
-            let fits = |connection: &Connection| {
+            let fits = |connection: &IdleConnection| {
                 keys.is_none_or(|keys| keys.contains(&connection.target.key))
                     && connection.last_used.elapsed() >= idle_for
             };
@@ -250,7 +252,7 @@ impl ConnectionPool {
 impl<'a> PoolPermit<'a> {
     /// Spends the permit on a new connection.
     pub(crate) fn fill(self, connection: Connection) -> PooledConnection<'a> {
-        let mut lease = PooledConnection { connection, permit: self };
+        let mut lease = PooledConnection { connection: Box::new(connection), permit: self };
         lease.connection.choose_again = Instant::now() + CHOSEN_FIRST_FOR;
         lease
     }
@@ -264,7 +266,7 @@ impl Drop for PoolPermit<'_> {
 
 impl<'a> PooledConnection<'a> {
     /// The connection; its place stays taken.
-    fn into_parts(self) -> (&'a ConnectionPool, Connection) {
+    fn into_parts(self) -> (&'a ConnectionPool, IdleConnection) {
         let Self { connection, permit } = self;
         let pool = permit.0;
         std::mem::forget(permit);
@@ -274,7 +276,7 @@ impl<'a> PooledConnection<'a> {
     /// Takes the connection out of the pool, and frees its place.
     #[cfg(unix)]
     pub(crate) fn detach(self) -> Connection {
-        self.connection
+        *self.connection
     }
 
     /// The thread stays on this HSM for a while.
@@ -324,7 +326,7 @@ fn own_shard() -> usize {
 }
 
 /// Takes the most recently used connection to one of these HSMs.
-fn take_to(keys: &[HsmKey], idle: &mut Vec<Connection>) -> Option<Connection> {
+fn take_to(keys: &[HsmKey], idle: &mut Vec<IdleConnection>) -> Option<IdleConnection> {
     let place = idle.iter().rposition(|connection| keys.contains(&connection.target.key))?;
     Some(idle.remove(place))
 }

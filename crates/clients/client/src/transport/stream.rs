@@ -1,7 +1,7 @@
 //! The bytes of one connection: TLS 1.3 with its handshake and checks, or a UNIX socket.
 
 use std::{
-    io::{self, BufRead, BufReader, ErrorKind, Read, Write},
+    io::{self, BufRead, ErrorKind, IoSlice, Write},
     net::SocketAddr,
     sync::Arc,
     time::Instant,
@@ -17,7 +17,10 @@ use rustls::{
     pki_types::ServerName,
     version::TLS13,
 };
-use strongroom_wire::{CHANNEL_BINDING_LABEL, read_buffer::ReadBuffer, wipe::wipe};
+use strongroom_wire::{
+    CHANNEL_BINDING_LABEL,
+    read_buffer::{CiphertextBuffer, ReadBuffer},
+};
 
 use super::{
     connection::{RequestFailure, SLICE, broken, unsent},
@@ -29,20 +32,18 @@ use crate::{
     trust::{self, CertificateError, PeerIdentity, TrustAnchor, client_certificate},
 };
 
-/// Room for two full TLS records, so that a 16 KiB answer with its header is one read.
-const READ_BYTES: usize = 34 * 1024;
 /// Ciphertext that waits for one write.
 const TLS_WRITE_BYTES: usize = 256 * 1024;
 
 pub(crate) enum Stream {
     Tls(Box<TlsStream>),
-    /// With room for one read.
-    Unix(Socket, Vec<u8>),
+    Unix(Socket),
 }
 
 pub(crate) struct TlsStream {
     tls: ClientConnection,
-    socket: BufReader<Socket>,
+    socket: Socket,
+    ciphertext: CiphertextBuffer,
 }
 
 /// TLS settings of a cluster: made once, shared by its connections.
@@ -131,20 +132,18 @@ impl TlsStream {
         let config = Arc::clone(&tls.config);
         let mut connection = ClientConnection::new(config, name).map_err(unsent)?;
         connection.set_buffer_limit(Some(TLS_WRITE_BYTES));
-        let socket = BufReader::with_capacity(READ_BYTES, socket);
-        let mut stream = Self { tls: connection, socket };
+        let mut stream = Self { tls: connection, socket, ciphertext: CiphertextBuffer::default() };
         while stream.tls.is_handshaking() {
             match stream.send() {
                 Err(e) if e.kind() == ErrorKind::TimedOut && Instant::now() < deadline => continue,
                 sent => sent.map_err(unsent)?,
             }
-            if stream.socket.buffer().is_empty() {
-                let left = deadline.saturating_duration_since(Instant::now());
-                let socket = stream.socket.get_ref();
-                if Socket::wait_for(&[(socket, IoDirection::Read)], left).map_err(unsent)?.is_none()
-                {
-                    return Err(unsent("the TLS handshake timed out"));
-                }
+            let left = deadline.saturating_duration_since(Instant::now());
+            if Socket::wait_for(&[(&stream.socket, IoDirection::Read)], left)
+                .map_err(unsent)?
+                .is_none()
+            {
+                return Err(unsent("the TLS handshake timed out"));
             }
             match stream.tls.read_tls(&mut stream.socket) {
                 Ok(0) => {
@@ -174,11 +173,12 @@ impl TlsStream {
     }
 
     fn read(&mut self, into: &mut ReadBuffer) -> io::Result<bool> {
-        if self.socket.fill_buf()?.is_empty() {
+        let mut ciphertext = self.ciphertext.read_from(&mut self.socket)?;
+        if ciphertext.is_empty() {
             return Ok(false);
         }
-        while !self.socket.buffer().is_empty() {
-            if self.tls.read_tls(&mut self.socket)? == 0 {
+        while !ciphertext.is_empty() {
+            if self.tls.read_tls(&mut ciphertext)? == 0 {
                 return Ok(false);
             }
             self.tls.process_new_packets().map_err(io::Error::other)?;
@@ -196,7 +196,7 @@ impl TlsStream {
 
     fn send(&mut self) -> io::Result<()> {
         while self.tls.wants_write() {
-            self.tls.write_tls(self.socket.get_mut())?;
+            self.tls.write_tls(&mut self.socket)?;
         }
         Ok(())
     }
@@ -227,38 +227,34 @@ fn handshake_failure(error: rustls::Error) -> RequestFailure {
 }
 
 impl Stream {
-    pub(crate) fn unix(socket: Socket) -> Self {
-        Self::Unix(socket, vec![0; READ_BYTES])
-    }
-
     pub(crate) fn socket(&self) -> &Socket {
         match self {
-            Self::Unix(socket, _) => socket,
-            Self::Tls(stream) => stream.socket.get_ref(),
+            Self::Unix(socket) => socket,
+            Self::Tls(stream) => &stream.socket,
         }
     }
 
     /// If nothing goes out for a [`SLICE`], `wait` decides whether to go on.
     pub(crate) fn write(
         &mut self,
-        mut frames: &[u8],
+        mut frames: &mut [IoSlice<'_>],
         wait: &mut dyn FnMut(&Socket) -> Result<(), RequestFailure>,
     ) -> Result<(), RequestFailure> {
         while !frames.is_empty() {
             let written = match self {
-                Self::Unix(socket, _) => socket.write(frames),
-                Self::Tls(stream) => stream.tls.writer().write(frames),
+                Self::Unix(socket) => socket.write_vectored(frames),
+                Self::Tls(stream) => stream.tls.writer().write_vectored(frames),
             };
             match written {
                 // TLS accepts no more until its buffer is sent.
-                Ok(taken) => frames = &frames[taken..],
+                Ok(taken) => IoSlice::advance_slices(&mut frames, taken),
                 Err(e) if e.kind() == ErrorKind::TimedOut => wait(self.socket())?,
                 Err(e) => return Err(broken(e)),
             }
             while let Self::Tls(stream) = self {
                 match stream.send() {
                     Ok(()) => break,
-                    Err(e) if e.kind() == ErrorKind::TimedOut => wait(stream.socket.get_ref())?,
+                    Err(e) if e.kind() == ErrorKind::TimedOut => wait(&stream.socket)?,
                     Err(e) => return Err(broken(e)),
                 }
             }
@@ -270,12 +266,7 @@ impl Stream {
     pub(crate) fn read(&mut self, into: &mut ReadBuffer) -> io::Result<bool> {
         match self {
             Self::Tls(stream) => stream.read(into),
-            Self::Unix(socket, room) => {
-                let bytes = socket.read(room)?;
-                into.extend(&room[..bytes]);
-                wipe(&mut room[..bytes]);
-                Ok(bytes > 0)
-            }
+            Self::Unix(socket) => Ok(into.read_from(socket)? > 0),
         }
     }
 
@@ -283,7 +274,7 @@ impl Stream {
     pub(crate) fn close(&mut self) {
         if let Self::Tls(stream) = self {
             stream.tls.send_close_notify();
-            let _ = stream.tls.write_tls(stream.socket.get_mut());
+            let _ = stream.tls.write_tls(&mut stream.socket);
         }
     }
 }

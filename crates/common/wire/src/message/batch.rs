@@ -17,6 +17,16 @@ pub enum Pace {
 }
 
 impl Operation {
+    /// The mechanism, if this may be short: a key use, or the generation of a session key.
+    #[must_use]
+    pub fn short_mechanism(&self) -> Option<u64> {
+        const CKA_TOKEN: u64 = 1;
+        let Self::GenerateKey(generate) = self else { return self.batchable_mechanism() };
+        let mut attributes = generate.template.iter().flat_map(|it| &it.attributes);
+        let is_token = attributes.any(|it| it.kind == CKA_TOKEN && it.value != [0]);
+        generate.mechanism.as_ref().filter(|_| !is_token).map(|mechanism| mechanism.kind)
+    }
+
     /// The mechanism, if this is a key use that may be short.
     #[must_use]
     pub fn batchable_mechanism(&self) -> Option<u64> {

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{ClusterPhase, Personality, Role, secret_messages};
+use super::{ClusterPhase, Personality, Role, TopologyReply, secret_messages};
 
 /// Is the HSM there?
 #[derive(PartialEq, Message)]
@@ -74,6 +74,9 @@ pub struct HelloReply {
     /// The restore onto servers that the cluster comes from. 0 if there was none, and up to version 0.3.0.
     #[prost(uint64, tag = "13")]
     pub lineage_id: u64,
+    /// The answer to [`super::Topology`], if the HSM has followed [`super::Request::attach_as`].
+    #[prost(message, optional, tag = "14")]
+    pub topology: Option<TopologyReply>,
 }
 
 /// Prove a password, get a ticket.

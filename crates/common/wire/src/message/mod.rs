@@ -100,10 +100,13 @@ pub struct Request {
     /// before anything else. Every request repeats them until one is answered.
     #[prost(uint64, repeated, tag = "11")]
     pub destroyed: Vec<u64>,
+    /// With [`Hello`] or a login: a client id, which asks the HSM to do the [`Attach`] that would follow.
+    #[prost(bytes = "vec", tag = "12")]
+    pub attach_as: Vec<u8>,
     /// The operation.
     #[prost(
         oneof = "Operation",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 100, 101, 102, 103, 110, 111, 112, 113, 114, 130, 131, 140, 141, 142, 143, 150, 160, 170, 210, 220, 221, 222, 223, 224, 225, 226, 227, 228, 229, 240"
     )]
     pub operation: Option<Operation>,
 }
@@ -228,6 +231,9 @@ pub enum Operation {
     /// Bind a server's key to the gateways' user.
     #[prost(message, tag = "229")]
     EnrolGatewayKey(EnrolGatewayKey),
+    /// [`TokenInfo`] for other tokens of a token directory.
+    #[prost(message, tag = "240")]
+    DescribeTokens(DescribeTokens),
     /// The first admin's password.
     #[prost(message, tag = "42")]
     ActivateCluster(ActivateCluster),
@@ -404,7 +410,7 @@ pub struct Reply {
     /// The answer. Empty if there is nothing to say but the status.
     #[prost(
         oneof = "Outcome",
-        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226"
+        tags = "17, 18, 21, 22, 23, 26, 28, 29, 31, 37, 38, 45, 46, 48, 50, 55, 60, 80, 81, 82, 84, 91, 100, 101, 112, 113, 131, 140, 142, 223, 226, 240"
     )]
     pub outcome: Option<Outcome>,
     /// If `status` is not 0: whether a retry may succeed.
@@ -425,6 +431,9 @@ pub struct Reply {
     /// The new session objects that the client may destroy by [`Request::destroyed`], until it changes them.
     #[prost(uint64, repeated, tag = "9")]
     pub destroyable: Vec<u64>,
+    /// The HSM has followed [`Request::attach_as`]. Up to version 0.3.0 it never does.
+    #[prost(bool, tag = "10")]
+    pub attached: bool,
 }
 
 /// The answers that carry something.
@@ -436,6 +445,9 @@ pub enum Outcome {
     /// One binding.
     #[prost(message, boxed, tag = "226")]
     Binding(Box<BindingInfo>),
+    /// Answer to [`DescribeTokens`].
+    #[prost(message, tag = "240")]
+    DescribedTokens(DescribedTokens),
     /// Answer to [`Hello`].
     #[prost(message, tag = "17")]
     Hello(HelloReply),

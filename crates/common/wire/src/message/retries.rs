@@ -76,6 +76,7 @@ impl Operation {
             | Self::HsmInfo(_)
             | Self::ListUsers(_)
             | Self::TokenInfo(_)
+            | Self::DescribeTokens(_)
             | Self::ListMechanisms(_)
             | Self::Topology(_)
             | Self::RestoreObjects(_)

@@ -213,6 +213,22 @@ pub struct TokenInfoReply {
     pub serial_number: String,
 }
 
+/// In personality `softhsm2`: [`TokenInfo`] for tokens of the same directory, without a connection to each.
+#[derive(PartialEq, Message)]
+pub struct DescribeTokens {
+    /// Their subdirectories.
+    #[prost(string, repeated, tag = "1")]
+    pub names: Vec<String>,
+}
+
+/// Answer to [`DescribeTokens`].
+#[derive(PartialEq, Message)]
+pub struct DescribedTokens {
+    /// One for each name. A token that is missing or unusable is not `initialized`.
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: Vec<TokenInfoReply>,
+}
+
 secret_messages! {
     CreateUser: password;
     ChangePassword: password, old_password;

@@ -76,7 +76,10 @@ impl Connection {
         user: &User,
         client_key: [u8; 32],
     ) -> Result<message::Outcome, Error> {
-        self.issue(LoginClaim { login, user: user.id, role: user.role, client_key, child: None })
+        let claim = LoginClaim { login, user: user.id, role: user.role, client_key, child: None };
+        // A second factor approves `client_key`, so its holder must still prove that key.
+        self.opened_login = (!user.has_mfa()).then_some(claim);
+        self.issue(claim)
     }
 
     /// Gives a client that has proved its parent's ticket one of its own. Nothing is written.

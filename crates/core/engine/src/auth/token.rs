@@ -1,10 +1,13 @@
 //! The functions of personality `token`: C_InitToken, C_InitPIN, C_GetTokenInfo.
 
+use std::sync::Arc;
+
 use strongroom_vault::{Action, Command, Personality, Phase, Role, State, User};
 use strongroom_wire::limits;
 use strongroom_wire::message::{InitPin, InitToken, Outcome, TokenInfoReply};
 
 use crate::connection::Connection;
+use crate::engine::Engine;
 use crate::error::{Error, bail};
 
 /// The security officer's name in the vault.
@@ -61,39 +64,48 @@ impl Connection {
 
     /// The data for C_GetTokenInfo, without a login.
     pub(crate) fn token_info(&mut self) -> Result<Outcome, Error> {
-        let cloudhsm = self.personality() == Personality::CloudHsm;
-        let (own, now_ms) = (self.engine.identity.hsm_id.clone(), (self.engine.clock)());
-        let info = self.read_state(|state| {
-            // A local HSM is alone and has no member record.
-            let mut serial_number = state.serial_number().map_or(own, str::to_owned);
-            serial_number.truncate(serial_number.floor_char_boundary(SERIAL_BYTES_MAX));
-            let user = state.user_by_name(USER).filter(|_| !cloudhsm);
-            let so = state.user_by_name(SO).filter(|_| !cloudhsm);
-            let mut label = if cloudhsm {
-                CLOUDHSM_LABEL.as_bytes().to_vec()
-            } else {
-                state.token_label().to_vec()
-            };
-            label.resize(LABEL_BYTES, b' ');
-            let failures =
-                |user: Option<&User>| user.map_or(0, |user| user.settled_failures(now_ms));
-            let locked = |user| failures(user) >= limits::LOGIN_FAILURES_MAX;
-            TokenInfoReply {
-                label,
-                initialized: state.phase() == Phase::Active,
-                // In CloudHSM the PIN holds the user's name: some user's is set.
-                user_pin_set: if cloudhsm {
-                    state.users().any(|user| user.role == Role::CryptoUser)
-                } else {
-                    user.is_some_and(|user| user.verifier.is_some())
-                },
-                user_locked: locked(user),
-                user_failures: failures(user),
-                so_locked: locked(so),
-                so_failures: failures(so),
-                serial_number,
-            }
-        });
+        let engine = Arc::clone(&self.engine);
+        let info = self.read_state(|state| engine.describe_token(state));
         Ok(Outcome::Token(info))
+    }
+}
+
+impl Engine {
+    /// The answer to C_GetTokenInfo, for a caller without a connection.
+    pub fn token_info(&self) -> TokenInfoReply {
+        self.describe_token(&self.replicator.state().read())
+    }
+
+    fn describe_token(&self, state: &State) -> TokenInfoReply {
+        let cloudhsm = state.personality() == Personality::CloudHsm;
+        let (own, now_ms) = (self.identity.hsm_id.clone(), (self.clock)());
+        // A local HSM is alone and has no member record.
+        let mut serial_number = state.serial_number().map_or(own, str::to_owned);
+        serial_number.truncate(serial_number.floor_char_boundary(SERIAL_BYTES_MAX));
+        let user = state.user_by_name(USER).filter(|_| !cloudhsm);
+        let so = state.user_by_name(SO).filter(|_| !cloudhsm);
+        let mut label = if cloudhsm {
+            CLOUDHSM_LABEL.as_bytes().to_vec()
+        } else {
+            state.token_label().to_vec()
+        };
+        label.resize(LABEL_BYTES, b' ');
+        let failures = |user: Option<&User>| user.map_or(0, |user| user.settled_failures(now_ms));
+        let locked = |user| failures(user) >= limits::LOGIN_FAILURES_MAX;
+        TokenInfoReply {
+            label,
+            initialized: state.phase() == Phase::Active,
+            // In CloudHSM the PIN holds the user's name: some user's is set.
+            user_pin_set: if cloudhsm {
+                state.users().any(|user| user.role == Role::CryptoUser)
+            } else {
+                user.is_some_and(|user| user.verifier.is_some())
+            },
+            user_locked: locked(user),
+            user_failures: failures(user),
+            so_locked: locked(so),
+            so_failures: failures(so),
+            serial_number,
+        }
     }
 }

@@ -22,8 +22,8 @@ use crate::keys::rules;
 
 impl Connection {
     /// The HSMs that serve clients.
-    pub(crate) fn topology(&mut self) -> Outcome {
-        let reply = self.read_state(|state| TopologyReply {
+    pub(crate) fn topology(&mut self) -> TopologyReply {
+        self.read_state(|state| TopologyReply {
             version: state.topology_version().0,
             hsms: serving(state)
                 .map(|member| TopologyHsm {
@@ -34,8 +34,7 @@ impl Connection {
                     address_v6: member.address_v6.map(|v6| v6.to_string()).unwrap_or_default(),
                 })
                 .collect(),
-        });
-        Outcome::Topology(reply)
+        })
     }
 
     /// The newest change of the topology that is on disk here. Asks the state only if that has changed since the

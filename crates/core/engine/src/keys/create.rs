@@ -38,6 +38,7 @@ impl Connection {
     pub(crate) fn generate_key(&mut self, request: GenerateKey) -> Result<message::Outcome, Error> {
         let mechanism = self.generator(request.mechanism.as_ref(), CKF_GENERATE)?;
         if mechanism.kind == MechanismKind::Pbkdf2 {
+            self.leave_batch()?;
             return self.key_of_password(mechanism, request);
         }
         let given = template::attributes(request.template)?;
@@ -52,6 +53,10 @@ impl Connection {
             &given,
         )?;
         draft.given.extend(empty_check_value);
+        self.header.short = !makes_parameters && !draft.meta.flags.contains(AttributeFlags::TOKEN);
+        if !self.header.short {
+            self.leave_batch()?;
+        }
         if let Some(made) = self.made_before(&[&draft.meta])? {
             return object_reply(&made);
         }

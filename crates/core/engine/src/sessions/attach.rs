@@ -10,6 +10,7 @@ use strongroom_vault::{Actor, ClientId, LogIndex, LoginId, Personality, Phase, P
 use strongroom_wire::message::{self, Attach, ClusterPhase, Hello, HelloReply, Outcome};
 use strongroom_wire::{API_LEVEL_MAX, API_LEVEL_MIN};
 
+use crate::auth::ticket::LoginClaim;
 use crate::cluster::governance::hsms_and_zone;
 use crate::connection::Connection;
 use crate::error::{Error, bail};
@@ -63,6 +64,7 @@ impl Connection {
             time_ms: (self.engine.clock)(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             lineage_id: self.read_state(State::lineage_id),
+            topology: None,
             // The process around the engine knows these.
             cores: 0,
             api_cluster_id: String::new(),
@@ -82,6 +84,31 @@ impl Connection {
                 .tickets
                 .check(&attach.ticket, &attach.proof, &self.channel.binding, client, &domain)
                 .map_err(|error| Error::caller(CKR_USER_NOT_LOGGED_IN, error.to_string()))?;
+            Some(claim)
+        };
+        self.attach_claim(client, claim)
+    }
+
+    /// Does the Attach that would follow a greeting or a login, which saves a round trip. The login needs no proof,
+    /// because its credentials came over this connection. Returns whether the connection is now attached.
+    pub(crate) fn attach_after(
+        &mut self,
+        client_id: &[u8],
+        result: &mut Result<Option<Outcome>, Error>,
+    ) -> bool {
+        let claim = match result {
+            Ok(Some(Outcome::Hello(hello))) if self.engine.check_contact().is_ok() => {
+                hello.topology = Some(self.topology());
+                None
+            }
+            Ok(Some(Outcome::Login(_))) if self.opened_login.is_some() => self.opened_login,
+            _ => return false,
+        };
+        ClientId::from_slice(client_id).is_some_and(|id| self.attach_claim(id, claim).is_ok())
+    }
+
+    fn attach_claim(&mut self, client: ClientId, claim: Option<LoginClaim>) -> Result<(), Error> {
+        if let Some(claim) = claim {
             // The login itself decides: it may have ended since the ticket was issued.
             let (who, client_key) = match self.login_of(claim.login) {
                 // It may have been opened a moment ago, by way of another HSM.
@@ -97,8 +124,7 @@ impl Connection {
             {
                 bail!(CKR_USER_NOT_LOGGED_IN, "the ticket belongs to another login");
             }
-            Some(claim)
-        };
+        }
         self.detach();
         if let Some(claim) = claim {
             let login = self.engine.clients.use_login(claim.login, claim.user);

@@ -54,3 +54,15 @@ fn nothing_in_a_batch_waits_for_the_cluster() {
     // That did not count as the one use.
     alice.bytes(ecdsa(private));
 }
+
+#[test]
+fn only_session_keys_are_generated_in_a_batch() {
+    for (_hsm, mut user) in users() {
+        for (token, short) in [(FALSE, true), (TRUE, false)] {
+            let generate = || aes(&[(CKA_TOKEN, token), (CKA_ID, token)]);
+            assert_eq!(is_handed_back(&mut user, generate()), !short);
+            assert_eq!(user.find(template(&[(CKA_ID, token)]), 9).len(), usize::from(short));
+            assert_eq!(user.send(0, generate()).short, short);
+        }
+    }
+}

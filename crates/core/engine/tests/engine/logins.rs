@@ -4,7 +4,7 @@ use cryptoki_sys::*;
 use strongroom_engine::Channel;
 use strongroom_vault::limits::LOGINS_MAX;
 use strongroom_vault::{Command, LoginId};
-use strongroom_wire::message::{Operation, Outcome, Random, Request, Role};
+use strongroom_wire::message::{Login, Operation, Outcome, Random, Request, Role};
 
 use crate::follower::follower;
 use crate::support::*;
@@ -353,4 +353,32 @@ fn whoever_has_the_ticket_key_of_a_removed_hsm_opens_no_login_with_it() {
     assert_eq!(forge(alice.key.public_key().as_ref()), genuine, "the key is the right one");
     thief.ticket = forge(thief.key.public_key().as_ref());
     assert_eq!(thief.attach().unwrap_err().status, CKR_USER_NOT_LOGGED_IN);
+}
+
+#[test]
+fn login_attaches_its_connection_only_if_asked_and_right() {
+    let hsm = Hsm::active();
+    let (_, key) = hsm.alice().pair(p256());
+    let mut client = hsm.client();
+    let id = client.id;
+    let cases: [(&[u8], &[u8], bool); 4] = [
+        (&[], PASSWORD, false),
+        // The login before must not count for this one.
+        (&id, b"wrong password", false),
+        (&id[1..], PASSWORD, false),
+        (&id, PASSWORD, true),
+    ];
+    for (number, (attach_as, password, is_attached)) in (0..).zip(cases) {
+        let login = Login {
+            user: "alice".to_owned(),
+            role: Role::CryptoUser.into(),
+            password: password.to_vec(),
+            client_public_key: vec![number; 32],
+            mfa: None,
+            only_in_touch: false,
+        };
+        client.attach_as = attach_as.to_vec();
+        assert_eq!(client.send(0, Operation::Login(login)).attached, is_attached);
+        assert_eq!(client.call(ecdsa(key)).is_ok(), is_attached);
+    }
 }

@@ -256,6 +256,19 @@ fn mtls_is_not_enforced_over_a_connection_without_it() {
 }
 
 #[test]
+fn second_factor_login_needs_the_proof_of_its_key() {
+    let hsm = Hsm::active();
+    let (mut alice, signer) = (hsm.alice(), Signer::new());
+    let key = Some(signer.proof(&mut alice));
+    let (user, role) = ("alice".to_owned(), Role::CryptoUser.into());
+    alice.done(Operation::ChangeMfa(ChangeMfa { user, role, key, password: Vec::new() }));
+    let mut client = hsm.client();
+    client.attach_as = client.id.to_vec();
+    assert_eq!(log_in_signed(&mut client, PASSWORD, &signer, &[7; 32], &[7; 32]), Ok(()));
+    assert_eq!(client.refused(aes(&[])), CKR_USER_NOT_LOGGED_IN);
+}
+
+#[test]
 fn previous_password_needs_the_second_factor_too() {
     let hsm = Hsm::raised();
     let (mut alice, signer) = (hsm.alice(), Signer::new());

@@ -227,6 +227,7 @@ pub(crate) struct Client {
     pub(crate) seen_index: u64,
     pub(crate) needs_index: Option<u64>,
     pub(crate) pace: message::Pace,
+    pub(crate) attach_as: Vec<u8>,
     /// For the next request.
     pub(crate) approvals: Vec<message::Approval>,
     /// For the next request.
@@ -253,6 +254,7 @@ impl Client {
             seen_index: 0,
             needs_index: None,
             pace: message::Pace::Plain,
+            attach_as: Vec::new(),
             approvals: Vec::new(),
             access: None,
             shared: false,
@@ -341,6 +343,7 @@ impl Client {
             conditions: Vec::new(),
             pace: self.pace.into(),
             destroyed: Vec::new(),
+            attach_as: self.attach_as.clone(),
             api_level: 1,
             sequence,
             lowest_unanswered: if self.shared { 0 } else { sequence },

@@ -1,9 +1,9 @@
 //! One connection as frames see it: plaintext in, plaintext out, over TLS or a UNIX socket.
 //!
-//! Each round trip costs one read and one write of the system if the kernel allows: ciphertext is read in pieces as
-//! large as a TLS record, and a reply leaves in one gathered write.
+//! Each round trip costs one read and one write of the system if the kernel allows: a batch is read at once,
+//! and its replies leave in one gathered write.
 
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -12,13 +12,10 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::ServerConnection;
 use strongroom_wire::CHANNEL_BINDING_LABEL;
-use strongroom_wire::read_buffer::ReadBuffer;
-use strongroom_wire::wipe::wipe;
+use strongroom_wire::read_buffer::{CiphertextBuffer, ReadBuffer};
 
 use crate::certificates::client_chain::ClientAnchors;
 
-/// A TLS 1.3 record with its header and tag: 5 + 2^14 + 256 bytes (RFC 8446, section 5.2).
-const STAGING_BYTES: usize = 16 * 1024 + 512;
 /// A peer that takes no reply for this long is gone.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -52,11 +49,20 @@ impl Socket {
 
     /// Whether a read would return at once.
     pub(crate) fn is_readable(&self) -> bool {
+        self.poll_now(PollFlags::IN) != Ok(0)
+    }
+
+    /// Whether the peer has closed both directions.
+    pub(crate) fn has_hung_up(&self) -> bool {
+        self.poll_now(PollFlags::HUP) == Ok(1)
+    }
+
+    fn poll_now(&self, events: PollFlags) -> rustix::io::Result<usize> {
         let polled = match self {
-            Self::Tcp(stream) => PollFd::new(stream, PollFlags::IN),
-            Self::Unix(stream) => PollFd::new(stream, PollFlags::IN),
+            Self::Tcp(stream) => PollFd::new(stream, events),
+            Self::Unix(stream) => PollFd::new(stream, events),
         };
-        poll(&mut [polled], Some(&Timespec::default())) != Ok(0)
+        poll(&mut [polled], Some(&Timespec::default()))
     }
 
     /// Ends reading: a thread that waits for a request sees the end, one that works can still
@@ -96,7 +102,7 @@ impl Write for &Socket {
         }
     }
 
-    fn write_vectored(&mut self, bytes: &[io::IoSlice<'_>]) -> io::Result<usize> {
+    fn write_vectored(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Socket::Tcp(stream) => (&mut &*stream).write_vectored(bytes),
             Socket::Unix(stream) => (&mut &*stream).write_vectored(bytes),
@@ -116,8 +122,8 @@ pub(crate) trait Link {
     /// `false`: the peer has closed.
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool>;
 
-    /// Sends all of `bytes`.
-    fn send(&mut self, bytes: &[u8]) -> io::Result<()>;
+    /// Sends all of `slices`.
+    fn send(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()>;
 
     /// Closes cleanly. Best effort.
     fn close(&mut self);
@@ -127,7 +133,7 @@ pub(crate) trait Link {
 pub(crate) struct TlsLink {
     socket: Arc<Socket>,
     tls: ServerConnection,
-    staging: Vec<u8>,
+    ciphertext: CiphertextBuffer,
     timed: bool,
 }
 
@@ -145,7 +151,7 @@ impl TlsLink {
         let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;
         // A reply is bounded by the frame limit, and encrypted whole.
         tls.set_buffer_limit(None);
-        let mut link = Self { socket, tls, staging: vec![0; STAGING_BYTES], timed: false };
+        let mut link = Self { socket, tls, ciphertext: CiphertextBuffer::default(), timed: false };
         // The first request may come in one piece with the peer's last handshake message.
         while link.tls.is_handshaking() {
             if !link.receive(received, Some(deadline))? {
@@ -189,9 +195,8 @@ impl Link for TlsLink {
 
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
         set_deadline(&self.socket, deadline, &mut self.timed)?;
-        let received = (&mut &*self.socket).read(&mut self.staging)?;
-        let mut ciphertext = &self.staging[..received];
-        let mut open = received > 0;
+        let mut ciphertext = self.ciphertext.read_from(&*self.socket)?;
+        let mut open = !ciphertext.is_empty();
         while !ciphertext.is_empty() {
             self.tls.read_tls(&mut ciphertext)?;
             let state = match self.tls.process_new_packets() {
@@ -220,8 +225,8 @@ impl Link for TlsLink {
         Ok(open)
     }
 
-    fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.tls.writer().write_all(bytes)?;
+    fn send(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+        write_all(self.tls.writer(), slices)?;
         self.flush()
     }
 
@@ -234,13 +239,12 @@ impl Link for TlsLink {
 /// A UNIX socket, whose peer's user has been checked.
 pub(crate) struct UnixLink {
     socket: Arc<Socket>,
-    staging: Vec<u8>,
     timed: bool,
 }
 
 impl UnixLink {
     pub(crate) fn new(socket: Arc<Socket>) -> Self {
-        Self { socket, staging: vec![0; STAGING_BYTES], timed: false }
+        Self { socket, timed: false }
     }
 }
 
@@ -251,18 +255,27 @@ impl Link for UnixLink {
 
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
         set_deadline(&self.socket, deadline, &mut self.timed)?;
-        let received = (&mut &*self.socket).read(&mut self.staging)?;
-        into.extend(&self.staging[..received]);
-        // Here the staging held plaintext.
-        wipe(&mut self.staging[..received]);
-        Ok(received > 0)
+        Ok(into.read_from(&*self.socket)? > 0)
     }
 
-    fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        (&mut &*self.socket).write_all(bytes)
+    fn send(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+        write_all(&*self.socket, slices)
     }
 
     fn close(&mut self) {}
+}
+
+/// `Write::write_all_vectored` is not stable.
+fn write_all(mut writer: impl Write, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+    while !slices.is_empty() {
+        match writer.write_vectored(slices) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => IoSlice::advance_slices(&mut slices, written),
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(())
 }
 
 /// Bounds the next read by the time left until `deadline`. Without one the socket is left alone, so that a round trip
@@ -353,7 +366,7 @@ mod tests {
         let payload = received.payload(200_000).unwrap().unwrap();
         assert!(payload == sent);
         let reply = [&100_000_u32.to_be_bytes()[..], payload].concat();
-        link.send(&reply).unwrap();
+        link.send(&mut [IoSlice::new(&reply)]).unwrap();
         assert_eq!(link.channel_binding().unwrap(), peer.join().unwrap());
     }
 

@@ -55,6 +55,15 @@ impl ConnectionRegistry {
         open.sockets.is_empty().then(|| open.idle_since.elapsed())
     }
 
+    /// Starts the idle time if all peers have gone, although a request of theirs may still run.
+    pub(crate) fn forget_if_all_hung_up(&self) {
+        let mut open = lock(&self.open);
+        if !open.sockets.is_empty() && open.sockets.values().all(|socket| socket.has_hung_up()) {
+            open.sockets.clear();
+            open.idle_since = Instant::now();
+        }
+    }
+
     /// Ends each open connection after its running request.
     pub(crate) fn close_all(&self) {
         lock(&self.open).sockets.values().for_each(|socket| socket.stop_reading());
@@ -131,5 +140,17 @@ mod tests {
         assert_eq!(reader.join().unwrap(), 0);
         let (late, _late) = socket();
         assert!(connections.enter(&late, 1).is_none());
+    }
+
+    #[test]
+    fn request_of_a_killed_client_counts_as_idle() {
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        let connections = ConnectionRegistry::new();
+        let _busy = connections.enter(&Arc::new(Socket::Unix(ours)), 1).unwrap();
+        connections.forget_if_all_hung_up();
+        assert_eq!(connections.idle_for(), None);
+        theirs.shutdown(std::net::Shutdown::Both).unwrap();
+        connections.forget_if_all_hung_up();
+        assert!(connections.idle_for().is_some());
     }
 }

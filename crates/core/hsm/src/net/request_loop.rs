@@ -7,11 +7,12 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use strongroom_wire::frame::{BYTES_KEPT, FrameError, WriteBuffer};
+use strongroom_wire::frame::{BYTES_KEPT, FrameError};
 use strongroom_wire::limits::FRAME_BYTES_MAX;
 use strongroom_wire::message::Pace;
 use strongroom_wire::read_buffer::ReadBuffer;
 use strongroom_wire::spin::SpinBudget;
+use strongroom_wire::write_buffer::WriteBuffer;
 
 use crate::net::link::Link;
 use crate::os::panics::{catch_panic, log_location};
@@ -31,7 +32,20 @@ pub(crate) trait RequestHandler {
     /// How long the next request may take to come; `None` if it may take for ever.
     fn idle_timeout(&self) -> Option<Duration>;
 
+    /// Called after each read. All requests that are handled until the next call were sent before this one.
+    fn after_read(&mut self) {}
+
+    /// Takes the next request, if it is whole.
+    fn decode(&self, received: &mut ReadBuffer) -> Result<Option<Self::Request>, FrameError> {
+        received.message(self.frame_bytes_max())
+    }
+
     fn handle(&mut self, request: Self::Request) -> Self::Reply;
+
+    /// Adds a reply to the next write.
+    fn encode(reply: Self::Reply, outgoing: &mut WriteBuffer) -> Result<(), FrameError> {
+        outgoing.push(&reply, FRAME_BYTES_MAX)
+    }
 
     /// How the peer waits for the reply.
     fn pace(_request: &Self::Request) -> Pace {
@@ -78,12 +92,12 @@ impl From<io::Error> for CloseReason {
 }
 
 /// Serves a connection until it ends. `received` holds the bytes that came with the handshake; the first request must
-/// be whole by `deadline`.
+/// be whole by `deadline`, if there is one.
 pub(crate) fn serve<S: RequestHandler>(
     link: &mut impl Link,
     service: &mut S,
     received: ReadBuffer,
-    deadline: Instant,
+    deadline: Option<Instant>,
 ) -> CloseReason {
     let Err(ending) = run(link, service, received, deadline);
     link.close();
@@ -94,14 +108,16 @@ fn run<S: RequestHandler>(
     link: &mut impl Link,
     service: &mut S,
     mut received: ReadBuffer,
-    deadline: Instant,
+    mut deadline: Option<Instant>,
 ) -> Result<Infallible, CloseReason> {
     let mut outgoing = WriteBuffer::default();
     let mut spin = SpinBudget::default();
-    let mut deadline = Some(deadline);
     loop {
-        let (reply, pace) = match received.message(service.frame_bytes_max()) {
-            Ok(None) if link.receive(&mut received, deadline)? => continue,
+        let (reply, pace) = match service.decode(&mut received) {
+            Ok(None) if link.receive(&mut received, deadline)? => {
+                service.after_read();
+                continue;
+            }
             Ok(None) => return Err(CloseReason::Closed),
             Ok(Some(request)) => {
                 let pace = S::pace(&request);
@@ -115,7 +131,7 @@ fn run<S: RequestHandler>(
                         if let Some(reply) =
                             service.panicked(sequence, format!("{panic}; {}", log_location()))
                         {
-                            outgoing.push(&reply, FRAME_BYTES_MAX)?;
+                            S::encode(reply, &mut outgoing)?;
                             outgoing.flush(|frames| link.send(frames))?;
                         }
                         return Err(CloseReason::Bug);
@@ -126,11 +142,10 @@ fn run<S: RequestHandler>(
             Err(e) => return Err(e.into()),
         };
         deadline = service.idle_timeout().map(|timeout| Instant::now() + timeout);
-        outgoing.push(&reply, FRAME_BYTES_MAX)?;
+        S::encode(reply, &mut outgoing)?;
         let more_of_batch = pace == Pace::Batched && !received.is_empty();
         let holds = more_of_batch && outgoing.bytes() < BYTES_KEPT && !service.is_over();
         let sent = if holds { Ok(()) } else { outgoing.flush(|frames| link.send(frames)) };
-        drop(reply);
         // A self-test has failed, so no result can be trusted.
         if let Some(name) = strongroom_crypto::broken() {
             tracing::error!("the {name} failed: this HSM is exiting");
@@ -210,7 +225,7 @@ mod tests {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let peer = std::thread::spawn(move || peer(theirs));
         let mut link = UnixLink::new(Arc::new(Socket::Unix(ours)));
-        let ending = serve(&mut link, &mut service, ReadBuffer::default(), deadline);
+        let ending = serve(&mut link, &mut service, ReadBuffer::default(), Some(deadline));
         drop(link);
         peer.join().unwrap();
         ending
@@ -248,7 +263,7 @@ mod tests {
                         .push(&Request { sequence, pace: pace.into(), ..Request::default() }, 64)
                         .unwrap();
                 }
-                frames.flush(|frames| peer.write_all(frames)).unwrap();
+                frames.flush(|frames| peer.write_all(&frames[0])).unwrap();
                 assert_eq!(frame::read::<Reply>(&mut peer, 64).is_ok(), answered);
             });
         }
@@ -261,7 +276,7 @@ mod tests {
         received.extend(&request(5));
         let server = std::thread::spawn(move || {
             let mut link = UnixLink::new(Arc::new(Socket::Unix(ours)));
-            serve(&mut link, &mut Echo(None), received, far())
+            serve(&mut link, &mut Echo(None), received, Some(far()))
         });
         assert_eq!(answer(&mut theirs).sequence, 5);
         drop(theirs);

@@ -4,10 +4,13 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use strongroom_engine::{Channel, Engine};
+use strongroom_wire::frame::FrameError;
 use strongroom_wire::limits::{
     FRAME_BYTES_BEFORE_ATTACH_MAX, FRAME_BYTES_MAX, IDLE_BEFORE_LOGIN_MS_MAX,
 };
 use strongroom_wire::message::{Operation, Outcome, Pace, Reply, Request, Retry};
+use strongroom_wire::read_buffer::ReadBuffer;
+use strongroom_wire::write_buffer::WriteBuffer;
 
 use crate::net::request_loop::{MALFORMED_REQUEST, RequestHandler};
 use crate::server::metrics::CounterGuard;
@@ -56,6 +59,10 @@ impl RequestHandler for ClientService {
         (!self.connection.may_rest()).then_some(Duration::from_millis(IDLE_BEFORE_LOGIN_MS_MAX))
     }
 
+    fn decode(&self, received: &mut ReadBuffer) -> Result<Option<Request>, FrameError> {
+        received.request(self.frame_bytes_max())
+    }
+
     fn handle(&mut self, request: Request) -> Reply {
         // A ping does not count as work.
         let is_work = !matches!(request.operation, Some(Operation::Ping(_)));
@@ -69,6 +76,10 @@ impl RequestHandler for ClientService {
             self.metered.count(begun.elapsed(), reply.status != 0);
         }
         reply
+    }
+
+    fn encode(reply: Reply, outgoing: &mut WriteBuffer) -> Result<(), FrameError> {
+        outgoing.push_reply(reply, FRAME_BYTES_MAX)
     }
 
     fn pace(request: &Request) -> Pace {

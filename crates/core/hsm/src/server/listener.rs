@@ -147,6 +147,10 @@ fn keep_running(
         else {
             continue;
         };
+        if let Listener::TokenDirectory { .. } = &*listener {
+            // The search for a safe prime can take hours, and can't be cancelled.
+            clients.forget_if_all_hung_up();
+        }
         if clients.idle_for().is_none_or(|passed| passed < *idle) {
             continue;
         }
@@ -292,23 +296,24 @@ impl ConnectionContext {
                 let channel = Channel { binding, local: false, peer: peer.to_owned(), anchor };
                 let mut service =
                     ClientService::new(&engine, channel).with_api_cluster_id(&hsm.api_cluster_id);
-                Ok(serve(&mut link, &mut service, received, deadline))
+                Ok(serve(&mut link, &mut service, received, Some(deadline)))
             }
             Self::Local(hsm) => {
                 let member = hsm.member();
                 let service = member.as_ref().and_then(|member| member.service.as_ref());
                 let engine = &service.ok_or_else(not_served)?.engine;
                 let mut service = ClientService::new(engine, local_channel(peer)?);
-                Ok(serve(&mut UnixLink::new(socket), &mut service, received, deadline))
+                Ok(serve(&mut UnixLink::new(socket), &mut service, received, Some(deadline)))
             }
             Self::TokenDirectory(tokens) => {
                 let mut service = TokenService::new(tokens, local_channel(peer)?);
-                Ok(serve(&mut UnixLink::new(socket), &mut service, received, deadline))
+                // A module connects in advance, and names the token when its program first uses one.
+                Ok(serve(&mut UnixLink::new(socket), &mut service, received, None))
             }
             Self::Administrator(AdminPort { hsm, tls, backup_keys }) => {
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;
                 let mut service = AdminService::new(hsm, backup_keys);
-                Ok(serve(&mut link, &mut service, received, deadline))
+                Ok(serve(&mut link, &mut service, received, Some(deadline)))
             }
         }
     }

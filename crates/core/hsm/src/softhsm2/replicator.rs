@@ -9,10 +9,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use cryptoki_sys::{CKR_DEVICE_ERROR, CKR_DEVICE_REMOVED, CKR_TOKEN_WRITE_PROTECTED};
 use strongroom_crypto::SecretBytes;
-use strongroom_store::{TokenContents, TokenDatabase, TokenDatabaseError, TokenRevision};
+use strongroom_store::{
+    TokenContents, TokenDatabase, TokenDatabaseError, TokenRevision, TokenSummary,
+};
 use strongroom_vault::{
     Command, CommittedEntry, Entry, JoinPolicy, LogIndex, ObjectId, Personality, Phase, Refusal,
-    ReplicationError, Replicator, SharedState, State, StateChange,
+    ReplicationError, Replicator, Role, SharedState, State, StateChange,
 };
 
 use crate::lock;
@@ -144,6 +146,10 @@ impl TokenReplicator {
             let state = self.shared.read();
             // The token exists by now, and only SoftHSM2's own tool reads this file.
             let _ = file.database.write_token_object(state.token_label(), serial_number(&state));
+        }
+        if let (LoadedRevision::File(revision), Ok(_)) = (file.loaded, &committed.result) {
+            // Without it, listing the token only takes longer.
+            let _ = file.database.write_summary(revision, &summary(&self.shared.read()));
         }
         Ok(committed)
     }
@@ -291,6 +297,16 @@ pub(super) fn random_key() -> Result<SecretBytes, strongroom_crypto::Error> {
     let mut key = SecretBytes::zeroed(KEY_BYTES);
     strongroom_crypto::random(key.as_mut_bytes())?;
     Ok(key)
+}
+
+fn summary(state: &State) -> TokenSummary {
+    TokenSummary {
+        label: state.token_label().to_vec(),
+        serial_number: serial_number(state).to_owned(),
+        has_user_pin: state
+            .users()
+            .any(|user| user.role == Role::CryptoUser && user.verifier.is_some()),
+    }
 }
 
 fn serial_number(state: &State) -> &str {

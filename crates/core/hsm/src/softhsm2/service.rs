@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use strongroom_engine::Channel;
 use strongroom_vault::Refusal;
+use strongroom_wire::frame::FrameError;
 use strongroom_wire::limits::{FRAME_BYTES_BEFORE_ATTACH_MAX, IDLE_BEFORE_LOGIN_MS_MAX};
-use strongroom_wire::message::{Operation, Pace, Reply, Request};
+use strongroom_wire::message::{DescribedTokens, Operation, Outcome, Pace, Reply, Request};
+use strongroom_wire::read_buffer::ReadBuffer;
+use strongroom_wire::write_buffer::WriteBuffer;
 
 use super::tokens::{OpenToken, TokenRegistry};
 use crate::net::request_loop::RequestHandler;
@@ -18,18 +21,23 @@ pub(crate) struct TokenService {
     channel: Channel,
     /// `None` before Hello.
     selected: Option<(Arc<OpenToken>, ClientService)>,
+    /// Whether the file was checked since the last read. Once is enough for a batch.
+    is_refreshed: bool,
 }
 
 impl TokenService {
     pub(crate) fn new(tokens: Arc<TokenRegistry>, channel: Channel) -> Self {
-        Self { tokens, channel, selected: None }
+        Self { tokens, channel, selected: None, is_refreshed: false }
     }
 
     /// The service of this connection's token, whose state is now the file's.
     fn service(&mut self, request: &Request) -> Result<&mut ClientService, Refusal> {
         let (_, service) = match &mut self.selected {
             Some(selected) => {
-                selected.0.replicator.refresh()?;
+                if !self.is_refreshed {
+                    selected.0.replicator.refresh()?;
+                    self.is_refreshed = true;
+                }
                 selected
             }
             unselected @ None => {
@@ -61,17 +69,33 @@ impl RequestHandler for TokenService {
         }
     }
 
+    fn after_read(&mut self) {
+        self.is_refreshed = false;
+    }
+
+    fn decode(&self, received: &mut ReadBuffer) -> Result<Option<Request>, FrameError> {
+        received.request(self.frame_bytes_max())
+    }
+
     fn handle(&mut self, request: Request) -> Reply {
+        let blank = || Reply {
+            sequence: request.sequence,
+            log_index: request.seen_index,
+            ..Reply::default()
+        };
+        if let Some(Operation::DescribeTokens(describe)) = &request.operation {
+            let tokens = describe.names.iter().map(|name| self.tokens.describe(name)).collect();
+            let outcome = Some(Outcome::DescribedTokens(DescribedTokens { tokens }));
+            return Reply { outcome, ..blank() };
+        }
         match self.service(&request) {
             Ok(service) => service.handle(request),
-            Err(refusal) => Reply {
-                sequence: request.sequence,
-                log_index: request.seen_index,
-                status: refusal.ckr,
-                message: refusal.message,
-                ..Reply::default()
-            },
+            Err(refusal) => Reply { status: refusal.ckr, message: refusal.message, ..blank() },
         }
+    }
+
+    fn encode(reply: Reply, outgoing: &mut WriteBuffer) -> Result<(), FrameError> {
+        ClientService::encode(reply, outgoing)
     }
 
     fn pace(request: &Request) -> Pace {

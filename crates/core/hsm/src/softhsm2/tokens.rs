@@ -9,6 +9,7 @@ use strongroom_engine::{Engine, EngineSecrets, HsmIdentity, Options, PasswordCos
 use strongroom_files::softhsm2::is_token_name;
 use strongroom_store::TokenDatabase;
 use strongroom_vault::Refusal;
+use strongroom_wire::message::TokenInfoReply;
 
 use super::replicator::{TokenReplicator, random_key};
 use crate::lock;
@@ -53,6 +54,26 @@ impl TokenRegistry {
         let token = Arc::new(self.load(name)?);
         open.insert(name.to_owned(), Arc::clone(&token));
         Ok(token)
+    }
+
+    /// C_GetTokenInfo, if possible without loading the token.
+    pub(super) fn describe(&self, name: &str) -> TokenInfoReply {
+        let summary = {
+            // An open token counts wrong PINs, and closing its file here would drop a writer's lock.
+            let open = lock(&self.open);
+            let is_closed = is_token_name(name) && !open.contains_key(name);
+            is_closed.then(|| TokenDatabase::at(&self.dir, name).summary()).flatten()
+        };
+        match summary {
+            Some(summary) => TokenInfoReply {
+                label: summary.label,
+                initialized: true,
+                user_pin_set: summary.has_user_pin,
+                serial_number: summary.serial_number,
+                ..TokenInfoReply::default()
+            },
+            None => self.get(name).map(|token| token.engine.token_info()).unwrap_or_default(),
+        }
     }
 
     fn load(&self, name: &str) -> Result<OpenToken, Refusal> {

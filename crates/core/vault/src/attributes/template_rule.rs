@@ -69,8 +69,9 @@ impl AttributeSources {
     /// The rule for one sort of object; `Absent` if such an object can't be made this way.
     #[must_use]
     pub fn rule(&self, origin: CreationMethod, object_kind: ObjectKind) -> TemplateRule {
+        let column = object_kind.column();
         let at = |object_kinds: &[ObjectKind], letters: &[u8]| {
-            let place = object_kinds.iter().position(|&other| other == object_kind.column());
+            let place = object_kinds.iter().position(|&other| other == column);
             place.and_then(|place| letters.get(place)).copied()
         };
         let letter = match origin {

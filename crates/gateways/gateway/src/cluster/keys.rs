@@ -133,8 +133,14 @@ impl<P: Protocol> Attempt<'_, P> {
 
     /// The value of an extractable key. The audit log records it as an export.
     pub fn value(&self, handle: u64) -> Result<Wiped, P::Error> {
+        let had_session = self.session.get() != 0;
         self.open_session();
-        key_value(self.hsm(), handle).map_err(P::error)
+        let value = key_value(self.hsm(), handle).map_err(P::error)?;
+        if !had_session {
+            // Its only key is destroyed, so closing it would waste a round trip.
+            self.release_session();
+        }
+        Ok(value)
     }
 
     /// C_Sign.

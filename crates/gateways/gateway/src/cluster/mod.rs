@@ -247,12 +247,20 @@ impl<P: Protocol> Attempt<'_, P> {
     }
 }
 
+impl<P> Attempt<'_, P> {
+    /// Forgets the session, which has no keys any more.
+    fn release_session(&self) {
+        self.session.set(0);
+        self.cluster.open_sessions.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl<P> Drop for Attempt<'_, P> {
     fn drop(&mut self) {
         if self.session.get() != 0 {
             // If this fails, the client closes the session when it reaches the HSM again.
             let _ = self.cluster.client.session(self.session.get()).close_session();
-            self.cluster.open_sessions.fetch_sub(1, Ordering::Relaxed);
+            self.release_session();
         }
     }
 }
