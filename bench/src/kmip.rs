@@ -1,22 +1,77 @@
 //! The KMIP gateway beside PyKMIP's server. The load comes from `tests/clients/kmip/bench.py`.
 
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+
 use serde_json::Value;
-use strongroom_tests::{Region, kept, python_with, release, unused_address};
+use strongroom_tests::{Program, Region, kept, program_at, python_with, release, unused_address};
 
 use crate::report::budget;
+
+/// A script of `tests/clients/kmip` that finds `strongroom` in `programs`.
+pub(crate) fn script<'a>(
+    name: &str,
+    programs: &Path,
+    environment: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Program {
+    let python = program_at(&python_with(&kept("pykmip-0.11.0"), &["pykmip==0.11.0"]));
+    let python =
+        environment.into_iter().fold(python, |python, (name, value)| python.env(name, value));
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
+    python.env("PATH", path).arg("-B").arg(release().join("../../tests/clients/kmip").join(name))
+}
+
+/// Starts the region's KMIP gateway. Returns false if the programs in this folder have none.
+pub(crate) fn start_gateway(region: &mut Region, programs: &Path) -> bool {
+    let strongroom = || program_at(&programs.join("strongroom")).without("STRONGROOM_NO_KMS");
+    let has_kmip = strongroom().args(["kmip", "--help"]).output().status.success();
+    if has_kmip {
+        strongroom().args(["up", "--kmip", "--dir"]).arg(region.dir()).ok();
+        region.environment = region.read_environment();
+    }
+    has_kmip
+}
+
+/// `bench_rounds.py`, which does one round for each line of its input, and answers with a line of JSON.
+pub(crate) struct RoundProcess {
+    child: Child,
+    output: BufReader<ChildStdout>,
+}
+
+impl RoundProcess {
+    /// Starts the child, and discards its first round.
+    pub(crate) fn start(mut command: Command) -> Result<Self, String> {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(|e| e.to_string())?;
+        let output = BufReader::new(child.stdout.take().ok_or("no pipe")?);
+        let mut process = Self { child, output };
+        process.round().map(|_| process)
+    }
+
+    pub(crate) fn round(&mut self) -> Result<Value, String> {
+        let mut line = String::new();
+        let asked = self.child.stdin.as_ref().ok_or("no pipe")?.write_all(b"\n");
+        if asked.and_then(|()| self.output.read_line(&mut line)).is_ok_and(|bytes| bytes > 0) {
+            return serde_json::from_str(&line).map_err(|e| e.to_string());
+        }
+        let errors = self.child.stderr.as_mut().ok_or("no pipe")?;
+        errors.read_to_string(&mut line).map_err(|e| e.to_string())?;
+        Err(line.trim().to_owned())
+    }
+}
+
+impl Drop for RoundProcess {
+    fn drop(&mut self) {
+        // This closes its input first, which ends it.
+        let _ = self.child.wait();
+    }
+}
 
 pub(crate) fn run() -> Result<Value, String> {
     let mut region = Region::cluster("bench-kmip", 3);
     region.start_with_kmip();
-    let python = python_with(&kept("pykmip-0.11.0"), &["pykmip==0.11.0"]);
-    let path = format!("{}:{}", release().display(), std::env::var("PATH").unwrap_or_default());
-    let script = release().join("../../tests/clients/kmip/bench.py");
-    let load = region
-        .program(&python.to_string_lossy())
-        .env("PATH", path)
-        .dir(region.scratch.path())
-        .arg("-B")
-        .arg(script);
+    let load = script("bench.py", &release(), &region.environment).dir(region.scratch.path());
     let figures: Value =
         serde_json::from_slice(&load.arg(format!("{}:5696", unused_address())).ok())
             .map_err(|e| e.to_string())?;

@@ -12,7 +12,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use cryptoki_sys::{CK_GCM_PARAMS, CK_MECHANISM, CK_ULONG};
 use serde_json::{Value, json};
 use strongroom_aws::sigv4::Signer;
-use strongroom_tests::{ByHand, Program, Region, free_port, kill_hard, moto_server, program};
+use strongroom_tests::{
+    ByHand, Program, Region, free_port, kill_hard, moto_server, program, program_at,
+};
 use strongroom_wire::vendor::CKM_CLOUDHSM_AES_GCM;
 
 use crate::Work;
@@ -20,7 +22,7 @@ use crate::measure::{Step, measure, summary};
 use crate::module::{LoggedIn, text};
 use crate::report::{budget, median};
 
-const ROWS: [(&str, usize); 5] =
+pub(crate) const ROWS: [(&str, usize); 5] =
     [("Encrypt", 1), ("Encrypt", 32), ("Decrypt", 32), ("GenerateDataKey", 32), ("Sign", 32)];
 const ROUNDS: usize = 3;
 const ROUND: Duration = Duration::from_millis(1500);
@@ -30,13 +32,14 @@ const DATA: &str = "BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=";
 
 pub(crate) fn run() -> Result<Value, String> {
     let region = Region::with_kms("bench-kms", 3);
-    let ours = Endpoint {
-        address: region.variable("AWS_ENDPOINT_URL_KMS").trim_start_matches("http://"),
-        key: [region.variable("AWS_ACCESS_KEY_ID"), region.variable("AWS_SECRET_ACCESS_KEY")],
-        region: region.variable("AWS_REGION"),
-        service: "kms",
-    };
+    let ours = Endpoint::of(|name| region.variable(name));
     Ok(json!({ "rates": rates(&region, ours)?, "xks": xks_under_kills(&region, ours)? }))
+}
+
+/// A region with a KMS gateway, run by the programs in this folder.
+pub(crate) fn region_of(programs: &Path, hsms: usize) -> Region {
+    let strongroom = program_at(&programs.join("strongroom")).without("STRONGROOM_NO_KMS");
+    Region::started_by(strongroom, "bench-kms", hsms)
 }
 
 fn rates(region: &Region, ours: Endpoint<'_>) -> Result<Value, String> {
@@ -55,8 +58,8 @@ fn rates(region: &Region, ours: Endpoint<'_>) -> Result<Value, String> {
             let by_module = child.args(["--kms-by-module", operation, &threads.to_string()]).ok();
             let by_module = serde_json::from_slice(&by_module).map_err(|e| e.to_string())?;
             rounds.push([
-                ours.measure(operation, threads)?,
-                moto.measure(operation, threads)?,
+                ours.measure(operation, threads, ROUND)?,
+                moto.measure(operation, threads, ROUND)?,
                 by_module,
             ]);
         }
@@ -183,7 +186,7 @@ fn xks_under_kills(region: &Region, ours: Endpoint<'_>) -> Result<Value, String>
 }
 
 /// Starts a server, and waits until it listens.
-fn start(server: Program, address: &str) -> Result<ByHand, String> {
+pub(crate) fn start(server: Program, address: &str) -> Result<ByHand, String> {
     let child = server.into_command().stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     let mut server = ByHand(child.map_err(|e| e.to_string())?);
     while TcpStream::connect(address).is_err() {
@@ -196,7 +199,7 @@ fn start(server: Program, address: &str) -> Result<ByHand, String> {
 }
 
 #[derive(Clone, Copy)]
-struct Endpoint<'a> {
+pub(crate) struct Endpoint<'a> {
     address: &'a str,
     /// Id and secret.
     key: [&'a str; 2],
@@ -205,7 +208,29 @@ struct Endpoint<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    fn measure(self, operation: &str, threads: usize) -> Result<Value, String> {
+    /// The gateway that these environment variables name.
+    pub(crate) fn of(variable: impl Fn(&str) -> &'a str) -> Self {
+        Self {
+            address: variable("AWS_ENDPOINT_URL_KMS").trim_start_matches("http://"),
+            key: ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(&variable),
+            region: variable("AWS_REGION"),
+            service: "kms",
+        }
+    }
+
+    pub(crate) fn measure(
+        self,
+        operation: &str,
+        threads: usize,
+        time: Duration,
+    ) -> Result<Value, String> {
+        let request = self.prepare(operation)?;
+        let latencies = measure(threads, time, || Ok(self.repeating(&request)))?;
+        Ok(summary(latencies.concat(), threads, time))
+    }
+
+    /// Makes a key, and returns a signed request that uses it.
+    pub(crate) fn prepare(self, operation: &str) -> Result<Vec<u8>, String> {
         let request = |name: &str, body| {
             self.request("/", ("x-amz-target", &format!("TrentService.{name}")), &body)
         };
@@ -229,12 +254,7 @@ impl<'a> Endpoint<'a> {
             }
             _ => json!({ "KeyId": key, "KeySpec": "AES_256" }),
         };
-        let request = request(operation, body);
-        Ok(summary(
-            measure(threads, ROUND, || Ok(self.repeating(&request)))?.concat(),
-            threads,
-            ROUND,
-        ))
+        Ok(request(operation, body))
     }
 
     fn request(self, path: &str, header: (&str, &str), body: &Value) -> Vec<u8> {
@@ -258,7 +278,7 @@ impl<'a> Endpoint<'a> {
         [&request, &b"\r\n"[..], &signed.body].concat()
     }
 
-    fn repeating(self, request: &'a [u8]) -> Step<'a> {
+    pub(crate) fn repeating(self, request: &'a [u8]) -> Step<'a> {
         let mut connection = None;
         Box::new(move || {
             self.exchange(&mut connection, request).map(drop).map_err(|e| e.to_string())

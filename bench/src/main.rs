@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod against;
 mod audit;
 mod backups;
 mod cluster;
@@ -17,13 +18,16 @@ mod kms;
 mod measure;
 mod mechanisms;
 mod module;
+mod network;
 mod objects;
+mod paired;
 mod programs;
 mod raw;
 mod report;
 mod sides;
 mod start;
 mod tls;
+mod token_directory;
 mod tokens;
 mod wallets;
 
@@ -106,6 +110,10 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let result = if arguments.first().is_some_and(|a| a == "--measure") {
         measure::child(&arguments[1..])
+    } else if arguments.first().is_some_and(|a| a == "--network") {
+        network::child(&arguments[1..])
+    } else if arguments.iter().any(|a| a == "--against") {
+        against::run(&arguments)
     } else if arguments.first().is_some_and(|a| a == "--fill") {
         cluster::fill_child(&arguments[1..])
     } else if arguments.first().is_some_and(|a| a == "--mechanisms") {

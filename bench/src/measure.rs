@@ -33,6 +33,9 @@ pub(crate) fn child(arguments: &[String]) -> Result<(), String> {
         }
         _ => return Err("a side is `raw`, or a module and a PIN".into()),
     };
+    // The last step ends after the time is over.
+    let longest = latencies.iter().map(|thread| thread.iter().sum()).max().unwrap_or(0);
+    let time = time.max(Duration::from_nanos(longest));
     println!("{}", summary(latencies.concat(), threads, time / work.operations()));
     Ok(())
 }

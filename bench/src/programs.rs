@@ -22,27 +22,23 @@ pub(crate) fn run() -> Result<Value, String> {
     for threads in [1, 8] {
         let field = Field::new()?;
         let what = format!("Knot, {NAMES} names, signing-threads {threads}");
-        let rates = compare(&what, |side| knot(&field, side, threads))?;
+        let rates = compare(&what, |side| knot(&field, side, threads, NAMES))?;
         budget(
             &format!("{what}: ≥ 2 × softhsm2"),
-            median(&rates[0]) / median(&rates[2]),
+            median(&rates[0]) / median(&rates[3]),
             |ratio| ratio >= 2.0,
         );
         rows.push(json!({ "what": what, "per_second": rates }));
     }
     let field = Field::new()?;
     for side in TOKENS {
-        pkcs11_tool(
-            &field,
-            side,
-            &["--keypairgen", "--key-type", "EC:prime256v1", "--usage-sign"],
-        )?;
+        generate_key(&field, side)?;
     }
     let what = "programs that log in, sign once and end";
-    let rates = compare(what, |side| storm(&field, side))?;
+    let rates = compare(what, |side| storm(&field, side, STORM.1))?;
     budget(
         &format!("{what}: ≥ 1.5 × softhsm2"),
-        median(&rates[0]) / median(&rates[2]),
+        median(&rates[0]) / median(&rates[3]),
         |ratio| ratio >= 1.5,
     );
     rows.push(json!({ "what": what, "per_second": rates }));
@@ -53,7 +49,7 @@ pub(crate) fn run() -> Result<Value, String> {
 fn compare(
     what: &str,
     rate: impl Fn(Side) -> Result<f64, String>,
-) -> Result<[Vec<f64>; 3], String> {
+) -> Result<[Vec<f64>; TOKENS.len()], String> {
     let mut rates = TOKENS.map(|_| Vec::new());
     for _ in 0..ROUNDS {
         for (side, rates) in TOKENS.into_iter().zip(&mut rates) {
@@ -68,10 +64,10 @@ fn compare(
 }
 
 /// Names a second, between Knot's two lines about signing.
-fn knot(field: &Field, side: Side, threads: usize) -> Result<f64, String> {
+pub(crate) fn knot(field: &Field, side: Side, threads: usize, count: u32) -> Result<f64, String> {
     let scratch = Scratch::new("bench-knot");
     let here = scratch.path().display();
-    let names: Vec<String> = (0..NAMES).map(|n| format!("n{n} A 192.0.2.1\n")).collect();
+    let names: Vec<String> = (0..count).map(|n| format!("n{n} A 192.0.2.1\n")).collect();
     scratch.write(
         "example.com.zone",
         format!("$TTL 3600\n@ SOA n0 n0 1 7200 3600 86400 3600\n@ NS n0\n{}", names.concat()),
@@ -84,7 +80,7 @@ fn knot(field: &Field, side: Side, threads: usize) -> Result<f64, String> {
          zone:\n  - domain: example.com\n    storage: {here}\n    dnssec-signing: on\n    dnssec-policy: hsm\n"
     );
     command.arg("-c").arg(scratch.write("knot.conf", configuration));
-    Ok(f64::from(NAMES) / signing_time(&mut command)?.as_secs_f64())
+    Ok(f64::from(count) / signing_time(&mut command)?.as_secs_f64())
 }
 
 fn signing_time(knotd: &mut Command) -> Result<Duration, String> {
@@ -102,7 +98,7 @@ fn signing_time(knotd: &mut Command) -> Result<Duration, String> {
 }
 
 /// Programs a second.
-fn storm(field: &Field, side: Side) -> Result<f64, String> {
+pub(crate) fn storm(field: &Field, side: Side, time: Duration) -> Result<f64, String> {
     let scratch = Scratch::new("bench-storm");
     let digest = scratch.write("digest", [7; 32]).display().to_string();
     let failed = AtomicU32::new(0);
@@ -115,7 +111,7 @@ fn storm(field: &Field, side: Side) -> Result<f64, String> {
             }
             result => result,
         };
-    let times = measure(STORM.0, STORM.1, || Ok(Box::new(sign) as Step<'_>))?.concat();
+    let times = measure(STORM.0, time, || Ok(Box::new(sign) as Step<'_>))?.concat();
     let failed = failed.into_inner();
     if failed > 0 {
         println!("({}: {failed} of {} programs failed)", side.name(), times.len());
@@ -125,16 +121,11 @@ fn storm(field: &Field, side: Side) -> Result<f64, String> {
     Ok((times.len() as f64 - f64::from(failed)) / seconds)
 }
 
+/// Makes the key for [`storm`].
+pub(crate) fn generate_key(field: &Field, side: Side) -> Result<(), String> {
+    pkcs11_tool(field, side, &["--keypairgen", "--key-type", "EC:prime256v1", "--usage-sign"])
+}
+
 fn pkcs11_tool(field: &Field, side: Side, text: &[&str]) -> Result<(), String> {
-    let (mut command, module, pin) = field.program(side, "pkcs11-tool");
-    command
-        .env("PIN", pin)
-        .args(["--module", &module, "--pin", "env:PIN", "--id", "5707"])
-        .args(text);
-    let output = command.output().map_err(|e| format!("pkcs11-tool: {e}"))?;
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(String::from_utf8_lossy(&output.stderr).into_owned())
-    }
+    field.pkcs11_tool(side, &[&["--pin", "env:PIN", "--id", "5707"], text].concat())
 }

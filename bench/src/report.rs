@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use strongroom_tests::release;
 
 use crate::sides::{Field, Side};
 use crate::start;
@@ -14,29 +15,31 @@ const ROUNDS: usize = 9;
 const MILLISECONDS: u64 = 300;
 
 /// The sides without p11-kit's server, which refuses CKM_AES_GCM.
-const IN_PROCESS: [Side; 4] = [Side::Strongroom, Side::Local, Side::Raw, Side::SoftHsm];
+const IN_PROCESS: [Side; 5] =
+    [Side::Strongroom, Side::Local, Side::DropIn, Side::Raw, Side::SoftHsm];
 
 /// The sides that keep keys, and that a program can load.
-pub(crate) const TOKENS: [Side; 3] = [Side::Strongroom, Side::Local, Side::SoftHsm];
+pub(crate) const TOKENS: [Side; 4] = [Side::Strongroom, Side::Local, Side::DropIn, Side::SoftHsm];
 
-const ENCRYPTING: [Side; 4] = [Side::Strongroom, Side::Local, Side::SoftHsm, Side::SoftHsmServer];
+const ENCRYPTING: [Side; 5] =
+    [Side::Strongroom, Side::Local, Side::DropIn, Side::SoftHsm, Side::SoftHsmServer];
 
 /// The rows: work, threads and sides.
-const ROWS: &[(Work, usize, &[Side])] = &[
+pub(crate) const ROWS: &[(Work, usize, &[Side])] = &[
     (Work::Rsa2048, 1, &Side::ALL),
     (Work::Rsa2048, 8, &Side::ALL),
     (Work::P256, 1, &Side::ALL),
     (Work::P256, 8, &Side::ALL),
     (Work::P256, 64, &IN_PROCESS),
-    (Work::Batch, 1, &[Side::Strongroom, Side::Local]),
+    (Work::Batch, 1, &[Side::Strongroom, Side::Local, Side::DropIn]),
     (Work::Gcm1K, 1, &IN_PROCESS),
     (Work::Gcm1K, 8, &IN_PROCESS),
     (Work::Gcm16K, 1, &IN_PROCESS),
     (Work::Gcm16K, 8, &IN_PROCESS),
     (Work::Ecb1K, 1, &ENCRYPTING),
     (Work::Ecb1K, 8, &ENCRYPTING),
-    (Work::Empty, 1, &[Side::Strongroom, Side::Local, Side::SoftHsmServer]),
-    (Work::Empty, 8, &[Side::Strongroom, Side::Local]),
+    (Work::Empty, 1, &[Side::Strongroom, Side::Local, Side::DropIn, Side::SoftHsmServer]),
+    (Work::Empty, 8, &[Side::Strongroom, Side::Local, Side::DropIn]),
     (Work::SessionKey, 1, &TOKENS),
     (Work::SessionKey, 8, &TOKENS),
     (Work::DurableKey, 16, &TOKENS),
@@ -108,14 +111,17 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
     let wallet_memory =
         if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
-    let path = strongroom_tests::release().join("bench.json");
+    let network = if wanted("network") { crate::network::run(&release())? } else { Value::Null };
+    let token_directory =
+        if wanted("token-directory") { crate::token_directory::run()? } else { Value::Null };
+    let path = release().join("bench.json");
     let all = json!({
         "backups": backups,
         "machine": machine(), "rounds": rounds, "start_seconds": starts, "cluster": cluster,
         "kms": kms, "kmip": kmip,
         "objects": objects, "mechanisms": mechanisms, "audit": audit, "jce": jce,
         "tls": tls, "programs": programs, "contention": contention, "wallet_memory": wallet_memory,
-        "tokens": tokens,
+        "tokens": tokens, "network": network, "token_directory": token_directory,
     });
     std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
     println!("\nevery round: {}", path.display());
@@ -133,8 +139,8 @@ fn measure_row(
     let mut measured: BTreeMap<&str, Vec<Figure>> = BTreeMap::new();
     for _ in 0..ROUNDS {
         for side in sides {
-            let (figure, value) = one(field, *side, work, threads)?;
-            measured.entry(side.name()).or_default().push(figure);
+            let value = field.round(*side, work, threads, MILLISECONDS)?;
+            measured.entry(side.name()).or_default().push(figure(&value));
             rounds.push(json!({ "work": work.name(), "side": side.name(), "figures": value }));
         }
     }
@@ -157,23 +163,13 @@ fn measure_row(
     Ok(())
 }
 
-fn one(field: &Field, side: Side, work: Work, threads: usize) -> Result<(Figure, Value), String> {
-    let output = field
-        .command(side, work, threads, MILLISECONDS)
-        .output()
-        .map_err(|e| format!("{}: {e}", side.name()))?;
-    if !output.status.success() {
-        let printed = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("{} at {}: {printed}", side.name(), work.name()));
-    }
-    let value: Value = serde_json::from_slice(&output.stdout).map_err(|e| e.to_string())?;
-    let number = |name: &str| value[name].as_f64().unwrap_or(0.0);
-    let figure = Figure {
+fn figure(round: &Value) -> Figure {
+    let number = |name: &str| round[name].as_f64().unwrap_or(0.0);
+    Figure {
         rate: number("operations_per_second"),
         p50_us: number("p50_us"),
         p99_us: number("p99_us"),
-    };
-    Ok((figure, value))
+    }
 }
 
 /// Reports whether this run met each single-HSM budget. The ratios are what counts; a noisy machine moves all sides.
@@ -185,8 +181,8 @@ fn budgets(figures: &Figures) {
         (Work::Rsa2048, Side::Raw, 0.95),
         (Work::P256, Side::Raw, 0.55),
         (Work::P256, Side::SoftHsmServer, 5.0),
-        (Work::Gcm1K, Side::SoftHsm, 1.2),
-        (Work::Gcm16K, Side::SoftHsm, 0.9),
+        (Work::Gcm1K, Side::SoftHsm, 1.4),
+        (Work::Gcm16K, Side::SoftHsm, if has_vector_aes() { 0.9 } else { 0.7 }),
         (Work::SessionKey, Side::SoftHsm, 1.3),
         (Work::Secp256k1, Side::Raw, 0.7),
         (Work::Schnorr, Side::Raw, 0.7),
@@ -196,6 +192,14 @@ fn budgets(figures: &Figures) {
             budget(&what, ours.rate / theirs.rate, |ratio| ratio >= least);
         }
     }
+    for side in [Side::Local, Side::DropIn] {
+        if let Some((ours, theirs)) =
+            get(Work::Gcm16K, 8, side).zip(get(Work::Gcm16K, 8, Side::SoftHsm))
+        {
+            let what = format!("aes-gcm-16k, 8 threads, {}: ≥ 1 × softhsm2", side.name());
+            budget(&what, ours.rate / theirs.rate, |ratio| ratio >= 1.0);
+        }
+    }
     if let Some((ours, raw)) =
         get(Work::P256, 1, Side::Strongroom).zip(get(Work::P256, 1, Side::Raw))
     {
@@ -203,6 +207,12 @@ fn budgets(figures: &Figures) {
             ratio <= 2.2
         });
     }
+}
+
+/// Whether aws-lc's AES-GCM uses AVX-512 here.
+fn has_vector_aes() -> bool {
+    let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    [" vaes", " avx512f"].iter().all(|flag| cpu.contains(flag))
 }
 
 pub(crate) fn budget(what: &str, figure: f64, met: impl Fn(f64) -> bool) {
@@ -232,14 +242,16 @@ pub(crate) fn today() -> String {
 }
 
 /// Processor, cores and kernel of this machine.
-fn machine() -> String {
+pub(crate) fn machine() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cpu = read("/proc/cpuinfo");
-    let model = cpu
-        .lines()
-        .find_map(|l| l.strip_prefix("model name")?.split_once(':').map(|(_, name)| name.trim()))
-        .unwrap_or("unknown processor")
-        .to_owned();
+    let [name, family, model] = ["model name", "cpu family", "model"].map(|wanted| {
+        let mut fields = cpu.lines().filter_map(|line| line.split_once(':'));
+        fields.find(|(name, _)| name.trim() == wanted).map_or("unknown", |(_, value)| value.trim())
+    });
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
-    format!("{model}, {cores} cores, Linux {}", read("/proc/sys/kernel/osrelease").trim())
+    format!(
+        "{name} (family {family}, model {model}), {cores} cores, Linux {}",
+        read("/proc/sys/kernel/osrelease").trim()
+    )
 }

@@ -1,11 +1,15 @@
 //! The sides of a comparison, and their set-up.
 
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use strongroom_tests::{LocalToken, Region, SO_PIN, Scratch, USER_PIN, program};
+use serde_json::Value;
+use strongroom_client::softhsm2::MODULE_NAME;
+use strongroom_tests::{
+    Region, SO_PIN, Scratch, USER_PIN, hsm_process, program, program_at, release, stop,
+};
 
 use crate::Work;
 
@@ -23,9 +27,10 @@ const KRYOPTIC: &str = "STRONGROOM_BENCH_KRYOPTIC";
 pub(crate) enum Side {
     /// Strongroom's module over TLS, one HSM, audit on.
     Strongroom,
-    /// Strongroom's module over a UNIX socket, the on-demand local HSM, audit on: the replacement for SoftHSM2 on one
-    /// machine.
+    /// Strongroom's module over a UNIX socket, the on-demand local HSM, audit on.
     Local,
+    /// Strongroom's drop-in module for SoftHSM2, which has no audit log.
+    DropIn,
     /// aws-lc, or k256 for secp256k1, in the measuring process.
     Raw,
     /// SoftHSM2 in the measuring process.
@@ -37,13 +42,20 @@ pub(crate) enum Side {
 }
 
 impl Side {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Strongroom, Self::Local, Self::Raw, Self::SoftHsm, Self::SoftHsmServer];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Strongroom,
+        Self::Local,
+        Self::DropIn,
+        Self::Raw,
+        Self::SoftHsm,
+        Self::SoftHsmServer,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Strongroom => "strongroom",
             Self::Local => "strongroom, local",
+            Self::DropIn => "strongroom, drop-in",
             Self::Raw => "library",
             Self::SoftHsm => "softhsm2",
             Self::SoftHsmServer => "softhsm2 + p11-kit server",
@@ -60,22 +72,30 @@ impl Side {
 /// Everything that the sides run on; gone when dropped, the server before its folder.
 pub(crate) struct Field {
     region: Region,
-    local: LocalToken,
+    /// The folder of Strongroom's programs.
+    programs: PathBuf,
     server: Server,
     scratch: Scratch,
 }
 
 impl Field {
     pub(crate) fn new() -> Result<Self, String> {
+        Self::of(&release(), 1)
+    }
+
+    /// With Strongroom's programs from this folder, and this many HSMs behind TLS.
+    pub(crate) fn of(programs: &Path, hsms: usize) -> Result<Self, String> {
         let scratch = Scratch::new("bench");
-        std::fs::create_dir(scratch.file("tokens")).map_err(|e| e.to_string())?;
-        scratch.write(
-            "softhsm2.conf",
-            format!(
-                "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\n",
-                scratch.file("tokens").display()
-            ),
-        );
+        for name in ["softhsm2", "drop-in"] {
+            std::fs::create_dir(scratch.file(name)).map_err(|e| e.to_string())?;
+            let dir = scratch.file(name).display().to_string();
+            scratch.write(
+                &format!("{name}.conf"),
+                format!(
+                    "directories.tokendir = {dir}\nobjectstore.backend = file\nlog.level = ERROR\n"
+                ),
+            );
+        }
         program("softhsm2-util")
             .env("SOFTHSM2_CONF", scratch.file("softhsm2.conf"))
             .args(["--init-token", "--free", "--label", LABEL, "--so-pin", "87654321"])
@@ -105,18 +125,81 @@ impl Field {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        Ok(Self {
-            region: Region::up("bench"),
-            local: LocalToken::initialised(LABEL),
-            server,
-            scratch,
-        })
+        let region =
+            Region::started_by(program_at(&programs.join("strongroom")), "bench-region", hsms);
+        let field = Self { region, programs: programs.to_owned(), server, scratch };
+        field.pkcs11_tool(Side::Local, &["--init-token", "--label", LABEL, "--so-pin", SO_PIN])?;
+        field.pkcs11_tool(
+            Side::Local,
+            &[
+                "--login",
+                "--login-type",
+                "so",
+                "--so-pin",
+                SO_PIN,
+                "--init-pin",
+                "--new-pin",
+                USER_PIN,
+            ],
+        )?;
+        if field.has_own(Side::DropIn) {
+            field.add_token(Side::DropIn, LABEL)?;
+        }
+        Ok(field)
     }
 
-    /// The child's command for one side.
-    pub(crate) fn command(&self, side: Side, work: Work, threads: usize, ms: u64) -> Command {
+    /// Whether this side is Strongroom's, and these programs have it.
+    pub(crate) fn has_own(&self, side: Side) -> bool {
+        match side {
+            Side::DropIn => self.programs.join(MODULE_NAME).exists(),
+            _ => matches!(side, Side::Strongroom | Side::Local),
+        }
+    }
+
+    /// Runs `pkcs11-tool` on a side, with the user's PIN in the variable `PIN`.
+    pub(crate) fn pkcs11_tool(&self, side: Side, arguments: &[&str]) -> Result<(), String> {
+        let (mut command, module, pin) = self.program(side, "pkcs11-tool");
+        output_of(command.env("PIN", pin).args(["--module", &module]).args(arguments)).map(drop)
+    }
+
+    /// Adds a token for SoftHSM2 or the drop-in module.
+    pub(crate) fn add_token(&self, side: Side, label: &str) -> Result<(), String> {
+        let (mut command, ..) = self.program(side, "softhsm2-util");
+        if side == Side::DropIn {
+            (command, ..) = self.program(side, self.programs.join("strongroom"));
+            command.arg("softhsm2-util");
+        }
+        output_of(command.args([
+            "--init-token",
+            "--free",
+            "--label",
+            label,
+            "--so-pin",
+            SO_PIN,
+            "--pin",
+            USER_PIN,
+        ]))
+        .map(drop)
+    }
+
+    /// The process behind the drop-in module, if it runs.
+    pub(crate) fn drop_in_process(&self) -> Option<u32> {
+        hsm_process(&self.scratch.file("drop-in"))
+    }
+
+    /// One round, in a new process. The kernel keeps a process's threads on the cores where they began, evenly or not,
+    /// so the rounds of one process would not be independent.
+    pub(crate) fn round(
+        &self,
+        side: Side,
+        work: Work,
+        threads: usize,
+        ms: u64,
+    ) -> Result<Value, String> {
         let (threads, ms) = (threads.to_string(), ms.to_string());
-        self.child(side, &["--measure", work.name(), &threads, &ms])
+        output_of(&mut self.child(side, &["--measure", work.name(), &threads, &ms]))
+            .and_then(|output| serde_json::from_slice(&output).map_err(|e| e.to_string()))
+            .map_err(|e| format!("{} at {}: {}", side.name(), work.name(), e.trim()))
     }
 
     /// The child's command that measures every mechanism of one side.
@@ -142,7 +225,7 @@ impl Field {
         // The fault benchmarks set it in this process.
         command.env_remove("STRONGROOM_CONFIG");
         let (mut module, mut pin) =
-            (self.region.variable("STRONGROOM_PKCS11").to_owned(), USER_PIN);
+            (self.programs.join("libstrongroom_pkcs11.so").display().to_string(), USER_PIN);
         match side {
             Side::Raw => {}
             Side::Strongroom => {
@@ -151,8 +234,12 @@ impl Field {
             }
             Side::Local => {
                 command
-                    .env("STRONGROOM_DIR", self.local.dir())
+                    .env("STRONGROOM_DIR", self.scratch.file("local"))
                     .env("STRONGROOM_PERSONALITY", "token");
+            }
+            Side::DropIn => {
+                command.env("SOFTHSM2_CONF", self.scratch.file("drop-in.conf"));
+                module = self.programs.join(MODULE_NAME).display().to_string();
             }
             Side::SoftHsm => {
                 command.env("SOFTHSM2_CONF", self.scratch.file("softhsm2.conf"));
@@ -168,6 +255,24 @@ impl Field {
             }
         }
         (command, module, pin.to_owned())
+    }
+}
+
+impl Drop for Field {
+    fn drop(&mut self) {
+        while let Some(process) = hsm_process(self.scratch.path()) {
+            stop(process);
+        }
+    }
+}
+
+fn output_of(command: &mut Command) -> Result<Vec<u8>, String> {
+    let output =
+        command.output().map_err(|e| format!("{}: {e}", command.get_program().display()))?;
+    if output.status.success() {
+        Ok(output.stdout)
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 

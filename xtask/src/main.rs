@@ -45,6 +45,8 @@ cargo xtask COMMAND
   verify             format, lints, dependencies, docs, tidiness; writes nothing outside target/
   fix                fix the findings of verify that a tool can fix
   bench [NAME]       ratios against the raw library and peers of the same run; writes JSON
+  bench --against VERSION [--rounds N] [NAME]
+                     ratios against a release, in paired rounds; fails if a row is slower
   bench console      the console's answer times with 28 HSMs and 1,000 backups
   bench lambda       the layer's first signature after a start and after a pause; needs root
   fuzz [--seconds N] [--blind] [TARGET…]

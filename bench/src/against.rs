@@ -1,0 +1,293 @@
+//! `--against VERSION`: today's programs beside those of releases, in paired rounds.
+//!
+//! Each version runs its own module, HSMs and gateways. The rounds are short and change their order, so that a machine
+//! that slows down slows all versions.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use strongroom_tests::{Scratch, program, release};
+
+use crate::kmip::RoundProcess;
+use crate::kms::{self, Endpoint};
+use crate::paired::PairedRatio;
+use crate::report::{ROWS, TOKENS, machine, median};
+use crate::sides::{Field, Side};
+use crate::{Work, kmip, network, programs};
+
+/// No row may be slower than this part of a release.
+const RATIO_MIN: f64 = 0.97;
+const ROUNDS_DEFAULT: usize = 21;
+/// A row that seems slower gets further series of rounds. All rounds count.
+const SERIES_MAX: usize = 5;
+const ROUND_MS: u64 = 80;
+/// For work that starts programs or waits for a disk.
+const LONG_ROUND_MS: u64 = 200;
+const KNOT_NAMES: u32 = 1000;
+const KMIP_CALLS: &str = "200";
+const USAGE: &str =
+    "usage: cargo xtask bench --against VERSION|FOLDER [--against …] [--rounds N] [NAME…]";
+
+/// Measures one round, and returns the rate.
+type RoundRunner<'a> = Box<dyn FnMut() -> Result<f64, String> + 'a>;
+
+/// One version's programs.
+struct ProgramVersion {
+    name: String,
+    folder: PathBuf,
+}
+
+/// The options of one run, and its results so far.
+struct ReleaseComparison {
+    /// Today's first.
+    versions: Vec<ProgramVersion>,
+    rounds: usize,
+    names: Vec<String>,
+    rows: Vec<Value>,
+    slower: Vec<String>,
+}
+
+/// Fails if a row's whole interval is below [`RATIO_MIN`].
+pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
+    let unpacked = Scratch::new("bench-releases");
+    let mut comparison = ReleaseComparison::parse(arguments, &unpacked)?;
+    println!("{}", machine());
+    println!(
+        "today's rate, and its ratio to each release: median of at least {} rounds [95 % interval]",
+        comparison.rounds
+    );
+    comparison.one_hsm()?;
+    comparison.three_hsms()?;
+    comparison.gateways()?;
+    comparison.network()?;
+    if comparison.rows.is_empty() {
+        return Err(
+            "no row has such a name: try p-256, aes-gcm, programs, cluster, kms, kmip or network"
+                .into(),
+        );
+    }
+    let path = release().join("bench-against.json");
+    let all = json!({ "machine": machine(), "rows": comparison.rows });
+    std::fs::write(&path, format!("{all:#}\n")).map_err(|e| format!("{}: {e}", path.display()))?;
+    println!("\nevery round: {}", path.display());
+    match &comparison.slower[..] {
+        [] => Ok(()),
+        slower => Err(format!("below {RATIO_MIN}: {}", slower.join("; "))),
+    }
+}
+
+impl ProgramVersion {
+    /// A folder of programs, or a release in `../shared/released`.
+    fn find(name: &str, unpacked: &Scratch) -> Result<Self, String> {
+        let archive = Path::new("../shared/released").join(name).join("bin.tar.xz");
+        let folder = if Path::new(name).join("strongroom").is_file() {
+            std::path::absolute(name).map_err(|e| e.to_string())?
+        } else if archive.is_file() && !name.contains('/') {
+            std::fs::create_dir_all(unpacked.file(name)).map_err(|e| e.to_string())?;
+            program("tar").arg("-C").arg(unpacked.file(name)).arg("-xJf").arg(archive).ok();
+            unpacked.file(name).join("bin")
+        } else {
+            return Err(format!(
+                "--against {name}: name a version in ../shared/released, or a folder that has `strongroom` and its modules"
+            ));
+        };
+        Ok(Self { name: name.to_owned(), folder })
+    }
+}
+
+impl ReleaseComparison {
+    fn parse(arguments: &[String], unpacked: &Scratch) -> Result<Self, String> {
+        let mut versions = vec![ProgramVersion { name: "today".into(), folder: release() }];
+        let (mut rounds, mut names, mut arguments) = (ROUNDS_DEFAULT, Vec::new(), arguments.iter());
+        while let Some(argument) = arguments.next() {
+            match argument.as_str() {
+                "--against" => {
+                    versions.push(ProgramVersion::find(arguments.next().ok_or(USAGE)?, unpacked)?)
+                }
+                "--rounds" => {
+                    let number = arguments.next().and_then(|it| it.parse().ok());
+                    rounds = number
+                        .filter(|it| (6..=200).contains(it))
+                        .ok_or("--rounds takes 6 to 200")?;
+                }
+                option if option.starts_with('-') => return Err(USAGE.into()),
+                name => names.push(name.to_owned()),
+            }
+        }
+        Ok(Self { versions, rounds, names, rows: Vec::new(), slower: Vec::new() })
+    }
+
+    fn is_wanted(&self, row: &str) -> bool {
+        self.names.is_empty() || self.names.iter().any(|name| row.contains(name))
+    }
+
+    fn fields(&self, hsms: usize) -> Result<Vec<Field>, String> {
+        self.versions.iter().map(|version| Field::of(&version.folder, hsms)).collect()
+    }
+
+    fn one_hsm(&mut self) -> Result<(), String> {
+        let fields = self.fields(1)?;
+        let is_own = |side: &Side| fields[0].has_own(*side);
+        // Before the rows that fill the tokens with keys.
+        for side in TOKENS.into_iter().filter(is_own) {
+            let field = |at: usize| Some(&fields[at]).filter(|field| field.has_own(side));
+            self.row(&format!("short programs, 8, {}", side.name()), |at| {
+                let Some(field) = field(at) else { return Ok(None) };
+                programs::generate_key(field, side)?;
+                Ok(Some(Box::new(move || {
+                    programs::storm(field, side, Duration::from_millis(LONG_ROUND_MS))
+                })))
+            })?;
+            self.row(&format!("knot, 1, {}", side.name()), |at| {
+                let Some(field) = field(at) else { return Ok(None) };
+                Ok(Some(Box::new(move || programs::knot(field, side, 1, KNOT_NAMES))))
+            })?;
+        }
+        for &(work, threads, sides) in ROWS {
+            for side in sides.iter().copied().filter(is_own) {
+                let name = format!("{}, {threads}, {}", work.name(), side.name());
+                self.row(&name, |at| module_runner(&fields[at], side, work, threads))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn three_hsms(&mut self) -> Result<(), String> {
+        let rows = [Work::Rsa2048, Work::P256, Work::DurableKey]
+            .map(|work| (format!("{}, 16, cluster of 3", work.name()), work));
+        if rows.iter().any(|(name, _)| self.is_wanted(name)) {
+            let fields = self.fields(3)?;
+            for (name, work) in rows {
+                self.row(&name, |at| module_runner(&fields[at], Side::Strongroom, work, 16))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn gateways(&mut self) -> Result<(), String> {
+        const KMIP_ROW: &str = "kmip Get, 1";
+        let names = kms::ROWS.map(|(operation, threads)| format!("kms {operation}, {threads}"));
+        if !names.iter().any(|name| self.is_wanted(name)) && !self.is_wanted(KMIP_ROW) {
+            return Ok(());
+        }
+        let folders: Vec<_> = self.versions.iter().map(|version| version.folder.clone()).collect();
+        let mut regions: Vec<_> = folders.iter().map(|folder| kms::region_of(folder, 3)).collect();
+        for (name, (operation, threads)) in names.iter().zip(kms::ROWS) {
+            self.row(name, |at| {
+                let region = &regions[at];
+                if !region.environment.contains_key("AWS_ENDPOINT_URL_KMS") {
+                    return Ok(None);
+                }
+                let (gateway, time) =
+                    (Endpoint::of(|name| region.variable(name)), Duration::from_millis(ROUND_MS));
+                Ok(Some(Box::new(move || rate(&gateway.measure(operation, threads, time)?))))
+            })?;
+        }
+        self.row(KMIP_ROW, |at| {
+            let region = &mut regions[at];
+            if !kmip::start_gateway(region, &folders[at]) {
+                return Ok(None);
+            }
+            let script = kmip::script("bench_rounds.py", &folders[at], &region.environment);
+            let mut child = RoundProcess::start(
+                script.arg(KMIP_CALLS).dir(region.scratch.path()).into_command(),
+            )?;
+            Ok(Some(Box::new(move || rate(&child.round()?))))
+        })
+    }
+
+    /// Round trips are counted, so they need no pairs.
+    fn network(&mut self) -> Result<(), String> {
+        if self.is_wanted("network") {
+            for ProgramVersion { name, folder } in &self.versions {
+                println!("\n{name}:");
+                self.rows.push(
+                    json!({ "row": "network", "version": name, "steps": network::run(folder)? }),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// `prepare` gets an index of `versions`, and returns `None` if that version lacks the feature.
+    fn row<'a>(
+        &mut self,
+        name: &str,
+        prepare: impl FnMut(usize) -> Result<Option<RoundRunner<'a>>, String>,
+    ) -> Result<(), String> {
+        if !self.is_wanted(name) {
+            return Ok(());
+        }
+        let mut rates = vec![Vec::new(); self.versions.len()];
+        let mut runners = (0..rates.len()).map(prepare).collect::<Result<Vec<_>, _>>()?;
+        if runners[0].is_none() {
+            return Err(format!("{name}: today's programs refuse it"));
+        }
+        for _ in 0..SERIES_MAX {
+            run_series(&mut runners, self.rounds, &mut rates)?;
+            let mut releases = rates[1..].iter().filter(|theirs| !theirs.is_empty());
+            if releases.all(|theirs| PairedRatio::of(&rates[0], theirs).median >= RATIO_MIN) {
+                break;
+            }
+        }
+        print!("{name:<46}{:>8.0}/s{:>5} rounds", median(&rates[0]), rates[0].len());
+        for (version, theirs) in self.versions.iter().zip(&rates).skip(1) {
+            if theirs.is_empty() {
+                print!("   {}: lacks it         ", version.name);
+                continue;
+            }
+            let PairedRatio { median, low, high } = PairedRatio::of(&rates[0], theirs);
+            print!("   {}: {median:.2} [{low:.2}, {high:.2}]", version.name);
+            if high < RATIO_MIN {
+                print!(" SLOWER");
+                self.slower.push(format!("{name}, against {}", version.name));
+            } else if median < RATIO_MIN {
+                print!(" unclear: add --rounds");
+            }
+            self.rows.push(json!({
+                "row": name, "version": version.name, "ratio": median, "interval": [low, high],
+                "today": rates[0], "release": theirs,
+            }));
+        }
+        println!();
+        Ok(())
+    }
+}
+
+fn run_series(
+    runners: &mut [Option<RoundRunner<'_>>],
+    rounds: usize,
+    rates: &mut [Vec<f64>],
+) -> Result<(), String> {
+    let count = runners.len();
+    for at in (0..rounds).flat_map(|round| round..round + count).map(|turn| turn % count) {
+        rates[at].extend(runners[at].as_mut().map(|run| run()).transpose()?);
+    }
+    Ok(())
+}
+
+fn module_runner(
+    field: &Field,
+    side: Side,
+    work: Work,
+    threads: usize,
+) -> Result<Option<RoundRunner<'_>>, String> {
+    if !field.has_own(side) {
+        return Ok(None);
+    }
+    let ms = if work == Work::DurableKey { LONG_ROUND_MS } else { ROUND_MS };
+    match field.round(side, work, threads, ms) {
+        Ok(_) => Ok(Some(Box::new(move || rate(&field.round(side, work, threads, ms)?)))),
+        // The first releases lack these.
+        Err(error) if matches!(work, Work::Batch | Work::Schnorr | Work::DeriveAndSign) => {
+            println!("({error})");
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn rate(round: &Value) -> Result<f64, String> {
+    round["operations_per_second"].as_f64().ok_or_else(|| format!("no rate in {round}"))
+}
