@@ -43,8 +43,8 @@ pub(crate) const SLICE: Duration = crate::load_balancer::OVERDUE;
 const LONG_IDLE: Duration = Duration::from_secs(2);
 /// After a longer pause the HSM sleeps, and the kernel may wake it on the core where the caller would spin.
 const SPIN_PAUSE_MAX: Duration = Duration::from_micros(50);
-/// A client spins only from this request on. A short program would lose more by learning whether it pays than it gains.
-const SPIN_FROM_SEQUENCE: u64 = 256;
+/// A program that logs in and uses a key once needs fewer requests.
+const START_UP_REQUESTS: u64 = 16;
 
 /// Why a request got no final answer.
 #[derive(Clone, Debug)]
@@ -354,7 +354,7 @@ impl Connection {
         // No other thread has begun a request since this one's last, and none waits for this HSM.
         let alone = request.sequence == self.last_sequence + 1 && self.target.load.under_way() == 1;
         let spins = alone
-            && request.sequence >= SPIN_FROM_SEQUENCE
+            && !is_start_up(request)
             && begun - self.last_used < SPIN_PAUSE_MAX
             && self.spin.pays(begun);
         self.last_sequence = request.sequence;
@@ -494,6 +494,12 @@ pub(crate) enum PingResult {
     Silence,
     /// The other socket became ready first. The pong is still due, so this connection is now unusable.
     OtherReady,
+}
+
+/// Whether a program is probably still starting. Spinning would then cost more processor time than it saves.
+fn is_start_up(request: &Request) -> bool {
+    request.sequence <= START_UP_REQUESTS
+        || matches!(request.operation, Some(Operation::DescribeTokens(_)))
 }
 
 fn too_long(error: &FrameError, limit: usize) -> Error {
