@@ -39,9 +39,14 @@ impl SpinBudget {
         self.rests_until.is_none_or(|until| now >= until)
     }
 
-    /// Loops until `ready`, or until it is time to sleep.
-    pub fn wait(begun: Instant, ready: impl Fn() -> bool) {
-        while !ready() && begun.elapsed() < SPIN_MAX {
+    /// Repeats a read that does not block, until it has a result or it is time to sleep. Polling first would put a
+    /// second system call between the message and its handling.
+    pub fn wait<T>(begun: Instant, mut read: impl FnMut() -> Option<T>) -> Option<T> {
+        loop {
+            let result = read();
+            if result.is_some() || begun.elapsed() >= SPIN_MAX {
+                return result;
+            }
             std::hint::spin_loop();
         }
     }

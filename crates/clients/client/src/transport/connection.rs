@@ -27,7 +27,7 @@ use zeroize::Zeroizing;
 
 use super::{
     batch::ShortUses,
-    socket::{IoDirection, Socket},
+    socket::{IoDirection, ReadMode, Socket},
     stream::{Stream, TlsSettings, handshake},
     target::HsmTarget,
 };
@@ -364,7 +364,10 @@ impl Connection {
         self.send(wait)?;
         drop(data);
         if spins {
-            SpinBudget::wait(begun, || self.socket().is_readable());
+            let read = || {
+                Some(self.read_with(ReadMode::NonBlocking)).filter(|it| !matches!(it, Ok(false)))
+            };
+            SpinBudget::wait(begun, read).transpose()?;
         }
         let reply = self.receive(request.sequence, wait)?;
         self.last_used = Instant::now();
@@ -415,7 +418,11 @@ impl Connection {
 
     /// Reads from the socket once. `false`: nothing came for a [`SLICE`].
     pub(crate) fn read(&mut self) -> Result<bool, RequestFailure> {
-        match self.stream.read(&mut self.incoming) {
+        self.read_with(ReadMode::Blocking)
+    }
+
+    fn read_with(&mut self, mode: ReadMode) -> Result<bool, RequestFailure> {
+        match self.stream.read(&mut self.incoming, mode) {
             Ok(true) => Ok(true),
             Ok(false) => Err(broken("the HSM closed the connection")),
             Err(e) if e.kind() == ErrorKind::TimedOut => Ok(false),

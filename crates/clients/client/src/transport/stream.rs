@@ -24,7 +24,7 @@ use strongroom_wire::{
 
 use super::{
     connection::{RequestFailure, SLICE, broken, unsent},
-    socket::{IoDirection, Socket},
+    socket::{IoDirection, ReadMode, Socket, SocketReader},
 };
 use crate::{
     Error,
@@ -172,8 +172,8 @@ impl TlsStream {
         self.tls.export_keying_material([0; 32], CHANNEL_BINDING_LABEL, None).map_err(unsent)
     }
 
-    fn read(&mut self, into: &mut ReadBuffer) -> io::Result<bool> {
-        let mut ciphertext = self.ciphertext.read_from(&mut self.socket)?;
+    fn read(&mut self, into: &mut ReadBuffer, mode: ReadMode) -> io::Result<bool> {
+        let mut ciphertext = self.ciphertext.read_from(SocketReader(&mut self.socket, mode))?;
         if ciphertext.is_empty() {
             return Ok(false);
         }
@@ -263,10 +263,10 @@ impl Stream {
     }
 
     /// Reads from the socket once, and appends the plaintext, which may be none. `false`: the HSM has closed.
-    pub(crate) fn read(&mut self, into: &mut ReadBuffer) -> io::Result<bool> {
+    pub(crate) fn read(&mut self, into: &mut ReadBuffer, mode: ReadMode) -> io::Result<bool> {
         match self {
-            Self::Tls(stream) => stream.read(into),
-            Self::Unix(socket) => Ok(into.read_from(socket)? > 0),
+            Self::Tls(stream) => stream.read(into, mode),
+            Self::Unix(socket) => Ok(into.read_from(SocketReader(socket, mode))? > 0),
         }
     }
 

@@ -5,11 +5,14 @@
 
 use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::net::{RecvFlags, recv};
 use rustls::ServerConnection;
 use strongroom_wire::CHANNEL_BINDING_LABEL;
 use strongroom_wire::read_buffer::{CiphertextBuffer, ReadBuffer};
@@ -47,22 +50,9 @@ impl Socket {
         }
     }
 
-    /// Whether a read would return at once.
-    pub(crate) fn is_readable(&self) -> bool {
-        self.poll_now(PollFlags::IN) != Ok(0)
-    }
-
     /// Whether the peer has closed both directions.
     pub(crate) fn has_hung_up(&self) -> bool {
-        self.poll_now(PollFlags::HUP) == Ok(1)
-    }
-
-    fn poll_now(&self, events: PollFlags) -> rustix::io::Result<usize> {
-        let polled = match self {
-            Self::Tcp(stream) => PollFd::new(stream, events),
-            Self::Unix(stream) => PollFd::new(stream, events),
-        };
-        poll(&mut [polled], Some(&Timespec::default()))
+        poll(&mut [PollFd::new(self, PollFlags::HUP)], Some(&Timespec::default())) == Ok(1)
     }
 
     /// Ends reading: a thread that waits for a request sees the end, one that works can still
@@ -75,21 +65,24 @@ impl Socket {
     }
 }
 
-impl Read for &Socket {
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Self::Tcp(stream) => stream.as_fd(),
+            Self::Unix(stream) => stream.as_fd(),
+        }
+    }
+}
+
+/// Reads a socket with these flags.
+struct SocketReader<'a>(&'a Socket, RecvFlags);
+
+impl Read for SocketReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let result = match self {
-                Socket::Tcp(stream) => (&mut &*stream).read(buffer),
-                Socket::Unix(stream) => (&mut &*stream).read(buffer),
-            };
-            match result {
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                // The system reports a read time-out this way.
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(io::ErrorKind::TimedOut.into());
-                }
-                other => return other,
-            }
+        match retry_on_intr(|| recv(self.0, &mut *buffer, self.1)) {
+            // The system reports a read time-out this way.
+            Err(Errno::AGAIN) => Err(io::ErrorKind::TimedOut.into()),
+            result => Ok(result?.1),
         }
     }
 }
@@ -103,6 +96,10 @@ impl Write for &Socket {
     }
 
     fn write_vectored(&mut self, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+        // `send` is cheaper than `writev`.
+        if let [only] = bytes {
+            return self.write(only);
+        }
         match self {
             Socket::Tcp(stream) => (&mut &*stream).write_vectored(bytes),
             Socket::Unix(stream) => (&mut &*stream).write_vectored(bytes),
@@ -116,11 +113,20 @@ impl Write for &Socket {
 
 /// Plaintext over a connection.
 pub(crate) trait Link {
-    fn socket(&self) -> &Socket;
-
     /// Waits for something to come, until `deadline` if there is one, and appends its plaintext, which may be none.
     /// `false`: the peer has closed.
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool>;
+
+    /// As [`Link::receive`], with these flags and the socket's present timeout.
+    fn read(&mut self, into: &mut ReadBuffer, flags: RecvFlags) -> io::Result<bool>;
+
+    /// As [`Link::receive`], without waiting. `None` if nothing has come.
+    fn try_receive(&mut self, into: &mut ReadBuffer) -> Option<io::Result<bool>> {
+        match self.read(into, RecvFlags::DONTWAIT) {
+            Err(e) if e.kind() == io::ErrorKind::TimedOut => None,
+            result => Some(result),
+        }
+    }
 
     /// Sends all of `slices`.
     fn send(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()>;
@@ -189,13 +195,13 @@ impl TlsLink {
 }
 
 impl Link for TlsLink {
-    fn socket(&self) -> &Socket {
-        &self.socket
-    }
-
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
         set_deadline(&self.socket, deadline, &mut self.timed)?;
-        let mut ciphertext = self.ciphertext.read_from(&*self.socket)?;
+        self.read(into, RecvFlags::empty())
+    }
+
+    fn read(&mut self, into: &mut ReadBuffer, flags: RecvFlags) -> io::Result<bool> {
+        let mut ciphertext = self.ciphertext.read_from(SocketReader(&self.socket, flags))?;
         let mut open = !ciphertext.is_empty();
         while !ciphertext.is_empty() {
             self.tls.read_tls(&mut ciphertext)?;
@@ -249,13 +255,13 @@ impl UnixLink {
 }
 
 impl Link for UnixLink {
-    fn socket(&self) -> &Socket {
-        &self.socket
-    }
-
     fn receive(&mut self, into: &mut ReadBuffer, deadline: Option<Instant>) -> io::Result<bool> {
         set_deadline(&self.socket, deadline, &mut self.timed)?;
-        Ok(into.read_from(&*self.socket)? > 0)
+        self.read(into, RecvFlags::empty())
+    }
+
+    fn read(&mut self, into: &mut ReadBuffer, flags: RecvFlags) -> io::Result<bool> {
+        Ok(into.read_from(SocketReader(&self.socket, flags))? > 0)
     }
 
     fn send(&mut self, slices: &mut [IoSlice<'_>]) -> io::Result<()> {

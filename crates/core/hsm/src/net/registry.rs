@@ -128,13 +128,12 @@ mod tests {
 
     #[test]
     fn stopping_wakes_a_waiting_reader_and_takes_nobody_new() {
-        use std::io::Read;
         let connections = ConnectionRegistry::new();
         let (ours, _theirs) = socket();
         let guard = connections.enter(&ours, 1).unwrap();
         let reader = std::thread::spawn(move || {
             let _guard = guard;
-            (&mut &*ours).read(&mut [0; 1]).unwrap()
+            rustix::io::read(&*ours, &mut [0; 1]).unwrap()
         });
         assert!(connections.stop(Duration::from_secs(60)));
         assert_eq!(reader.join().unwrap(), 0);

@@ -159,7 +159,11 @@ fn run<S: RequestHandler>(
         if pace == Pace::Spinning && deadline.is_none() && received.is_empty() {
             let begun = Instant::now();
             if spin.pays(begun) {
-                SpinBudget::wait(begun, || link.socket().is_readable());
+                let is_open = SpinBudget::wait(begun, || link.try_receive(&mut received));
+                if is_open.transpose()? == Some(false) {
+                    return Err(CloseReason::Closed);
+                }
+                service.after_read();
                 spin.book(begun, Instant::now());
             }
         }

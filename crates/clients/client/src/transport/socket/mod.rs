@@ -3,7 +3,7 @@
 //! `unix` and `windows` hold the platform code: reading, writing and TCP options.
 
 use std::{
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, Read},
     net::{SocketAddr, TcpStream, ToSocketAddrs},
     time::{Duration, Instant},
 };
@@ -34,6 +34,27 @@ const KEEPALIVE_PROBES: u32 = 3;
 pub(crate) enum IoDirection {
     Read,
     Write,
+}
+
+/// What a read does if nothing has come.
+#[derive(Clone, Copy)]
+pub(crate) enum ReadMode {
+    /// It waits for the socket's timeout.
+    Blocking,
+    /// It times out at once.
+    NonBlocking,
+}
+
+/// Reads a socket in one mode.
+pub(crate) struct SocketReader<'a>(pub(crate) &'a mut Socket, pub(crate) ReadMode);
+
+impl Read for SocketReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.1 {
+            ReadMode::Blocking => self.0.read(buffer),
+            ReadMode::NonBlocking => self.0.read_now(buffer),
+        }
+    }
 }
 
 /// A connected stream socket, closed on exec and when dropped; nothing else happens then.

@@ -54,6 +54,15 @@ impl Socket {
         Ok(Self(socket))
     }
 
+    pub(super) fn read_now(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.receive(buffer, RecvFlags::DONTWAIT)
+    }
+
+    fn receive(&self, buffer: &mut [u8], flags: RecvFlags) -> io::Result<usize> {
+        let received = retry_on_intr(|| recv(&self.0, &mut *buffer, flags));
+        received.map(|(_, bytes)| bytes).map_err(timed_out)
+    }
+
     /// Reads and writes fail with [`ErrorKind::TimedOut`] after this time without progress.
     pub(crate) fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
         sockopt::set_socket_timeout(&self.0, Timeout::Recv, Some(timeout))?;
@@ -70,8 +79,7 @@ impl AsFd for Socket {
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let received = retry_on_intr(|| recv(&self.0, &mut *buffer, RecvFlags::empty()));
-        received.map(|(_, bytes)| bytes).map_err(timed_out)
+        self.receive(buffer, RecvFlags::empty())
     }
 }
 

@@ -48,6 +48,10 @@ impl Socket {
         Ok(())
     }
 
+    pub(super) fn read_now(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.is_readable() { self.read(buffer) } else { Err(ErrorKind::TimedOut.into()) }
+    }
+
     /// Repeats a call until it is done, or nothing has moved for the time limit.
     fn with_retries(
         &self,
