@@ -67,7 +67,7 @@ impl BlockingPool {
     }
 }
 
-fn on_this_thread<F: Future<Output = ()>>(
+fn on_this_thread<F: Future<Output = ()> + Send + 'static>(
     stream: TcpStream,
     serve: impl FnOnce(TcpStream) -> F,
     mut stop: watch::Receiver<bool>,
@@ -76,9 +76,10 @@ fn on_this_thread<F: Future<Output = ()>>(
     // The default has room for 1,024 events, and this runtime has one socket.
     let runtime = Builder::new_current_thread().enable_all().max_io_events_per_tick(4).build()?;
     runtime.block_on(async {
-        let mut served = std::pin::pin!(OWN_THREAD.scope((), serve(stream.try_into()?)));
+        // hyper wakes itself for each request. That costs a system call in `block_on`, and none in a task.
+        let mut served = tokio::spawn(OWN_THREAD.scope((), serve(stream.try_into()?)));
         tokio::select! {
-            () = &mut served => {}
+            _ = &mut served => {}
             // The process waits for this thread, so a slow caller must not keep it.
             () = stopped(&mut stop) => drop(timeout(SHUTDOWN_TIMEOUT, served).await),
         }
