@@ -1,5 +1,6 @@
 """Slots, configuration, `softhsm2-util`, and tokens that SoftHSM2 itself wrote."""
 
+import ctypes
 import os
 import re
 import sqlite3
@@ -196,12 +197,19 @@ def many_tokens_are_listed_without_a_connection_each():
         slots = {module.getTokenInfo(slot).label.strip(): slot for slot in module.getSlotList()}
         assert "".join(sorted(slots)) == "abcefghijkl", slots
         assert all("CKM_ECDSA" in module.getMechanismList(slot) for slot in slots.values())
-        # The free slot's, and 8 that were connected in advance, for a program that gives up its rights.
-        assert len(os.listdir("/proc/self/fd")) - descriptors < len(slots)
-        user = os.geteuid()
+        # The free slot's, and the connector for a program that gives up its rights.
+        assert len(os.listdir("/proc/self/fd")) - descriptors == 2
+        user, random = os.geteuid(), ctypes.CDLL(str(MODULE)).C_GenerateRandom
         os.seteuid(user or 65534)
         try:
             assert len(log_in(module, "a").findObjects([(p11.CKA_CLASS, p11.CKO_PRIVATE_KEY)])) == 1
+            for label in "bcfghijkl":
+                log_in(module, label)
+            # Each thread needs a connection of its own. Unlike PyKCS11, ctypes lets them call at once.
+            sessions = [ctypes.c_ulong(module.openSession(slots["l"]).session.value()) for _ in range(4)]
+            with ThreadPoolExecutor(len(sessions)) as threads:
+                codes = threads.map(lambda session: random(session, ctypes.create_string_buffer(32), ctypes.c_ulong(32)), sessions * 50)
+                assert set(codes) == {p11.CKR_OK}
         finally:
             os.seteuid(user)
         sh("$UTIL --delete-token --token e")

@@ -3,16 +3,14 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::OnceLock;
 
 use strongroom_files::hex;
 use strongroom_files::softhsm2::{SoftHsm2Settings, TokenListing};
 use strongroom_wire::message::{ClusterPhase, DescribeTokens, Personality, TokenInfoReply};
 
 use crate::config::{ConnectTarget, Environment};
-use crate::lock::{lock, try_lock};
 use crate::pkcs11::CKR_DEVICE_REMOVED;
-use crate::transport::socket::Socket;
 use crate::{Call as _, Client, ClientOptions, Config, Error, system};
 
 /// The file name of the PKCS#11 module that selects this personality.
@@ -28,8 +26,7 @@ const SYSTEM_CONFIGURATIONS: [&str; 3] =
 /// SoftHSM2's default for `directories.tokendir`.
 const SYSTEM_TOKEN_DIR: &str = "/var/lib/softhsm/tokens";
 
-/// This many connections are made at once, so a program may give up its rights before it opens its sessions. With more
-/// tokens, they wait for the first ones that it uses.
+/// With more tokens than this, each connects at its first use.
 const EAGER_TOKENS_MAX: usize = 8;
 /// The names in one request, which keeps it and its reply within a frame.
 const DESCRIBED_TOKENS_MAX: usize = 1024;
@@ -51,8 +48,6 @@ pub struct TokenSlot {
     directory: TokenDirectory,
     /// A client of the same directory's process, which can describe this token.
     directory_client: Client,
-    /// Shared by all slots that have not connected.
-    spare_sockets: Arc<Mutex<Vec<Socket>>>,
     client: OnceLock<Client>,
 }
 
@@ -71,8 +66,7 @@ impl TokenSlot {
         if let Some(client) = self.connected() {
             return Ok(client);
         }
-        let socket = lock(&self.spare_sockets).pop();
-        let client = self.directory.connect(&self.name, socket)?;
+        let client = self.directory.connect(&self.name, Some(&self.directory_client))?;
         let info = client.info();
         if info.phase != ClusterPhase::Active || slot_of_serial_number(&info.hsm_id) != self.id {
             let message = format!(
@@ -87,9 +81,6 @@ impl TokenSlot {
     /// As [`Client::forget`]. The directory's client is the first free slot's, which forgets it.
     pub fn forget(&self) {
         self.connected().cloned().into_iter().for_each(Client::forget);
-        if let Some(mut sockets) = try_lock(&self.spare_sockets) {
-            sockets.clear();
-        }
     }
 
     /// A client for questions whose answer is the same for all tokens.
@@ -178,14 +169,14 @@ impl TokenDirectory {
         let listing = TokenListing::read(&self.path).map_err(|e| Error::in_file(&self.path, e))?;
         let (mut slots, mut problems) = (Vec::<TokenSlot>::new(), Vec::new());
         let mut free = self.open_free_slot(&[])?;
-        let postponed = if listing.own.len() > EAGER_TOKENS_MAX { &listing.own[..] } else { &[] };
-        let spare = |_| free.directory_client.0.endpoint.spare_socket();
-        lock(&free.spare_sockets).extend(postponed.iter().take(EAGER_TOKENS_MAX).filter_map(spare));
+        let is_lazy = listing.own.len() > EAGER_TOKENS_MAX
+            && free.directory_client.0.endpoint.local().is_some_and(|local| local.open_connector());
+        let postponed = if is_lazy { &listing.own[..] } else { &[] };
         let mut described = describe(&free.directory_client, postponed);
         for name in &listing.own {
             let (serial_number, client) = match described.next().flatten() {
                 Some(token) => (token.serial_number, OnceLock::new()),
-                None => match self.connect(name, None) {
+                None => match self.connect(name, Some(&free.directory_client)) {
                     Ok(client) => (client.info().hsm_id, client.into()),
                     Err(error @ Error::Hsm { .. }) => {
                         problems.push(error.to_string());
@@ -206,7 +197,7 @@ impl TokenDirectory {
                     name: name.clone(),
                     directory: self.clone(),
                     directory_client: free.directory_client.clone(),
-                    spare_sockets: Arc::clone(&free.spare_sockets),
+
                     client,
                 }),
             }
@@ -250,12 +241,12 @@ impl TokenDirectory {
             name,
             directory: self.clone(),
             directory_client: client.clone(),
-            spare_sockets: Arc::default(),
+
             client: client.into(),
         })
     }
 
-    fn connect(&self, name: &str, socket: Option<Socket>) -> Result<Client, Error> {
+    fn connect(&self, name: &str, sibling: Option<&Client>) -> Result<Client, Error> {
         let mut config = Config::with_target(ConnectTarget::SoftHsm2Token {
             dir: self.path.clone(),
             name: name.to_owned(),
@@ -264,7 +255,7 @@ impl TokenDirectory {
         config.personality = Some(Personality::SoftHsm2);
         // A long RSA key or a safe prime takes minutes, and softhsm2.conf has no setting for this.
         config.answer_timeout = std::time::Duration::from_secs(60 * 60);
-        Client::open_on(config, self.options.clone(), socket)
+        Client::open_beside(config, self.options.clone(), sibling)
     }
 }
 

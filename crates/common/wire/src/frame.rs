@@ -6,6 +6,8 @@ use crate::wipe::Wiped;
 
 /// Bytes of a frame's header.
 pub const HEADER_BYTES: usize = 4;
+/// No frame begins with this byte. To a token directory's process, it begins a connection that passes sockets instead.
+pub const CONNECTOR_BYTE: u8 = 0xff;
 /// The capacity that a buffer keeps between frames, enough for a batch. A larger one shrinks again.
 pub const BYTES_KEPT: usize = 128 * 1024;
 

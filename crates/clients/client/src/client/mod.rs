@@ -51,7 +51,6 @@ use crate::{
     transport::{
         endpoint::{ConnectTimeout, Endpoint},
         pool::ConnectionPool,
-        socket::Socket,
         target::HsmTargets,
     },
 };
@@ -164,14 +163,14 @@ impl Client {
     /// [`Error::Config`], [`Error::Trust`], [`Error::Start`], or [`Error::Connection`] after two seconds (or the
     /// configured retry timeout, if that is less).
     pub fn open_with(config: Config, options: ClientOptions) -> Result<Self, Error> {
-        Self::open_on(config, options, None)
+        Self::open_beside(config, options, None)
     }
 
-    /// `socket` is from [`Endpoint::spare_socket`].
-    pub(crate) fn open_on(
+    /// `sibling` is the client of another token in the same directory.
+    pub(crate) fn open_beside(
         config: Config,
         options: ClientOptions,
-        socket: Option<Socket>,
+        sibling: Option<&Self>,
     ) -> Result<Self, Error> {
         let mut client_id = [0; 16];
         aws_lc_rs::rand::fill(&mut client_id).map_err(|_| {
@@ -182,7 +181,8 @@ impl Client {
         if tracing::event_enabled!(tracing::Level::WARN) {
             config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
-        let (endpoint, balancer) = Endpoint::new(&config, options.library_dir, socket)?;
+        let (endpoint, balancer) =
+            Endpoint::new(&config, options.library_dir, sibling.map(|it| &it.0.endpoint))?;
         let inner = ClientState {
             endpoint,
             balancer: Mutex::new(balancer),
@@ -273,6 +273,9 @@ impl Client {
     /// thread that holds it may not exist in the child. A connection that another of the parent's threads was using at
     /// the fork stays open, unused, until the child ends or executes another program.
     pub fn forget(self) {
+        if let Some(local) = self.0.endpoint.local() {
+            local.forget_connector();
+        }
         self.0.pool.forget();
         self.0.targets.forget();
         self.0.logins.forget();

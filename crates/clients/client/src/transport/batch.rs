@@ -7,7 +7,8 @@
 //!
 //! A batch never depends on a thread that is outside this library. So the last thread to wake up must wake a carrier
 //! before it leaves, which costs two context switches. It skips that if it will probably be back at once, and the
-//! neighbouring core has a batch under way: if it stays away, that batch's carrier does the waking.
+//! neighbouring core has a batch under way: if it stays away, that batch's carrier does the waking, or at the latest
+//! the timer of [`GATHER_MAX`].
 //!
 //! No connection is shared, and no reader needs a successor. If the carrier's connection fails, each thread gets that
 //! failure and retries its own request. The HSM hands back a request that would hold up the others.

@@ -2,7 +2,7 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,7 +11,6 @@ use strongroom_wire::{limits::HANDSHAKE_MS_MAX, message::HelloReply};
 use super::{
     connection::{ClientGreeting, Connection, RequestFailure, unsent},
     local::LocalHsm,
-    socket::Socket,
     stream::TlsSettings,
     target::HsmTarget,
 };
@@ -19,7 +18,6 @@ use crate::{
     Config, Error,
     config::{ConnectTarget, ServerAddress},
     load_balancer::LoadBalancer,
-    lock::lock,
     trust::TrustAnchor,
 };
 
@@ -62,16 +60,15 @@ impl ConnectTimeout {
 /// A client's destination.
 pub(crate) enum Endpoint {
     Cluster(TlsSettings),
-    /// With a socket for the first connection, if one was connected in advance.
-    Local(LocalHsm, Mutex<Option<Socket>>),
+    Local(LocalHsm),
 }
 
 impl Endpoint {
-    /// Also returns the configured HSMs.
+    /// Also returns the configured HSMs. `sibling` is that of another token in the same directory.
     pub(crate) fn new(
         config: &Config,
         library_dir: Option<PathBuf>,
-        socket: Option<Socket>,
+        sibling: Option<&Self>,
     ) -> Result<(Self, LoadBalancer), Error> {
         Ok(match &config.target {
             ConnectTarget::Cluster(cluster) => {
@@ -85,11 +82,14 @@ impl Endpoint {
             }
             ConnectTarget::Local { dir } => {
                 let local = LocalHsm::new(dir, config.personality, library_dir)?;
-                (Self::Local(local, socket.into()), LoadBalancer::local())
+                (Self::Local(local), LoadBalancer::local())
             }
             ConnectTarget::SoftHsm2Token { dir, name, umask } => {
-                let local = LocalHsm::for_softhsm2_token(dir, name, *umask, library_dir)?;
-                (Self::Local(local, socket.into()), LoadBalancer::local())
+                let local = match sibling.and_then(Self::local) {
+                    Some(other) => other.sibling(name),
+                    None => LocalHsm::for_softhsm2_token(dir, name, *umask, library_dir)?,
+                };
+                (Self::Local(local), LoadBalancer::local())
             }
         })
     }
@@ -99,10 +99,9 @@ impl Endpoint {
         matches!(self, Self::Cluster(_))
     }
 
-    /// A socket to the same local process, for a client that is opened later.
-    pub(crate) fn spare_socket(&self) -> Option<Socket> {
+    pub(crate) fn local(&self) -> Option<&LocalHsm> {
         match self {
-            Self::Local(local, _) => local.connect().ok(),
+            Self::Local(local) => Some(local),
             Self::Cluster(_) => None,
         }
     }
@@ -117,10 +116,8 @@ impl Endpoint {
         greeting: ClientGreeting<'_>,
     ) -> Result<(Connection, HelloReply), RequestFailure> {
         match (self, address) {
-            (Self::Local(local, first), _) => {
-                let first = lock(first).take();
-                let socket = first.map_or_else(|| local.connect(), Ok)?;
-                Connection::unix(target, socket, greeting, local.token(), deadlines.1)
+            (Self::Local(local), _) => {
+                Connection::unix(target, local.connect()?, greeting, local.token(), deadlines.1)
             }
             (Self::Cluster(tls), Some(address)) => {
                 Connection::tls(target, address, tls, greeting, deadlines).map_err(|failure| {

@@ -21,14 +21,14 @@ use std::{
     },
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
-    sync::Mutex,
+    sync::{Arc, Mutex},
     thread,
     time::{Duration, Instant},
 };
 
 use aws_lc_rs::digest;
 use rustix::process;
-use strongroom_wire::message::Personality;
+use strongroom_wire::{frame::CONNECTOR_BYTE, message::Personality};
 
 use super::{
     connection::{RequestFailure, unsent},
@@ -37,7 +37,7 @@ use super::{
 use crate::{
     Error,
     config::{has_local_hsm, personality_name},
-    lock::lock,
+    lock::{lock, try_lock},
     softhsm2::MODULE_NAME,
     system::is_setuid,
 };
@@ -73,10 +73,13 @@ pub(crate) struct LocalHsm {
 }
 
 /// One token of a SoftHSM2 token directory, and the options of the directory's process.
+#[derive(Clone)]
 struct DirectoryToken {
     name: String,
     socket_name: String,
     umask: u32,
+    /// Opens connections to the process even after the program has changed its user. Shared with the token's siblings.
+    connector: Arc<Mutex<Option<Socket>>>,
 }
 
 impl LocalHsm {
@@ -98,8 +101,42 @@ impl LocalHsm {
         library_dir: Option<PathBuf>,
     ) -> Result<Self, Error> {
         let socket_name = abstract_socket_name(dir, umask);
-        let token = Some(DirectoryToken { name: name.to_owned(), socket_name, umask });
+        let token = Some(DirectoryToken {
+            name: name.to_owned(),
+            socket_name,
+            umask,
+            connector: Arc::default(),
+        });
         Ok(Self { token, ..Self::new(dir, Some(Personality::SoftHsm2), library_dir)? })
+    }
+
+    /// Another token of the same process. The socket's name stays, although the program's rights may have changed.
+    pub(crate) fn sibling(&self, name: &str) -> Self {
+        Self {
+            dir: self.dir.clone(),
+            personality: self.personality,
+            token: self
+                .token
+                .clone()
+                .map(|token| DirectoryToken { name: name.to_owned(), ..token }),
+            library_dir: self.library_dir.clone(),
+            starting: Mutex::new(()),
+        }
+    }
+
+    /// Opens the connector (`docs/spec/softhsm2.md`), and returns whether that worked.
+    pub(crate) fn open_connector(&self) -> bool {
+        let (Some(token), Ok(mut socket)) = (&self.token, self.connect()) else { return false };
+        let is_open = socket.write_all(&[CONNECTOR_BYTE]).is_ok();
+        *lock(&token.connector) = is_open.then_some(socket);
+        is_open
+    }
+
+    /// For a forked child. It never waits for the lock, whose holder may not exist.
+    pub(crate) fn forget_connector(&self) {
+        if let Some(mut connector) = self.token.as_ref().and_then(|it| try_lock(&it.connector)) {
+            *connector = None;
+        }
     }
 
     /// The token for Hello; empty if the HSM has only one.
@@ -145,6 +182,12 @@ impl LocalHsm {
 
     /// `None` if no HSM listens.
     fn try_connect(&self) -> Result<Option<Socket>, RequestFailure> {
+        if let Some(token) = &self.token
+            && let Some(connector) = &*lock(&token.connector)
+            && let Ok(socket) = connector.pass_new_socket(CONNECTOR_BYTE)
+        {
+            return Ok(Some(socket));
+        }
         let addresses = match &self.token {
             Some(token) => vec![SocketAddr::from_abstract_name(&token.socket_name)],
             None => socket_paths(&self.dir).map(SocketAddr::from_pathname).collect(),

@@ -32,6 +32,18 @@ impl LocalHsm {
         Self::new(dir, None, library_dir)
     }
 
+    pub(crate) fn sibling(&self, _: &str) -> Self {
+        match *self {}
+    }
+
+    pub(crate) fn open_connector(&self) -> bool {
+        match *self {}
+    }
+
+    pub(crate) fn forget_connector(&self) {
+        match *self {}
+    }
+
     pub(crate) fn token(&self) -> &str {
         match *self {}
     }

@@ -21,12 +21,12 @@ use crate::certificates::client_chain::ClientAnchors;
 use crate::hsm::Hsm;
 use crate::net::link::{Socket, TlsLink, UnixLink};
 use crate::net::local_socket::{LocalSocket, accept_own_user};
-use crate::net::registry::{ConnectionGuard, ConnectionRegistry};
+use crate::net::registry::ConnectionRegistry;
 use crate::net::request_loop::{CloseReason, serve};
 use crate::os::stop::StopRequest;
 use crate::server::administration::AdminService;
 use crate::server::clients::ClientService;
-use crate::softhsm2::{TokenRegistry, TokenService};
+use crate::softhsm2::{TokenRegistry, TokenService, connector};
 
 /// Stack of a connection's thread. The deepest use is aws-lc's RSA-4096 and P-521 arithmetic, some
 /// 30 KiB; big buffers are on the heap.
@@ -197,45 +197,18 @@ impl Listener {
             Ok(accepted) => accepted,
             Err(e) => return retry_accept(&e),
         };
-        let (connections, max) = match self {
-            Self::Administration { .. } => (administrators, ADMINISTRATORS_MAX),
-            _ => (clients, CONNECTIONS_MAX),
-        };
-        let socket = Arc::new(socket);
-        match connections.enter(&socket, max) {
-            Some(guard) => self.spawn(socket, peer, guard),
-            None => tracing::warn!(
-                peer,
-                "refused a connection: the limit of {max} open connections is reached"
-            ),
-        }
-        true
-    }
-
-    fn spawn(&self, socket: Arc<Socket>, peer: String, guard: ConnectionGuard) {
-        let (name, context) = match self {
-            Self::Clients { hsm, .. } => ("client", ConnectionContext::Client(Arc::clone(hsm))),
-            Self::Local { hsm, .. } => ("client", ConnectionContext::Local(Arc::clone(hsm))),
+        let (context, connections) = match self {
+            Self::Clients { hsm, .. } => (ConnectionContext::Client(Arc::clone(hsm)), clients),
+            Self::Local { hsm, .. } => (ConnectionContext::Local(Arc::clone(hsm)), clients),
             Self::TokenDirectory { tokens, .. } => {
-                ("client", ConnectionContext::TokenDirectory(Arc::clone(tokens)))
+                (ConnectionContext::TokenDirectory(Arc::clone(tokens)), clients)
             }
             Self::Administration { port, .. } => {
-                ("administrator", ConnectionContext::Administrator(port.clone()))
+                (ConnectionContext::Administrator(port.clone()), administrators)
             }
         };
-        let spawned =
-            Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
-                let _guard = guard;
-                match context.run(socket, &peer) {
-                    Ok(CloseReason::Closed) => tracing::debug!(peer, "closed"),
-                    Ok(CloseReason::Bug) => tracing::error!(peer, "{}", CloseReason::Bug),
-                    Ok(ending) => tracing::info!(peer, "closed a connection: {ending}"),
-                    Err(e) => tracing::info!(peer, "refused a connection: {e}"),
-                }
-            });
-        if let Err(e) = spawned {
-            tracing::warn!("refused a connection: cannot start its thread: {e}");
-        }
+        context.spawn(socket, peer, connections);
+        true
     }
 }
 
@@ -279,11 +252,44 @@ enum ConnectionContext {
 }
 
 impl ConnectionContext {
+    /// Starts the connection's thread, unless there are too many.
+    fn spawn(self, socket: Socket, peer: String, connections: &Arc<ConnectionRegistry>) {
+        let (name, max) = match self {
+            Self::Administrator(_) => ("administrator", ADMINISTRATORS_MAX),
+            _ => ("client", CONNECTIONS_MAX),
+        };
+        let (socket, connections) = (Arc::new(socket), Arc::clone(connections));
+        let Some(guard) = connections.enter(&socket, max) else {
+            return tracing::warn!(
+                peer,
+                "refused a connection: the limit of {max} open connections is reached"
+            );
+        };
+        let spawned =
+            Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
+                let _guard = guard;
+                match self.run(socket, &peer, &connections) {
+                    Ok(CloseReason::Closed) => tracing::debug!(peer, "closed"),
+                    Ok(CloseReason::Bug) => tracing::error!(peer, "{}", CloseReason::Bug),
+                    Ok(ending) => tracing::info!(peer, "closed a connection: {ending}"),
+                    Err(e) => tracing::info!(peer, "refused a connection: {e}"),
+                }
+            });
+        if let Err(e) = spawned {
+            tracing::warn!("refused a connection: cannot start its thread: {e}");
+        }
+    }
+
     /// Serves one connection to its end.
     ///
     /// # Errors
     /// If the connection failed before its first request.
-    fn run(self, socket: Arc<Socket>, peer: &str) -> io::Result<CloseReason> {
+    fn run(
+        self,
+        socket: Arc<Socket>,
+        peer: &str,
+        connections: &Arc<ConnectionRegistry>,
+    ) -> io::Result<CloseReason> {
         let deadline = Instant::now() + Duration::from_millis(HANDSHAKE_MS_MAX);
         socket.prepare()?;
         let mut received = ReadBuffer::default();
@@ -305,10 +311,19 @@ impl ConnectionContext {
                 let mut service = ClientService::new(engine, local_channel(peer)?);
                 Ok(serve(&mut UnixLink::new(socket), &mut service, received, Some(deadline)))
             }
+            Self::TokenDirectory(tokens) if connector::is_connector(&socket)? => {
+                connector::receive_sockets(&socket, |passed| {
+                    Self::TokenDirectory(Arc::clone(&tokens)).spawn(
+                        passed,
+                        peer.to_owned(),
+                        connections,
+                    );
+                })?;
+                Ok(CloseReason::Closed)
+            }
             Self::TokenDirectory(tokens) => {
                 let mut service = TokenService::new(tokens, local_channel(peer)?);
-                // A module connects in advance, and names the token when its program first uses one.
-                Ok(serve(&mut UnixLink::new(socket), &mut service, received, None))
+                Ok(serve(&mut UnixLink::new(socket), &mut service, received, Some(deadline)))
             }
             Self::Administrator(AdminPort { hsm, tls, backup_keys }) => {
                 let mut link = TlsLink::accept(socket, tls, &mut received, deadline)?;

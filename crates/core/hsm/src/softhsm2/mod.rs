@@ -6,7 +6,9 @@
 //! - `replicator`: one token's state, kept equal to its file.
 //! - `tokens`: the engines of a directory.
 //! - `service`: one connection, which names its token in Hello.
+//! - `connector`: a connection that passes further ones.
 
+pub(crate) mod connector;
 mod replicator;
 mod service;
 mod tokens;

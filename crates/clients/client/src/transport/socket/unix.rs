@@ -6,6 +6,7 @@
 
 use std::{
     io::{self, ErrorKind, IoSlice, Read, Write},
+    mem::MaybeUninit,
     net::TcpStream,
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd},
@@ -17,7 +18,7 @@ use std::{
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use rustix::io::retry_on_intr;
 use rustix::net::{
-    RecvFlags, SendAncillaryBuffer, SendFlags, recv, sendmsg,
+    RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, recv, sendmsg,
     sockopt::{self, Timeout},
 };
 
@@ -41,6 +42,18 @@ impl Socket {
             ));
         }
         Ok(socket)
+    }
+
+    /// Makes a pair of sockets, passes one to the peer along with `byte`, and returns the other.
+    pub(crate) fn pass_new_socket(&self, byte: u8) -> io::Result<Self> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let passed = [theirs.as_fd()];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(&passed));
+        let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+        sendmsg(&self.0, &[IoSlice::new(&[byte])], &mut control, flags)?;
+        Ok(Self(ours.into()))
     }
 
     pub(super) fn tuned(stream: TcpStream) -> io::Result<Self> {
