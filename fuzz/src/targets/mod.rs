@@ -69,6 +69,7 @@ targets! {
     "store-row", 20_000: store::row, store::row_seeds;
     "audit-file", 10_000: audit::file, audit::file_seeds;
     "audit-uses", 20_000: audit::block, audit::block_seeds;
+    "store-token-summary", 5_000: store::token_summary, store::token_summary_seeds;
     "store-head", 20_000: store::head, store::head_seeds;
     "store-audit", 20_000: store::audit, store::audit_seeds;
     "store-log", 20_000: store::log_row, store::log_row_seeds;

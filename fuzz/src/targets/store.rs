@@ -266,3 +266,14 @@ pub(super) fn sealed_entry_seeds() -> Vec<Vec<u8>> {
         .map(|entry| sealer.seal(entry).expect("a sealed entry"))
         .to_vec()
 }
+
+/// The summary beside a `softhsm2` token, without its checksum.
+pub(super) fn token_summary(data: &[u8]) -> bool {
+    let Some(summary) = fuzzing::token_summary(data) else { return false };
+    assert_eq!(summary.label, data[..32]);
+    true
+}
+
+pub(super) fn token_summary_seeds() -> Vec<Vec<u8>> {
+    vec![format!("{:32}0123456789abcdef\x01", "label").into_bytes()]
+}

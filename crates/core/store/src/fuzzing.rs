@@ -12,9 +12,16 @@ use crate::audit::{ChainHead, Record, RecordKind};
 use crate::head::StoreHead;
 use crate::sealing::{BootInfo, BootRow, RowAddress, RowOpener, RowSealer};
 use crate::snapshot::stream::{SnapshotDecoder, SnapshotEncoder, SnapshotItem};
+use crate::token_summary::{TokenSummary, checksum};
 use crate::{
     CHUNK_BYTES_MAX, Error, LogRow, RootSecrets, SnapshotHeader, retained_snapshot, snapshot_inbox,
 };
+
+/// Decodes a token's summary that has this body and a right checksum.
+#[must_use]
+pub fn token_summary(body: &[u8]) -> Option<TokenSummary> {
+    TokenSummary::decode(&[body, &checksum(b"", body)].concat(), b"")
+}
 
 /// One start's rows.
 pub struct FuzzRows {

@@ -32,19 +32,25 @@ pub struct TokenSummary {
     pub has_user_pin: bool,
 }
 
+impl TokenSummary {
+    pub(crate) fn decode(bytes: &[u8], fingerprint: &[u8]) -> Option<Self> {
+        let (body, stored) = bytes.split_at_checked(BODY_BYTES)?;
+        let (label, rest) = body.split_at(LABEL_BYTES);
+        let (serial_number, pin) = rest.split_at(SERIAL_NUMBER_BYTES);
+        (stored == checksum(fingerprint, body)).then(|| Self {
+            label: label.to_vec(),
+            serial_number: String::from_utf8_lossy(serial_number).into_owned(),
+            has_user_pin: pin == [1],
+        })
+    }
+}
+
 impl TokenDatabase {
     /// The summary, if there is one for the database as it is now.
     pub fn summary(&mut self) -> Option<TokenSummary> {
         let mut bytes = [0; BODY_BYTES + CHECKSUM_BYTES];
         self.open_summary(false).ok()?.read_exact_at(&mut bytes, 0).ok()?;
-        let (body, stored) = bytes.split_at(BODY_BYTES);
-        let (label, rest) = body.split_at(LABEL_BYTES);
-        let (serial_number, pin) = rest.split_at(SERIAL_NUMBER_BYTES);
-        (stored == checksum(&self.fingerprint().ok()?, body)).then(|| TokenSummary {
-            label: label.to_vec(),
-            serial_number: String::from_utf8_lossy(serial_number).into_owned(),
-            has_user_pin: pin == [1],
-        })
+        TokenSummary::decode(&bytes, &self.fingerprint().ok()?)
     }
 
     /// Writes the summary of `revision`, unless another process has committed since. It is not synced.
@@ -92,7 +98,7 @@ impl TokenDatabase {
     }
 }
 
-fn checksum(fingerprint: &[u8], body: &[u8]) -> Vec<u8> {
+pub(crate) fn checksum(fingerprint: &[u8], body: &[u8]) -> Vec<u8> {
     Hash::Sha256.digest(&[fingerprint, body].concat())
 }
 
