@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cryptoki_sys::{CKR_FUNCTION_NOT_SUPPORTED, CKR_MECHANISM_INVALID};
 use serde_json::{Value, json};
 use strongroom_tests::{Scratch, program, release};
 
@@ -19,7 +20,7 @@ use crate::{Work, kmip, network, programs};
 /// No row may be slower than this part of a release.
 const RATIO_MIN: f64 = 0.97;
 const ROUNDS_DEFAULT: usize = 21;
-/// A row that seems slower gets further series of rounds. All rounds count.
+/// A row that may be slower gets further series of rounds. All rounds count.
 const SERIES_MAX: usize = 5;
 const ROUND_MS: u64 = 80;
 /// For work that starts programs or waits for a disk.
@@ -48,7 +49,7 @@ struct ReleaseComparison {
     slower: Vec<String>,
 }
 
-/// Fails if a row's whole interval is below [`RATIO_MIN`].
+/// Fails if a row's median is below [`RATIO_MIN`], or a call needs more round trips.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     let unpacked = Scratch::new("bench-releases");
     let mut comparison = ReleaseComparison::parse(arguments, &unpacked)?;
@@ -61,11 +62,13 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     comparison.three_hsms()?;
     comparison.gateways()?;
     comparison.network()?;
-    if comparison.rows.is_empty() {
-        return Err(
-            "no row has such a name: try p-256, aes-gcm, programs, cluster, kms, kmip or network"
-                .into(),
-        );
+    let compared = || comparison.rows.iter().filter_map(|row| row["row"].as_str());
+    if let Some(name) =
+        comparison.names.iter().find(|name| !compared().any(|row| row.contains(*name)))
+    {
+        return Err(format!(
+            "no row named {name} was compared: try p-256, aes-gcm, programs, cluster, kms, kmip or network"
+        ));
     }
     let path = release().join("bench-against.json");
     let all = json!({ "machine": machine(), "rows": comparison.rows });
@@ -199,13 +202,19 @@ impl ReleaseComparison {
 
     /// Round trips are counted, so they need no pairs.
     fn network(&mut self) -> Result<(), String> {
-        if self.is_wanted("network") {
-            for ProgramVersion { name, folder } in &self.versions {
-                println!("\n{name}:");
-                self.rows.push(
-                    json!({ "row": "network", "version": name, "steps": network::run(folder)? }),
-                );
+        if !self.is_wanted("network") {
+            return Ok(());
+        }
+        let mut today = None;
+        for ProgramVersion { name, folder } in &self.versions {
+            println!("\n{name}:");
+            let steps = network::run(folder)?;
+            for (step, ours, _) in &*today.get_or_insert_with(|| steps.clone()) {
+                if steps.iter().any(|(same, theirs, _)| same == step && theirs < ours) {
+                    self.slower.push(format!("the round trips of {step}, against {name}"));
+                }
             }
+            self.rows.push(json!({ "row": "network", "version": name, "steps": steps }));
         }
         Ok(())
     }
@@ -227,7 +236,7 @@ impl ReleaseComparison {
         for _ in 0..SERIES_MAX {
             run_series(&mut runners, self.rounds, &mut rates)?;
             let mut releases = rates[1..].iter().filter(|theirs| !theirs.is_empty());
-            if releases.all(|theirs| PairedRatio::of(&rates[0], theirs).median >= RATIO_MIN) {
+            if releases.all(|theirs| is_decided(&PairedRatio::of(&rates[0], theirs))) {
                 break;
             }
         }
@@ -239,11 +248,9 @@ impl ReleaseComparison {
             }
             let PairedRatio { median, low, high } = PairedRatio::of(&rates[0], theirs);
             print!("   {}: {median:.2} [{low:.2}, {high:.2}]", version.name);
-            if high < RATIO_MIN {
-                print!(" SLOWER");
+            if median < RATIO_MIN {
+                print!(" {}", if high < RATIO_MIN { "SLOWER" } else { "unclear: add --rounds" });
                 self.slower.push(format!("{name}, against {}", version.name));
-            } else if median < RATIO_MIN {
-                print!(" unclear: add --rounds");
             }
             self.rows.push(json!({
                 "row": name, "version": version.name, "ratio": median, "interval": [low, high],
@@ -253,6 +260,11 @@ impl ReleaseComparison {
         println!();
         Ok(())
     }
+}
+
+/// Stopping as soon as the median reaches [`RATIO_MIN`] would let a slower row pass by chance.
+fn is_decided(ratio: &PairedRatio) -> bool {
+    ratio.median >= 1.0 || ratio.low >= RATIO_MIN || ratio.high < RATIO_MIN
 }
 
 fn run_series(
@@ -280,12 +292,20 @@ fn module_runner(
     match field.round(side, work, threads, ms) {
         Ok(_) => Ok(Some(Box::new(move || rate(&field.round(side, work, threads, ms)?)))),
         // The first releases lack these.
-        Err(error) if matches!(work, Work::Batch | Work::Schnorr | Work::DeriveAndSign) => {
-            println!("({error})");
+        Err(error)
+            if matches!(work, Work::Batch | Work::Schnorr | Work::DeriveAndSign)
+                && is_unsupported(&error) =>
+        {
             Ok(None)
         }
         Err(error) => Err(error),
     }
+}
+
+fn is_unsupported(error: &str) -> bool {
+    [CKR_MECHANISM_INVALID, CKR_FUNCTION_NOT_SUPPORTED]
+        .iter()
+        .any(|code| error.trim_end().ends_with(&format!("gives {code:#x}")))
 }
 
 fn rate(round: &Value) -> Result<f64, String> {

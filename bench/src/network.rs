@@ -19,8 +19,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(1);
 const ROUNDS: usize = 51;
 const LABEL: &str = "network";
 
-/// Measures the programs in this folder.
-pub(crate) fn run(programs: &Path) -> Result<Value, String> {
+/// Measures the programs in this folder. Returns each step's name, round trips and milliseconds.
+pub(crate) fn run(programs: &Path) -> Result<Vec<(String, f64, f64)>, String> {
     let mut region = kms::region_of(programs, 1);
     kmip::start_gateway(&mut region, programs);
     // The module reads its configuration from the environment, so it needs a process of its own.
@@ -34,7 +34,7 @@ pub(crate) fn run(programs: &Path) -> Result<Value, String> {
     for (name, round_trips, ms) in &steps {
         println!("  {name:<30}{round_trips:>12}{ms:>8.1}");
     }
-    Ok(json!(steps))
+    Ok(steps)
 }
 
 /// Arguments: the folder of the programs, and the region's `client.json`.

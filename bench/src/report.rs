@@ -111,7 +111,8 @@ pub(crate) fn run(names: &[String]) -> Result<(), String> {
     let contention = if wanted("contention") { crate::contention::run()? } else { Value::Null };
     let wallet_memory =
         if wanted("wallet-memory") { crate::wallets::memory_growth()? } else { Value::Null };
-    let network = if wanted("network") { crate::network::run(&release())? } else { Value::Null };
+    let network =
+        if wanted("network") { json!(crate::network::run(&release())?) } else { Value::Null };
     let token_directory =
         if wanted("token-directory") { crate::token_directory::run()? } else { Value::Null };
     let path = release().join("bench.json");
