@@ -29,6 +29,17 @@ pub fn region(env: Environment<'_>) -> String {
         .unwrap_or_else(|| DEFAULT_REGION.to_owned())
 }
 
+/// The paths of the credentials file and the configuration file.
+pub fn shared_files(env: Environment<'_>) -> [Option<PathBuf>; 2] {
+    [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")].map(
+        |(variable, in_home)| {
+            env(variable)
+                .map(PathBuf::from)
+                .or_else(|| Some(PathBuf::from(env("HOME")?).join(in_home)))
+        },
+    )
+}
+
 /// One profile. Each question reads its files again, because other tools renew temporary keys in them.
 #[derive(Clone)]
 pub(crate) struct AwsProfile {
@@ -41,16 +52,9 @@ pub(crate) struct AwsProfile {
 impl AwsProfile {
     /// The profile that the environment selects.
     pub(crate) fn current(env: Environment<'_>) -> Self {
-        let path = |variable, in_home| {
-            env(variable)
-                .map(PathBuf::from)
-                .or_else(|| Some(PathBuf::from(env("HOME")?).join(in_home)))
-        };
-        Self {
-            chosen: NAME_VARIABLES.into_iter().find_map(|it| Some((it, env(it)?))),
-            config_file: path("AWS_CONFIG_FILE", ".aws/config"),
-            credentials_file: path("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"),
-        }
+        let [credentials_file, config_file] = shared_files(env);
+        let chosen = NAME_VARIABLES.into_iter().find_map(|it| Some((it, env(it)?)));
+        Self { chosen, config_file, credentials_file }
     }
 
     /// A setting that is no secret.

@@ -125,17 +125,10 @@ impl KeyWrapper for KmsWrapper<'_> {
 
 /// Those of AWS's two shared files that have this access key.
 fn files_with_key(id: &str, env: Environment<'_>) -> impl Iterator<Item = PathBuf> {
-    [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
-        .into_iter()
-        .filter_map(move |(variable, in_home)| {
-            env(variable)
-                .map(PathBuf::from)
-                .or_else(|| Some(PathBuf::from(env("HOME")?).join(in_home)))
-        })
-        .filter(move |file| {
-            strongroom_files::read(file, strongroom_files::text::decode)
-                .is_ok_and(|text| text.contains(id))
-        })
+    strongroom_aws::profile::shared_files(env).into_iter().flatten().filter(move |file| {
+        strongroom_files::read(file, strongroom_files::text::decode)
+            .is_ok_and(|text| text.contains(id))
+    })
 }
 
 #[cfg(test)]
