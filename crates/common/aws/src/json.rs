@@ -44,8 +44,9 @@ fn document(value: Value, depth: usize) -> Result<Document, String> {
 
 /// A reply's body. Times are seconds, with a fraction: strict SDKs take nothing else.
 pub fn encode(document: &Document) -> Vec<u8> {
+    let mut body = Vec::with_capacity(512);
     // Only a key that is not a string could fail.
-    serde_json::to_vec(document).unwrap_or_default()
+    serde_json::to_writer(&mut body, document).map(|()| body).unwrap_or_default()
 }
 
 /// A document as a JSON value.

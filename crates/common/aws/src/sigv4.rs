@@ -172,8 +172,10 @@ impl<'a> AuthorizationHeader<'a> {
                 incomplete(&format!("Authorization header requires '{name}' parameter."))
             })
         };
-        let credential: Vec<&str> = part("Credential")?.split('/').collect();
-        let [access_key, date, region, service, terminator] = *credential else {
+        let mut credential = part("Credential")?.split('/');
+        let [Some(access_key), Some(date), Some(region), Some(service), Some(terminator), None] =
+            std::array::from_fn(|_| credential.next())
+        else {
             return Err(incomplete("Credential must have exactly 5 slash-delimited elements."));
         };
         if terminator != TERMINATOR {
@@ -309,16 +311,8 @@ fn mismatch() -> ApiError {
 }
 
 /// Decodes a signature's 64 lower-case digits.
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let bytes = text.as_bytes();
-    (bytes.len() == 64).then(|| {
-        bytes.chunks(2).map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?)).collect()
-    })?
+fn unhex(text: &str) -> Option<[u8; 32]> {
+    strongroom_files::from_hex(text).filter(|_| !text.bytes().any(|it| it.is_ascii_uppercase()))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ const FORMAT: u8 = 1;
 /// The same layout, for a key whose id begins with `mrk-`.
 const MULTI_REGION_FORMAT: u8 = 2;
 const MULTI_REGION_PREFIX: &str = "mrk-";
+const UUID_CHARACTERS: usize = 36;
 /// The external key store's limit on associated data. AWS names none for KMS.
 const CONTEXT_BYTES_MAX: usize = 8192;
 
@@ -44,8 +45,18 @@ pub(crate) struct KeyId {
 impl KeyId {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(MULTI_REGION_PREFIX);
-        let bytes = from_hex(&digits.unwrap_or(text).replace('-', ""))?;
-        Some(Self { bytes, is_multi_region: digits.is_some() }).filter(|id| id.to_string() == text)
+        let bytes = match digits {
+            Some(digits) => from_hex(digits)?,
+            None => {
+                let mut groups = text.split('-');
+                let groups = [8, 4, 4, 4, 12].map(|length| {
+                    groups.next().filter(|it| it.len() == length).unwrap_or_default()
+                });
+                from_hex(&groups.concat()).filter(|_| text.len() == UUID_CHARACTERS)?
+            }
+        };
+        let is_lower_case = !text.bytes().any(|it| it.is_ascii_uppercase());
+        is_lower_case.then_some(Self { bytes, is_multi_region: digits.is_some() })
     }
 
     /// Also takes an emulator's free-form id. In ciphertexts and grants, the start of its hash stands for it.
@@ -126,6 +137,9 @@ mod tests {
             "1234ABCD-12ab-34cd-56ef-1234567890ab",
             "1234abcd12ab34cd56ef1234567890ab",
             "mrk-1234abcd-12ab-34cd-56ef-1234567890ab",
+            "1234abcd-12ab-34cd-56ef-1234567890ab-",
+            "1234abc-d12ab-34cd-56ef-1234567890ab",
+            "mrk-1234ABCD12ab34cd56ef1234567890ab",
             "ü",
             "",
         ] {

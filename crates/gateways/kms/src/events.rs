@@ -128,7 +128,7 @@ impl RequestEvent {
         let event = CloudTrailEvent {
             event_version: "1.08",
             user_identity: self.identity(account, principal),
-            event_time: extended_time(self.time_ms / 1000),
+            event_time: event_time(self.time_ms / 1000),
             event_source: match front {
                 "kms" => "kms.amazonaws.com",
                 "sts" if !account.is_emulator => "sts.amazonaws.com",
@@ -247,6 +247,17 @@ struct EventResource<'a> {
     r#type: &'a str,
     #[serde(rename = "ARN")]
     arn: &'a str,
+}
+
+/// Formats a time once a second, not once for each request.
+fn event_time(seconds: u64) -> String {
+    thread_local! {
+        static LAST: RefCell<Option<(u64, String)>> = const { RefCell::new(None) };
+    }
+    LAST.with_borrow_mut(|last| {
+        last.take_if(|(formatted, _)| *formatted != seconds);
+        last.get_or_insert_with(|| (seconds, extended_time(seconds))).1.clone()
+    })
 }
 
 fn session_context(session: &RoleSession, account: &Account) -> Value {

@@ -45,7 +45,7 @@ fn answer(gateway: &Gateway, request: &Request<'_>, event: &mut RequestEvent) ->
         );
     }
     event.material_tag = operations::take_material_tag(&mut event.input);
-    let region = sigv4::claimed_region(request).filter(|_| gateway.account.is_emulator);
+    let region = gateway.account.is_emulator.then(|| sigv4::claimed_region(request)).flatten();
     let regional = region.map(|region| gateway.account.in_region(region)).transpose()?;
     event.region = region.map(str::to_owned);
     let account = regional.as_ref().unwrap_or(&gateway.account);

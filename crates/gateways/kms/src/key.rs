@@ -4,7 +4,7 @@
 //! and the rotation are the record's schedule, which the leading HSM carries out.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use prost::Message;
 use strongroom_aws::document::DocumentBuilder;
@@ -73,8 +73,23 @@ pub(crate) struct KeyValue {
     pub(crate) is_policy_ignored: bool,
 }
 
+/// What each use of a key would otherwise compute from its record.
+#[derive(Default)]
+pub(crate) struct KeyCache {
+    id: OnceLock<Option<KeyId>>,
+    policy: OnceLock<Result<Policy>>,
+    /// The `KeyMaterialId` of the material that was used first, with its handle.
+    material_id: OnceLock<(u64, String)>,
+}
+
+impl KeyCache {
+    fn of(record: &Record<KeyValue>) -> &Self {
+        record.derived.get_or_init(Self::default)
+    }
+}
+
 impl RecordValue for KeyValue {
-    type Derived = Result<Policy>;
+    type Derived = KeyCache;
 
     fn disables_keys(&self) -> bool {
         self.disabled
@@ -177,7 +192,7 @@ impl Key {
     ) -> Result<Self> {
         let value = &record.value;
         let (Some(id), Some(spec), Some(usage)) = (
-            KeyId::parse_free_form(record.id()),
+            *KeyCache::of(&record).id.get_or_init(|| KeyId::parse_free_form(record.id())),
             KeySpec::named(&value.spec),
             KeyUsage::named(&value.usage),
         ) else {
@@ -221,7 +236,7 @@ impl Key {
     }
 
     pub(crate) fn policy(&self, account: &Account) -> Result<&Policy> {
-        let parsed = self.record.derived.get_or_init(|| {
+        let parsed = KeyCache::of(&self.record).policy.get_or_init(|| {
             let default = self.value().is_policy_ignored.then(|| policy::default(account));
             Policy::parse_in(
                 default.as_ref().unwrap_or(&self.value().policy),
@@ -304,7 +319,11 @@ impl Key {
         match (self.spec, self.imported(number)) {
             (KeySpec::Aes, Some(imported)) => Some(imported.id.clone()),
             (KeySpec::Aes, None) => {
-                Some(self.fingerprint(&self.material_record().key(number)?.handle.to_be_bytes()))
+                let handle = self.material_record().key(number)?.handle;
+                let compute = || self.fingerprint(&handle.to_be_bytes());
+                let (cached, id) =
+                    KeyCache::of(&self.record).material_id.get_or_init(|| (handle, compute()));
+                Some(if *cached == handle { id.clone() } else { compute() })
             }
             _ => None,
         }
