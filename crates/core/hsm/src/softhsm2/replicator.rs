@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use cryptoki_sys::{CKR_DEVICE_ERROR, CKR_DEVICE_REMOVED, CKR_TOKEN_WRITE_PROTECTED};
@@ -29,12 +30,15 @@ pub(super) struct TokenReplicator {
     masking_key: SecretBytes,
     /// Taken before `shared`'s lock.
     file: Mutex<TokenFile>,
+    /// Proposals that have `file` or wait for it. Only the last one writes the summary.
+    proposals: AtomicUsize,
     blobs: Mutex<HashMap<ObjectId, Vec<u8>>>,
 }
 
 struct TokenFile {
     database: TokenDatabase,
     loaded: LoadedRevision,
+    is_summary_stale: bool,
 }
 
 /// What the state in memory is a copy of.
@@ -76,8 +80,17 @@ impl TokenReplicator {
                 (state, random_key()?, HashMap::new(), LoadedRevision::Uninitialized)
             };
             state.continue_from(State::new(), first_index());
-            let (file, blobs) = (Mutex::new(TokenFile { database, loaded }), Mutex::new(blobs));
-            Ok(Self { shared: SharedState::new(state), masking_key, file, blobs })
+            let (file, blobs) = (
+                Mutex::new(TokenFile { database, loaded, is_summary_stale: false }),
+                Mutex::new(blobs),
+            );
+            Ok(Self {
+                shared: SharedState::new(state),
+                masking_key,
+                file,
+                proposals: AtomicUsize::new(0),
+                blobs,
+            })
         };
         open().map_err(|error: TokenDatabaseError| TokenError::from(error).refusal(&path))
     }
@@ -147,10 +160,7 @@ impl TokenReplicator {
             // The token exists by now, and only SoftHSM2's own tool reads this file.
             let _ = file.database.write_token_object(state.token_label(), serial_number(&state));
         }
-        if let (LoadedRevision::File(revision), Ok(_)) = (file.loaded, &committed.result) {
-            // Without it, listing the token only takes longer.
-            let _ = file.database.write_summary(revision, &summary(&self.shared.read()));
-        }
+        file.is_summary_stale |= committed.result.is_ok();
         Ok(committed)
     }
 
@@ -209,8 +219,16 @@ impl TokenReplicator {
 
 impl Replicator for TokenReplicator {
     fn propose(&self, entry: Entry) -> Result<CommittedEntry, ReplicationError> {
+        self.proposals.fetch_add(1, Ordering::Relaxed);
         let mut file = lock(&self.file);
         let committed = self.commit(&mut file, entry);
+        if self.proposals.fetch_sub(1, Ordering::Relaxed) == 1
+            && std::mem::take(&mut file.is_summary_stale)
+            && let LoadedRevision::File(revision) = file.loaded
+        {
+            // Without it, listing the token only takes longer.
+            let _ = file.database.write_summary(revision, &summary(&self.shared.read()));
+        }
         let index = self.shared.read().applied();
         self.shared.publish(index);
         // A refusal is final. After a `ReplicationError` the client would look for another HSM.
