@@ -266,6 +266,12 @@ impl Node {
         matches!(self.wait_for(&answer, timeout, || true), Some(Ok(_)))
     }
 
+    /// [`NodeStatus::fence`] alone. The whole status is too costly for each message of a peer.
+    #[must_use]
+    pub fn fence(&self) -> u64 {
+        self.shared.fence.get()
+    }
+
     /// This node's view of the cluster.
     #[must_use]
     pub fn status(&self) -> NodeStatus {

@@ -70,7 +70,7 @@ fn call_member(
     let peer = peer_of(to)
         .ok_or_else(|| format!("{} has an invalid address: {}", to.hsm_id, to.address))?;
     let request = PeerRequest {
-        fence: from.node.status().fence,
+        fence: from.node.fence(),
         from: from.membership.node().0,
         to: to.node.0,
         delays: None,

@@ -70,7 +70,7 @@ async fn answer_as_member(
     from: DeviceKeyHash,
     request: PeerRequest,
 ) -> PeerReply {
-    let fence = member.node.status().fence;
+    let fence = member.node.fence();
     if member.node.state().read().is_revoked(&from) {
         // An HSM that `recover` gave up may hold changes that no other has, so it must not zeroise.
         let given_up = member.node.state().read().fence() > 0 && request.fence < fence;

@@ -226,7 +226,7 @@ pub(crate) fn finish(hsm: &Hsm, member: &Member) -> Result<(), Error> {
     if member.node.state().read().fence() < statement.fence {
         // A node below the fence is the old one, which `recover` is about to replace, so the statement must stay. After
         // a crash at that point, the next recovery overwrites it.
-        if member.node.status().fence < statement.fence || !member.node.leads() {
+        if member.node.fence() < statement.fence || !member.node.leads() {
             return Ok(());
         }
         let members = {
