@@ -23,7 +23,9 @@ const ROUNDS_DEFAULT: usize = 21;
 /// A row that may be slower gets further series of rounds. All rounds count.
 const SERIES_MAX: usize = 5;
 const ROUND_MS: u64 = 80;
-/// For work that starts programs or waits for a disk.
+/// Several times as long as a store's checkpoint, which one round may leave to the next.
+const DISK_ROUND_MS: u64 = 500;
+/// For work that starts programs.
 const LONG_ROUND_MS: u64 = 200;
 const KNOT_NAMES: u32 = 1000;
 const KMIP_CALLS: &str = "200";
@@ -184,7 +186,15 @@ impl ReleaseComparison {
                 }
                 let (gateway, time) =
                     (Endpoint::of(|name| region.variable(name)), Duration::from_millis(ROUND_MS));
-                Ok(Some(Box::new(move || rate(&gateway.measure(operation, threads, time)?))))
+                // One key for all rounds, which are too short to absorb the work that follows CreateKey.
+                let input = gateway.input(operation)?;
+                Ok(Some(Box::new(move || {
+                    rate(&gateway.measure_request(
+                        &gateway.signed(operation, &input),
+                        threads,
+                        time,
+                    )?)
+                })))
             })?;
         }
         self.row(KMIP_ROW, |at| {
@@ -194,7 +204,7 @@ impl ReleaseComparison {
             }
             let script = kmip::script("bench_rounds.py", &folders[at], &region.environment);
             let mut child = RoundProcess::start(
-                script.arg(KMIP_CALLS).dir(region.scratch.path()).into_command(),
+                script.args([KMIP_CALLS, "--reconnect"]).dir(region.scratch.path()).into_command(),
             )?;
             Ok(Some(Box::new(move || rate(&child.round()?))))
         })
@@ -288,7 +298,7 @@ fn module_runner(
     if !field.has_own(side) {
         return Ok(None);
     }
-    let ms = if work == Work::DurableKey { LONG_ROUND_MS } else { ROUND_MS };
+    let ms = if work == Work::DurableKey { DISK_ROUND_MS } else { ROUND_MS };
     match field.round(side, work, threads, ms) {
         Ok(_) => Ok(Some(Box::new(move || rate(&field.round(side, work, threads, ms)?)))),
         // The first releases lack these.

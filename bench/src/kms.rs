@@ -218,25 +218,35 @@ impl<'a> Endpoint<'a> {
         }
     }
 
-    pub(crate) fn measure(
+    fn measure(self, operation: &str, threads: usize, time: Duration) -> Result<Value, String> {
+        self.measure_request(&self.prepare(operation)?, threads, time)
+    }
+
+    pub(crate) fn measure_request(
         self,
-        operation: &str,
+        request: &[u8],
         threads: usize,
         time: Duration,
     ) -> Result<Value, String> {
-        let request = self.prepare(operation)?;
-        let latencies = measure(threads, time, || Ok(self.repeating(&request)))?;
+        let latencies = measure(threads, time, || Ok(self.repeating(request)))?;
         Ok(summary(latencies.concat(), threads, time))
     }
 
     /// Makes a key, and returns a signed request that uses it.
     pub(crate) fn prepare(self, operation: &str) -> Result<Vec<u8>, String> {
-        let request = |name: &str, body| {
-            self.request("/", ("x-amz-target", &format!("TrentService.{name}")), &body)
-        };
-        let call = |name, body| {
+        Ok(self.signed(operation, &self.input(operation)?))
+    }
+
+    /// A request that is valid for five minutes.
+    pub(crate) fn signed(self, operation: &str, input: &Value) -> Vec<u8> {
+        self.request("/", ("x-amz-target", &format!("TrentService.{operation}")), input)
+    }
+
+    /// Makes a key, and returns an input that uses it.
+    pub(crate) fn input(self, operation: &str) -> Result<Value, String> {
+        let call = |name, body: Value| {
             let answer =
-                self.exchange(&mut None, &request(name, body)).map_err(|e| e.to_string())?;
+                self.exchange(&mut None, &self.signed(name, &body)).map_err(|e| e.to_string())?;
             serde_json::from_slice::<Value>(&answer).map_err(|e| e.to_string())
         };
         let kind = if operation == "Sign" {
@@ -246,15 +256,14 @@ impl<'a> Endpoint<'a> {
         };
         let key = &call("CreateKey", kind)?["KeyMetadata"]["Arn"];
         let encrypt = json!({ "KeyId": key, "Plaintext": DATA });
-        let body = match operation {
+        Ok(match operation {
             "Encrypt" => encrypt,
             "Decrypt" => json!({ "CiphertextBlob": call("Encrypt", encrypt)?["CiphertextBlob"] }),
             "Sign" => {
                 json!({ "KeyId": key, "Message": DATA, "MessageType": "DIGEST", "SigningAlgorithm": "ECDSA_SHA_256" })
             }
             _ => json!({ "KeyId": key, "KeySpec": "AES_256" }),
-        };
-        Ok(request(operation, body))
+        })
     }
 
     fn request(self, path: &str, header: (&str, &str), body: &Value) -> Vec<u8> {

@@ -1,4 +1,4 @@
-"""For `cargo xtask bench`: repeats Get for each line of input, and prints the rate. The argument is the calls in a round."""
+"""For `cargo xtask bench`: repeats Get for each line of input, and prints the rate. Arguments: CALLS [--reconnect]."""
 
 import json
 import sys
@@ -13,6 +13,9 @@ add_client(NAME, "--may-fetch")
 client = Client(NAME)
 request = client.message([("GET", fields(unique_identifier=client.create()))])
 for _ in sys.stdin:
+    if "--reconnect" in sys.argv:
+        # With one connection each, two copies of the same program differed by a fifth in every round.
+        client = Client(NAME)
     start = time.perf_counter()
     for _ in range(CALLS):
         client.socket.sendall(request)
