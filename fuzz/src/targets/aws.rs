@@ -24,7 +24,13 @@ pub(super) fn sigv4(data: &[u8]) -> bool {
         Some((String::from_utf8_lossy(name).to_ascii_lowercase(), value[1..].to_vec()))
     };
     let headers: Vec<_> = lines.filter_map(header).collect();
-    let request = Request { method: "POST", path: &path, query: &query, headers: &headers, body };
+    let request = Request {
+        method: "POST",
+        path: &path,
+        query: &query,
+        headers: &sigv4::borrow_headers(&headers),
+        body,
+    };
     let _ = (sigv4::claimed_key(&request), sigv4::claimed_region(&request));
     let secret = SecretAccessKey::of(SIGNER.secret);
     let secret_of = |id: &str| (id == SIGNER.key).then_some(&secret);

@@ -169,11 +169,8 @@ async fn connection<F, B>(
 
 /// A request's headers, as signatures cover them.
 #[must_use]
-pub fn headers(headers: &HeaderMap) -> Vec<(String, Vec<u8>)> {
-    headers
-        .iter()
-        .map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()))
-        .collect()
+pub fn headers(headers: &HeaderMap) -> Vec<(&str, &[u8])> {
+    headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect()
 }
 
 /// Reads a whole body.

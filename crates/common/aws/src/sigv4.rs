@@ -39,21 +39,27 @@ pub struct Request<'a> {
     /// As it was sent, without the question mark.
     pub query: &'a str,
     /// Names in lower case; a name may appear several times.
-    pub headers: &'a [(String, Vec<u8>)],
+    pub headers: &'a [(&'a str, &'a [u8])],
     /// The whole body.
     pub body: &'a [u8],
 }
 
 impl Request<'_> {
     fn header(&self, name: &str) -> Option<&[u8]> {
-        let found = self.headers.iter().find(|(known, _)| known == name);
-        found.map(|(_, value)| value.as_slice())
+        let found = self.headers.iter().find(|(known, _)| *known == name);
+        found.map(|(_, value)| *value)
     }
 
     /// The first header of this name, if it is text.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.header(name).and_then(|value| std::str::from_utf8(value).ok())
     }
+}
+
+/// Owned headers, in the form of [`Request::headers`].
+#[must_use]
+pub fn borrow_headers(headers: &[(String, Vec<u8>)]) -> Vec<(&str, &[u8])> {
+    headers.iter().map(|(name, value)| (name.as_str(), value.as_slice())).collect()
 }
 
 /// Returns the id of the access key that signed the request.
@@ -100,7 +106,7 @@ pub fn verify_temporary<'a>(
     let header = request.header("authorization").ok_or_else(|| {
         ApiError::new(ErrorCode::MissingAuthenticationToken, "Missing Authentication Token")
     })?;
-    let once = request.headers.iter().filter(|(name, _)| name == "authorization").count() == 1;
+    let once = request.headers.iter().filter(|(name, _)| *name == "authorization").count() == 1;
     let header = std::str::from_utf8(header).ok().filter(|_| once);
     let header = header.ok_or_else(|| incomplete("Authorization header is malformed."))?;
     let authorization = AuthorizationHeader::parse(header)?;
@@ -234,7 +240,7 @@ fn check_signed_headers(request: &Request<'_>, signed: &[&str]) -> Result<(), Ap
     }
     let decides = |name: &str| name.starts_with("x-amz-") && name != "x-amz-user-agent";
     for (name, _) in request.headers {
-        if decides(name) && !signed.contains(&name.as_str()) {
+        if decides(name) && !signed.contains(name) {
             return Err(invalid(&format!(
                 "'{name}' must be a 'SignedHeader' in the AWS Authorization."
             )));

@@ -216,7 +216,7 @@ mod tests {
         let request = String::from_utf8(exchange("http", Vec::new()).1).unwrap();
         assert!(request.starts_with("POST / HTTP/1.1\r\n") && !request.contains("the-secret"));
         let headers = request.lines().filter_map(|line| line.split_once(": "));
-        let headers: Vec<_> = headers.map(|(name, value)| (name.into(), value.into())).collect();
+        let headers: Vec<_> = headers.map(|(name, value)| (name, value.as_bytes())).collect();
         let request =
             sigv4::Request { method: "POST", path: "/", query: "", headers: &headers, body: b"{}" };
         assert_eq!(request.text("x-amz-target"), Some("BaldrApiService.DescribeClusters"));

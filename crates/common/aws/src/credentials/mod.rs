@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use strongroom_pki::calendar;
 use ureq::http::{self, HeaderValue};
-use zeroize::Zeroizing;
 
 use crate::Environment;
 use crate::encoding::sha256_hex;
@@ -67,7 +66,7 @@ impl Credentials {
             method: method.as_str(),
             path: uri.path(),
             query: uri.query().unwrap_or_default(),
-            headers: &Zeroizing::new(crate::http::headers(headers)),
+            headers: &crate::http::headers(headers),
             body,
         });
         headers.insert("authorization", value(&authorization)?);

@@ -26,7 +26,7 @@ pub struct Signer<'a> {
 impl Signer<'_> {
     /// The Authorization header for a request. Its `x-amz-date` must be the signer's time, and its query must be sorted.
     pub(crate) fn authorization(&self, request: &Request<'_>) -> String {
-        let mut signed: Vec<&str> = request.headers.iter().map(|(name, _)| name.as_str()).collect();
+        let mut signed: Vec<&str> = request.headers.iter().map(|(name, _)| *name).collect();
         signed.retain(|name| !self.unsigned.contains(name));
         signed.sort_unstable();
         let date = basic_time(self.time);
@@ -49,8 +49,15 @@ impl Signer<'_> {
         headers.extend(
             extra.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())),
         );
-        let request = Request { method: "POST", path, query: "", headers: &headers, body };
-        headers.push(("authorization".to_owned(), self.authorization(&request).into_bytes()));
+        let request = Request {
+            method: "POST",
+            path,
+            query: "",
+            headers: &super::borrow_headers(&headers),
+            body,
+        };
+        let authorization = self.authorization(&request);
+        headers.push(("authorization".to_owned(), authorization.into_bytes()));
         SignedRequest { path: path.to_owned(), query: String::new(), headers, body: body.to_vec() }
     }
 }

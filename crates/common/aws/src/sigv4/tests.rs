@@ -22,7 +22,7 @@ impl SignedRequest {
             method: "POST",
             path: &self.path,
             query: &self.query,
-            headers: &self.headers,
+            headers: &borrow_headers(&self.headers),
             body: &self.body,
         };
         verify(&request, REGION, SERVICE, now, |id| (id == KEY).then_some(&secret))
@@ -58,7 +58,13 @@ fn awss_published_example_verifies() {
         ("host".to_owned(), b"example.amazonaws.com".to_vec()),
         ("x-amz-date".to_owned(), b"20150830T123600Z".to_vec()),
     ];
-    let request = Request { method: "POST", path: "/", query: "", headers: &headers, body: b"" };
+    let request = Request {
+        method: "POST",
+        path: "/",
+        query: "",
+        headers: &borrow_headers(&headers),
+        body: b"",
+    };
     let canonical = canonical_request(&request, "service", &["host", "x-amz-date"]);
     let canonical = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
     let scope = "20150830/us-east-1/service/aws4_request";

@@ -37,7 +37,10 @@ async fn handle(
         method: parts.method.as_str().to_owned(),
         path: parts.uri.path().to_owned(),
         query: parts.uri.query().unwrap_or_default().to_owned(),
-        headers: http::headers(&parts.headers),
+        headers: http::headers(&parts.headers)
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect(),
         body: Vec::new(),
     };
     match http::read_body(body, BODY_BYTES_MAX).await {

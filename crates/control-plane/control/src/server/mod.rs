@@ -234,7 +234,7 @@ impl ApiServer {
             method: &request.method,
             path: &request.path,
             query: &request.query,
-            headers: &request.headers,
+            headers: &sigv4::borrow_headers(&request.headers),
             body: &request.body,
         };
         let secret = |id: &str| self.file.access_key(id).map(|(_, key)| &key.secret);
