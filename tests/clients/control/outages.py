@@ -71,8 +71,9 @@ try:
     left = attempt("leave", first)
     assert left.returncode == 1 and third in left.stderr, left
     until("a successor", lambda: third not in attempt("status").stdout)
-    for hsm_id in third, second:
-        api.delete_hsm(ClusterId=cluster, HsmId=hsm_id)
+    # By address, because the API may list the successor by now.
+    api.delete_hsm(ClusterId=cluster, EniIp=address)
+    api.delete_hsm(ClusterId=cluster, HsmId=second)
     until_hsms(api, cluster, 1)
     assert [it["hsm-id"] for it in json.loads(attempt("status", "--json").stdout)["clusters"][0]["hsms"]] == [first]
     listener.close()
