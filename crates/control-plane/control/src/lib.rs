@@ -67,7 +67,7 @@ pub use process_provisioner::ProcessProvisioner;
 pub use provisioner::{
     ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings,
     OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
-    RemovalOutcome,
+    RemovalOutcome, ReplacementOutcome,
 };
 pub use region_file::{JoinPolicy, check_region_file};
 pub use retention::{confirm_clock, held_backups};

@@ -41,13 +41,13 @@ pub trait Provisioner: BackupOperations + HsmObserver {
     /// Replaces a member with a new HSM, at its address or elsewhere. The member need not answer any more.
     ///
     /// # Errors
-    /// If that fails.
+    /// If the new HSM does not serve yet.
     fn replace_hsm(
         &self,
         cluster_id: &str,
         old: &str,
         new: &HsmPlacement,
-    ) -> Result<(), ProvisionError>;
+    ) -> Result<ReplacementOutcome, ProvisionError>;
 
     /// Removes an HSM and destroys its secrets. The last HSM of a surviving cluster only stops, and keeps the keys.
     ///
@@ -208,6 +208,15 @@ pub struct OwnerCertificates<'a> {
     pub signed_certificate: &'a str,
     /// customerCA, PEM.
     pub trust_anchor: &'a str,
+}
+
+/// The result of replacing an HSM. The old one is no longer a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplacementOutcome {
+    /// The new HSM serves.
+    Serving,
+    /// The new HSM's host is lost too, so it needs a replacement of its own.
+    HostLost(String),
 }
 
 /// The result of removing an HSM.

@@ -11,7 +11,7 @@ use crate::observer::{HsmObserver, HsmReadings, HsmReport, LogPage};
 use crate::provisioner::{
     ClusterHealth, ClusterProblems, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement,
     OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
-    RemovalOutcome,
+    RemovalOutcome, ReplacementOutcome,
 };
 use crate::region_file::JoinPolicy;
 
@@ -35,6 +35,8 @@ pub(crate) struct FakeProvisioner {
     pub(crate) fails: Mutex<Option<ProvisionError>>,
     /// The error of each removal.
     pub(crate) removal_fails: Mutex<Option<ProvisionError>>,
+    /// The result of each replacement, unless the successor serves.
+    pub(crate) replacement: Mutex<Option<Result<ReplacementOutcome, ProvisionError>>>,
     pub(crate) problems: Mutex<ClusterProblems>,
     /// Whether its hosts have room for no other HSM.
     pub(crate) full: Mutex<bool>,
@@ -106,8 +108,16 @@ impl Provisioner for FakeProvisioner {
         self.did(format!("restart {hsm_id}"))
     }
 
-    fn replace_hsm(&self, _: &str, old: &str, new: &HsmPlacement) -> Result<(), ProvisionError> {
-        self.did(format!("replace {old} {} at {}", new.hsm_id, new.address))
+    fn replace_hsm(
+        &self,
+        _: &str,
+        old: &str,
+        new: &HsmPlacement,
+    ) -> Result<ReplacementOutcome, ProvisionError> {
+        let result = self.replacement.lock().unwrap().clone();
+        let outcome = result.unwrap_or(Ok(ReplacementOutcome::Serving))?;
+        self.did(format!("replace {old} {} at {}", new.hsm_id, new.address))?;
+        Ok(outcome)
     }
 
     fn remove_hsm(&self, _: &str, hsm_id: &str) -> Result<RemovalOutcome, ProvisionError> {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::{
     ClusterHealth, ClusterQuota, ExistingCluster, HsmHealth, HsmPlacement, HsmSettings, JoinPolicy,
     OwnerCertificates, PlacementConstraints, PlacementError, ProvisionError, Provisioner,
-    RemovalOutcome, stop_point,
+    RemovalOutcome, ReplacementOutcome, stop_point,
 };
 use rcgen::PublicKeyData as _;
 use strongroom_hsm::check_owner_certificates;
@@ -178,6 +178,24 @@ impl ProcessProvisioner {
         settled.map_err(Into::into)
     }
 
+    /// Fails unless a new HSM serves. Reconciling goes on without the HSMs that don't start.
+    fn check_serving(
+        &self,
+        cluster_dir: &ClusterDir,
+        description: &ClusterDescription,
+        hsm_id: &str,
+    ) -> TaskResult<()> {
+        let hsm = description.hsm(hsm_id).map_err(|_| {
+            ProvisionError::Transient("the HSM was removed in the meantime".to_owned())
+        })?;
+        match driver::status(cluster_dir, hsm) {
+            Ok(status) if status.state() == HsmState::Serving => Ok(()),
+            Ok(status) => Err(ProvisionError::Transient(state_text(status.state()).to_owned())),
+            // The error of another start names the cause.
+            Err(e) => self.start(cluster_dir, description, hsm).and(Err(e.into())),
+        }
+    }
+
     /// Tells a host's agent of a running HSM that its older version has started.
     fn ensure_supervised(
         &self,
@@ -282,18 +300,7 @@ impl Provisioner for ProcessProvisioner {
         self.save_placement(&cluster_dir, &mut description, place, policy, joins)?;
         stop_point("add-hsm:described");
         self.reconcile(&cluster_dir, &mut description)?;
-        let added = description.hsms.iter().find(|hsm| hsm.hsm_id == place.hsm_id);
-        let status = added.map(|hsm| driver::status(&cluster_dir, hsm));
-        match status {
-            Some(Ok(status)) if status.state() == HsmState::Serving => Ok(()),
-            Some(Ok(status)) => {
-                Err(ProvisionError::Transient(state_text(status.state()).to_owned()))
-            }
-            Some(Err(e)) => Err(e.into()),
-            None => {
-                Err(ProvisionError::Transient("the HSM was removed in the meantime".to_owned()))
-            }
-        }
+        self.check_serving(&cluster_dir, &description, &place.hsm_id)
     }
 
     fn restart_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<()> {
@@ -305,7 +312,12 @@ impl Provisioner for ProcessProvisioner {
         self.start(&cluster_dir, &description, hsm)
     }
 
-    fn replace_hsm(&self, cluster_id: &str, old: &str, new: &HsmPlacement) -> TaskResult<()> {
+    fn replace_hsm(
+        &self,
+        cluster_id: &str,
+        old: &str,
+        new: &HsmPlacement,
+    ) -> TaskResult<ReplacementOutcome> {
         let cluster_dir = self.region.api_cluster(cluster_id);
         let mut description = cluster_dir.description()?;
         let is_new = description.hsms.iter().all(|hsm| hsm.hsm_id != new.hsm_id);
@@ -320,7 +332,19 @@ impl Provisioner for ProcessProvisioner {
             cluster_dir.save_description(&description)?;
         }
         stop_point("replace-hsm:described");
-        self.reconcile(&cluster_dir, &mut description)
+        self.reconcile(&cluster_dir, &mut description)?;
+        let host = description.hsm(&new.hsm_id)?.host.as_deref();
+        match self.check_serving(&cluster_dir, &description, &new.hsm_id) {
+            Ok(()) => Ok(ReplacementOutcome::Serving),
+            Err(e) if self.hosts.has_lost(host) => {
+                Ok(ReplacementOutcome::HostLost(e.message().to_owned()))
+            }
+            Err(e) => Err(ProvisionError::Transient(format!(
+                "its successor {} does not serve yet: {}",
+                new.hsm_id,
+                e.message()
+            ))),
+        }
     }
 
     fn remove_hsm(&self, cluster_id: &str, hsm_id: &str) -> TaskResult<RemovalOutcome> {

@@ -76,8 +76,11 @@ impl Task {
     }
 
     /// A cluster's tasks run in order, except that a backup or a deletion that can't finish must not keep the cluster
-    /// from getting its HSMs back.
+    /// from getting its HSMs back. A replacement that has failed holds up nothing: its successor may never start.
     fn may_overtake(&self, earlier: &Self) -> bool {
+        if earlier.kind == TaskKind::ReplaceHsm && earlier.attempts > 0 {
+            return true;
+        }
         match self.kind {
             TaskKind::RestartHsm => true,
             TaskKind::CreateHsm | TaskKind::ReplaceHsm => {

@@ -6,6 +6,7 @@ use super::{BACKOFF_MS, BACKOFF_MS_MAX, WorkerState};
 use crate::api::backups::schedule;
 use crate::provisioner::{
     ClusterQuota, HsmPlacement, OwnerCertificates, ProvisionError, RemovalOutcome,
+    ReplacementOutcome,
 };
 use crate::region_file::ClusterMode;
 use crate::state::{
@@ -255,10 +256,17 @@ impl WorkerState {
     fn replace_hsm(&self, task: &Task, cluster: &Cluster) -> Result<()> {
         let Some(hsm) = self.hsm(task)? else { return Ok(()) };
         let Some(successor) = &task.successor else { return self.end(task, |_| Ok(())) };
-        self.provisioner.replace_hsm(&cluster.id, &hsm.id, &self.place(&hsm, successor))?;
+        let place = self.place(&hsm, successor);
+        let (now, message) = match self.provisioner.replace_hsm(&cluster.id, &hsm.id, &place)? {
+            ReplacementOutcome::Serving => (HsmState::Active, None),
+            // The watch finds another host for it.
+            ReplacementOutcome::HostLost(message) => {
+                (HsmState::Degraded, Some(state_message(&message)))
+            }
+        };
         stop_point("replace-hsm:replaced");
         self.end(task, |state| {
-            Hsm { state: HsmState::Active, message: None, ..hsm.clone() }.update(state)?;
+            Hsm { state: now, message, ..hsm.clone() }.update(state)?;
             hsm.succeed(state, successor)
         })
     }

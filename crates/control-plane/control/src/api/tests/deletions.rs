@@ -104,3 +104,46 @@ fn hsms_are_restarted_and_replaced_while_a_deletion_waits() {
     );
     assert_eq!(world.hsm_member(&cluster, &first, "State"), "DELETE_IN_PROGRESS");
 }
+
+#[test]
+fn replacement_waits_for_its_successor_and_holds_up_no_other_task() {
+    let world = backups::world();
+    let (cluster, first) = world.active();
+    let lost = world.hsm(&cluster);
+    *world.fake.replacement.lock().unwrap() =
+        Some(Err(ProvisionError::Transient("the port is taken".to_owned())));
+    world.set_health(&lost, HsmHealth::Lost("zeroised".to_owned()));
+    world.work.finish();
+    assert_eq!(world.hsm_member(&cluster, &lost, "State"), "DEGRADED");
+    assert_eq!(world.hsm_member(&cluster, &lost, "StateMessage"), "the port is taken");
+
+    let backups = world.backups("{}").len();
+    let added = [(); 2].map(|()| world.hsm(&cluster));
+    assert_eq!(world.hsm_member(&cluster, &added[0], "State"), "ACTIVE");
+    world.delete_hsm(&cluster, &first).unwrap();
+    world.work.finish();
+    assert!(world.has_done(&format!("remove {first}")));
+    assert!(world.backups(r#"{"Filters":{"states":["READY"]}}"#).len() > backups);
+
+    *world.fake.replacement.lock().unwrap() = None;
+    passes(60_000);
+    world.work.finish();
+    let hsms = world.hsms(&cluster);
+    assert_eq!(hsms.len(), 3);
+    assert!(hsms.iter().all(|it| text(it, &["State"]) == "ACTIVE" && text(it, &["HsmId"]) != lost));
+}
+
+#[test]
+fn successor_on_a_lost_host_is_degraded() {
+    let world = World::new();
+    let (cluster, first) = world.active();
+    let lost = world.hsm(&cluster);
+    *world.fake.replacement.lock().unwrap() =
+        Some(Ok(crate::ReplacementOutcome::HostLost("no answer".to_owned())));
+    world.set_health(&lost, HsmHealth::Lost("zeroised".to_owned()));
+    world.work.finish();
+    let hsms = world.hsms(&cluster);
+    let successor = hsms.iter().find(|it| text(it, &["HsmId"]) != first).unwrap();
+    assert_ne!(text(successor, &["HsmId"]), lost);
+    assert_eq!(text(successor, &["State"]), "DEGRADED");
+}
