@@ -8,7 +8,7 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use strongroom_files::{from_hex, hex};
@@ -32,6 +32,15 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// A record's size limit.
 const RECORD_BYTES_MAX: u64 = 4096;
 
+/// Keeps a zeroisation from starting, and never returns if one is under way.
+///
+/// Take it before you abort the process. The node fails once the secrets are gone from memory, and an abort at that
+/// moment would leave them on disk.
+pub(crate) fn exclude_zeroisation() -> MutexGuard<'static, ()> {
+    static ZEROISATION: Mutex<()> = Mutex::new(());
+    ZEROISATION.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Destroys this HSM's secrets.
 pub(crate) struct Zeroiser {
     folder: PathBuf,
@@ -46,21 +55,16 @@ impl Zeroiser {
     /// Signs the record, then destroys the secrets, then ends the process: nothing is answered any
     /// more. The store's file stays, as ciphertext without a key.
     pub(crate) fn zeroise(&self, reason: &str) -> ! {
-        self.destroy(reason);
-        std::process::exit(EXIT_ZEROISED.into())
-    }
-
-    /// Signs the record and destroys the secrets. It logs a failed step and goes on. The process must then end, since
-    /// its memory still holds keys.
-    pub(crate) fn destroy(&self, reason: &str) {
+        let _until_the_exit = exclude_zeroisation();
         self.record(reason);
         match self.secrets.destroy() {
             Ok(()) => tracing::error!("the secrets of this HSM are destroyed"),
             Err(e) => tracing::error!("destroyed the secrets in memory, but not on disk: {e}"),
         }
+        std::process::exit(EXIT_ZEROISED.into())
     }
 
-    /// The same, but leaves the secrets in memory, so the process can go on until it ends.
+    /// Signs the record and destroys the secrets on disk. They stay in memory, so the process can go on until it ends.
     ///
     /// # Errors
     /// If something of them may be left on disk.

@@ -25,7 +25,7 @@ use tokio::runtime::Handle;
 
 use crate::cluster::removal::RemovalFlag;
 use crate::data_dir::membership::{Membership, peer_of};
-use crate::data_dir::zeroise::Zeroiser;
+use crate::data_dir::zeroise::{Zeroiser, exclude_zeroisation};
 use crate::hsm::device::Device;
 use crate::hsm::invitation::Invitation;
 use crate::net::peers::{PeerTransport, PeerVersions};
@@ -367,7 +367,12 @@ impl Hsm {
         fence: Option<u64>,
     ) -> Result<Member, Error> {
         let remembered = lock(&self.rollback_marker).as_ref().and_then(RollbackMarker::position);
+        let abort = NodeOptions::default().fatal;
         let options = NodeOptions {
+            fatal: Box::new(move |error| {
+                let _until_the_abort = exclude_zeroisation();
+                abort(error);
+            }),
             node: membership.node(),
             observer: Some((self.new_observer)(self, membership.taking_part())),
             // The signers of a recovery have accepted this disk as it is.
